@@ -68,6 +68,8 @@ pub enum Operation {
         command: Vec<u8>,
         /// Whether it may write.
         is_write: bool,
+        /// Whether it may touch every shard; else it touches that of its key.
+        spans_all: bool,
     },
     /// The string: `Value` or `Nothing`.
     Get,

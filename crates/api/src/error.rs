@@ -74,6 +74,9 @@ pub enum CallError {
     /// The node has as much to do as it may take on. Nothing was written.
     #[error("the node is busy; try again")]
     Busy,
+    /// A script runs for long, and whatever needs its keys has to wait. Nothing was written.
+    #[error("Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")]
+    HeldUp,
     /// A size is over its limit. Nothing was written.
     #[error("{what} exceeds the maximum allowed size")]
     TooLarge {

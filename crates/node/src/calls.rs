@@ -161,9 +161,6 @@ impl Node<dyn Store> {
             out.replies.push((client, Outcome::Failed(CallError::Busy)));
             return;
         }
-        if matches!(call.operation, Operation::Whole { .. }) {
-            return self.begin_whole(Asked { client, call, needs, deadline }, counting, out);
-        }
         let read = self.level_looked_at(now, shard, &call, counting);
         let is_one = |level| matches!(level, Level::One | Level::LocalOne);
         let has_forgotten = needs == Needs::Forgotten;
@@ -178,7 +175,9 @@ impl Node<dyn Store> {
             self.carry_out(now, answering, shard, &call, out);
             self.sample(now, shard, &call, out);
         } else {
-            let scope = self.scope_of(&call, has_forgotten || until.is_some());
+            // A command that is carried out whole may look at more than the key it is named by.
+            let is_whole = matches!(call.operation, Operation::Whole { .. });
+            let scope = self.scope_of(&call, is_whole || has_forgotten || until.is_some());
             let level = self.asked_level(level);
             let requirement = Requirement::new(level, &self.topology.owners(shard));
             let (fallback_nodes, size) = (Vec::new(), call.key.len());

@@ -91,5 +91,5 @@ pub use verification::{
     AcceptError, Notice, Repair, RepairError, Soundness, VerificationConfig, VerificationCounts,
     VerificationStatus,
 };
-pub use whole_commands::WholeCommand;
+pub use whole_commands::{Span, WholeCommand};
 pub use works::{Work, WorkKind};

@@ -148,7 +148,9 @@ impl Node<dyn Store> {
 
     /// Whether this node is the only owner of a shard, so that it meets a level by itself.
     fn is_mine_alone(&self, shard: u16, write: Level) -> bool {
-        !matches!(write, Level::Two | Level::Three) && self.topology.is_mine_alone(shard)
+        !matches!(write, Level::Two | Level::Three)
+            && self.topology.is_mine_alone(shard)
+            && !self.is_held_up()
     }
 
     /// Notes how much was minted for a session that was let in, and that nobody else has to have.
@@ -160,7 +162,8 @@ impl Node<dyn Store> {
 
     /// Whether reads of a shard are answered here.
     fn may_read_here(&self, now: Instant, shard: u16, order: CallOrder) -> bool {
-        order == CallOrder::Near || !self.has_primaries() || self.primaries.leads(now, shard)
+        let is_first = || self.primaries.leads(now, shard) && !self.is_held_up();
+        order == CallOrder::Near || !self.has_primaries() || is_first()
     }
 
     /// Lets a session look at a shard if this node serves it and has all that the session has seen

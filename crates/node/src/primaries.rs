@@ -245,7 +245,7 @@ impl Primaries {
     }
 
     /// Looks at everything as soon as possible.
-    const fn hurry(&mut self) {
+    pub(crate) const fn hurry(&mut self) {
         self.next_look = Instant(0);
     }
 }

@@ -7,12 +7,12 @@
 
 use std::collections::BTreeMap;
 
-use api::{Call, CallError, Level, Operation, Outcome, SessionId};
+use api::{Call, CallError, Level, Outcome, SessionId};
 use causality::Instant;
 use cells::OwnedOp;
 use storage::Store;
 
-use crate::calls::{Answering, Asked, Counting};
+use crate::calls::Answering;
 use crate::event::{Outbox, RequestId};
 use crate::hints::Place;
 use crate::levels::Requirement;
@@ -29,12 +29,37 @@ pub struct WholeCommand {
     answering: Answering,
 }
 
+impl WholeCommand {
+    /// A command for the driver.
+    pub(crate) const fn new(
+        command: Vec<u8>,
+        session: Option<SessionId>,
+        answering: Answering,
+    ) -> Self {
+        Self { command, session, answering }
+    }
+}
+
+/// How long the command that is carried out now has taken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Span {
+    /// Less than a turn.
+    #[default]
+    Short,
+    /// Several turns: whatever comes behind it waits.
+    Long,
+    /// So long that whatever comes behind it is refused.
+    TooLong,
+}
+
 /// What a command has written that is not answered yet.
 #[derive(Debug)]
 struct Open {
     client: RequestId,
     /// In how many shards too few owners are known to have it.
     left: usize,
+    /// Fallback nodes took part.
+    is_sloppy: bool,
     outcome: Outcome,
 }
 
@@ -46,26 +71,14 @@ pub(crate) struct WholeCommands {
     level: Option<Level>,
     open: BTreeMap<RequestId, Open>,
     last: u64,
+    /// Of the command that is under way.
+    pub(crate) span: Span,
 }
 
 /// The numbers of the parts of a command have this bit; those of drivers do not.
 const PART_BIT: u64 = 1 << 61;
 
 impl Node<dyn Store> {
-    /// Hands a command to the driver.
-    pub(crate) fn begin_whole(
-        &mut self,
-        Asked { client, call, deadline, .. }: Asked,
-        counting: Counting,
-        out: &mut Outbox,
-    ) {
-        let (Operation::Whole { command, .. }, session) = (call.operation, call.session) else {
-            return;
-        };
-        let answering = Answering { client, deadline, is_sloppy: false, counting };
-        out.commands.push(WholeCommand { command, session, answering });
-    }
-
     /// Carries one call of a command out, here and now.
     pub fn carry_out_part(&mut self, now: Instant, call: &Call) -> Outcome {
         let Some(shard) = self.shard_of_call(call) else {
@@ -74,7 +87,10 @@ impl Node<dyn Store> {
         if !self.serves(shard) {
             return Outcome::Failed(CallError::NoOwner);
         }
-        if let Some(error) = self.refusal(shard, call, &[]).or_else(|| self.lack_of_room(call)) {
+        let fallback_nodes =
+            if call.operation.is_write() { self.fallback_nodes(shard) } else { Vec::new() };
+        let refusal = self.refusal(shard, call, &fallback_nodes);
+        if let Some(error) = refusal.or_else(|| self.lack_of_room(call)) {
             return Outcome::Failed(error);
         }
         match self.execute(now, (shard, Place::Owned), call) {
@@ -89,6 +105,17 @@ impl Node<dyn Store> {
         }
     }
 
+    /// Notes that a command needs more than this turn: nobody else's calls on its keys come
+    /// between. Other nodes are still answered, and get what it has written when it ends.
+    pub const fn prolong_whole(&mut self, span: Span) {
+        self.whole_commands.span = span;
+    }
+
+    /// Whether a command is under way that nobody else's calls may come into.
+    pub(crate) fn is_held_up(&self) -> bool {
+        self.whole_commands.span != Span::Short
+    }
+
     /// Answers a command with what the surface has written, once enough owners have what it wrote.
     pub fn finish_whole(
         &mut self,
@@ -98,6 +125,10 @@ impl Node<dyn Store> {
         out: &mut Outbox,
     ) {
         let replies_before = out.replies.len();
+        if self.is_held_up() {
+            self.whole_commands.span = Span::Short;
+            self.primaries.hurry();
+        }
         let written = std::mem::take(&mut self.whole_commands.written);
         let level = self.whole_commands.level.take().unwrap_or(Level::One);
         let (client, outcome) = (answering.client, Outcome::Value(reply));
@@ -106,10 +137,14 @@ impl Node<dyn Store> {
         } else {
             self.whole_commands.last += 1;
             let part = RequestId(PART_BIT | self.whole_commands.last);
-            self.whole_commands.open.insert(part, Open { client, left: written.len(), outcome });
+            self.whole_commands
+                .open
+                .insert(part, Open { client, left: written.len(), is_sloppy: false, outcome });
             for (shard, ops) in written {
                 self.sessions.touch(session, shard, Touch::Written);
-                let answering = Answering { client: part, ..answering };
+                // It may have taken longer than whoever asked would wait for owners.
+                let deadline = answering.deadline.max(self.deadline(now));
+                let answering = Answering { client: part, deadline, ..answering };
                 self.replicate(now, answering, (shard, level), (Outcome::Done, ops), out);
             }
         }
@@ -129,9 +164,14 @@ impl Node<dyn Store> {
             }
             let Some(open) = self.whole_commands.open.get_mut(&client) else { continue };
             open.left -= 1;
+            if let Some(at) = out.sloppy.iter().position(|sloppy| *sloppy == client) {
+                out.sloppy.swap_remove(at);
+                open.is_sloppy = true;
+            }
             let is_failed = matches!(outcome, Outcome::Failed(_));
             if is_failed || open.left == 0 {
                 let open = self.whole_commands.open.remove(&client).expect("it was found just now");
+                out.sloppy.extend(open.is_sloppy.then_some(open.client));
                 out.replies.push((open.client, if is_failed { outcome } else { open.outcome }));
             }
         }

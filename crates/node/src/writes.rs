@@ -19,6 +19,7 @@ use crate::levels::{Owner, Requirement};
 use crate::mutation::Mutation;
 use crate::node::Node;
 use crate::sessions::{Needs, Touch};
+use crate::whole_commands::WholeCommand;
 
 impl Node<dyn Store> {
     /// Carries a call out on the replica of an owner.
@@ -30,6 +31,9 @@ impl Node<dyn Store> {
         call: &Call,
         out: &mut Outbox,
     ) {
+        if let Operation::Whole { command, .. } = &call.operation {
+            return out.commands.push(WholeCommand::new(command.clone(), call.session, answering));
+        }
         let fallback_nodes =
             if call.operation.is_write() { self.fallback_nodes(shard) } else { Vec::new() };
         let refusal =

@@ -210,7 +210,7 @@ pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         }
         CallError::Full { .. } => writer.error_fmt(format_args!("OOM {error}")),
         CallError::SessionAhead => writer.error_fmt(format_args!("TRYAGAIN {error}")),
-        CallError::Busy => writer.error_fmt(format_args!("BUSY {error}")),
+        CallError::Busy | CallError::HeldUp => writer.error_fmt(format_args!("BUSY {error}")),
         error => writer.error_fmt(format_args!("ERR {error}")),
     }
 }

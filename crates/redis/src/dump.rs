@@ -20,6 +20,8 @@ const SET: u8 = 2;
 const MAP: u8 = 4;
 const ZSET: u8 = 5;
 const SKETCH: u8 = 200;
+/// A library of functions, which is no key's.
+const LIBRARY: u8 = 245;
 
 /// Why bytes are no dump.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,14 +63,40 @@ pub(crate) fn encode(content: &Content) -> Vec<u8> {
             }
         }
     }
+    sealed(out)
+}
+
+/// Turns the texts of libraries into bytes.
+pub(crate) fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    let mut out = Vec::new();
+    for code in codes {
+        out.push(LIBRARY);
+        put_bytes(&mut out, code);
+    }
+    sealed(out)
+}
+
+/// Turns bytes into the texts of libraries.
+pub(crate) fn decode_libraries(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Damage> {
+    let (mut rest, mut codes) = (opened(bytes)?, Vec::new());
+    while let Some((&kind, behind)) = rest.split_first() {
+        rest = behind;
+        let code = (kind == LIBRARY).then(|| take_bytes(&mut rest)).flatten();
+        codes.push(code.ok_or(Damage::Content)?);
+    }
+    Ok(codes)
+}
+
+/// Adds version and checksum.
+fn sealed(mut out: Vec<u8>) -> Vec<u8> {
     out.extend_from_slice(&VERSION.to_le_bytes());
     let sum = crc64(&out);
     out.extend_from_slice(&sum.to_le_bytes());
     out
 }
 
-/// Turns bytes into what a key is to hold: never an empty collection.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Content, Damage> {
+/// Checks version and checksum, and returns what is before them.
+fn opened(bytes: &[u8]) -> Result<&[u8], Damage> {
     let at = bytes.len().checked_sub(FOOTER_SIZE).ok_or(Damage::Frame)?;
     let (body, footer) = bytes.split_at(at);
     let (version, sum) = footer.split_at(2);
@@ -77,7 +105,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Content, Damage> {
     if version > VERSION || crc64(&bytes[..at + 2]) != sum {
         return Err(Damage::Frame);
     }
-    let mut rest = body;
+    Ok(body)
+}
+
+/// Turns bytes into what a key is to hold: never an empty collection.
+pub(crate) fn decode(bytes: &[u8]) -> Result<Content, Damage> {
+    let mut rest = opened(bytes)?;
     let content = take_content(&mut rest).ok_or(Damage::Content)?;
     let is_empty = match &content {
         Content::List(values) | Content::Set(values) => values.is_empty(),

@@ -15,6 +15,7 @@ mod debug;
 mod documents;
 mod dumps;
 mod edits;
+mod functions;
 mod geo;
 mod hashes;
 mod hyperloglog;
@@ -80,6 +81,7 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     observing::COMMANDS,
     debug::COMMANDS,
     scripts::COMMANDS,
+    functions::COMMANDS,
     spread::COMMANDS,
     cluster::COMMANDS,
     starling::COMMANDS,

@@ -21,6 +21,7 @@ use causality::{Instant, Millis, NodeId};
 
 use crate::facts::Facts;
 use crate::session::ClientId;
+use crate::whole::Scripts;
 use channels::Channels;
 pub use channels::{Kind, Push, Said};
 pub(crate) use cursors::{Cursors, cursor_of};
@@ -92,6 +93,20 @@ pub fn fed_by(call: &Call) -> Vec<Awaited> {
     }
 }
 
+/// A script that has run for so long that whatever needs its keys is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BusyScript {
+    /// The function, or the hash of the script.
+    pub name: Vec<u8>,
+    /// The command that runs it, as one line.
+    pub command: Vec<u8>,
+    /// Whether it is a function.
+    pub is_function: bool,
+}
+
+/// How long it is believed that a script still runs.
+const BUSY_MS: u64 = 1_000;
+
 /// Commands that wait until a moment: what `CLIENT PAUSE` said.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pause {
@@ -113,9 +128,14 @@ pub struct ClientHub {
     pub(crate) monitors: RefCell<BTreeSet<ClientId>>,
     pub(crate) commands_count: Cell<u64>,
     pub(crate) connections_count: Cell<u64>,
+    choices_count: Cell<u64>,
     pub(crate) timing: RefCell<Timing>,
     pub(crate) pause: Cell<Option<Pause>>,
     pub(crate) room: Room,
+    pub(crate) scripts: RefCell<Scripts>,
+    /// Nearly always there is none.
+    busy_until: Cell<Option<Instant>>,
+    busy: RefCell<Option<(BusyScript, Instant)>>,
     /// What is told of keys.
     classes: Cell<Classes>,
     actions: RefCell<Vec<ClientAction>>,
@@ -126,6 +146,12 @@ impl ClientHub {
     #[must_use]
     pub fn new(usual_consistency: Rc<KeyspaceConsistency>) -> Self {
         Self { usual_consistency, ..Self::default() }
+    }
+
+    /// Has choices at random differ from one command to the next.
+    pub(crate) fn next_choice(&self) -> u64 {
+        self.choices_count.set(self.choices_count.get().wrapping_add(1));
+        self.choices_count.get() ^ self.commands_count.get() << 32
     }
 
     /// Takes what is to be done for others.
@@ -229,6 +255,24 @@ impl ClientHub {
         self.timing.borrow_mut().set_thresholds(thresholds);
         let classes = settings.get("notify-keyspace-events").and_then(Classes::parse);
         self.classes.set(classes.unwrap_or_default());
+    }
+
+    /// After how long a script holds others up so much that they are refused.
+    pub fn busy_after_ms(&self) -> u64 {
+        u64::try_from(self.settings.borrow().number("busy-reply-threshold")).unwrap_or(u64::MAX)
+    }
+
+    /// Notes that a script holds everybody up, here or elsewhere, or does so no more. Whoever tells
+    /// that tells it again and again.
+    pub fn set_busy(&self, script: Option<BusyScript>, took: Millis, now: Instant) {
+        self.busy_until.set(script.is_some().then(|| now.plus(BUSY_MS)));
+        self.busy.replace(script.map(|script| (script, now.minus(took.0))));
+    }
+
+    /// The script that holds everybody up, and since when.
+    pub(crate) fn busy(&self, now: Instant) -> Option<(BusyScript, Instant)> {
+        self.busy_until.get().filter(|until| now < *until)?;
+        self.busy.borrow().clone()
     }
 
     /// Says whether anything is told of keys.

@@ -45,12 +45,12 @@ use api::{Call, Outcome, Token};
 use cells::Keyspace;
 use resp::{Protocol, Writer};
 
-use command::Command;
+use command::{Command, Flag};
 pub use families::connection::finish_login;
 use families::{observing, pubsub, transactions};
 pub use hub::{
-    Awaited, ClientAction, ClientHub, Eviction, KeyEvent, Kind, Push, Said, Unblocking, events_of,
-    fed_by,
+    Awaited, BusyScript, ClientAction, ClientHub, Eviction, KeyEvent, Kind, Push, Said, Unblocking,
+    events_of, fed_by,
 };
 pub use meter::{Meter, Named, Notes};
 pub use now::Now;
@@ -64,7 +64,7 @@ use turn::Turn;
 use users::Rights;
 pub use users::{DEFAULT_USER, Denial, Guard, RuleError, User, Users, Wish};
 pub use view::{ClusterNode, ClusterView, Liveness, SlotRange};
-pub use whole::carry_out_whole;
+pub use whole::{CarriedCommand, RunningScript, World, script_operation};
 
 /// What becomes of one command.
 #[derive(Debug)]
@@ -130,6 +130,11 @@ pub enum Question {
     },
     /// Change who the users are: `OK` or a number, or an error.
     ChangeUsers(UsersChange),
+    /// End the script or the function that has run for long, wherever it runs: `OK`, or an error.
+    EndScript {
+        /// Which of the two.
+        is_function: bool,
+    },
     /// A random password of so many hexadecimal digits: a bulk string.
     Password {
         /// How many.
@@ -312,6 +317,13 @@ fn is_http(args: &[&[u8]]) -> bool {
     args.first().is_some_and(|name| turn::is_word(name, "post") || turn::is_word(name, "host:"))
 }
 
+/// What is said while a script holds everybody up.
+pub const BUSY_SCRIPT: &str =
+    "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
+/// What is said while a function holds everybody up.
+pub const BUSY_FUNCTION: &str =
+    "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.";
+
 /// Carries a command out, or queues it, if its user may run it. One that may not be run is told to
 /// nobody.
 fn take(
@@ -321,6 +333,12 @@ fn take(
     view: &ClusterView,
     writer: &mut Writer<'_>,
 ) -> Step {
+    let is_held_up = !session.is_whole && !found.flags.contains(&Flag::AllowBusy);
+    if is_held_up && let Some((script, _)) = session.hub.busy(now.instant) {
+        session.transaction.spoil();
+        writer.error(if script.is_function { BUSY_FUNCTION } else { BUSY_SCRIPT });
+        return Step::Reply;
+    }
     let rights = match admit(session, found, args, now) {
         Ok(rights) => rights,
         Err(refusal) => {

@@ -17,9 +17,10 @@ use crate::meter::Meter;
 use crate::rounds::Blocked;
 use crate::table;
 use crate::users::Guard;
+use crate::whole::Begun;
 
 /// Commands that Redis holds up with those that write.
-const MAY_SPREAD: [&str; 3] = ["publish", "spublish", "pfcount"];
+const MAY_SPREAD: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
 
 /// Names a connection to this node; never used again while the node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -48,6 +49,10 @@ pub struct Session {
     pub(crate) consistency: Option<Consistency>,
     /// It stands for that of another node's client, for one command that is carried out here whole.
     pub(crate) is_whole: bool,
+    /// The shard that such a command may touch, when that is not all of them.
+    pub(crate) only_shard: Option<u16>,
+    /// What such a command has begun to do with scripts.
+    pub(crate) begun: Option<Begun>,
     /// Its reads are answered by the nearest owner.
     pub(crate) reads_near: bool,
     pub(crate) answers: Answers,
@@ -80,25 +85,36 @@ impl Session {
     /// Starts a session for a connection accepted at `now`, between two addresses with ports.
     #[must_use]
     pub fn new(id: ClientId, peer: String, local: String, now: Instant) -> Self {
-        let mut session = Self {
+        let mut session = Self::within((Rc::default(), Rc::default()), (id, peer, local), now);
+        session.speak_as(session.guard.nobody());
+        session
+    }
+
+    /// Starts a session beside the other ones of a node, as nobody yet.
+    pub(crate) fn within(
+        (hub, guard): (Rc<ClientHub>, Rc<Guard>),
+        (id, peer, local): (ClientId, String, String),
+        now: Instant,
+    ) -> Self {
+        Self {
             id,
             facts: Rc::new(Facts::new(id, peer, local, now)),
             protocol: Protocol::Resp2,
             database: Database::default(),
             consistency: None,
             is_whole: false,
+            only_shard: None,
+            begun: None,
             reads_near: false,
             answers: Answers::On,
             transaction: Transaction::default(),
-            hub: Rc::default(),
+            hub,
             sloppy_count: 0,
-            guard: Rc::default(),
+            guard,
             user: None,
             login: None,
             rng: fastrand::Rng::with_seed(id.0 ^ now.0),
-        };
-        session.speak_as(session.guard.nobody());
-        session
+        }
     }
 
     /// Joins the other connections of the node; before, it is alone.
@@ -227,6 +243,11 @@ impl Session {
         writer.map(1);
         writer.bulk(b"sloppy");
         writer.integer(std::mem::take(&mut self.sloppy_count));
+    }
+
+    /// Begins its choices at random anew.
+    pub(crate) fn choose_anew(&mut self, seed: u64) {
+        self.rng.seed(seed);
     }
 
     /// Returns what the next choice at random is made from.

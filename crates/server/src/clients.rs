@@ -5,6 +5,7 @@
 
 mod asked;
 mod begun;
+mod carrying;
 mod connection;
 mod held_replies;
 mod replies;
@@ -22,7 +23,7 @@ use std::time::Duration;
 use api::{Call, Outcome, SessionId};
 use causality::NodeId;
 use node::{Event, Micros, RequestId};
-use redis::{Awaited, ClientAction, ClientHub, ClientId, ClusterView, Liveness, Now, SpreadWanted};
+use redis::{Awaited, ClientAction, ClientHub, ClientId, ClusterView, Liveness, SpreadWanted};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -43,6 +44,7 @@ use crate::status::Describer;
 use crate::tls::Tls;
 use asked::{Asked, Asker, Work};
 use begun::Followed;
+use carrying::Carrying;
 use connection::Client;
 use held_replies::HeldReplies;
 pub(crate) use held_replies::Served;
@@ -71,6 +73,7 @@ pub(crate) struct Clients {
     /// Those who have sent something since the last turn.
     queue: RefCell<Vec<Rc<Client>>>,
     called: Notify,
+    carrying: RefCell<Carrying>,
     /// Memory for what clients send.
     inputs: RefCell<Vec<Vec<u8>>>,
     pub(crate) held_replies: HeldReplies,
@@ -115,6 +118,7 @@ impl Clients {
             left: Notify::new(),
             queue: RefCell::default(),
             called: Notify::new(),
+            carrying: RefCell::default(),
             inputs: RefCell::default(),
             held_replies: HeldReplies::default(),
             records,
@@ -282,34 +286,6 @@ impl Clients {
         }
     }
 
-    /// Carries out a command that is one moment, for whichever node's client: `carry_out` makes its
-    /// calls. Returns the reply.
-    pub(crate) fn carry_out_whole(
-        &self,
-        command: &[u8],
-        now: Now,
-        mut carry_out: impl FnMut(&Call) -> Outcome,
-    ) -> Vec<u8> {
-        let guard = self.records.accounts.guard();
-        let view = self.view();
-        let call = |call: Call| {
-            let outcome = carry_out(&call);
-            if !matches!(outcome, Outcome::Failed(_)) {
-                if self.hub.is_anything_awaited() {
-                    redis::fed_by(&call).into_iter().for_each(|key| self.hub.feed_later(key));
-                }
-                if self.hub.tells_events() {
-                    let events = redis::events_of(&call);
-                    let happened = events.iter().filter(|event| event.has_happened(&outcome));
-                    happened.for_each(|event| self.hub.tell_event(event));
-                }
-            }
-            outcome
-        };
-        let reply = redis::carry_out_whole(command, (&self.hub, &guard), (now, &view), call);
-        reply.unwrap_or_else(|| b"-ERR another release sent this command\r\n".to_vec())
-    }
-
     /// Wakes whoever waits longest for a key.
     fn feed(&self, key: &Awaited) {
         self.hub.feed(self.view().me, key, clock::now());
@@ -370,6 +346,9 @@ impl Clients {
                 self.hub.hear_awaited(from, key, since, clock::now());
             }
             Some(Rumour::Fed(key)) => self.feed(&key),
+            Some(Rumour::Busy(script, took)) => {
+                self.hub.set_busy((took.0 > 0).then_some(script), took, clock::now());
+            }
             None => {}
         }
         self.deliver();

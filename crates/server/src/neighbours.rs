@@ -20,6 +20,7 @@ use wire::{Message, RequestId};
 
 use crate::clients::RUMOUR;
 use crate::clock;
+use crate::records::Answer;
 use crate::status::Describer;
 
 /// Questions under way; one more is answered with nothing.
@@ -136,6 +137,24 @@ impl Neighbours {
             answer = json!({ "for": question["for"], "of": me.0, "answer": answer });
         }
         (from, Message::Described { request, bytes: to_bytes(&answer) })
+    }
+
+    /// Ends the script that has run for long at any node.
+    pub(crate) async fn end_script(&self, is_function: bool) -> Answer {
+        let question = json!({ "what": "end_script", "function": is_function });
+        let here = self.describer.describe_for(&question);
+        let mut answers = vec![here];
+        if answers[0].is_null() {
+            let is_ended =
+                |answers: &BTreeMap<_, Value>| answers.values().any(|one| !one.is_null());
+            answers
+                .extend(self.ask_until(&question, REPORT_PATIENCE, is_ended).await.into_values());
+        }
+        match answers.iter().find(|answer| !answer.is_null()) {
+            Some(Value::String(problem)) => Answer::Refused(problem.clone()),
+            Some(_) => Answer::Done,
+            None => Answer::Refused("NOTBUSY No scripts in execution right now.".into()),
+        }
     }
 
     /// Asks every peer that can be reached; answers what came in time.

@@ -92,6 +92,7 @@ impl Describer {
             | Question::ChangeUsers(_)
             | Question::AwaitConverged(_)
             | Question::ChangeConsistency { .. }
+            | Question::EndScript { .. }
             | Question::Password { .. }
             | Question::Trace { .. } => unreachable!("the connection has these found out"),
         }
@@ -109,6 +110,15 @@ impl Describer {
             Some("records") => {
                 self.records.look_soon();
                 Value::Bool(true)
+            }
+            Some("end_script") => {
+                let is_function = question["function"] == true;
+                let ended = self.clients.upgrade().and_then(|one| one.end_script(is_function));
+                match ended {
+                    Some(Ok(())) => Value::Bool(true),
+                    Some(Err(text)) => text.into(),
+                    None => Value::Null,
+                }
             }
             Some("trace" | "applied") => self.trace_here(question),
             Some("holds") => self.holds_here(question),

@@ -14,13 +14,12 @@ mod held;
 mod profile;
 
 use std::cell::{Cell, RefCell};
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use api::Call;
 use causality::{Instant, NodeId};
 use node::{Event, Micros, Node, Outbox};
 use redis::Liveness;
@@ -41,7 +40,7 @@ use crate::neighbours::Neighbours;
 use crate::peers::Peers;
 use crate::serve::ServeError;
 use crate::store::{Body, Upkeep};
-use crate::{kept_time, standstill, status, view};
+use crate::{kept_time, standstill, view};
 use held::Held;
 use profile::Part;
 pub(crate) use profile::Profile;
@@ -147,6 +146,7 @@ impl Turns {
                 () = self.clients.called(), if is_serving => {}
                 () = self.clients.held_replies.used() => {}
                 one = self.flush_ended() => flushed = Some(one),
+                () = ready(()), if self.clients.is_carrying() => {}
                 () = sleep(self.rest()), if self.has_work() => is_idle = true,
                 () = sleep(clock::until(deadline.unwrap_or_default())), if deadline.is_some() => {}
                 () = sleep(FULL_PAUSE), if self.is_disk_full.get() => {}
@@ -161,7 +161,7 @@ impl Turns {
             self.profile.end();
             // The sockets get their turn too, however much has arrived. When nothing has, they get
             // it while this waits, with one question less to the system.
-            if !self.inbox.is_empty() || self.clients.is_called() {
+            if !self.inbox.is_empty() || self.clients.is_called() || self.clients.is_carrying() {
                 tokio::task::yield_now().await;
             }
         }
@@ -238,6 +238,9 @@ impl Turns {
                 self.profile.pass(Part::Rounds);
             }
         }
+        if self.clients.is_carrying() {
+            self.clients.carry(&mut node, now, Vec::new(), &mut out);
+        }
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().0 = arrivals;
         std::mem::take(&mut out.notices).into_iter().for_each(|notice| self.log.warn(notice));
@@ -305,11 +308,9 @@ impl Turns {
     ) -> Micros {
         let replies_before = out.replies.len();
         node.handle(now, event, out);
-        for command in std::mem::take(&mut out.commands) {
-            let at = status::now_of(node, now);
-            let carry_out = |call: &Call| node.carry_out_part(now, call);
-            let reply = self.clients.carry_out_whole(&command.command, at, carry_out);
-            node.finish_whole(now, command, reply, out);
+        if !out.commands.is_empty() {
+            let commands = std::mem::take(&mut out.commands);
+            self.clients.carry(node, now, commands, out);
         }
         let at = clock::steady();
         let answered = out.replies[replies_before..].iter();

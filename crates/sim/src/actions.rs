@@ -4,6 +4,7 @@
 
 mod command;
 mod draw;
+mod script;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,6 +13,7 @@ use causality::Millis;
 
 pub(crate) use command::{as_a_whole, command, found_nothing, look, seen};
 pub(crate) use draw::draw;
+pub(crate) use script::{outcome_of, scripted};
 
 /// Where something is kept: a key, or a part of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,6 +1,6 @@
 //! Clients: what they ask, of whom, and what becomes of the answers.
 
-use api::{Call, Outcome};
+use api::{Call, Level, Outcome};
 use fastrand::Rng;
 use node::{Event, RequestId};
 
@@ -19,6 +19,7 @@ pub(crate) struct Open {
     record: RecordId,
     pub(crate) client: u32,
     pub(crate) at: usize,
+    is_script: bool,
 }
 
 impl World<'_> {
@@ -42,7 +43,16 @@ impl World<'_> {
         // Clients say how long something lasts, and the node what moment that is.
         let ahead_ms = self.machines[at].time_ahead_ms(self.now);
         let call = actions::command(&action.later(ahead_ms), levels, staleness);
-        let call = Call { session, ..call };
+        let plain = Call { session, ..call };
+        // A script that may touch everything needs one primary for all.
+        let is_alone = self.setup.fault_every_ms.is_some() || !self.setup.has_one_primary();
+        // And it reads what its datacenter has.
+        let is_near = levels == (Level::LocalOne, Level::LocalQuorum);
+        let script = (self.setup.scripts && is_near && number.is_multiple_of(3))
+            .then(|| actions::scripted(&plain, is_alone, self.setup.shards))
+            .flatten();
+        let is_script = script.is_some();
+        let call = script.unwrap_or(plain);
         let who = self.name(at);
         self.trace.tell(self.now, &who, || {
             let bound = staleness.map(|bound| format!(", at most {} ms stale", bound.0));
@@ -52,7 +62,7 @@ impl World<'_> {
         });
         let record = self.history.ask(at, session, action, levels, staleness);
         let request = RequestId(number);
-        self.open.insert(request, Open { record, client, at });
+        self.open.insert(request, Open { record, client, at, is_script });
         self.event(at, Event::Called { request, call });
     }
 
@@ -71,6 +81,8 @@ impl World<'_> {
     }
 
     pub(crate) fn reply(&mut self, request: RequestId, outcome: Outcome, is_sloppy: bool) {
+        let is_script = self.open.get(&request).is_some_and(|open| open.is_script);
+        let outcome = if is_script { actions::outcome_of(outcome) } else { outcome };
         let outcome = actions::as_a_whole(outcome);
         if request.0 & CHECK_BIT != 0 {
             self.checked = Some(outcome);

@@ -31,6 +31,7 @@ mod run;
 mod sessions;
 mod setup;
 mod shrink;
+mod surface;
 mod survey;
 mod tell;
 mod trace;

@@ -12,6 +12,7 @@ use wire::Roster;
 use crate::clock::Clock;
 use crate::mutation::Mutation;
 use crate::setup::Setup;
+use crate::surface::Surface;
 
 /// The store that simulated nodes run on.
 pub(crate) type Body = DurableStore;
@@ -56,6 +57,7 @@ pub(crate) struct Machine {
     pub(crate) paused: u32,
     pub(crate) waiting: Vec<Event>,
     pub(crate) ailment: Ailment,
+    surface: Surface,
     disk: SimDisk,
     /// Tells the store of itself, in another file of the same directory.
     identity: SimDisk,
@@ -98,6 +100,7 @@ impl Machine {
             paused: 0,
             waiting: Vec::new(),
             ailment: Ailment::default(),
+            surface: Surface::default(),
             disk: SimDisk::new(seed),
             identity: SimDisk::new(!seed),
             incarnation: 0,
@@ -190,6 +193,7 @@ impl Machine {
     /// Ends the process at once; the disk keeps what it had made durable, and perhaps more.
     pub(crate) fn crash(&mut self, crash: Crash) {
         self.process = None;
+        self.surface = Surface::default();
         self.waiting.clear();
         self.disk.crash(crash);
         self.identity.crash(crash);
@@ -341,6 +345,7 @@ impl Machine {
         process.set_wall_clock(clock, wall);
         let mut out = Outbox::default();
         action(process, clock, &mut out);
+        self.surface.carry_out((self.id, setup.shards), process, clock, &mut out);
         if let Some(incarnation) = out.incarnation {
             self.incarnation = incarnation.0;
         }

@@ -256,7 +256,7 @@ fn ordered(rng: &mut Rng) -> Setup {
         0 => setup.levels,
         _ => vec![(Level::LocalOne, Level::LocalQuorum)],
     };
-    Setup { coordination, levels, request_timeout_ms: 2_000, ..setup }
+    Setup { coordination, levels, request_timeout_ms: 2_000, scripts: rng.bool(), ..setup }
 }
 
 /// No faults at all: everything that is asked is promised.

@@ -78,6 +78,8 @@ pub struct Setup {
     pub faults: Vec<&'static str>,
     /// What clients do.
     pub mix: Mix,
+    /// Whether some commands are sent as scripts.
+    pub scripts: bool,
     /// Read and write levels; each command takes one of these.
     pub levels: Vec<(Level, Level)>,
     /// How stale reads may be; each read takes one of these, or none if there are none.
@@ -110,6 +112,14 @@ impl Delay {
 }
 
 impl Setup {
+    /// Whether one node of each datacenter is primary of everything.
+    pub(crate) fn has_one_primary(&self) -> bool {
+        let is_whole = |count: &u32| *count <= u32::from(self.replication);
+        self.coordination.has_primaries
+            && !self.coordination.spreads_primaries
+            && self.datacenters.iter().all(is_whole)
+    }
+
     /// How many nodes there are.
     #[must_use]
     pub fn node_count(&self) -> usize {
@@ -207,6 +217,7 @@ impl Default for Setup {
             exchange_interval_ms: 1_000,
             faults: crate::faults::names(),
             mix: Mix::default(),
+            scripts: false,
             levels: vec![(Level::Quorum, Level::Quorum)],
             staleness: Vec::new(),
             coordination: CoordinationConfig::default(),

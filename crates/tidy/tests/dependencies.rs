@@ -50,7 +50,8 @@ const TABLE: &[(&str, May)] = &[
     ),
     // Surfaces: translation only. Values are causality's and cells' own types.
     ("resp", Use(&[])),
-    ("redis", Use(&["api", "resp", "causality", "cells"])),
+    ("lua", Use(&["resp"])),
+    ("redis", Use(&["api", "resp", "causality", "cells", "lua"])),
     ("http", Use(&["api", "causality", "cells"])),
     // Worlds.
     ("server", AllBut("sim")),

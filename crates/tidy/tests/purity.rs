@@ -16,6 +16,7 @@ const PURE_CRATES: &[&str] = &[
     "codec",
     "gossip",
     "http",
+    "lua",
     "merkle",
     "node",
     "placement",

@@ -209,9 +209,9 @@ fn put_wide(out: &mut Vec<u8>, operation: &Operation) {
             out.push(BATCH);
             put_batch(out, batch);
         }
-        Operation::Whole { command, is_write } => {
+        Operation::Whole { command, is_write, spans_all } => {
             out.push(203);
-            out.push(u8::from(*is_write));
+            out.push(u8::from(*is_write) | u8::from(*spans_all) << 1);
             put_slice(out, command);
         }
         _ => out.push(202),
@@ -248,7 +248,11 @@ pub(super) fn read_operation(reader: &mut Reader<'_>) -> Result<Operation, Decod
         200 => read_on_shard(reader)?,
         BATCH => Operation::Batch(read_batch(reader)?),
         202 => Operation::Version,
-        203 => Operation::Whole { is_write: reader.byte()? > 0, command: read_bytes(reader)? },
+        203 => {
+            let flags = reader.byte()?;
+            let (is_write, spans_all) = (flags & 1 > 0, flags & 2 > 0);
+            Operation::Whole { is_write, spans_all, command: read_bytes(reader)? }
+        }
         21 => Operation::SetReplace { members: read_list(reader)? },
         22 => Operation::SetPick { pick: read_pick(reader)? },
         23 => Operation::SetPop { limit: reader.varint()?, seed: reader.varint()? },

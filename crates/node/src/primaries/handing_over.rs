@@ -60,7 +60,7 @@ impl Node<dyn Store> {
                 self.fit_lease(shard);
             }
             let Some(to) = successor else { continue };
-            if self.calls.led(shard).next().is_some() {
+            if self.is_held_up() || self.calls.led(shard).next().is_some() {
                 continue;
             }
             let Some(post) = self.primaries.post_mut(shard) else { continue };

@@ -14,6 +14,7 @@ use crate::event::Outbox;
 use crate::forwarding::Way;
 use crate::mutation::Mutation;
 use crate::node::Node;
+use crate::whole_commands::Span;
 
 /// After how long without a claim calls wait for the next one, or for another primary.
 const DOUBT_MS: u64 = 450;
@@ -55,9 +56,10 @@ impl Node<dyn Store> {
         if !self.has_primaries() || is_near || self.is_mutated(Mutation::PrimaryPassedOver) {
             return Route::Near;
         }
-        let is_whole = matches!(call.operation, Operation::Whole { .. });
+        let is_whole = matches!(call.operation, Operation::Whole { spans_all: true, .. });
         if self.primaries.leads(now, shard) {
             return match self.serves(shard) {
+                true if self.is_held_up() => Route::Later,
                 // While shards are handed over, one by one, there is no such moment.
                 true if is_whole && !self.primaries.leads_all(now) => Route::Later,
                 true => Route::Here,
@@ -174,11 +176,14 @@ impl Node<dyn Store> {
     /// Goes on with the calls that have waited for a primary.
     pub(super) fn go_on_with_parked(&mut self, now: Instant, out: &mut Outbox) {
         for Parked { shard, asked, since } in std::mem::take(&mut self.primaries.parked) {
-            if asked.deadline <= now {
+            let is_held_up = self.is_held_up();
+            if self.whole_commands.span == Span::TooLong || is_held_up && asked.deadline <= now {
+                out.replies.push((asked.client, Outcome::Failed(CallError::HeldUp)));
+            } else if asked.deadline <= now {
                 out.replies.push((asked.client, Outcome::Failed(CallError::NoPrimary)));
             } else if self.route(now, shard, &asked.call) != Route::Later {
                 self.dispatch(now, shard, asked, out);
-            } else if since.plus(PATIENCE_MS) <= now && self.serves(shard) {
+            } else if !is_held_up && since.plus(PATIENCE_MS) <= now && self.serves(shard) {
                 self.called_here(now, shard, (asked, Counting::Unled), out);
             } else {
                 self.primaries.parked.push(Parked { shard, asked, since });

@@ -1,43 +1,132 @@
-//! `SCRIPT FLUSH` and `FUNCTION FLUSH`: there are no scripts and no functions, so there are none
-//! afterwards.
+//! `EVAL` and `SCRIPT`: Lua that runs where the data is.
+//!
+//! A script that was loaded, or run once, is known at every node: the cluster keeps it like data.
 
-use crate::Step;
+use lua::Sha;
+use resp::Writer;
+
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::documents::help_row;
+use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::turn::{Turn, is_word};
+use crate::whole::{Begun, Named, Records, SCRIPTS, Scripts, Way, send_script};
+use crate::{Question, Step};
 
-const fn container(name: &'static str, since: &'static str, summary: &'static str) -> Command {
-    Command::new(Group::Scripting, name, -2, since, summary)
+/// Flags of what runs scripts; whether one writes, only the script knows.
+pub(super) const RUNNING: &[Flag] = &[Flag::NoScript, Flag::Stale];
+pub(super) const READING: &[Flag] = &[Flag::Readonly, Flag::NoScript, Flag::Stale];
+
+pub(super) const fn running_row(
+    name: &'static str,
+    since: &'static str,
+    summary: &'static str,
+) -> Command {
+    Command::new(Group::Scripting, name, -3, since, summary)
+        .flags(RUNNING)
+        .keys(Keys::counted(2, &["RW", "access", "update"]))
 }
 
-const fn flush_row(container: &'static str, since: &'static str, summary: &'static str) -> Command {
-    Command::new(Group::Scripting, "flush", -2, since, summary)
-        .within(container)
+pub(super) const fn reading_row(name: &'static str, summary: &'static str) -> Command {
+    Command::new(Group::Scripting, name, -3, "7.0.0", summary)
+        .flags(READING)
+        .keys(Keys::counted(2, &["RO", "access"]))
+}
+
+const fn row(name: &'static str, arity: i32, since: &'static str, about: &'static str) -> Command {
+    Command::new(Group::Scripting, name, arity, since, about)
+        .within("script")
         .flags(&[Flag::NoScript])
         .categories(&[Category::Scripting])
-        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .run(flush)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    container("function", "7.0.0", "A container for function commands").subcommands(&[
-        flush_row("function", "7.0.0", "Deleting all functions"),
-        help_row(Group::Scripting, "function"),
-    ]),
-    container("script", "2.6.0", "A container for Lua scripts management commands").subcommands(&[
-        flush_row("script", "2.6.0", "Remove all the scripts from the script cache."),
+    running_row("eval", "2.6.0", "Execute a Lua script server side")
+        .run(|turn| run(turn, Named::Text, false)),
+    reading_row("eval_ro", "Execute a read-only Lua script server side")
+        .run(|turn| run(turn, Named::Text, true)),
+    running_row("evalsha", "2.6.0", "Execute a Lua script server side")
+        .run(|turn| run(turn, Named::Sha, false)),
+    reading_row("evalsha_ro", "Execute a read-only Lua script server side")
+        .run(|turn| run(turn, Named::Sha, true)),
+    Command::new(
+        Group::Scripting,
+        "script",
+        -2,
+        "2.6.0",
+        "A container for Lua scripts management commands",
+    )
+    .subcommands(&[
+        row("debug", 3, "3.2.0", "Set the debug mode for executed scripts.").run(debug),
+        row("exists", -3, "2.6.0", "Check existence of scripts in the script cache.")
+            .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
+            .run(|turn| manage(turn, exists)),
+        row("flush", -2, "2.6.0", "Remove all the scripts from the script cache.")
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+            .run(flush),
         help_row(Group::Scripting, "script"),
+        row("kill", 2, "2.6.0", "Kill the script currently in execution.")
+            .flags(&[Flag::NoScript, Flag::AllowBusy])
+            .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
+            .run(|_| Ok(Step::Ask(Question::EndScript { is_function: false }))),
+        row("load", 3, "2.6.0", "Load the specified Lua script into the script cache.")
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+            .run(|turn| manage(turn, load)),
     ]),
 ];
 
+fn run(turn: &mut Turn<'_, '_>, by: Named, is_readonly: bool) -> Result<Step, Refusal> {
+    send_script(turn, Begun::Run(Way { is_readonly, by }))
+}
+
+fn manage(turn: &mut Turn<'_, '_>, manage: crate::whole::Manage) -> Result<Step, Refusal> {
+    send_script(turn, Begun::Manage(SCRIPTS, manage))
+}
+
+fn load(
+    scripts: &mut Scripts,
+    records: &mut Records<'_>,
+    words: &[&[u8]],
+    writer: &mut Writer<'_>,
+) -> Result<(), Refusal> {
+    let sha = Sha::of(words[2]);
+    scripts.compile(&sha, words[2])?;
+    records.set(sha.as_str().as_bytes(), words[2])?;
+    writer.bulk(sha.as_str().as_bytes());
+    Ok(())
+}
+
+fn exists(
+    _: &mut Scripts,
+    records: &mut Records<'_>,
+    words: &[&[u8]],
+    writer: &mut Writer<'_>,
+) -> Result<(), Refusal> {
+    let names = words[2..].iter().map(|name| name.to_ascii_lowercase()).collect();
+    let texts = records.get(names)?;
+    writer.array(texts.len());
+    texts.iter().for_each(|text| writer.integer(i64::from(text.is_some())));
+    Ok(())
+}
+
 fn flush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     match turn.args {
-        [_, _] => turn.ok(),
-        [_, _, word] if is_word(word, "async") || is_word(word, "sync") => turn.ok(),
-        [name, ..] if is_word(name, "script") => {
-            Err(Refusal::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option"))
-        }
-        _ => Err(Refusal::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
+        [_, _] => {}
+        [_, _, word] if is_word(word, "async") || is_word(word, "sync") => {}
+        _ => return Err(Refusal::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
+    manage(turn, |scripts, records, _, writer| {
+        records.clear()?;
+        scripts.forget_scripts();
+        writer.ok();
+        Ok(())
+    })
+}
+
+/// A debugger would hold up everybody's writes.
+fn debug(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    if is_word(turn.args[2], "no") {
+        return turn.ok();
+    }
+    Err(Refusal::text("ERR this server has no debugger for scripts: try them on one Redis"))
 }

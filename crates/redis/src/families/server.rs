@@ -175,8 +175,11 @@ impl Section {
             Self::Memory => {
                 let settings = turn.session.hub.settings.borrow();
                 let setting = |name| settings.get(name).unwrap_or_default().to_owned();
+                let scripts = turn.session.hub.scripts.borrow();
                 vec![
                     ("used_memory", turn.session.hub.room.bytes.get().to_string()),
+                    ("number_of_cached_scripts", scripts.scripts_count().to_string()),
+                    ("number_of_libraries", scripts.libraries().len().to_string()),
                     ("maxmemory", setting("maxmemory")),
                     ("maxmemory_policy", setting("maxmemory-policy")),
                 ]

@@ -75,12 +75,6 @@ struct Queue {
 }
 
 impl Transaction {
-    /// A transaction that was queued elsewhere.
-    pub(crate) fn queued(commands: Vec<Vec<Vec<u8>>>, watched: Vec<Check>) -> Self {
-        let queue = Some(Queue { commands, size: 0, is_spoiled: false });
-        Self { queue, watched: Rc::new(RefCell::new(watched)) }
-    }
-
     /// Whether commands are queued.
     pub(crate) const fn is_open(&self) -> bool {
         self.queue.is_some()

@@ -74,7 +74,8 @@ fn rows_do_not_contradict_themselves() {
             continue;
         }
         let waits_for_owners = command.name.starts_with("wait");
-        if command.group == Group::Transactions || waits_for_owners {
+        let runs_others = matches!(command.group, Group::Transactions | Group::Scripting);
+        if runs_others || waits_for_owners {
             // What they carry out, or wait for, says for itself what it does.
             continue;
         }
@@ -99,7 +100,7 @@ fn rows_do_not_contradict_themselves() {
 fn what_is_absent_is_not_there() {
     let absent: Vec<_> = ABSENT.split_ascii_whitespace().collect();
     assert!(absent.is_sorted());
-    assert!(absent.len() > 30, "streams and scripts alone are so many");
+    assert!(absent.len() > 20, "streams alone are nearly so many");
     for name in absent {
         assert!(command(name.as_bytes()).is_none(), "{name} is there: strike it off");
     }

@@ -202,7 +202,7 @@ pub(crate) fn escape(bytes: &[u8]) -> String {
     bytes.iter().map(show).collect()
 }
 
-fn view() -> ClusterView {
+pub(crate) fn view() -> ClusterView {
     let node = |id: u32, liveness| ClusterNode {
         id: NodeId(id),
         host: format!("10.0.0.{id}"),

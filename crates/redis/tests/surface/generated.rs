@@ -235,9 +235,13 @@ fn shown(line: &str, answer: &str) -> String {
 fn first_difference(lines: &[String], redis: &mut Connection) -> Option<String> {
     redis.answer("FLUSHALL");
     let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    client.view.has_one_primary = true;
     for (at, line) in lines.iter().enumerate() {
-        let expected = redis.answer(line);
-        let answered = client.carry_out(line, &mut node);
+        // Some are called by a script.
+        let called = || format!("EVAL \"return redis.pcall(unpack(ARGV))\" 0 {line}");
+        let asked = if at % 4 == 3 { called() } else { line.clone() };
+        let expected = redis.answer(&asked);
+        let answered = client.carry_out(&asked, &mut node);
         if shown(line, &expected) != shown(line, &answered) {
             return Some(format!("{at}: {line}\n expected {expected}\n answered {answered}"));
         }

@@ -121,7 +121,7 @@ fn handshakes_survive_what_is_not_there() {
 
 #[test]
 fn what_redis_has_and_this_release_has_not_is_no_typo() {
-    for name in ["XADD", "eval", "Fcall", "xread", "XADD"] {
+    for name in ["XADD", "xack", "Lolwut", "xread", "XADD"] {
         let expected = format!(
             "-ERR unknown command '{name}': Redis has it, this release of Starling does not"
         );
@@ -373,9 +373,10 @@ fn the_table_documents_itself() {
 #[test]
 fn containers_explain_themselves() {
     check_same(
-        "SCRIPT HELP",
-        "*5\\r\\n+SCRIPT <subcommand> [<arg> ...]. Subcommands are:\\r\\n+FLUSH\\r\\n\
-         +    Remove all the scripts from the script cache.\\r\\n+HELP\\r\\n\
+        "MEMORY HELP",
+        "*7\\r\\n+MEMORY <subcommand> [<arg> ...]. Subcommands are:\\r\\n+STATS\\r\\n\
+         +    Return details about memory usage\\r\\n+USAGE\\r\\n\
+         +    Estimate the memory usage of a key\\r\\n+HELP\\r\\n\
          +    Show helpful text about the different subcommands\\r\\n",
     );
     for container in ["CLIENT", "COMMAND", "CLUSTER", "STARLING"] {

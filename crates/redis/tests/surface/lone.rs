@@ -1,11 +1,13 @@
 //! A cluster of one node in this process: the real data types over a store in memory.
 
+use std::rc::Rc;
+
 use api::{Call, Operation, Outcome};
 use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
 use cells::Keyspace;
 use cells::types::Item;
 use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Node, Outbox, RequestId};
-use redis::PointCommand;
+use redis::{CarriedCommand, ClientHub, Guard, PointCommand, World};
 use storage::MemoryStore;
 
 /// The node, and its clock.
@@ -13,6 +15,8 @@ pub(crate) struct Lone {
     node: Node<MemoryStore>,
     now: Instant,
     asked: u64,
+    pub(crate) hub: Rc<ClientHub>,
+    guard: Rc<Guard>,
     /// What the calls carried out since somebody took this were about.
     pub(crate) touched: Vec<Touched>,
 }
@@ -54,7 +58,7 @@ impl Lone {
             node.handle(Instant(now), Event::Woken, &mut Outbox::default());
         }
         let now = Instant(now.0);
-        Self { node, now, asked: 0, touched: Vec::new() }
+        Self { node, now, asked: 0, hub: Rc::default(), guard: Rc::default(), touched: Vec::new() }
     }
 
     /// Reads what a point command needs.
@@ -85,7 +89,29 @@ impl Lone {
         let request = RequestId(self.asked);
         let mut out = Outbox::default();
         self.node.handle(self.now, Event::Called { request, call }, &mut out);
+        for command in std::mem::take(&mut out.commands) {
+            let (now, view) = (redis::Now::at(Millis(self.now.0)), crate::client::view());
+            let shared = (&self.hub, &self.guard);
+            let mut carried =
+                CarriedCommand::read(&command.command, shared, now).expect("it was written here");
+            let reply = carried.go_on(now, &view, self).expect("nobody else wants a turn");
+            self.node.finish_whole(self.now, command, reply, &mut out);
+        }
         let answered = out.replies.into_iter().find(|(replied, _)| *replied == request);
         answered.expect("a node that waits for nobody answers at once").1
     }
+}
+
+/// Commands that are one moment are carried out call by call.
+impl World for Lone {
+    fn call(&mut self, call: Call) -> Outcome {
+        self.note(call.keyspace, &call.key, &call.operation);
+        self.node.carry_out_part(self.now, &call)
+    }
+
+    fn is_late(&mut self) -> bool {
+        false
+    }
+
+    fn log(&mut self, _: u8, _: &[u8]) {}
 }

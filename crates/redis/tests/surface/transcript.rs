@@ -9,6 +9,8 @@
 //! < +PONG\r\n       the reply in both
 //! ```
 
+use std::rc::Rc;
+
 use resp::Protocol;
 
 use crate::client::{Client, NOW};
@@ -41,6 +43,7 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     ("pubsub", include_str!("transcripts/pubsub.txt")),
     ("watching", include_str!("transcripts/watching.txt")),
     ("documents", include_str!("transcripts/documents.txt")),
+    ("scripts", include_str!("transcripts/scripts.txt")),
 ];
 
 /// A command and what it is answered.
@@ -90,10 +93,14 @@ pub(crate) fn differences(
     differences
 }
 
+/// With one primary, commands about several keys and transactions are sent whole.
 fn check(protocol: Protocol, greeting: &str) {
     let mut found = String::new();
-    for (name, text) in ALL {
+    let both = ALL.iter().flat_map(|one| [(one, false), (one, true)]);
+    for ((name, text), has_one_primary) in both {
         let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+        client.view.has_one_primary = has_one_primary;
+        client.session.enter(Rc::clone(&node.hub));
         client.local(greeting);
         let exchanges = read(text, protocol);
         assert!(exchanges.len() > 30, "{name} has shrunk");

@@ -354,6 +354,9 @@ impl Client {
                     let patience = Duration::from_millis(ms);
                     Answer::Count(awaiting::converged(&neighbours, patience).await.into())
                 }
+                (Question::EndScript { is_function }, Some(neighbours)) => {
+                    neighbours.end_script(is_function).await
+                }
                 (Question::Login { user, password }, _) => {
                     records.accounts.log_in(client.address, &user, password.bytes()).await
                 }

@@ -10,7 +10,7 @@
 
 use causality::Millis;
 use cells::Keyspace;
-use redis::{Awaited, Kind, Said};
+use redis::{Awaited, BusyScript, Kind, Said};
 use wire::{Message, RequestId};
 
 /// The first byte of a rumour; questions that want an answer are JSON and never begin with it.
@@ -25,6 +25,9 @@ pub(crate) enum Rumour {
     Awaited(Awaited, Millis),
     /// Whoever waits for a key at the receiver may look again.
     Fed(Awaited),
+    /// A script of the sender has run for so many milliseconds that whatever needs its keys is
+    /// refused; with 0 it has ended.
+    Busy(BusyScript, Millis),
 }
 
 impl Rumour {
@@ -43,6 +46,9 @@ impl Rumour {
             Self::Said(Said { channel, payload, .. }) => (0, 0, 0, channel, payload.as_slice()),
             Self::Awaited((keyspace, key), since) => (2, keyspace.0, since.0, key, none),
             Self::Fed((keyspace, key)) => (3, keyspace.0, 0, key, none),
+            Self::Busy(BusyScript { name, command, is_function }, took) => {
+                (4, u32::from(*is_function), took.0, name, command.as_slice())
+            }
         };
         let size = u32::try_from(name.len()).expect("names are bounded by requests");
         let mut out = vec![RUMOUR, kind];
@@ -69,6 +75,11 @@ impl Rumour {
             1 => Some(Self::Said(Said { kind: Kind::Shard, channel: name, payload })),
             2 => Some(Self::Awaited(key, Millis(u64::from_le_bytes(*moment)))),
             3 => Some(Self::Fed(key)),
+            4 => {
+                let is_function = key.0.0 > 0;
+                let script = BusyScript { name, command: payload, is_function };
+                Some(Self::Busy(script, Millis(u64::from_le_bytes(*moment))))
+            }
             _ => None,
         }
     }
@@ -87,6 +98,10 @@ mod tests {
             Rumour::Said(Said { kind: Kind::Shard, channel, payload: Vec::new() }),
             Rumour::Awaited(key.clone(), Millis(7)),
             Rumour::Fed(key),
+            Rumour::Busy(
+                BusyScript { name: b"f".to_vec(), command: b"fcall f".to_vec(), is_function: true },
+                Millis(8),
+            ),
         ];
         for rumour in all {
             let bytes = rumour.encode();

@@ -248,6 +248,7 @@ impl State {
                 | Question::ChangeUsers(_)
                 | Question::AwaitConverged(_)
                 | Question::ChangeConsistency { .. }
+                | Question::EndScript { .. }
                 | Question::Trace { .. }
                 | Question::Password { .. }),
             ) => {

@@ -81,6 +81,7 @@ impl Accounts {
             | Question::Last
             | Question::AwaitConverged(_)
             | Question::ChangeConsistency { .. }
+            | Question::EndScript { .. }
             | Question::Members(_)
             | Question::AdoptToken(_) => Answer::Refused("ERR nobody to ask".into()),
         }

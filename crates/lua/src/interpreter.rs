@@ -1,0 +1,261 @@
+//! The interpreter from outside: what goes into its stack, and what comes out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use corosensei::stack::DefaultStack;
+use corosensei::{Coroutine, CoroutineResult};
+use resp::Protocol;
+
+use crate::header::{read_library, read_script};
+use crate::{Flags, Function, Library, Problem, Run, Sha, world};
+
+/// Room for the deepest recursion that Lua allows; only what is used takes memory.
+const STACK_SIZE: usize = 32 * 1024 * 1024;
+
+/// Compiled scripts that are kept.
+const SCRIPTS_COUNT_MAX: usize = 10_000;
+
+/// What a running script needs next.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The reply to a command: go on with [`Interpreter::answer`].
+    Called {
+        /// The command's words.
+        words: Vec<Vec<u8>>,
+        /// How the reply is to be written.
+        protocol: Protocol,
+    },
+    /// Whether its user may run a command: go on with [`Interpreter::answer`] and `:1`, `:0` or an
+    /// error.
+    Asked(Vec<Vec<u8>>),
+    /// A line in the log: go on with [`Interpreter::go_on`].
+    Logged {
+        /// 0 for debugging to 3 for warnings.
+        level: u8,
+        /// The line.
+        text: Vec<u8>,
+    },
+    /// Nothing; it has run for a while: go on with [`Interpreter::go_on`] or
+    /// [`Interpreter::kill`].
+    Paused,
+    /// Nothing more: this is its reply.
+    Done(Vec<u8>),
+}
+
+/// What goes in.
+pub(crate) enum Input {
+    Compile { sha: Sha, code: Vec<u8> },
+    Load { name: String, code: Vec<u8>, taken: BTreeSet<String> },
+    Unload(String),
+    Run(Run),
+    Answer(Vec<u8>),
+    GoOn,
+    Kill(&'static str),
+    End,
+}
+
+/// What comes out.
+pub(crate) enum Output {
+    Step(Step),
+    Compiled(Result<(), Problem>),
+    Loaded(Result<Vec<Function>, Problem>),
+    Unloaded,
+}
+
+/// Runs scripts, one at a time.
+#[derive(Default)]
+pub struct Interpreter {
+    /// Made when it is first needed.
+    stack: Option<Coroutine<Input, Output, ()>>,
+    scripts: BTreeMap<Sha, Option<Flags>>,
+    libraries: BTreeMap<String, Library>,
+    is_running: bool,
+}
+
+impl fmt::Debug for Interpreter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Interpreter").field("is_running", &self.is_running).finish_non_exhaustive()
+    }
+}
+
+impl Interpreter {
+    /// Compiles a script.
+    ///
+    /// # Errors
+    /// The script is none, and why.
+    pub fn compile(&mut self, sha: &Sha, body: &[u8]) -> Result<(), Problem> {
+        if self.scripts.contains_key(sha) {
+            return Ok(());
+        }
+        let (flags, code) = read_script(body)?;
+        if self.scripts.len() >= SCRIPTS_COUNT_MAX {
+            // Whoever needs one again has its text.
+            self.forget_scripts();
+        }
+        match self.resume(Input::Compile { sha: sha.clone(), code: code.to_vec() }) {
+            Output::Compiled(done) => done?,
+            _ => return Err(BROKEN.into()),
+        }
+        self.scripts.insert(sha.clone(), flags);
+        Ok(())
+    }
+
+    /// The flags of a compiled script, if it has a first line; nothing when it is not compiled.
+    #[must_use]
+    pub fn script(&self, sha: &Sha) -> Option<Option<Flags>> {
+        self.scripts.get(sha).copied()
+    }
+
+    /// Loads a library in the place of one with its name, and returns that name; `is_late` says
+    /// when that has taken too long.
+    ///
+    /// # Errors
+    /// The library is none, or has a function that another one has. Nothing has changed.
+    pub fn load(
+        &mut self,
+        body: &[u8],
+        is_replaced: bool,
+        mut is_late: impl FnMut() -> bool,
+    ) -> Result<String, Problem> {
+        let (name, code) = read_library(body)?;
+        if !is_replaced && self.libraries.contains_key(&name) {
+            return Err(format!("Library '{name}' already exists").into());
+        }
+        let others = self.libraries.iter().filter(|(other, _)| **other != name);
+        let taken = others.flat_map(|(_, library)| &library.functions);
+        let taken = taken.map(|function| function.name.to_ascii_lowercase()).collect();
+        let mut output = self.resume(Input::Load { name: name.clone(), code: code.into(), taken });
+        while matches!(output, Output::Step(Step::Paused | Step::Logged { .. })) {
+            output = if is_late() {
+                self.resume(Input::Kill("FUNCTION LOAD timeout"))
+            } else {
+                self.resume(Input::GoOn)
+            };
+        }
+        let Output::Loaded(loaded) = output else { return Err(BROKEN.into()) };
+        let functions = loaded?;
+        self.libraries.insert(name.clone(), Library { code: body.to_vec(), functions });
+        Ok(name)
+    }
+
+    /// Forgets a library; says whether it was there.
+    pub fn unload(&mut self, name: &str) -> bool {
+        let is_known = self.libraries.remove(name).is_some();
+        if is_known {
+            self.resume(Input::Unload(name.to_owned()));
+        }
+        is_known
+    }
+
+    /// The libraries by name.
+    #[must_use]
+    pub const fn libraries(&self) -> &BTreeMap<String, Library> {
+        &self.libraries
+    }
+
+    /// Finds a function by its name, in any case.
+    #[must_use]
+    pub fn function(&self, name: &str) -> Option<&Function> {
+        let mut all = self.libraries.values().flat_map(|library| &library.functions);
+        all.find(|function| function.name.eq_ignore_ascii_case(name))
+    }
+
+    /// Finds the library of a function.
+    #[must_use]
+    pub fn library_of(&self, name: &str) -> Option<&Library> {
+        let has = |function: &Function| function.name.eq_ignore_ascii_case(name);
+        self.libraries.values().find(|library| library.functions.iter().any(has))
+    }
+
+    /// Begins to run something that was compiled or loaded.
+    ///
+    /// # Panics
+    /// Another script is running.
+    pub fn begin(&mut self, run: Run) -> Step {
+        assert!(!self.is_running, "one script runs at a time");
+        self.is_running = true;
+        self.step(Input::Run(run))
+    }
+
+    /// Gives a script the reply to what it has called or asked.
+    pub fn answer(&mut self, reply: Vec<u8>) -> Step {
+        self.step(Input::Answer(reply))
+    }
+
+    /// Lets a script run on.
+    pub fn go_on(&mut self) -> Step {
+        self.step(Input::GoOn)
+    }
+
+    /// Ends a script with an error, whatever it does to prevent that.
+    pub fn kill(&mut self, why: &'static str) -> Step {
+        self.step(Input::Kill(why))
+    }
+
+    fn step(&mut self, input: Input) -> Step {
+        let step = match self.resume(input) {
+            Output::Step(step) => step,
+            _ => Step::Done(format!("-ERR {BROKEN}\r\n").into_bytes()),
+        };
+        self.is_running = !matches!(step, Step::Done(_));
+        step
+    }
+
+    fn resume(&mut self, input: Input) -> Output {
+        let stack = self.stack.get_or_insert_with(|| {
+            let stack = DefaultStack::new(STACK_SIZE).expect("there is room for another stack");
+            Coroutine::with_stack(stack, world::live)
+        });
+        match stack.resume(input) {
+            CoroutineResult::Yield(output) => output,
+            CoroutineResult::Return(()) => {
+                self.stack = None;
+                self.scripts.clear();
+                self.libraries.clear();
+                Output::Unloaded
+            }
+        }
+    }
+
+    /// How many scripts are compiled.
+    #[must_use]
+    pub fn scripts_count(&self) -> usize {
+        self.scripts.len()
+    }
+
+    /// Starts anew without scripts; libraries are loaded again.
+    ///
+    /// # Panics
+    /// A script is running.
+    pub fn forget_scripts(&mut self) {
+        assert!(!self.is_running, "a script still runs");
+        if self.scripts.is_empty() {
+            return;
+        }
+        let libraries = std::mem::take(&mut self.libraries);
+        self.resume(Input::End);
+        for library in libraries.into_values() {
+            self.load(&library.code, true, || false).expect("it was loaded before");
+        }
+    }
+}
+
+/// What is said when the interpreter itself has failed; the next script has a new one.
+const BROKEN: &str = "the interpreter has failed";
+
+/// Nothing is left on the stack that would have to be unwound.
+impl Drop for Interpreter {
+    fn drop(&mut self) {
+        if self.stack.is_none() {
+            return;
+        }
+        let mut step = Step::Paused;
+        while self.is_running && !matches!(step, Step::Done(_)) {
+            step = self.kill("the node stops");
+        }
+        if self.stack.is_some() {
+            self.resume(Input::End);
+        }
+    }
+}

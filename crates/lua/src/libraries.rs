@@ -1,0 +1,114 @@
+//! The libraries that Redis gives to scripts besides Lua's own.
+
+mod binary;
+mod bits;
+mod json;
+mod message_pack;
+mod patterns;
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use mlua::{BString, FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue, Table};
+
+pub(crate) use json::Settings as JsonSettings;
+
+/// How deep tables and texts may be nested that a library walks through.
+const DEPTH_MAX: usize = 1000;
+
+/// Why a function did not do what it was asked.
+#[derive(Debug)]
+pub(crate) enum Refused {
+    /// The script gets this as an error.
+    Text(String),
+    /// The script gets this as an error of a command, with its code.
+    Reply(String),
+    /// Lua itself failed, for want of memory.
+    Lua(mlua::Error),
+}
+
+impl From<mlua::Error> for Refused {
+    fn from(error: mlua::Error) -> Self {
+        Self::Lua(error)
+    }
+}
+
+impl From<&str> for Refused {
+    fn from(text: &str) -> Self {
+        Self::Text(text.into())
+    }
+}
+
+/// The last error that was raised from here: `prelude.lua` makes a plain one of it.
+#[derive(Debug, Default)]
+pub(crate) struct Raised(pub(crate) Option<(BString, Shape)>);
+
+/// How an error looks to a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shape {
+    /// A text with the place where it was raised.
+    Text,
+    /// A table, as commands have them.
+    Reply,
+}
+
+/// Raises an error.
+pub(crate) fn raise(lua: &Lua, text: &[u8], shape: Shape) -> mlua::Error {
+    let mut shown = Vec::new();
+    if shape == Shape::Text {
+        let place = lua.inspect_stack(1, |caller| {
+            let source = caller.source().short_src.map(|source| source.to_string());
+            source.zip(caller.current_line())
+        });
+        if let Some((source, line)) = place.flatten().filter(|(source, _)| source != "prelude") {
+            shown.extend_from_slice(format!("{source}:{line}: ").as_bytes());
+        }
+    }
+    shown.extend_from_slice(text);
+    lua.set_app_data(Raised(Some((shown.into(), shape))));
+    mlua::Error::runtime("")
+}
+
+/// Makes a function that scripts may call.
+pub(crate) fn offer<A: FromLuaMulti, R: IntoLuaMulti>(
+    lua: &Lua,
+    function: impl Fn(&Lua, A) -> Result<R, Refused> + 'static,
+) -> mlua::Result<Function> {
+    lua.create_function(move |lua, args: MultiValue| {
+        let done = match A::from_lua_multi(args, lua) {
+            Ok(args) => function(lua, args),
+            Err(error) => Err(Refused::Text(format!("bad argument ({error})"))),
+        };
+        done.map_err(|refused| match refused {
+            Refused::Text(text) => raise(lua, text.as_bytes(), Shape::Text),
+            Refused::Reply(text) => raise(lua, text.as_bytes(), Shape::Reply),
+            Refused::Lua(error) => error,
+        })
+    })
+}
+
+/// Where the function is kept that asks whether a script may go on.
+pub(crate) const PAUSE: &str = "pause";
+
+/// Ends what is done when the script is to end.
+pub(crate) fn may_go_on(lua: &Lua) -> Result<(), Refused> {
+    match lua.named_registry_value::<Function>(PAUSE)?.call::<bool>(())? {
+        true => Ok(()),
+        false => Err("the script was ended".into()),
+    }
+}
+
+/// Makes the functions that replace those of Lua which match patterns.
+pub(crate) fn patterns(lua: &Lua) -> mlua::Result<Table> {
+    patterns::library(lua)
+}
+
+/// Makes the libraries: tables by name.
+pub(crate) fn all(lua: &Lua, json: &Rc<Cell<JsonSettings>>) -> mlua::Result<Table> {
+    let libraries = lua.create_table()?;
+    libraries.set("bit", bits::library(lua)?)?;
+    libraries.set("cjson", json::library(lua, json)?)?;
+    libraries.set("cmsgpack", message_pack::library(lua)?)?;
+    libraries.set("struct", binary::library(lua)?)?;
+    Ok(libraries)
+}

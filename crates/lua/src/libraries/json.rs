@@ -1,0 +1,165 @@
+//! `cjson`: JSON texts and Lua values.
+
+mod decoder;
+mod encoder;
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use mlua::{BString, Function, Lua, Table, Value, Variadic};
+
+use super::{DEPTH_MAX, Refused, offer};
+
+/// How texts are written and read; a script may change that for itself.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Settings {
+    /// Whether arrays with many gaps become objects; else they are refused.
+    is_sparse_converted: bool,
+    /// More gaps than this many times the elements are many; never with 0.
+    sparse_ratio: i64,
+    /// Arrays up to this index have no gaps that count.
+    sparse_safe: i64,
+    encode_depth_max: i64,
+    decode_depth_max: i64,
+    number_precision: i64,
+    keeps_buffer: bool,
+    /// What becomes of numbers that JSON does not have.
+    odd_numbers: OddNumbers,
+    reads_odd_numbers: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OddNumbers {
+    Refused,
+    Written,
+    Null,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            is_sparse_converted: false,
+            sparse_ratio: 2,
+            sparse_safe: 10,
+            encode_depth_max: 1000,
+            decode_depth_max: 1000,
+            number_precision: 14,
+            keeps_buffer: true,
+            odd_numbers: OddNumbers::Refused,
+            reads_odd_numbers: true,
+        }
+    }
+}
+
+pub(super) fn library(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Table> {
+    let library = lua.create_table()?;
+    library.set("_NAME", "cjson")?;
+    library.set("_VERSION", "2.1.0")?;
+    let shared = Rc::clone(settings);
+    let encode = offer(lua, move |_, values: Variadic<Value>| {
+        let [value] = values.as_slice() else { return Err("expected 1 argument".into()) };
+        Ok(BString::from(encoder::encode(value, &shared.get())?))
+    })?;
+    library.set("encode", encode)?;
+    let shared = Rc::clone(settings);
+    let decode = offer(lua, move |lua, texts: Variadic<BString>| {
+        let [text] = texts.as_slice() else { return Err("expected 1 argument".into()) };
+        decoder::decode(lua, text, &shared.get())
+    })?;
+    library.set("decode", decode)?;
+    let number = |name: &str, most: i64, place: fn(&mut Settings) -> &mut i64| {
+        library.set(name, number_setting(lua, settings, most, place)?)
+    };
+    number("encode_max_depth", i64::from(i32::MAX), |all| &mut all.encode_depth_max)?;
+    number("decode_max_depth", i64::from(i32::MAX), |all| &mut all.decode_depth_max)?;
+    number("encode_number_precision", 14, |all| &mut all.number_precision)?;
+    let switch = |name: &str, place: fn(&mut Settings) -> &mut bool| {
+        let settings = Rc::clone(settings);
+        let set = offer(lua, move |_, wanted: Option<Value>| {
+            let mut all = settings.get();
+            if let Some(wanted) = wanted.filter(|wanted| !wanted.is_nil()) {
+                *place(&mut all) = switched(&wanted)?;
+            }
+            settings.set(all);
+            Ok(*place(&mut all))
+        })?;
+        library.set(name, set)
+    };
+    switch("encode_keep_buffer", |all| &mut all.keeps_buffer)?;
+    switch("decode_invalid_numbers", |all| &mut all.reads_odd_numbers)?;
+    library.set("encode_invalid_numbers", odd_numbers_setting(lua, settings)?)?;
+    library.set("encode_sparse_array", sparse_setting(lua, settings)?)?;
+    Ok(library)
+}
+
+/// A setting from 1 on, as a function that changes and returns it.
+fn number_setting(
+    lua: &Lua,
+    settings: &Rc<Cell<Settings>>,
+    most: i64,
+    place: fn(&mut Settings) -> &mut i64,
+) -> mlua::Result<Function> {
+    let settings = Rc::clone(settings);
+    offer(lua, move |_, wanted: Option<i64>| {
+        let mut all = settings.get();
+        if let Some(wanted) = wanted {
+            if !(1..=most).contains(&wanted) {
+                let text = format!("expected integer between 1 and {most}");
+                return Err(Refused::Text(text));
+            }
+            *place(&mut all) = wanted;
+        }
+        settings.set(all);
+        Ok(*place(&mut all))
+    })
+}
+
+fn odd_numbers_setting(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Function> {
+    let settings = Rc::clone(settings);
+    offer(lua, move |lua, wanted: Option<Value>| {
+        let mut all = settings.get();
+        if let Some(wanted) = wanted.filter(|wanted| !wanted.is_nil()) {
+            all.odd_numbers = match &wanted {
+                Value::String(text) if &*text.as_bytes() == b"null" => OddNumbers::Null,
+                other if switched(other)? => OddNumbers::Written,
+                _ => OddNumbers::Refused,
+            };
+        }
+        settings.set(all);
+        Ok(match all.odd_numbers {
+            OddNumbers::Null => Value::String(lua.create_string("null")?),
+            other => Value::Boolean(other == OddNumbers::Written),
+        })
+    })
+}
+
+fn sparse_setting(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Function> {
+    let settings = Rc::clone(settings);
+    offer(lua, move |_, (convert, ratio, safe): (Option<Value>, Option<i64>, Option<i64>)| {
+        let mut all = settings.get();
+        if let Some(convert) = convert.filter(|convert| !convert.is_nil()) {
+            all.is_sparse_converted = switched(&convert)?;
+        }
+        if ratio.into_iter().chain(safe).any(|value| value < 0) {
+            return Err("expected integer between 0 and 2147483647".into());
+        }
+        all.sparse_ratio = ratio.unwrap_or(all.sparse_ratio);
+        all.sparse_safe = safe.unwrap_or(all.sparse_safe);
+        settings.set(all);
+        Ok((all.is_sparse_converted, all.sparse_ratio, all.sparse_safe))
+    })
+}
+
+fn switched(value: &Value) -> Result<bool, Refused> {
+    match value {
+        Value::Boolean(value) => Ok(*value),
+        Value::String(text) if &*text.as_bytes() == b"on" => Ok(true),
+        Value::String(text) if &*text.as_bytes() == b"off" => Ok(false),
+        _ => Err("invalid option".into()),
+    }
+}
+
+/// How deep may be gone, whatever a script wants.
+fn depth_max(wanted: i64) -> usize {
+    usize::try_from(wanted).unwrap_or(DEPTH_MAX).min(DEPTH_MAX)
+}

@@ -1,0 +1,259 @@
+//! `cmsgpack`: MessagePack and Lua values.
+
+use mlua::{BString, Lua, MultiValue, Table, Value, Variadic};
+
+use super::{DEPTH_MAX, Refused, offer};
+
+/// Tables below this depth are written as nothing, so that one may hold itself.
+const WRITTEN_DEPTH_MAX: usize = 16;
+
+pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
+    let library = lua.create_table()?;
+    library.set("_NAME", "cmsgpack")?;
+    library.set("_VERSION", "lua-cmsgpack 0.4.0")?;
+    library.set("pack", offer(lua, |_, values: Variadic<Value>| pack(&values))?)?;
+    library.set("unpack", offer(lua, |lua, text: BString| unpack(lua, &text, None))?)?;
+    let one = offer(lua, |lua, (text, offset): (BString, Option<i64>)| {
+        unpack(lua, &text, Some((1, offset.unwrap_or(0))))
+    })?;
+    library.set("unpack_one", one)?;
+    let several = offer(lua, |lua, (text, limit, offset): (BString, i64, Option<i64>)| {
+        unpack(lua, &text, Some((limit, offset.unwrap_or(0))))
+    })?;
+    library.set("unpack_limit", several)?;
+    Ok(library)
+}
+
+fn pack(values: &[Value]) -> Result<BString, Refused> {
+    if values.is_empty() {
+        return Err("bad argument #0 to 'pack' (MessagePack pack needs input.)".into());
+    }
+    let mut out = Vec::new();
+    values.iter().try_for_each(|value| put(&mut out, value, 0))?;
+    Ok(out.into())
+}
+
+fn put(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<(), Refused> {
+    match value {
+        Value::Boolean(value) => out.push(if *value { 0xc3 } else { 0xc2 }),
+        Value::Integer(value) => put_integer(out, *value),
+        Value::Number(value) => put_number(out, *value),
+        Value::String(text) => put_text(out, &text.as_bytes()),
+        Value::Table(table) if depth < WRITTEN_DEPTH_MAX => put_table(out, table, depth)?,
+        _ => out.push(0xc0),
+    }
+    Ok(())
+}
+
+fn put_table(out: &mut Vec<u8>, table: &Table, depth: usize) -> Result<(), Refused> {
+    let (mut last, mut count, mut is_array) = (0.0_f64, 0_u32, true);
+    table.for_each(|key: Value, _: Value| {
+        let index = key.as_number().or(key.as_integer().map(|key| key as f64));
+        match index.filter(|index| index.fract() == 0.0 && *index >= 1.0) {
+            Some(index) => last = last.max(index),
+            None => is_array = false,
+        }
+        count += 1;
+        Ok(())
+    })?;
+    if is_array && last.total_cmp(&f64::from(count)).is_eq() {
+        put_header(out, (0x90, 0xdc), count);
+        for index in 1..=count {
+            put(out, &table.raw_get::<Value>(index)?, depth + 1)?;
+        }
+        return Ok(());
+    }
+    put_header(out, (0x80, 0xde), count);
+    for pair in table.pairs::<Value, Value>() {
+        let (key, value) = pair?;
+        put(out, &key, depth + 1)?;
+        put(out, &value, depth + 1)?;
+    }
+    Ok(())
+}
+
+/// Writes how many elements follow: in the first byte, or behind it in two or four.
+fn put_header(out: &mut Vec<u8>, (short, long): (u8, u8), count: u32) {
+    match (u8::try_from(count), u16::try_from(count)) {
+        (Ok(count @ 0..=15), _) => out.push(short | count),
+        (_, Ok(count)) => {
+            out.push(long);
+            out.extend_from_slice(&count.to_be_bytes());
+        }
+        _ => {
+            out.push(long + 1);
+            out.extend_from_slice(&count.to_be_bytes());
+        }
+    }
+}
+
+fn put_text(out: &mut Vec<u8>, text: &[u8]) {
+    let size = text.len();
+    match (u8::try_from(size), u16::try_from(size)) {
+        (Ok(size @ 0..=31), _) => out.push(0xa0 | size),
+        (Ok(size), _) => out.extend_from_slice(&[0xd9, size]),
+        (_, Ok(size)) => {
+            out.push(0xda);
+            out.extend_from_slice(&size.to_be_bytes());
+        }
+        _ => {
+            out.push(0xdb);
+            out.extend_from_slice(&u32::try_from(size).unwrap_or(u32::MAX).to_be_bytes());
+        }
+    }
+    out.extend_from_slice(text);
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "whether something is lost is asked")]
+fn put_number(out: &mut Vec<u8>, value: f64) {
+    let whole = value as i64;
+    if whole as f64 == value && whole != i64::MAX {
+        put_integer(out, whole);
+    } else if f64::from(value as f32) == value {
+        out.push(0xca);
+        out.extend_from_slice(&(value as f32).to_be_bytes());
+    } else {
+        out.push(0xcb);
+        out.extend_from_slice(&value.to_be_bytes());
+    }
+}
+
+/// Writes the shortest form. Signed ones are for negative numbers only.
+fn put_integer(out: &mut Vec<u8>, value: i64) {
+    let bytes = value.to_be_bytes();
+    let (code, size) = match value {
+        -32..=0x7f => {
+            out.push(bytes[7]);
+            return;
+        }
+        0x80..=0xff => (0xcc, 1),
+        0x100..=0xffff => (0xcd, 2),
+        0x1_0000..=0xffff_ffff => (0xce, 4),
+        0x1_0000_0000.. => (0xcf, 8),
+        -0x80..-32 => (0xd0, 1),
+        -0x8000..-0x80 => (0xd1, 2),
+        -0x8000_0000..-0x8000 => (0xd2, 4),
+        _ => (0xd3, 8),
+    };
+    out.push(code);
+    out.extend_from_slice(&bytes[8 - size..]);
+}
+
+/// Returns all values, or so many from an offset, and before them where the rest begins.
+fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue, Refused> {
+    let (limit, offset) = part.filter(|part| *part != (0, 0)).unwrap_or((i64::MAX, 0));
+    let size = text.len();
+    let Ok(start) = usize::try_from(offset).map(|start| start.min(size + 1)) else {
+        return Err(bad_part(offset, size));
+    };
+    if limit < 0 {
+        return Err(bad_part(offset, size));
+    }
+    let rest = text.get(start..).ok_or_else(|| {
+        Refused::Text(format!("Start offset {offset} greater than input length {size}."))
+    })?;
+    let mut reader = Reader { lua, rest };
+    let (mut values, mut count) = (Vec::new(), 0);
+    while !reader.rest.is_empty() && count < limit {
+        values.push(reader.value(0)?);
+        count += 1;
+    }
+    if part.is_some_and(|part| part != (0, 0)) {
+        let next = if reader.rest.is_empty() { -1.0 } else { (size - reader.rest.len()) as f64 };
+        values.insert(0, Value::Number(next));
+    }
+    Ok(MultiValue::from_vec(values))
+}
+
+fn bad_part(offset: i64, size: usize) -> Refused {
+    let text = format!("Invalid request to unpack with offset of {offset} and limit of {size}.");
+    Refused::Text(text)
+}
+
+struct Reader<'a> {
+    lua: &'a Lua,
+    rest: &'a [u8],
+}
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, size: usize) -> Result<&'a [u8], Refused> {
+        let (taken, rest) = self.rest.split_at_checked(size).ok_or("Missing bytes in input.")?;
+        self.rest = rest;
+        Ok(taken)
+    }
+
+    fn unsigned(&mut self, size: usize) -> Result<u64, Refused> {
+        Ok(self.take(size)?.iter().fold(0, |value, byte| value << 8 | u64::from(*byte)))
+    }
+
+    fn signed(&mut self, size: usize) -> Result<Value, Refused> {
+        let unused = 64 - 8 * size;
+        let value = (self.unsigned(size)? << unused).cast_signed() >> unused;
+        Ok(Value::Number(value as f64))
+    }
+
+    fn size(&mut self, size: usize) -> Result<usize, Refused> {
+        usize::try_from(self.unsigned(size)?).map_err(|_| "Missing bytes in input.".into())
+    }
+
+    fn text(&mut self, size: usize) -> Result<Value, Refused> {
+        Ok(Value::String(self.lua.create_string(self.take(size)?)?))
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Value, Refused> {
+        if depth > DEPTH_MAX {
+            return Err("Bad data format in input.".into());
+        }
+        let code = self.take(1)?[0];
+        match code {
+            0x00..=0x7f => Ok(Value::Number(f64::from(code))),
+            0x80..=0x8f => self.map(usize::from(code & 15), depth),
+            0x90..=0x9f => self.array(usize::from(code & 15), depth),
+            0xa0..=0xbf => self.text(usize::from(code & 31)),
+            0xc0 => Ok(Value::Nil),
+            0xc2 | 0xc3 => Ok(Value::Boolean(code == 0xc3)),
+            0xca => {
+                let bits = u32::try_from(self.unsigned(4)?).unwrap_or_default();
+                Ok(Value::Number(f64::from(f32::from_bits(bits))))
+            }
+            0xcb => Ok(Value::Number(f64::from_bits(self.unsigned(8)?))),
+            0xcc..=0xcf => Ok(Value::Number(self.unsigned(1 << (code - 0xcc))? as f64)),
+            0xd0..=0xd3 => self.signed(1 << (code - 0xd0)),
+            0xd9..=0xdb => {
+                let size = self.size(1 << (code - 0xd9))?;
+                self.text(size)
+            }
+            0xdc | 0xdd => {
+                let count = self.size(2 << (code - 0xdc))?;
+                self.array(count, depth)
+            }
+            0xde | 0xdf => {
+                let count = self.size(2 << (code - 0xde))?;
+                self.map(count, depth)
+            }
+            0xe0..=0xff => Ok(Value::Number(f64::from(code.cast_signed()))),
+            _ => Err("Bad data format in input.".into()),
+        }
+    }
+
+    fn array(&mut self, count: usize, depth: usize) -> Result<Value, Refused> {
+        let table = self.lua.create_table()?;
+        for index in 1..=count {
+            table.raw_set(index, self.value(depth + 1)?)?;
+        }
+        Ok(Value::Table(table))
+    }
+
+    fn map(&mut self, count: usize, depth: usize) -> Result<Value, Refused> {
+        let table = self.lua.create_table()?;
+        for _ in 0..count {
+            let (key, value) = (self.value(depth + 1)?, self.value(depth + 1)?);
+            let is_key = !key.is_nil() && !key.as_number().is_some_and(f64::is_nan);
+            if !is_key {
+                return Err("Bad data format in input.".into());
+            }
+            table.raw_set(key, value)?;
+        }
+        Ok(Value::Table(table))
+    }
+}

@@ -1,0 +1,184 @@
+//! `string.find`, `match`, `gmatch` and `gsub`, with the patterns of Lua 5.1.
+//!
+//! Lua's own functions may match for years without being asked whether they may go on, and recurse
+//! as deep as a pattern is long. These ask after so many steps, and have a bound.
+
+mod matcher;
+
+use mlua::{IntoLua, Lua, LuaString, MultiValue, Table, Value};
+
+use super::{Refused, offer};
+use matcher::{Capture, Matched, Matcher};
+
+pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
+    let library = lua.create_table()?;
+    let find = offer(lua, |lua, (text, pattern, start, is_plain): Search| {
+        let Some(found) = search(lua, (&text, &pattern), start, is_plain.unwrap_or(false))? else {
+            return Ok(MultiValue::from_vec(vec![Value::Nil]));
+        };
+        let mut values = vec![position(found.start + 1), position(found.end)];
+        values.extend(captures(lua, &text, &found)?);
+        Ok(MultiValue::from_vec(values))
+    })?;
+    library.set("find", find)?;
+    let matching = offer(lua, |lua, (text, pattern, start, _): Search| {
+        Ok(MultiValue::from_vec(match search(lua, (&text, &pattern), start, false)? {
+            Some(found) => captures_or_all(lua, &text, &found)?,
+            None => vec![Value::Nil],
+        }))
+    })?;
+    library.set("match", matching)?;
+    // Where a match begins and ends, and its captures, from so many bytes on.
+    let next =
+        offer(lua, |lua, (text, pattern, from, is_anchored): (_, LuaString, usize, bool)| {
+            let (text, pattern): (LuaString, _) = (text, pattern.as_bytes());
+            let pattern = if is_anchored { &pattern[1..] } else { &pattern[..] };
+            let found = first(lua, &text.as_bytes(), (pattern, is_anchored), from)?;
+            let Some(found) = found else { return Ok(MultiValue::new()) };
+            let mut values = vec![position(found.start), position(found.end)];
+            values.extend(captures_or_all(lua, &text, &found)?);
+            Ok(MultiValue::from_vec(values))
+        })?;
+    library.set("next", next)?;
+    library.set("replace", offer(lua, replace)?)?;
+    Ok(library)
+}
+
+/// Text, pattern, where to begin, and whether the pattern is plain text.
+type Search = (LuaString, LuaString, Option<f64>, Option<bool>);
+
+/// A text and a pattern.
+type Pair<'a> = (&'a LuaString, &'a LuaString);
+
+fn search(
+    lua: &Lua,
+    (text, pattern): Pair<'_>,
+    start: Option<f64>,
+    is_plain: bool,
+) -> Result<Option<Matched>, Refused> {
+    let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
+    let from = offset(start.unwrap_or(1.0), text.len());
+    if is_plain || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte)) {
+        let found = memchr::memmem::find(&text[from..], &pattern);
+        return Ok(found.map(|at| Matched {
+            start: from + at,
+            end: from + at + pattern.len(),
+            captures: Vec::new(),
+        }));
+    }
+    match pattern.strip_prefix(b"^") {
+        Some(rest) => first(lua, &text, (rest, true), from),
+        None => first(lua, &text, (&pattern, false), from),
+    }
+}
+
+/// Turns a position that counts from 1, or from the end when it is negative, into an offset.
+#[expect(clippy::cast_possible_truncation, reason = "what is beyond the text is cut off")]
+#[expect(clippy::cast_sign_loss, reason = "it is not negative")]
+fn offset(start: f64, size: usize) -> usize {
+    let start = if start < 0.0 { size as f64 + start } else { start - 1.0 };
+    (start.max(0.0) as usize).min(size)
+}
+
+/// The first match from an offset on; an anchored one begins there.
+fn first(
+    lua: &Lua,
+    text: &[u8],
+    (pattern, is_anchored): (&[u8], bool),
+    from: usize,
+) -> Result<Option<Matched>, Refused> {
+    let mut matcher = Matcher::new(lua, text, pattern);
+    let last = if is_anchored { from } else { text.len() };
+    for start in from..=last {
+        if let Some(found) = matcher.matches(start)? {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+fn position(at: usize) -> Value {
+    Value::Number(at as f64)
+}
+
+fn captures(lua: &Lua, text: &LuaString, found: &Matched) -> Result<Vec<Value>, Refused> {
+    let text = text.as_bytes();
+    let value = |capture: &Capture| match capture {
+        Capture::Position(at) => Ok(position(at + 1)),
+        Capture::Text(start, end) => lua.create_string(&text[*start..*end])?.into_lua(lua),
+        Capture::Open(_) => unreachable!("a match has closed its captures"),
+    };
+    Ok(found.captures.iter().map(value).collect::<mlua::Result<_>>()?)
+}
+
+fn captures_or_all(lua: &Lua, text: &LuaString, found: &Matched) -> Result<Vec<Value>, Refused> {
+    if found.captures.is_empty() {
+        let all = lua.create_string(&text.as_bytes()[found.start..found.end])?;
+        return Ok(vec![Value::String(all)]);
+    }
+    captures(lua, text, found)
+}
+
+/// Replaces matches by a text in which `%0` to `%9` stand for what was matched.
+fn replace(
+    lua: &Lua,
+    (text, pattern, by, limit): (LuaString, LuaString, LuaString, Option<f64>),
+) -> Result<(LuaString, f64), Refused> {
+    let (text, pattern, by) = (text.as_bytes(), pattern.as_bytes(), by.as_bytes());
+    let anchored = pattern.strip_prefix(b"^");
+    let mut matcher = Matcher::new(lua, &text, anchored.unwrap_or(&pattern));
+    let (mut out, mut at, mut count) = (Vec::with_capacity(text.len()), 0, 0.0);
+    while limit.is_none_or(|limit| count < limit) {
+        let found = matcher.matches(at)?;
+        if let Some(found) = &found {
+            count += 1.0;
+            put_replacement(&mut out, &text, &by, found)?;
+        }
+        match found.filter(|found| found.end > at) {
+            Some(found) => at = found.end,
+            None if at < text.len() => {
+                out.push(text[at]);
+                at += 1;
+            }
+            None => break,
+        }
+        if anchored.is_some() {
+            break;
+        }
+    }
+    out.extend_from_slice(text.get(at..).unwrap_or_default());
+    Ok((lua.create_string(out)?, count))
+}
+
+fn put_replacement(
+    out: &mut Vec<u8>,
+    text: &[u8],
+    by: &[u8],
+    found: &Matched,
+) -> Result<(), Refused> {
+    let mut bytes = by.iter();
+    while let Some(byte) = bytes.next() {
+        if *byte != b'%' {
+            out.push(*byte);
+            continue;
+        }
+        let Some(digit) = bytes.next() else {
+            return Err("invalid use of '%' in replacement".into());
+        };
+        if !digit.is_ascii_digit() {
+            out.push(*digit);
+            continue;
+        }
+        let index = usize::from(digit - b'0');
+        match index.checked_sub(1).map(|index| found.captures.get(index)) {
+            None => out.extend_from_slice(&text[found.start..found.end]),
+            Some(None) if index == 1 => out.extend_from_slice(&text[found.start..found.end]),
+            Some(Some(Capture::Text(start, end))) => out.extend_from_slice(&text[*start..*end]),
+            Some(Some(Capture::Position(at))) => {
+                out.extend_from_slice((at + 1).to_string().as_bytes());
+            }
+            Some(_) => return Err("invalid capture index".into()),
+        }
+    }
+    Ok(())
+}

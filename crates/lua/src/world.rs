@@ -1,0 +1,480 @@
+//! What lives on the stack of scripts: Lua's state, and the functions by which scripts reach out.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+
+use corosensei::Yielder;
+use mlua::chunk::ChunkMode;
+use mlua::{
+    BString, Function as LuaFunction, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Table,
+    Value, VmState,
+};
+use resp::{Protocol, Writer};
+
+use crate::header::check_name;
+use crate::interpreter::{Input, Output, Step};
+use crate::libraries::{self, JsonSettings, PAUSE, Raised, Refused, Shape, offer, raise};
+use crate::number::whole;
+use crate::replies::{self, Answer};
+use crate::{Callee, Flags, Function, Problem, Run, Sha};
+
+/// After so many instructions a script asks whether it may go on.
+const INSTRUCTIONS_COUNT: u32 = 100_000;
+
+/// Memory of all scripts together, while one runs: what is done for it between has no bound, so that
+/// it takes less care.
+const MEMORY_MAX: usize = 256 * 1024 * 1024;
+
+/// The version of Redis whose interface this is.
+const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
+
+type Door<'a> = &'a Yielder<Input, Output>;
+
+/// What functions of scripts change, and whoever runs them reads.
+struct Shared {
+    json: Rc<Cell<JsonSettings>>,
+    rng: RefCell<fastrand::Rng>,
+    protocol: Cell<Protocol>,
+    /// Why the script that runs is to end.
+    killed: Cell<Option<&'static str>>,
+    registered: RefCell<Vec<(Function, LuaFunction)>>,
+}
+
+/// Does what is asked until the end.
+pub(crate) fn live(door: Door<'_>, first: Input) {
+    let lived = catch_unwind(AssertUnwindSafe(|| try_live(door, first)));
+    // Whoever looked after this finds it gone, and starts anew.
+    drop(lived);
+}
+
+fn try_live(door: Door<'_>, first: Input) -> mlua::Result<()> {
+    let options = LuaOptions::new().catch_rust_panics(false);
+    let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, options)?;
+    let shared = Rc::new(Shared {
+        json: Rc::default(),
+        rng: RefCell::new(fastrand::Rng::with_seed(0)),
+        protocol: Cell::new(Protocol::Resp2),
+        killed: Cell::new(None),
+        registered: RefCell::default(),
+    });
+    lua.scope(|scope| {
+        let host = host(&lua, &shared)?;
+        let redis: Table = host.get("redis")?;
+        let may_fail = scope.create_function(|lua, args: MultiValue| {
+            match call(door, lua, &shared, &args)? {
+                Answer::Value(value) => Ok(value),
+                Answer::Status(text) => table_of(lua, "ok", &text),
+                Answer::Error(text) => Err(raise(lua, &text, Shape::Reply)),
+            }
+        })?;
+        redis.set("call", may_fail)?;
+        let returning = scope.create_function(|lua, args: MultiValue| {
+            match call(door, lua, &shared, &args)? {
+                Answer::Value(value) => Ok(value),
+                Answer::Status(text) => table_of(lua, "ok", &text),
+                Answer::Error(text) => table_of(lua, "err", &text),
+            }
+        })?;
+        redis.set("pcall", returning)?;
+        redis
+            .set("acl_check_cmd", scope.create_function(|lua, args| may_run(door, lua, &args))?)?;
+        redis.set("log", scope.create_function(|lua, args| log(door, lua, &args))?)?;
+        let pause = scope.create_function(|lua, ()| {
+            if let Input::Kill(why) = door.suspend(Output::Step(Step::Paused)) {
+                kill(lua, &shared, why)?;
+            }
+            Ok(shared.killed.get().is_none())
+        })?;
+        lua.set_named_registry_value(PAUSE, pause)?;
+        let world = World::new(&lua, Rc::clone(&shared), &host)?;
+        world.live(door, first)
+    })
+}
+
+/// Ends the script that runs: from now on every instruction is an error, so that none is caught.
+fn kill(lua: &Lua, shared: &Rc<Shared>, why: &'static str) -> mlua::Result<()> {
+    shared.killed.set(Some(why));
+    watch(lua, shared, 1)
+}
+
+/// Has scripts ask after so many instructions whether they may go on.
+fn watch(lua: &Lua, shared: &Rc<Shared>, count: u32) -> mlua::Result<()> {
+    let shared = Rc::clone(shared);
+    lua.set_global_hook(HookTriggers::new().every_nth_instruction(count), move |lua, _| {
+        if shared.killed.get().is_none() {
+            lua.named_registry_value::<LuaFunction>(PAUSE)?.call::<bool>(())?;
+        }
+        match shared.killed.get() {
+            Some(why) => Err(mlua::Error::runtime(why)),
+            None => Ok(VmState::Continue),
+        }
+    })
+}
+
+fn table_of(lua: &Lua, name: &str, text: &[u8]) -> mlua::Result<Value> {
+    let table = lua.create_table_with_capacity(0, 1)?;
+    table.raw_set(name, lua.create_string(text)?)?;
+    Ok(Value::Table(table))
+}
+
+/// Hands out a command that a script calls.
+fn call(door: Door<'_>, lua: &Lua, shared: &Rc<Shared>, args: &MultiValue) -> mlua::Result<Answer> {
+    let words = match words(args) {
+        Ok(words) => words,
+        Err(problem) => return Ok(Answer::Error(problem.into())),
+    };
+    let protocol = shared.protocol.get();
+    match door.suspend(Output::Step(Step::Called { words, protocol })) {
+        Input::Answer(reply) => {
+            lua.set_memory_limit(0)?;
+            let answer = replies::read(lua, &reply, protocol);
+            lua.set_memory_limit(MEMORY_MAX)?;
+            answer
+        }
+        Input::Kill(why) => {
+            kill(lua, shared, why)?;
+            Ok(Answer::Error(why.into()))
+        }
+        _ => Ok(Answer::Error("ERR the command was not answered".into())),
+    }
+}
+
+fn words(args: &MultiValue) -> Result<Vec<Vec<u8>>, &'static str> {
+    if args.is_empty() {
+        return Err("ERR Please specify at least one argument for this redis lib call");
+    }
+    let words = args.iter().map(replies::argument).collect::<Option<_>>();
+    words.ok_or("ERR Lua redis lib command arguments must be strings or integers")
+}
+
+/// Whether the user of a script may run a command.
+fn may_run(door: Door<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<bool> {
+    let words = words(args).map_err(|text| raise(lua, text.as_bytes(), Shape::Reply))?;
+    match door.suspend(Output::Step(Step::Asked(words))) {
+        Input::Answer(reply) if reply.starts_with(b":") => Ok(reply.starts_with(b":1")),
+        Input::Answer(reply) => {
+            let text = reply.strip_prefix(b"-").unwrap_or(&reply).trim_ascii();
+            Err(raise(lua, text, Shape::Reply))
+        }
+        _ => Err(raise(lua, b"ERR the question was not answered", Shape::Reply)),
+    }
+}
+
+fn log(door: Door<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<()> {
+    let refused = |text: &str| Err(raise(lua, text.as_bytes(), Shape::Reply));
+    if args.len() < 2 {
+        return refused("ERR redis.log() requires two arguments or more.");
+    }
+    let level =
+        args.front().and_then(|level| level.as_integer().or_else(|| level.as_number().map(whole)));
+    let Some(level) = level else {
+        return refused("ERR First argument must be a number (log level).");
+    };
+    let Some(level) = u8::try_from(level).ok().filter(|level| *level <= 3) else {
+        return refused("ERR Invalid debug level.");
+    };
+    let words: Vec<Vec<u8>> = args.iter().skip(1).filter_map(replies::argument).collect();
+    door.suspend(Output::Step(Step::Logged { level, text: words.join(&b' ') }));
+    Ok(())
+}
+
+/// The functions that `prelude.lua` needs, but for those that leave the stack.
+fn host(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
+    let host = lua.create_table()?;
+    host.set("libraries", libraries::all(lua, &shared.json)?)?;
+    host.set("patterns", libraries::patterns(lua)?)?;
+    host.set("null", Value::NULL)?;
+    host.set("version", VERSION.0)?;
+    host.set("version_number", VERSION.1)?;
+    // Levels count from this function on; scripts are what has their names.
+    let place = lua.create_function(|lua, ()| {
+        for level in 1..16 {
+            let found = lua.inspect_stack(level, |frame| {
+                let source = frame.source().source.map(|source| source.to_string());
+                (source.unwrap_or_default(), frame.current_line())
+            });
+            if let Some((source, Some(line))) = found
+                && source.starts_with("@user_")
+            {
+                return Ok((Some(source), Some(line)));
+            }
+        }
+        Ok((None, None))
+    })?;
+    host.set("place", place)?;
+    let chance = Rc::clone(shared);
+    host.set("random", lua.create_function(move |_, ()| Ok(chance.rng.borrow_mut().f64()))?)?;
+    let chance = Rc::clone(shared);
+    let seed = offer(lua, move |_, seed: f64| {
+        chance.rng.borrow_mut().seed(seed.to_bits());
+        Ok(())
+    })?;
+    host.set("seed", seed)?;
+    let raised = lua.create_function(|lua, ()| {
+        let raised = lua.remove_app_data::<Raised>().and_then(|raised| raised.0);
+        Ok(raised.map(|(text, shape)| (text, shape == Shape::Reply)).unzip())
+    })?;
+    host.set("raised", raised)?;
+    host.set("redis", redis_functions(lua, shared)?)?;
+    let register = {
+        let shared = Rc::clone(shared);
+        lua.create_function(move |_, args| Ok(register(&shared, args).err()))?
+    };
+    host.set("register", register)?;
+    Ok(host)
+}
+
+/// The functions of `redis` that call no command.
+fn redis_functions(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
+    let redis = lua.create_table()?;
+    let spoken = Rc::clone(shared);
+    let set_protocol = offer(lua, move |_, args: MultiValue| {
+        let [version] = args.iter().collect::<Vec<_>>()[..] else {
+            return Err(Refused::Reply("ERR redis.setresp() requires one argument.".into()));
+        };
+        spoken.protocol.set(match version.as_integer() {
+            Some(2) => Protocol::Resp2,
+            Some(3) => Protocol::Resp3,
+            _ => return Err(Refused::Reply("ERR RESP version must be 2 or 3.".into())),
+        });
+        Ok(())
+    })?;
+    redis.set("setresp", set_protocol)?;
+    let sha1hex = offer(lua, |_, args: MultiValue| {
+        let [text] = args.iter().collect::<Vec<_>>()[..] else {
+            return Err(Refused::Reply("ERR wrong number of arguments".into()));
+        };
+        let text = replies::argument(text).unwrap_or_default();
+        Ok(Sha::of(&text).as_str().to_owned())
+    })?;
+    redis.set("sha1hex", sha1hex)?;
+    // Whatever a script writes is replicated, so this only looks right.
+    let set_replicated = offer(lua, |_, args: MultiValue| {
+        let [flags] = args.iter().collect::<Vec<_>>()[..] else {
+            return Err(Refused::Reply("ERR redis.set_repl() requires two arguments.".into()));
+        };
+        if !flags.as_integer().is_some_and(|flags| (0..4).contains(&flags)) {
+            let text = "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or \
+                        REPL_NONE.";
+            return Err(Refused::Reply(text.into()));
+        }
+        Ok(())
+    })?;
+    redis.set("set_repl", set_replicated)?;
+    Ok(redis)
+}
+
+/// A function that a library registers: name, function, description and flags.
+type Registered = (BString, LuaFunction, Option<BString>, Vec<String>);
+
+fn register(
+    shared: &Shared,
+    (name, callback, description, names): Registered,
+) -> Result<(), String> {
+    let name = String::from_utf8_lossy(&name).into_owned();
+    check_name(&name)?;
+    let mut flags = Flags::default();
+    if !names.iter().all(|name| flags.set(name)) {
+        return Err("unknown flag given".into());
+    }
+    let mut registered = shared.registered.borrow_mut();
+    if registered.iter().any(|(other, _)| other.name.eq_ignore_ascii_case(&name)) {
+        return Err("Function already exists in the library".into());
+    }
+    let description = description.map(|text| String::from_utf8_lossy(&text).into_owned());
+    registered.push((Function { name, description, flags }, callback));
+    Ok(())
+}
+
+/// Scripts and functions that may run.
+struct World<'a> {
+    lua: &'a Lua,
+    shared: Rc<Shared>,
+    scripts: BTreeMap<Sha, LuaFunction>,
+    /// By library and name in small letters.
+    functions: BTreeMap<String, BTreeMap<String, LuaFunction>>,
+    script_globals: Table,
+    function_globals: Table,
+    run_script: LuaFunction,
+    run_function: LuaFunction,
+    load: LuaFunction,
+}
+
+impl<'a> World<'a> {
+    fn new(lua: &'a Lua, shared: Rc<Shared>, host: &Table) -> mlua::Result<Self> {
+        let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
+        let made: Table = prelude.call(host)?;
+        let script_globals: Table = made.get("scripts")?;
+        lua.set_globals(script_globals.clone())?;
+        watch(lua, &shared, INSTRUCTIONS_COUNT)?;
+        Ok(Self {
+            lua,
+            shared,
+            scripts: BTreeMap::new(),
+            functions: BTreeMap::new(),
+            script_globals,
+            function_globals: made.get("functions")?,
+            run_script: made.get("run_script")?,
+            run_function: made.get("run_function")?,
+            load: made.get("load")?,
+        })
+    }
+
+    fn live(mut self, door: Door<'_>, first: Input) -> mlua::Result<()> {
+        let mut input = first;
+        loop {
+            let output = match input {
+                Input::Compile { sha, code } => Output::Compiled(self.compile(sha, &code)),
+                Input::Load { name, code, taken } => {
+                    Output::Loaded(self.load_library(name, &code, &taken))
+                }
+                Input::Unload(name) => {
+                    self.functions.remove(&name);
+                    Output::Unloaded
+                }
+                Input::Run(run) => Output::Step(Step::Done(self.run(run)?)),
+                Input::End => return Ok(()),
+                Input::Answer(_) | Input::GoOn | Input::Kill(_) => Output::Unloaded,
+            };
+            input = door.suspend(output);
+        }
+    }
+
+    fn function_of(&self, code: &[u8], name: &str, globals: &Table) -> Result<LuaFunction, String> {
+        let chunk = self.lua.load(code).set_name(name).set_environment(globals.clone());
+        chunk.set_mode(ChunkMode::Text).into_function().map_err(|error| match error {
+            mlua::Error::SyntaxError { message, .. } => message,
+            other => other.to_string(),
+        })
+    }
+
+    fn compile(&mut self, sha: Sha, code: &[u8]) -> Result<(), Problem> {
+        let compiled = self.function_of(code, "@user_script", &self.script_globals);
+        let script = compiled
+            .map_err(|problem| format!("Error compiling script (new function): {problem}"))?;
+        self.scripts.insert(sha, script);
+        Ok(())
+    }
+
+    fn load_library(
+        &mut self,
+        name: String,
+        code: &[u8],
+        taken: &BTreeSet<String>,
+    ) -> Result<Vec<Function>, Problem> {
+        let library = self.function_of(code, "@user_function", &self.function_globals);
+        let library = library.map_err(|problem| format!("Error compiling function: {problem}"))?;
+        self.shared.registered.borrow_mut().clear();
+        let bounded = self.lua.set_memory_limit(MEMORY_MAX);
+        let done = bounded.and_then(|_| self.load.call::<Option<BString>>(library));
+        self.lua.set_memory_limit(0).map_err(|error| error.to_string())?;
+        let killed = self.revive().map_err(|error| error.to_string())?;
+        let problem = match (killed, done) {
+            (Some(why), _) => Some(why.to_owned()),
+            (None, Ok(problem)) => {
+                problem.map(|problem| String::from_utf8_lossy(&problem).into_owned())
+            }
+            (None, Err(error)) => Some(error.to_string()),
+        };
+        if let Some(problem) = problem {
+            return Err(format!("Error registering functions: {problem}").into());
+        }
+        let mut registered = self.shared.registered.take();
+        registered.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
+        if registered.is_empty() {
+            return Err("No functions registered".into());
+        }
+        let names = registered.iter().map(|(function, _)| &function.name);
+        if let Some(name) = names.clone().find(|name| taken.contains(&name.to_ascii_lowercase())) {
+            return Err(format!("Function {name} already exists").into());
+        }
+        let (functions, callbacks): (Vec<Function>, Vec<LuaFunction>) =
+            registered.into_iter().unzip();
+        let names = functions.iter().map(|function| function.name.to_ascii_lowercase());
+        self.functions.insert(name, names.zip(callbacks).collect());
+        Ok(functions)
+    }
+
+    /// Lets the next script run after one was ended; says why that was.
+    fn revive(&self) -> mlua::Result<Option<&'static str>> {
+        let killed = self.shared.killed.take();
+        if killed.is_some() {
+            watch(self.lua, &self.shared, INSTRUCTIONS_COUNT)?;
+        }
+        Ok(killed)
+    }
+
+    /// Runs a script to its end and returns its reply.
+    fn run(&self, run: Run) -> mlua::Result<Vec<u8>> {
+        let Run { callee, keys, arguments, protocol, seed } = run;
+        self.shared.json.take();
+        self.shared.rng.borrow_mut().seed(seed);
+        self.shared.protocol.set(Protocol::Resp2);
+        let mut reply = Vec::new();
+        let mut writer = Writer::new(&mut reply, protocol);
+        let (runner, found, name) = match &callee {
+            Callee::Script(sha) => (&self.run_script, self.scripts.get(sha), sha.as_str()),
+            Callee::Function(name) => {
+                let small = name.to_ascii_lowercase();
+                let found = self.functions.values().find_map(|library| library.get(&small));
+                (&self.run_function, found, name.as_str())
+            }
+        };
+        let Some(found) = found else {
+            writer.error("ERR the script is not compiled");
+            return Ok(reply);
+        };
+        let (keys, arguments) = self.tables(keys, arguments)?;
+        self.lua.set_memory_limit(MEMORY_MAX)?;
+        let done = runner.call::<(bool, Value)>((found, keys, arguments));
+        self.lua.set_memory_limit(0)?;
+        match (self.revive()?, done) {
+            (Some(why), _) => writer.error(format!("ERR {why}")),
+            (None, Ok((true, value))) => {
+                let size = replies::write(&value, self.shared.protocol.get(), &mut writer);
+                if let Err(error) = size {
+                    reply.clear();
+                    Writer::new(&mut reply, protocol).error(format!("ERR {}", one_line(&error)));
+                }
+            }
+            (None, Ok((false, problem))) => write_problem(&problem, name, &mut writer),
+            (None, Err(error)) => {
+                writer.error(format!("ERR Error running script {name}: {}", one_line(&error)));
+                // The usual reason is that there was no memory.
+                self.lua.gc_collect()?;
+            }
+        }
+        Ok(reply)
+    }
+
+    fn tables(&self, keys: Vec<Vec<u8>>, arguments: Vec<Vec<u8>>) -> mlua::Result<(Table, Table)> {
+        let table = |values: Vec<Vec<u8>>| {
+            self.lua.create_sequence_from(values.into_iter().map(BString::from))
+        };
+        Ok((table(keys)?, table(arguments)?))
+    }
+}
+
+/// Writes why a script has failed, and where.
+fn write_problem(problem: &Value, name: &str, writer: &mut Writer<'_>) {
+    let field = |field: &str| {
+        let value = problem.as_table()?.raw_get::<Value>(field).ok()?;
+        replies::argument(&value)
+    };
+    // Without memory there is a text and no table.
+    let plain = replies::argument(problem).map(|text| [b"ERR ", &text[..]].concat());
+    let text = field("err").or(plain);
+    let mut text = text.unwrap_or_else(|| b"ERR execution failure".to_vec());
+    if let (Some(source), Some(line)) = (field("source"), field("line")) {
+        text.extend_from_slice(format!(" script: {name}, on ").as_bytes());
+        text.extend_from_slice(&[&source[..], b":", &line, b"."].concat());
+    }
+    text.iter_mut().filter(|byte| matches!(byte, b'\r' | b'\n')).for_each(|byte| *byte = b' ');
+    writer.error(text);
+}
+
+fn one_line(error: &mlua::Error) -> String {
+    error.to_string().lines().next().unwrap_or_default().to_owned()
+}

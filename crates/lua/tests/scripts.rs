@@ -1,0 +1,220 @@
+//! Scripts against a world that answers every command with what was expected.
+
+use lua::{Callee, Interpreter, Run, Sha, Step};
+use resp::Protocol;
+
+/// Runs a script to its end; `reply` answers what it calls.
+fn run_with(
+    interpreter: &mut Interpreter,
+    body: &str,
+    mut reply: impl FnMut(&[Vec<u8>]) -> Vec<u8>,
+) -> String {
+    let sha = Sha::of(body.as_bytes());
+    if let Err(problem) = interpreter.compile(&sha, body.as_bytes()) {
+        return format!("!{problem}");
+    }
+    let run = Run {
+        callee: Callee::Script(sha),
+        keys: vec![b"k1".to_vec(), b"k2".to_vec()],
+        arguments: vec![b"a1".to_vec()],
+        protocol: Protocol::Resp2,
+        seed: 1,
+    };
+    let mut step = interpreter.begin(run);
+    loop {
+        step = match step {
+            Step::Called { words, .. } => interpreter.answer(reply(&words)),
+            Step::Asked(_) => interpreter.answer(b":1\r\n".to_vec()),
+            Step::Logged { .. } | Step::Paused => interpreter.go_on(),
+            Step::Done(reply) => return String::from_utf8_lossy(&reply).into_owned(),
+        }
+    }
+}
+
+fn run(body: &str) -> String {
+    run_with(&mut Interpreter::default(), body, |_| b"+OK\r\n".to_vec())
+}
+
+#[test]
+fn values_become_replies() {
+    let expected = [
+        ("return 'hello'", "$5\r\nhello\r\n"),
+        ("return 100.5", ":100\r\n"),
+        ("return true", ":1\r\n"),
+        ("return false", "$-1\r\n"),
+        ("return nil", "$-1\r\n"),
+        ("return {1,2,{'x'},nil,4}", "*3\r\n:1\r\n:2\r\n*1\r\n$1\r\nx\r\n"),
+        ("return {ok='fine'}", "+fine\r\n"),
+        ("return {err='ERR bad'}", "-ERR bad\r\n"),
+        ("return _G", "*0\r\n"),
+        (
+            "return {KEYS[1], KEYS[2], ARGV[1], #KEYS}",
+            "*4\r\n$2\r\nk1\r\n$2\r\nk2\r\n$2\r\na1\r\n:2\r\n",
+        ),
+        ("return {double=3.5}", "$3\r\n3.5\r\n"),
+        ("return redis.sha1hex('')", "$40\r\nda39a3ee5e6b4b0d3255bfef95601890afd80709\r\n"),
+        ("return redis.call('set', 'a', 1)", "+OK\r\n"),
+        ("return redis.call('set', 'a', 1).ok", "$2\r\nOK\r\n"),
+        ("return tostring(1e15)", "$5\r\n1e+15\r\n"),
+    ];
+    for (body, reply) in expected {
+        assert_eq!(run(body), reply, "{body}");
+    }
+}
+
+#[test]
+fn errors_say_where_they_come_from() {
+    let expected = [
+        ("return foo", "Script attempted to access nonexistent global variable 'foo'"),
+        ("a = 1", "Attempt to modify a readonly table script: "),
+        ("return 1 + nil", "attempt to perform arithmetic on a nil value"),
+        ("error('x')", "-ERR user_script:1: x script: "),
+        ("\nerror({err='MINE y'})", ", on @user_script:2."),
+        ("setmetatable(_G, {})", "Attempt to modify a readonly table"),
+        ("getmetatable(_G).__index = {}", "Attempt to modify a readonly table"),
+        ("redis.call = 1", "Attempt to modify a readonly table"),
+        ("rawset(redis, 'call', 1)", "Attempt to modify a readonly table"),
+        ("cjson.decode('[1,')", "Expected value but found T_END at character 4"),
+        ("bad script", "!Error compiling script (new function): user_script:1: '=' expected"),
+        (
+            "return loadstring(string.dump(function() return 1 end))()",
+            "attempt to call a nil value",
+        ),
+        ("redis.call({})", "Lua redis lib command arguments must be strings or integers"),
+        ("redis.call()", "Please specify at least one argument"),
+        ("return getmetatable('').__index.x.y", "attempt to index field 'x'"),
+        ("setfenv(0, {})", "cannot change environment"),
+        ("return string.rep('x', 1e9)", "not enough memory"),
+        ("return dofile('x')", "nonexistent global variable 'dofile'"),
+        ("return math.random(3, 1)", "interval is empty"),
+    ];
+    let mut interpreter = Interpreter::default();
+    for (body, text) in expected {
+        let reply = run_with(&mut interpreter, body, |_| b"+OK\r\n".to_vec());
+        assert!(reply.contains(text), "{body}: {reply}");
+    }
+    assert_eq!(run_with(&mut interpreter, "return 1", |_| Vec::new()), ":1\r\n");
+}
+
+#[test]
+fn errors_of_commands_are_raised_or_returned() {
+    let mut interpreter = Interpreter::default();
+    let wrong = |_: &[Vec<u8>]| b"-WRONGTYPE no\r\n".to_vec();
+    let mut run = |body: &str| run_with(&mut interpreter, body, wrong);
+    assert_eq!(run("return redis.pcall('get', 'a').err"), "$12\r\nWRONGTYPE no\r\n");
+    assert!(run("return redis.call('get', 'a')").starts_with("-WRONGTYPE no script: "));
+    let caught = "local ok, text = pcall(redis.call, 'get', 'a') return {tostring(ok), text}";
+    assert_eq!(run(caught), "*2\r\n$5\r\nfalse\r\n$12\r\nWRONGTYPE no\r\n");
+}
+
+#[test]
+fn words_reach_commands_as_they_are() {
+    let mut interpreter = Interpreter::default();
+    let mut called = Vec::new();
+    let body = "redis.call('set', 'k', 9007199254740991, 0.1, '12039611435714932082')
+        local many = {} for i = 1, 7000 do many[i] = 'v' .. i end
+        return redis.call('rpush', unpack(many))";
+    run_with(&mut interpreter, body, |words| {
+        called.push(words.to_vec());
+        b":1\r\n".to_vec()
+    });
+    let first: Vec<_> = called[0].iter().map(|word| String::from_utf8_lossy(word)).collect();
+    let expected = ["set", "k", "9007199254740991", "0.10000000000000001", "12039611435714932082"];
+    assert_eq!(first, expected);
+    assert_eq!(called[1].len(), 7001);
+    assert_eq!(called[1][7000], b"v7000");
+}
+
+#[test]
+fn patterns_are_those_of_lua() {
+    let expected = [
+        ("return {('hello world'):find('o w')}", "*2\r\n:5\r\n:7\r\n"),
+        ("return {('hello'):find('l+')}", "*2\r\n:3\r\n:4\r\n"),
+        ("return {('a.b'):find('.', 2, true)}", "*2\r\n:2\r\n:2\r\n"),
+        ("return {('k=v'):match('(%w+)=(%w+)')}", "*2\r\n$1\r\nk\r\n$1\r\nv\r\n"),
+        ("return ('  x '):match('^%s*(.-)%s*$')", "$1\r\nx\r\n"),
+        ("return {('abc'):match('()b()')}", "*2\r\n:2\r\n:3\r\n"),
+        ("return (('abc'):gsub('%w', '%0%0'))", "$6\r\naabbcc\r\n"),
+        ("return {('abc'):gsub('', '-')}", "*2\r\n$7\r\n-a-b-c-\r\n:4\r\n"),
+        ("return (('hello'):gsub('l', {l='L'}, 1))", "$5\r\nheLlo\r\n"),
+        ("return (('a1b2'):gsub('%d', function(d) return d + 1 end))", "$4\r\na2b3\r\n"),
+        ("return (('abc'):gsub('b', function() end))", "$3\r\nabc\r\n"),
+        ("return ('f(a(b)c)d'):match('%b()')", "$7\r\n(a(b)c)\r\n"),
+        ("return (('THE (q) f'):gsub('%f[%a]%a+', 'x'))", "$7\r\nx (x) x\r\n"),
+        ("return ('xx yy'):match('(%a)%1 (%a)%2')", "$1\r\nx\r\n"),
+        ("return ('a]b'):match('[]]')", "$1\r\n]\r\n"),
+        ("return ('a-b'):match('[a-]+')", "$2\r\na-\r\n"),
+        (
+            "local t = {} for w in ('a b'):gmatch('%a') do t[#t+1] = w end return t",
+            "*2\r\n$1\r\na\r\n$1\r\nb\r\n",
+        ),
+        ("local n = 0 for _ in ('abc'):gmatch('') do n = n + 1 end return n", ":4\r\n"),
+        ("return ('hello'):find('xyz')", "$-1\r\n"),
+        ("return {('hello'):find('', 10)}", "*2\r\n:6\r\n:5\r\n"),
+    ];
+    for (body, reply) in expected {
+        assert_eq!(run(body), reply, "{body}");
+    }
+    for body in ["return ('a'):match('[a')", "return ('a'):match('%')", "return ('a'):match('(a')"]
+    {
+        assert!(run(body).starts_with("-ERR user_script:1: "), "{}", run(body));
+    }
+}
+
+#[test]
+fn no_script_runs_for_ever_or_breaks_the_stack() {
+    let mut interpreter = Interpreter::default();
+    let endless = [
+        "while true do end",
+        "while true do pcall(function() while true do end end) end",
+        "local function f() return pcall(f) end while true do f() end",
+        "coroutine.wrap(function() while true do end end)()",
+        "while true do redis.call('ping') end",
+        "return ('a'):rep(80):match(('a?'):rep(80) .. 'b')",
+    ];
+    for body in endless {
+        let sha = Sha::of(body.as_bytes());
+        interpreter.compile(&sha, body.as_bytes()).unwrap();
+        let run = Run {
+            callee: Callee::Script(sha),
+            keys: Vec::new(),
+            arguments: Vec::new(),
+            protocol: Protocol::Resp2,
+            seed: 1,
+        };
+        let mut step = interpreter.begin(run);
+        for _ in 0..20 {
+            step = match step {
+                Step::Called { .. } => interpreter.answer(b"+PONG\r\n".to_vec()),
+                Step::Paused => interpreter.go_on(),
+                other => panic!("{body}: {other:?}"),
+            };
+        }
+        while !matches!(step, Step::Done(_)) {
+            step = interpreter.kill("killed");
+        }
+        assert_eq!(step, Step::Done(b"-ERR killed\r\n".to_vec()), "{body}");
+    }
+    let deep = [
+        "local function f(...) return coroutine.wrap(f)(...) end return f()",
+        "local function f(s) return (s:gsub('.', f)) end return f('x')",
+        "local function f(s) return coroutine.wrap(function() return (s:gsub('.', f)) end)() end \
+         return f('x')",
+        "return ('a'):rep(80000):match(('a?'):rep(40000))",
+        "local t = {} for i = 1, 100000 do t = {t} end return t",
+        "local t = {} for i = 1, 100000 do t = {t} end return cjson.encode(t)",
+        "return cjson.decode(('['):rep(100000))",
+        "return cmsgpack.unpack(('\\145'):rep(100000))",
+        "return loadstring('return ' .. ('('):rep(100000) .. '1' .. (')'):rep(100000))",
+        "local t = setmetatable({}, {__index = function(t, k) return t[k] end}) return t.x",
+        "local t = {} for i = 1, 8100 do t[i] = 'x' .. i end return {unpack(t)}",
+        "local t = {} for i = 1, 20000 do t[i] = {'x' .. i} end return #cjson.encode(t)",
+        "return #string.format('%5000d', 1)",
+    ];
+    for body in deep {
+        let reply = run_with(&mut interpreter, body, |_| b"+OK\r\n".to_vec());
+        assert!(!reply.is_empty(), "{body}");
+        println!("{} -> {}", &body[..body.len().min(60)], &reply[..reply.len().min(100)]);
+    }
+    assert_eq!(run_with(&mut interpreter, "return 1", |_| Vec::new()), ":1\r\n");
+}

@@ -1,0 +1,280 @@
+//! `FCALL` and `FUNCTION`: libraries of functions, which the cluster keeps like data.
+
+use std::collections::BTreeMap;
+
+use lua::Library;
+use resp::Writer;
+
+use super::scripts::{reading_row, running_row};
+use crate::command::{Category, Command, Flag, Group, integer};
+use crate::families::documents::help_row;
+use crate::refusal::Refusal;
+use crate::turn::{Turn, is_word};
+use crate::whole::{Begun, FUNCTIONS, Manage, Named, Records, Scripts, Way, refused, send_script};
+use crate::{Question, Step, dump, glob};
+
+const fn row(name: &'static str, arity: i32, about: &'static str) -> Command {
+    Command::new(Group::Scripting, name, arity, "7.0.0", about)
+        .within("function")
+        .flags(&[Flag::NoScript])
+        .categories(&[Category::Scripting])
+}
+
+/// A row of what changes libraries.
+const fn writing_row(name: &'static str, arity: i32, about: &'static str) -> Command {
+    row(name, arity, about)
+        .flags(&[Flag::Write, Flag::NoScript])
+        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+}
+
+pub(crate) const COMMANDS: &[Command] = &[
+    running_row("fcall", "7.0.0", "Invoke a function").run(|turn| call(turn, false)),
+    reading_row("fcall_ro", "Invoke a read-only function").run(|turn| call(turn, true)),
+    Command::new(Group::Scripting, "function", -2, "7.0.0", "A container for function commands")
+        .subcommands(&[
+            writing_row("delete", 3, "Delete a function by name").run(|turn| manage(turn, delete)),
+            row("dump", 2, "Dump all functions into a serialized binary payload")
+                .run(|turn| manage(turn, dump)),
+            writing_row("flush", -2, "Deleting all functions").run(flush),
+            help_row(Group::Scripting, "function"),
+            row("kill", 2, "Kill the function currently in execution.")
+                .flags(&[Flag::NoScript, Flag::AllowBusy])
+                .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
+                .run(|_| Ok(Step::Ask(Question::EndScript { is_function: true }))),
+            row("list", -2, "List information about all the functions")
+                .run(|turn| manage(turn, list)),
+            writing_row(
+                "load",
+                -3,
+                "Create a function with the given arguments (name, code, \
+                        description)",
+            )
+            .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
+            .run(|turn| manage(turn, load)),
+            writing_row("restore", -3, "Restore all the functions on the given payload")
+                .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
+                .run(|turn| manage(turn, restore)),
+            row("stats", 2, "Return information about the function currently running")
+                .flags(&[Flag::NoScript, Flag::AllowBusy])
+                .run(statistics),
+        ]),
+];
+
+fn call(turn: &mut Turn<'_, '_>, is_readonly: bool) -> Result<Step, Refusal> {
+    send_script(turn, Begun::Run(Way { is_readonly, by: Named::Function }))
+}
+
+fn manage(turn: &mut Turn<'_, '_>, manage: Manage) -> Result<Step, Refusal> {
+    send_script(turn, Begun::Manage(FUNCTIONS, manage))
+}
+
+fn delete(
+    scripts: &mut Scripts,
+    records: &mut Records<'_>,
+    words: &[&[u8]],
+    writer: &mut Writer<'_>,
+) -> Result<(), Refusal> {
+    let name = String::from_utf8_lossy(words[2]);
+    if !scripts.with_libraries(records)?.libraries().contains_key(&*name) {
+        return Err(Refusal::text("ERR Library not found"));
+    }
+    records.remove(words[2])?;
+    writer.ok();
+    Ok(())
+}
+
+fn flush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    match turn.args {
+        [_, _] => {}
+        [_, _, word] if is_word(word, "async") || is_word(word, "sync") => {}
+        [_, _, _] => {
+            return Err(Refusal::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
+        }
+        _ => return Err(unknown("flush")),
+    }
+    manage(turn, |_, records, _, writer| {
+        records.clear()?;
+        writer.ok();
+        Ok(())
+    })
+}
+
+fn unknown(name: &str) -> Refusal {
+    let text = format!(
+        "ERR unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP."
+    );
+    Refusal::owned(text)
+}
+
+fn load(
+    scripts: &mut Scripts,
+    records: &mut Records<'_>,
+    words: &[&[u8]],
+    writer: &mut Writer<'_>,
+) -> Result<(), Refusal> {
+    let [_, _, options @ .., code] = words else { return Err(Refusal::Arity) };
+    if let Some(odd) = options.iter().find(|word| !is_word(word, "replace")) {
+        return Err(Refusal::quoting("ERR Unknown option given: ", odd, ""));
+    }
+    let interpreter = scripts.with_libraries(records)?;
+    let name = interpreter.load(code, !options.is_empty(), || records.is_late());
+    let name = name.map_err(|problem| refused(&problem))?;
+    // The map has another version now, and what could not be written is not kept either.
+    scripts.forget_libraries();
+    records.set(name.as_bytes(), code)?;
+    writer.bulk(name.as_bytes());
+    Ok(())
+}
+
+fn list(
+    scripts: &mut Scripts,
+    records: &mut Records<'_>,
+    words: &[&[u8]],
+    writer: &mut Writer<'_>,
+) -> Result<(), Refusal> {
+    let (mut has_code, mut pattern) = (false, None);
+    let mut options = words[2..].iter();
+    while let Some(option) = options.next() {
+        if !has_code && is_word(option, "withcode") {
+            has_code = true;
+        } else if pattern.is_none() && is_word(option, "libraryname") {
+            let given = options.next();
+            pattern = Some(given.ok_or(Refusal::text("ERR library name argument was not given"))?);
+        } else {
+            return Err(Refusal::quoting("ERR Unknown argument ", option, ""));
+        }
+    }
+    let libraries = scripts.with_libraries(records)?.libraries();
+    let is_wanted =
+        |name: &str| pattern.is_none_or(|pattern| glob::matches(pattern, name.as_bytes()));
+    let found: Vec<_> = libraries.iter().filter(|(name, _)| is_wanted(name)).collect();
+    writer.array(found.len());
+    for (name, library) in found {
+        write_library(name, library, has_code, writer);
+    }
+    Ok(())
+}
+
+fn write_library(name: &str, library: &Library, has_code: bool, writer: &mut Writer<'_>) {
+    writer.map(3 + usize::from(has_code));
+    writer.bulk(b"library_name");
+    writer.bulk(name.as_bytes());
+    writer.bulk(b"engine");
+    writer.bulk(b"LUA");
+    writer.bulk(b"functions");
+    writer.array(library.functions.len());
+    for function in &library.functions {
+        writer.map(3);
+        writer.bulk(b"name");
+        writer.bulk(function.name.as_bytes());
+        writer.bulk(b"description");
+        match &function.description {
+            Some(description) => writer.bulk(description.as_bytes()),
+            None => writer.null(),
+        }
+        writer.bulk(b"flags");
+        writer.set(function.flags.names().count());
+        function.flags.names().for_each(|flag| writer.simple(flag));
+    }
+    if has_code {
+        writer.bulk(b"library_code");
+        writer.bulk(&library.code);
+    }
+}
+
+fn dump(
+    scripts: &mut Scripts,
+    records: &mut Records<'_>,
+    _: &[&[u8]],
+    writer: &mut Writer<'_>,
+) -> Result<(), Refusal> {
+    let libraries = scripts.with_libraries(records)?.libraries().values();
+    writer.bulk(&dump::encode_libraries(libraries.map(|library| &library.code[..])));
+    Ok(())
+}
+
+fn restore(
+    scripts: &mut Scripts,
+    records: &mut Records<'_>,
+    words: &[&[u8]],
+    writer: &mut Writer<'_>,
+) -> Result<(), Refusal> {
+    let (is_replaced, is_flushed) = match &words[3..] {
+        [] => (false, false),
+        [policy] if is_word(policy, "append") => (false, false),
+        [policy] if is_word(policy, "replace") => (true, false),
+        [policy] if is_word(policy, "flush") => (false, true),
+        [_] => {
+            let text =
+                "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.";
+            return Err(Refusal::text(text));
+        }
+        _ => return Err(unknown("restore")),
+    };
+    let codes = dump::decode_libraries(words[2]).map_err(|damage| match damage {
+        dump::Damage::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
+        dump::Damage::Content => Refusal::text("ERR given type is not a function"),
+    })?;
+    let interpreter = scripts.with_libraries(records)?;
+    if is_flushed {
+        let all: Vec<String> = interpreter.libraries().keys().cloned().collect();
+        all.iter().for_each(|name| _ = interpreter.unload(name));
+    }
+    let loaded = codes.iter().map(|code| interpreter.load(code, is_replaced, || false));
+    let loaded: Result<Vec<String>, _> = loaded.collect();
+    // When one does not fit, none of them is kept.
+    scripts.forget_libraries();
+    // Redis quotes the name of a library that is there already only when it is loaded.
+    let names = loaded.map_err(|problem| refused(&problem.replace('\'', "").into()))?;
+    if is_flushed {
+        records.clear()?;
+    }
+    for (name, code) in names.iter().zip(&codes) {
+        records.set(name.as_bytes(), code)?;
+    }
+    writer.ok();
+    Ok(())
+}
+
+/// While a function holds everybody up, this node tells what it knows.
+fn statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let Some((script, since)) = turn.session.hub.busy(turn.now.instant) else {
+        return manage(turn, |scripts, records, _, writer| {
+            let libraries = scripts.with_libraries(records)?.libraries();
+            writer.map(2);
+            writer.bulk(b"running_script");
+            writer.null();
+            write_engines(libraries, writer);
+            Ok(())
+        });
+    };
+    if !script.is_function {
+        return Err(Refusal::text(crate::BUSY_SCRIPT));
+    }
+    let writer = &mut *turn.writer;
+    writer.map(2);
+    writer.bulk(b"running_script");
+    writer.map(3);
+    writer.bulk(b"name");
+    writer.bulk(&script.name);
+    writer.bulk(b"command");
+    let words: Vec<&[u8]> = script.command.split(|byte| *byte == b' ').collect();
+    writer.array(words.len());
+    words.iter().for_each(|word| writer.bulk(word));
+    writer.bulk(b"duration_ms");
+    let took_ms = turn.now.instant.0.saturating_sub(since.0);
+    writer.integer(i64::try_from(took_ms).unwrap_or(i64::MAX));
+    write_engines(turn.session.hub.scripts.borrow().libraries(), writer);
+    Ok(Step::Reply)
+}
+
+fn write_engines(libraries: &BTreeMap<String, Library>, writer: &mut Writer<'_>) {
+    writer.bulk(b"engines");
+    writer.map(1);
+    writer.bulk(b"LUA");
+    writer.map(2);
+    writer.bulk(b"libraries_count");
+    writer.integer(integer(libraries.len()));
+    writer.bulk(b"functions_count");
+    writer.integer(integer(libraries.values().map(|library| library.functions.len()).sum()));
+}

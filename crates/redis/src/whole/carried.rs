@@ -1,0 +1,193 @@
+//! A command that another surface has sent whole, while it is carried out here.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use api::{Batch, Call, Check, Consistency, Operation, Outcome};
+use resp::{Protocol, Writer};
+
+use super::format::Parcel;
+use super::running::RunningScript;
+use crate::assembly::write_failure;
+use crate::hub::{BusyScript, ClientHub};
+use crate::refusal::Refusal;
+use crate::session::{ClientId, Session};
+use crate::users::Guard;
+use crate::{ClusterView, Now, Step, begin, finish};
+
+/// What a command needs of the node that carries it out.
+pub trait World {
+    /// Makes a call at once.
+    fn call(&mut self, call: Call) -> Outcome;
+
+    /// Whether others should have a turn before it goes on.
+    fn is_late(&mut self) -> bool;
+
+    /// Writes a line into the node's log: 0 for debugging to 3 for warnings.
+    fn log(&mut self, level: u8, text: &[u8]);
+}
+
+/// A command, a transaction or a script on its way to its reply.
+#[derive(Debug)]
+pub struct CarriedCommand {
+    session: Session,
+    checks: Vec<Check>,
+    ahead: VecDeque<Vec<Vec<u8>>>,
+    script: Option<RunningScript>,
+    /// The words of the last one that was begun.
+    command: Vec<Vec<u8>>,
+    reply: Vec<u8>,
+}
+
+impl CarriedCommand {
+    /// Reads what another surface has sent; nothing when another release did.
+    #[must_use]
+    pub fn read(
+        bytes: &[u8],
+        (hub, guard): (&Rc<ClientHub>, &Rc<Guard>),
+        now: Now,
+    ) -> Option<Self> {
+        let parcel = Parcel::decode(bytes).ok()?;
+        let shared = (Rc::clone(hub), Rc::clone(guard));
+        let nobody = (ClientId(0), String::new(), String::new());
+        let mut session = Session::within(shared, nobody, now.instant);
+        session.choose_anew(hub.next_choice());
+        session.is_whole = true;
+        session.only_shard = parcel.only_shard;
+        session.set_user(parcel.user);
+        session.database = parcel.database;
+        session.protocol = parcel.protocol;
+        let [read, write] = parcel.levels;
+        session.consistency = Some(Consistency { read, write, ..Consistency::default() });
+        hub.scripts.borrow_mut().take_libraries(&parcel.libraries);
+        let mut reply = Vec::new();
+        if parcel.is_transaction {
+            Writer::new(&mut reply, session.protocol).array(parcel.commands.len());
+        }
+        let ahead = parcel.commands.into();
+        Some(Self {
+            session,
+            checks: parcel.checks,
+            ahead,
+            script: None,
+            command: Vec::new(),
+            reply,
+        })
+    }
+
+    /// Goes on; returns the reply at the end, and nothing when others should have a turn.
+    pub fn go_on(
+        &mut self,
+        now: Now,
+        view: &ClusterView,
+        world: &mut dyn World,
+    ) -> Option<Vec<u8>> {
+        if let Some(refused) = self.check(world) {
+            return Some(refused);
+        }
+        loop {
+            if let Some(script) = &mut self.script {
+                let said = script.go_on(&mut self.session, (now, view), world)?;
+                self.reply.extend_from_slice(&said);
+                self.script = None;
+            }
+            let Some(words) = self.ahead.pop_front() else {
+                return Some(std::mem::take(&mut self.reply));
+            };
+            let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+            let mut writer = Writer::new(&mut self.reply, self.session.protocol);
+            carry_out(&mut self.session, &args, (now, view), world, &mut writer);
+            if let Some(begun) = self.session.begun.take() {
+                self.script = begun.start(&mut self.session, &args, world, &mut writer);
+                self.command = words;
+            }
+        }
+    }
+
+    /// Looks whether watched keys are as they were; returns the reply when they are not.
+    fn check(&mut self, world: &mut dyn World) -> Option<Vec<u8>> {
+        for check in std::mem::take(&mut self.checks) {
+            let key = check.key.clone();
+            let batch = Batch { checks: vec![check], parts: Vec::new() };
+            let Consistency { read, write, staleness, order } = self.session.consistency();
+            let operation = Operation::Batch(batch);
+            let keyspace = self.session.keyspace();
+            let call =
+                Call { keyspace, key, read, write, session: None, staleness, order, operation };
+            let outcome = world.call(call);
+            let mut reply = Vec::new();
+            let mut writer = Writer::new(&mut reply, self.session.protocol);
+            match outcome {
+                Outcome::Nothing => writer.null_array(),
+                Outcome::Failed(error) => write_failure(&error, &mut writer),
+                _ => continue,
+            }
+            return Some(reply);
+        }
+        None
+    }
+
+    /// The script that runs, if there is one.
+    #[must_use]
+    pub const fn script(&self) -> Option<&RunningScript> {
+        self.script.as_ref()
+    }
+
+    /// What others are told of a script that holds them up.
+    #[must_use]
+    pub fn busy_script(&self) -> BusyScript {
+        let (name, is_function) = match &self.script {
+            Some(script) => (script.name.clone().into_bytes(), script.is_function()),
+            None => (Vec::new(), false),
+        };
+        BusyScript { name, command: self.command.join(&b' '), is_function }
+    }
+
+    /// Has the script end with an error, once this goes on.
+    pub fn kill(&mut self, why: &'static str) {
+        if let Some(script) = &mut self.script {
+            script.kill(why);
+        }
+    }
+}
+
+/// Carries one command out, making each call at once.
+pub(super) fn carry_out(
+    session: &mut Session,
+    args: &[&[u8]],
+    (now, view): (Now, &ClusterView),
+    world: &mut dyn World,
+    writer: &mut Writer<'_>,
+) {
+    let mut step = begin(session, args, now, view, writer);
+    loop {
+        step = match step {
+            Step::Calls { calls, pending } => {
+                let outcomes: Vec<Outcome> =
+                    calls.into_iter().map(|call| world.call(call)).collect();
+                finish(pending, &outcomes, writer)
+            }
+            Step::Wait(blocked) => return blocked.give_up(writer),
+            Step::Ask(_) => {
+                let text = "ERR this command cannot be part of a transaction";
+                return Refusal::text(text).write("", writer);
+            }
+            Step::Reply | Step::Close => return,
+        };
+    }
+}
+
+/// Carries one command out and returns its reply in a protocol of its own.
+pub(super) fn reply_to(
+    session: &mut Session,
+    words: &[&[u8]],
+    protocol: Protocol,
+    surroundings: (Now, &ClusterView),
+    world: &mut dyn World,
+) -> Vec<u8> {
+    let mut reply = Vec::new();
+    let spoken = std::mem::replace(&mut session.protocol, protocol);
+    carry_out(session, words, surroundings, world, &mut Writer::new(&mut reply, protocol));
+    session.protocol = spoken;
+    reply
+}

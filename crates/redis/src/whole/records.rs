@@ -1,0 +1,104 @@
+//! Scripts and libraries as the cluster keeps them: in its own keyspace, like any data.
+//!
+//! ```text
+//! keyspace 0, key `scripts`: a map of sha1 -> text
+//! keyspace 0, key `functions`: a map of library -> text
+//! ```
+
+use api::{Call, CallError, CallOrder, Level, Operation, Outcome};
+use cells::Keyspace;
+
+use super::carried::World;
+use crate::refusal::Refusal;
+
+pub(crate) const SCRIPTS: &[u8] = b"scripts";
+pub(crate) const FUNCTIONS: &[u8] = b"functions";
+
+/// One of the two maps, at the node that carries a command out.
+pub(crate) struct Records<'a> {
+    key: &'static [u8],
+    world: &'a mut dyn World,
+}
+
+/// Names and texts.
+type Texts = Vec<(Vec<u8>, Vec<u8>)>;
+
+impl<'a> Records<'a> {
+    pub(super) fn new(key: &'static [u8], world: &'a mut dyn World) -> Self {
+        Self { key, world }
+    }
+
+    fn ask(&mut self, operation: Operation) -> Result<Outcome, CallError> {
+        match self.world.call(call(self.key, operation)) {
+            Outcome::Failed(error) => Err(error),
+            outcome => Ok(outcome),
+        }
+    }
+
+    /// Whether others should have a turn.
+    pub(crate) fn is_late(&mut self) -> bool {
+        self.world.is_late()
+    }
+
+    /// A number that changes with the map.
+    pub(super) fn version(&mut self) -> Result<i64, CallError> {
+        Ok(if let Outcome::Integer(version) = self.ask(Operation::Version)? { version } else { 0 })
+    }
+
+    pub(super) fn all(&mut self) -> Result<Texts, CallError> {
+        Ok(texts_of(self.ask(Operation::MapAll)?))
+    }
+
+    pub(crate) fn get(&mut self, names: Vec<Vec<u8>>) -> Result<Vec<Option<Vec<u8>>>, CallError> {
+        let count = names.len();
+        Ok(match self.ask(Operation::MapGet { fields: names })? {
+            Outcome::Optionals(texts) => texts,
+            _ => vec![None; count],
+        })
+    }
+
+    pub(crate) fn count(&mut self) -> Result<i64, CallError> {
+        Ok(if let Outcome::Integer(count) = self.ask(Operation::MapCount)? { count } else { 0 })
+    }
+
+    pub(crate) fn set(&mut self, name: &[u8], text: &[u8]) -> Result<(), CallError> {
+        let fields = vec![(name.to_vec(), text.to_vec())];
+        self.ask(Operation::MapSet { fields }).map(|_| ())
+    }
+
+    pub(crate) fn remove(&mut self, name: &[u8]) -> Result<(), CallError> {
+        self.ask(Operation::MapRemove { fields: vec![name.to_vec()] }).map(|_| ())
+    }
+
+    pub(crate) fn clear(&mut self) -> Result<(), CallError> {
+        self.ask(Operation::Delete).map(|_| ())
+    }
+}
+
+/// A call on one of the maps.
+pub(super) fn call(key: &[u8], operation: Operation) -> Call {
+    Call {
+        keyspace: Keyspace::OWN,
+        key: key.to_vec(),
+        read: Level::LocalQuorum,
+        write: Level::LocalQuorum,
+        session: None,
+        staleness: None,
+        order: CallOrder::Primary,
+        operation,
+    }
+}
+
+/// What the outcome of reading a map holds.
+pub(super) fn texts_of(outcome: Outcome) -> Texts {
+    if let Outcome::Pairs(pairs) = outcome { pairs } else { Vec::new() }
+}
+
+impl From<CallError> for Refusal {
+    fn from(error: CallError) -> Self {
+        let mut text = Vec::new();
+        let mut writer = resp::Writer::new(&mut text, resp::Protocol::Resp2);
+        crate::assembly::write_failure(&error, &mut writer);
+        Self::owned(text.strip_prefix(b"-").unwrap_or(&text).trim_ascii_end().to_vec())
+    }
+}

@@ -1,0 +1,243 @@
+//! A script or a function under way: what it calls goes the way of every command, as its user.
+
+use std::cell::RefMut;
+use std::rc::Rc;
+
+use lua::{Callee, Flags, Run, Step};
+use resp::{Protocol, Writer};
+use smallvec::SmallVec;
+
+use super::carried::{World, reply_to};
+use super::scripts::{Named, Way};
+use super::sending::arguments;
+use crate::command::{Command, Flag};
+use crate::refusal::Refusal;
+use crate::session::{Database, Session};
+use crate::slot::shard_of;
+use crate::users::{Denial, Rights};
+use crate::{ClusterView, Now, table};
+
+/// After so many calls a script looks whether others should have a turn.
+const CALLS_COUNT: u32 = 64;
+
+/// Commands that write no data and are heard or kept elsewhere all the same.
+const MAY_SPREAD: [&str; 3] = ["publish", "spublish", "pfcount"];
+
+const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
+
+/// What a script does once it goes on.
+#[derive(Debug)]
+enum Ahead {
+    Begin(Run),
+    GoOn,
+    /// It waits for the reply to a command.
+    Command(Vec<Vec<u8>>, Protocol),
+    End(&'static str),
+}
+
+/// A script or a function under way.
+#[derive(Debug)]
+pub struct RunningScript {
+    ahead: Ahead,
+    /// The function, or the hash of the script.
+    pub(super) name: String,
+    is_readonly: bool,
+    is_function: bool,
+    has_written: bool,
+    calls_count: u32,
+    /// That of whoever asked: a script may select another for itself.
+    database: Database,
+}
+
+impl RunningScript {
+    pub(super) fn new(
+        session: &mut Session,
+        Way { is_readonly, by }: Way,
+        (callee, flags): (Callee, Option<Flags>),
+        words: &[&[u8]],
+    ) -> Result<Self, Refusal> {
+        let (keys, arguments) = arguments(words, by)?;
+        if let Some(flags) = flags {
+            if flags.no_cluster && session.only_shard.is_some() {
+                let text = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
+                return Err(Refusal::text(text));
+            }
+            if is_readonly && !flags.no_writes {
+                let text = "ERR Can not execute a script with write flag using *_ro command.";
+                return Err(Refusal::text(text));
+            }
+        }
+        let name = match &callee {
+            Callee::Script(sha) => sha.as_str().to_owned(),
+            Callee::Function(name) => name.clone(),
+        };
+        let owned = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect();
+        let run = Run {
+            callee,
+            keys: owned(keys),
+            arguments: owned(arguments),
+            protocol: session.protocol,
+            seed: session.seed(),
+        };
+        Ok(Self {
+            ahead: Ahead::Begin(run),
+            name,
+            is_readonly: is_readonly || flags.is_some_and(|flags| flags.no_writes),
+            is_function: by == Named::Function,
+            has_written: false,
+            calls_count: 0,
+            database: session.database,
+        })
+    }
+
+    /// Runs on; returns the reply at the end, and nothing when others should have a turn.
+    pub(super) fn go_on(
+        &mut self,
+        session: &mut Session,
+        surroundings: (Now, &ClusterView),
+        world: &mut dyn World,
+    ) -> Option<Vec<u8>> {
+        let hub = Rc::clone(&session.hub);
+        let interpreter = || RefMut::map(hub.scripts.borrow_mut(), |all| &mut all.interpreter);
+        let mut step = match std::mem::replace(&mut self.ahead, Ahead::GoOn) {
+            Ahead::Begin(run) => interpreter().begin(run),
+            Ahead::GoOn => interpreter().go_on(),
+            Ahead::Command(words, protocol) => Step::Called { words, protocol },
+            Ahead::End(why) => interpreter().kill(why),
+        };
+        loop {
+            step = match step {
+                Step::Called { words, protocol } => {
+                    self.calls_count = self.calls_count.wrapping_add(1);
+                    if self.calls_count.is_multiple_of(CALLS_COUNT) && world.is_late() {
+                        self.ahead = Ahead::Command(words, protocol);
+                        return None;
+                    }
+                    let reply = self.reply_to(session, &words, protocol, surroundings, world);
+                    interpreter().answer(reply)
+                }
+                Step::Asked(words) => {
+                    let reply = may_run(session, &words);
+                    interpreter().answer(reply)
+                }
+                Step::Logged { level, text } => {
+                    world.log(level, &text);
+                    interpreter().go_on()
+                }
+                Step::Paused if world.is_late() => return None,
+                Step::Paused => interpreter().go_on(),
+                Step::Done(reply) => {
+                    session.database = self.database;
+                    return Some(reply);
+                }
+            }
+        }
+    }
+
+    /// Carries out what a script calls, if it may.
+    fn reply_to(
+        &mut self,
+        session: &mut Session,
+        words: &[Vec<u8>],
+        protocol: Protocol,
+        (now, view): (Now, &ClusterView),
+        world: &mut dyn World,
+    ) -> Vec<u8> {
+        let args: SmallVec<[&[u8]; 8]> = words.iter().map(Vec::as_slice).collect();
+        let command = match self.admit(session, &args, (now, view)) {
+            Ok(command) => command,
+            Err(refusal) => {
+                let mut reply = Vec::new();
+                refusal.write("", &mut Writer::new(&mut reply, protocol));
+                return reply;
+            }
+        };
+        let reply = reply_to(session, &args, protocol, (now, view), world);
+        self.has_written |= command.flags.contains(&Flag::Write) && !reply.starts_with(b"-");
+        reply
+    }
+
+    fn admit(
+        &self,
+        session: &Session,
+        args: &[&[u8]],
+        (now, view): (Now, &ClusterView),
+    ) -> Result<&'static Command, Refusal> {
+        let command = table::find(args).map_err(|_| {
+            // A container is there, and what it contains in Redis changes a server.
+            let is_known = table::command(args[0]).is_some();
+            Refusal::text(if is_known {
+                NOT_ALLOWED
+            } else {
+                "ERR Unknown Redis command called from script"
+            })
+        })?;
+        let has = |flag| command.flags.contains(&flag);
+        if !command.takes(args.len()) || command.run.is_none() {
+            let text = "ERR Wrong number of args calling Redis command from script";
+            return Err(Refusal::text(text));
+        }
+        if has(Flag::NoScript) || has(Flag::Blocking) {
+            return Err(Refusal::text(NOT_ALLOWED));
+        }
+        if let Some(denial) = denial(session, command, args) {
+            let rights = session.user().and_then(|name| session.guard.active(name));
+            rights.inspect(|user| _ = Rights::new(session, Rc::clone(user), now).refuse(&denial));
+            let what = match denial {
+                Denial::Command(_) | Denial::Database(_) => "run this command or subcommand",
+                Denial::Key(_) => {
+                    "access at least one of the keys mentioned in the command arguments"
+                }
+                Denial::Channel(_) => "publish to the channel mentioned in the command",
+            };
+            return Err(Refusal::owned(format!("ERR The user executing the script can't {what}")));
+        }
+        let is_write = has(Flag::Write) || MAY_SPREAD.contains(&command.name);
+        if self.is_readonly && is_write {
+            let text = "ERR Write commands are not allowed from read-only scripts.";
+            return Err(Refusal::text(text));
+        }
+        if let Some(shard) = session.only_shard {
+            let keys = command.key_specs().flat_map(|keys| keys.of(args));
+            let mut far = keys.filter(|key| shard_of(key, view.shard_count) != shard);
+            if let Some(key) = far.next() {
+                let before = "ERR Script attempted to access a non local key in a cluster node: '";
+                return Err(Refusal::quoting(before, key, "'"));
+            }
+        }
+        Ok(command)
+    }
+
+    /// Whether it has changed anything, so that it cannot be ended any more.
+    #[must_use]
+    pub const fn has_written(&self) -> bool {
+        self.has_written
+    }
+
+    /// Whether it is a function of a library.
+    #[must_use]
+    pub const fn is_function(&self) -> bool {
+        self.is_function
+    }
+
+    pub(super) fn kill(&mut self, why: &'static str) {
+        self.ahead = Ahead::End(why);
+    }
+}
+
+/// What the user of a script may not do.
+fn denial(session: &Session, command: &Command, args: &[&[u8]]) -> Option<Denial> {
+    let user = session.user().and_then(|name| session.guard.active(name));
+    let Some(user) = user else { return Some(Denial::Command(command.full_name())) };
+    user.check(command, args, session.database.0).err()
+}
+
+/// Answers `redis.acl_check_cmd`.
+fn may_run(session: &Session, words: &[Vec<u8>]) -> Vec<u8> {
+    let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+    match table::find(&args) {
+        Ok(command) if denial(session, command, &args).is_none() => b":1\r\n".to_vec(),
+        Ok(_) => b":0\r\n".to_vec(),
+        Err(_) => b"-ERR Invalid command passed to redis.acl_check_cmd()\r\n".to_vec(),
+    }
+}

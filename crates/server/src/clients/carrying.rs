@@ -1,0 +1,178 @@
+//! Commands that are one moment, for whichever node's client: carried out here in one turn, call by
+//! call.
+//!
+//! A script may need more than a turn. Then whatever needs its keys waits, peers and everything
+//! else have their turns in between, and whoever waits too long is told to end it.
+
+use std::collections::VecDeque;
+
+use api::{Call, Outcome};
+use causality::Millis;
+use node::{Micros, Node, Outbox, Span, WholeCommand};
+use redis::{BUSY_FUNCTION, BUSY_SCRIPT, CarriedCommand, Now, World};
+
+use super::{Clients, Rumour};
+use crate::clock;
+use crate::log::Log;
+use crate::status;
+use crate::store::Body;
+
+/// How long a command runs until others have a turn.
+const SLICE_MICROS: u64 = 50_000;
+
+/// How often others are told of a script that holds them up.
+const TELL_MICROS: u64 = 200_000;
+
+/// A command under way.
+#[derive(Debug)]
+pub(super) struct Carried {
+    command: WholeCommand,
+    run: CarriedCommand,
+    since: Micros,
+    /// When others were told last that it holds them up.
+    told_at: Option<Micros>,
+}
+
+/// The first one is under way, the others wait for it.
+pub(super) type Carrying = VecDeque<Carried>;
+
+/// The node as a command sees it.
+struct Here<'a> {
+    clients: &'a Clients,
+    node: &'a mut Node<Body>,
+    now: causality::Instant,
+    until: Micros,
+}
+
+impl World for Here<'_> {
+    fn call(&mut self, call: Call) -> Outcome {
+        let outcome = self.node.carry_out_part(self.now, &call);
+        if !matches!(outcome, Outcome::Failed(_)) {
+            let hub = &self.clients.hub;
+            if hub.is_anything_awaited() {
+                redis::fed_by(&call).into_iter().for_each(|key| hub.feed_later(key));
+            }
+            if hub.tells_events() {
+                let events = redis::events_of(&call);
+                let happened = events.iter().filter(|event| event.has_happened(&outcome));
+                happened.for_each(|event| hub.tell_event(event));
+            }
+        }
+        outcome
+    }
+
+    fn is_late(&mut self) -> bool {
+        clock::steady() >= self.until
+    }
+
+    fn log(&mut self, level: u8, text: &[u8]) {
+        let text = String::from_utf8_lossy(text).replace(['\r', '\n'], " ");
+        let log: &Log = &self.clients.log;
+        match level {
+            0 | 1 => log.debug(format_args!("script: {text}")),
+            2 => log.info(format_args!("script: {text}")),
+            _ => log.warn(format_args!("script: {text}")),
+        }
+    }
+}
+
+impl Clients {
+    /// Whether a command needs another turn.
+    pub(crate) fn is_carrying(&self) -> bool {
+        !self.carrying.borrow().is_empty()
+    }
+
+    /// Takes commands that are to be carried out now, behind those that are there.
+    pub(crate) fn carry(
+        &self,
+        node: &mut Node<Body>,
+        now: causality::Instant,
+        commands: Vec<WholeCommand>,
+        out: &mut Outbox,
+    ) {
+        let at = status::now_of(node, now);
+        let guard = self.records.accounts.guard();
+        for command in commands {
+            match CarriedCommand::read(&command.command, (&self.hub, &guard), at) {
+                Some(run) => {
+                    let since = clock::steady();
+                    self.carrying.borrow_mut().push_back(Carried {
+                        command,
+                        run,
+                        since,
+                        told_at: None,
+                    });
+                }
+                None => {
+                    let reply = b"-ERR another release sent this command\r\n".to_vec();
+                    node.finish_whole(now, command, reply, out);
+                }
+            }
+        }
+        self.carry_on(node, (now, at), out);
+    }
+
+    /// Goes on with commands until they are done, or others should have a turn.
+    fn carry_on(
+        &self,
+        node: &mut Node<Body>,
+        (now, at): (causality::Instant, Now),
+        out: &mut Outbox,
+    ) {
+        let (view, until) = (self.view(), Micros(clock::steady().0 + SLICE_MICROS));
+        while let Some(mut carried) = self.next_carried() {
+            let mut here = Here { clients: self, node, now, until };
+            match carried.run.go_on(at, &view, &mut here) {
+                Some(reply) => {
+                    if carried.told_at.is_some() {
+                        self.tell_busy(&carried.run, Millis(0));
+                    }
+                    node.finish_whole(now, carried.command, reply, out);
+                }
+                None => {
+                    let steady = clock::steady();
+                    let took_ms = steady.0.saturating_sub(carried.since.0) / 1_000;
+                    let is_too_long = took_ms >= self.hub.busy_after_ms();
+                    node.prolong_whole(if is_too_long { Span::TooLong } else { Span::Long });
+                    let told_at = carried.told_at.map_or(0, |at| at.0);
+                    if is_too_long && steady.0.saturating_sub(told_at) >= TELL_MICROS {
+                        carried.told_at = Some(steady);
+                        self.tell_busy(&carried.run, Millis(took_ms.max(1)));
+                    }
+                    self.carrying.borrow_mut().push_front(carried);
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Lets every node refuse what a script holds up.
+    fn tell_busy(&self, run: &CarriedCommand, took: Millis) {
+        let script = run.busy_script();
+        self.hub.set_busy((took.0 > 0).then(|| script.clone()), took, clock::now());
+        self.tell(None, &Rumour::Busy(script, took));
+    }
+
+    fn next_carried(&self) -> Option<Carried> {
+        self.carrying.borrow_mut().pop_front()
+    }
+
+    /// Ends the script that has run for long here, or says why not; nothing when there is none.
+    pub(crate) fn end_script(&self, is_function: bool) -> Option<Result<(), &'static str>> {
+        let mut carrying = self.carrying.borrow_mut();
+        let run = &mut carrying.front_mut()?.run;
+        let script = run.script()?;
+        if script.is_function() != is_function {
+            return Some(Err(if is_function { BUSY_SCRIPT } else { BUSY_FUNCTION }));
+        }
+        if script.has_written() {
+            return Some(Err(
+                "UNKILLABLE Sorry the script already executed write commands against \
+                             the dataset. You can either wait the script termination or kill the \
+                             server in a hard way using the SHUTDOWN NOSAVE command.",
+            ));
+        }
+        run.kill("Script killed by user with SCRIPT KILL...");
+        Some(Ok(()))
+    }
+}

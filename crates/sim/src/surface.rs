@@ -1,0 +1,78 @@
+//! The part of a machine that carries out whole commands: the production surface, as a driver runs
+//! it.
+
+use std::fmt;
+use std::rc::Rc;
+
+use api::{Call, Outcome};
+use causality::{Instant, NodeId};
+use node::{Node, Outbox};
+use redis::{CarriedCommand, ClientHub, ClusterView, Guard, Now, World};
+
+use crate::machine::Body;
+
+/// What commands share while a process lives.
+#[derive(Default)]
+pub(crate) struct Surface {
+    hub: Rc<ClientHub>,
+    guard: Rc<Guard>,
+}
+
+impl fmt::Debug for Surface {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Surface")
+    }
+}
+
+/// A node as a command sees it.
+struct Here<'a> {
+    node: &'a mut Node<Body>,
+    clock: Instant,
+}
+
+impl World for Here<'_> {
+    fn call(&mut self, call: Call) -> Outcome {
+        self.node.carry_out_part(self.clock, &call)
+    }
+
+    fn is_late(&mut self) -> bool {
+        false
+    }
+
+    fn log(&mut self, _: u8, _: &[u8]) {}
+}
+
+impl Surface {
+    /// Carries out what the node has handed out in this turn.
+    pub(crate) fn carry_out(
+        &self,
+        (me, shard_count): (NodeId, u16),
+        node: &mut Node<Body>,
+        clock: Instant,
+        out: &mut Outbox,
+    ) {
+        let view = ClusterView {
+            me,
+            process: 0,
+            started: clock,
+            nodes: Vec::new(),
+            shard_count,
+            ranges: Vec::new(),
+            has_one_primary: true,
+            has_one_datacenter: true,
+        };
+        while !out.commands.is_empty() {
+            for command in std::mem::take(&mut out.commands) {
+                let time = node.time(clock);
+                let now = Now { instant: clock, time, date: time };
+                let shared = (&self.hub, &self.guard);
+                let read = CarriedCommand::read(&command.command, shared, now);
+                let mut carried = read.expect("all machines run one release");
+                let mut here = Here { node, clock };
+                let reply = carried.go_on(now, &view, &mut here);
+                let reply = reply.expect("nobody else wants a turn");
+                node.finish_whole(clock, command, reply, out);
+            }
+        }
+    }
+}
