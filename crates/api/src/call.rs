@@ -3,6 +3,7 @@
 use causality::Millis;
 use cells::Keyspace;
 
+use crate::streams::{StreamOperation, StreamOutcome};
 use crate::{
     Batch, CallError, Comparison, Level, ListOperation, Pick, Position, Presence, Score, SessionId,
     ShardOperation, Siblings, Staleness, StringOperation, ZsetOperation,
@@ -208,6 +209,8 @@ pub enum Operation {
     List(ListOperation),
     /// Does something with a sorted set.
     Zset(ZsetOperation),
+    /// Does something with a stream.
+    Stream(Box<StreamOperation>),
     /// Adds elements to a `HyperLogLog`: `Integer` 1 when the estimate may have changed, or 0.
     SketchAdd {
         /// The elements.
@@ -237,6 +240,12 @@ pub enum Operation {
 }
 
 impl Operation {
+    /// Returns what it does with a stream, if it is about one.
+    #[must_use]
+    pub fn on_stream(&self) -> Option<&StreamOperation> {
+        if let Self::Stream(operation) = self { Some(operation) } else { None }
+    }
+
     /// Says whether the operation is a write that comes to the same whatever is there: what other
     /// owners have need not be here first. Every other write acts on what it sees.
     #[must_use]
@@ -275,6 +284,7 @@ impl Operation {
             Self::String(operation) => operation.needs_room(),
             Self::List(operation) => operation.needs_room(),
             Self::Zset(operation) => operation.needs_room(),
+            Self::Stream(operation) => operation.needs_room(),
             Self::Batch(batch) => batch.parts.iter().any(|part| part.operation.needs_room()),
             other => other.is_write(),
         }
@@ -323,6 +333,7 @@ impl Operation {
             Self::String(operation) => operation.reads_content(),
             Self::List(operation) => operation.reads_content(),
             Self::Zset(operation) => operation.reads_content(),
+            Self::Stream(operation) => operation.reads_content(),
             Self::Batch(batch) => batch.parts.iter().any(|part| part.operation.reads_content()),
         }
     }
@@ -368,6 +379,7 @@ impl Operation {
             Self::String(operation) => operation.is_write(),
             Self::List(operation) => operation.is_write(),
             Self::Zset(operation) => operation.is_write(),
+            Self::Stream(operation) => operation.is_write(),
             Self::OnShard { operation, .. } => operation.is_write(),
             Self::Batch(batch) => batch.is_write(),
         }
@@ -449,6 +461,8 @@ pub enum Outcome {
     Batch(Vec<Self>),
     /// A string with every live version of it.
     Siblings(Siblings),
+    /// Something of a stream.
+    Stream(Box<StreamOutcome>),
     /// It failed.
     Failed(CallError),
 }

@@ -3,6 +3,7 @@
 use thiserror::Error;
 
 use crate::Level;
+use crate::streams::StreamError;
 
 /// Why a call failed. Each variant says what state remains.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -29,6 +30,9 @@ pub enum CallError {
     /// There is no such key. Nothing was written.
     #[error("no such key")]
     NoSuchKey,
+    /// A stream refused. Nothing was written.
+    #[error(transparent)]
+    Stream(StreamError),
     /// The string would grow beyond its limit. Nothing was written.
     #[error("string exceeds maximum allowed size (proto-max-bulk-len)")]
     StringTooLong,

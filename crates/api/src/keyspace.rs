@@ -6,6 +6,7 @@ use std::fmt;
 use cells::Keyspace;
 use thiserror::Error;
 
+use crate::streams::StreamReads;
 use crate::{CallOrder, Level, LevelError, Staleness};
 
 /// How many keyspaces clients reach.
@@ -38,13 +39,15 @@ pub struct Consistency {
     pub staleness: Option<Staleness>,
     /// Who carries calls out.
     pub order: CallOrder,
+    /// Which entries readers of streams are given.
+    pub streams: StreamReads,
 }
 
 /// Why a consistency cannot be changed so.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConsistencyError {
     /// No such word.
-    #[error("expected READ, WRITE, STALENESS or ORDER, and a value after each")]
+    #[error("expected READ, WRITE, STALENESS, ORDER or STREAMS, and a value after each")]
     Unknown,
     /// No such level.
     #[error("{0}")]
@@ -58,17 +61,26 @@ pub enum ConsistencyError {
     /// No such order.
     #[error("'{0}' is no order: expected primary or near")]
     Order(String),
+    /// No such way to read streams.
+    #[error("'{0}' is no way to read streams: expected complete or fast")]
+    Streams(String),
 }
 
 impl Default for Consistency {
     fn default() -> Self {
         let (read, write) = (Level::LocalOne, Level::LocalQuorum);
-        Self { read, write, staleness: None, order: CallOrder::Primary }
+        Self {
+            read,
+            write,
+            staleness: None,
+            order: CallOrder::Primary,
+            streams: StreamReads::Complete,
+        }
     }
 }
 
 impl Consistency {
-    /// Changes one thing: `read`, `write`, `staleness` or `order`, in any case.
+    /// Changes one thing: `read`, `write`, `staleness`, `order` or `streams`, in any case.
     ///
     /// # Errors
     /// Says what is wrong with it; nothing was changed.
@@ -90,6 +102,10 @@ impl Consistency {
                 let wrong = || ConsistencyError::Order(value.to_owned());
                 self.order = CallOrder::named(value).ok_or_else(wrong)?;
             }
+            "streams" => {
+                let wrong = || ConsistencyError::Streams(value.to_owned());
+                self.streams = StreamReads::named(value).ok_or_else(wrong)?;
+            }
             _ => return Err(ConsistencyError::Unknown),
         }
         Ok(())
@@ -97,13 +113,14 @@ impl Consistency {
 
     /// Everything that can be set, with its value as [`Self::set`] takes it.
     #[must_use]
-    pub fn describe(&self) -> [(&'static str, String); 4] {
+    pub fn describe(&self) -> [(&'static str, String); 5] {
         let staleness = self.staleness.map_or("off".to_owned(), |Staleness(ms)| ms.to_string());
         [
             ("read", self.read.name().to_owned()),
             ("write", self.write.name().to_owned()),
             ("staleness", staleness),
             ("order", self.order.name().to_owned()),
+            ("streams", self.streams.name().to_owned()),
         ]
     }
 }

@@ -15,6 +15,7 @@ mod session;
 mod shard;
 mod siblings;
 mod size;
+pub mod streams;
 mod strings;
 mod zset;
 

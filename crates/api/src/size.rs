@@ -22,6 +22,7 @@ impl Outcome {
             Self::Pairs(pairs) => all(pairs, |(field, value)| field.len() + value.len()),
             Self::Scored(members) => all(members, |(member, _)| member.len()),
             Self::Keys { keys, .. } => all(keys, |(key, _)| key.len()),
+            Self::Stream(outcome) => outcome.size(),
             Self::Batch(outcomes) => all(outcomes, Self::size),
             Self::Siblings(siblings) => {
                 let shown = siblings.value.as_ref().map_or(0, Vec::len);

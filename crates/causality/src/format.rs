@@ -9,9 +9,9 @@
 //!
 //! Decoders are total and refuse what an encoder never writes.
 
-use codec::{DecodeError, Reader, put_varint};
+use codec::{Coded, DecodeError, Reader, coded_struct, put_varint};
 
-use crate::{Actor, Clock, Counters, Dot, Run, Sealed};
+use crate::{Actor, Clock, Counters, Dot, Millis, NodeId, Run, Sealed};
 
 /// The most actors, runs or dots that one decoded value may name.
 pub const ITEMS_MAX: usize = 1 << 24;
@@ -119,6 +119,29 @@ pub fn read_counters(reader: &mut Reader<'_>) -> Result<Counters, DecodeError> {
         end = last;
     }
     Ok(counters)
+}
+
+coded_struct!(Millis { 0 });
+coded_struct!(NodeId { 0 });
+
+impl Coded for Dot {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_dot(out, *self);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        read_dot(reader)
+    }
+}
+
+impl Coded for Clock {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_clock(out, self);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        read_clock(reader)
+    }
 }
 
 #[cfg(test)]

@@ -20,7 +20,8 @@ impl Keyspace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Family {
-    /// Whole-key clears; their cell holds no versions.
+    /// Clears; their cell holds no versions. A subkey holds two columns of the same size, between
+    /// which lies everything that the clear covers.
     Clear = 1,
     /// The key's own expiry, for the types made of many cells.
     KeyExpiry = 2,
@@ -50,6 +51,12 @@ pub enum Family {
     Flag = 14,
     /// HyperLogLog registers as one merged sketch.
     Sketch = 15,
+    /// Stream entries: the node that added one, then its id.
+    StreamEntry = 16,
+    /// The header of a stream, and its consumer groups.
+    StreamState = 17,
+    /// Bookkeeping of a stream, which keeps no key alive.
+    StreamMark = 18,
 }
 
 /// A key in its keyspace.
@@ -71,7 +78,7 @@ pub struct CellAddress<'a> {
 }
 
 impl Family {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 18] = [
         Self::Clear,
         Self::KeyExpiry,
         Self::Register,
@@ -87,6 +94,9 @@ impl Family {
         Self::ListItem,
         Self::Flag,
         Self::Sketch,
+        Self::StreamEntry,
+        Self::StreamState,
+        Self::StreamMark,
     ];
 
     /// Returns the family of a column's first byte.
@@ -165,7 +175,7 @@ mod tests {
             assert_eq!(Family::from_byte(number), Some(family));
         }
         assert_eq!(Family::from_byte(0), None);
-        assert_eq!(Family::from_byte(16), None);
+        assert_eq!(Family::from_byte(19), None);
     }
 
     #[test]

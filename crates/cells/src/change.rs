@@ -120,4 +120,7 @@ pub trait ReadCells {
     /// Names all operations that were applied here, if one of them bears a time from a moment on;
     /// nothing otherwise.
     fn written_since(&self, moment: Millis) -> Clock;
+
+    /// Says whether every operation of a clock is applied here, or can never come.
+    fn has_all(&self, clock: &Clock) -> bool;
 }

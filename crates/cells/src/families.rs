@@ -5,13 +5,13 @@ use crate::Family;
 /// Which families of a key may have versions that show, and which certainly have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Families {
-    possible: u16,
-    certain: u16,
+    possible: u32,
+    certain: u32,
 }
 
 impl Families {
     /// Nothing is known: there may be any.
-    pub const UNKNOWN: Self = Self { possible: u16::MAX, certain: 0 };
+    pub const UNKNOWN: Self = Self { possible: u32::MAX, certain: 0 };
     /// Nothing can be there.
     pub const NONE: Self = Self { possible: 0, certain: 0 };
     /// Nothing but the string's register can be there.
@@ -49,7 +49,7 @@ impl Families {
     }
 }
 
-const fn bit(family: Family) -> u16 {
+const fn bit(family: Family) -> u32 {
     1 << (family as u8)
 }
 

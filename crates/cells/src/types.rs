@@ -23,10 +23,11 @@ pub mod pick;
 pub mod register;
 pub mod set;
 pub mod sketch;
+pub mod stream;
 pub mod string;
 pub mod zset;
 
-pub use draft::{Draft, History};
+pub use draft::{Draft, History, RangeClear};
 pub use elements::{Elements, Scores};
 pub use error::TypeError;
 pub use fixed::Fixed;

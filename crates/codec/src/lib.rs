@@ -4,6 +4,9 @@
 //! that the input does not hold. Formats themselves live with their owners (`wire`, `replica`).
 //! Integers of fixed width are little-endian, except where a format needs bytewise order.
 
+mod coded;
+
+pub use coded::Coded;
 use thiserror::Error;
 
 /// Why bytes are not a value. Nothing was changed.

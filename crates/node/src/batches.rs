@@ -6,7 +6,7 @@
 use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome};
 use causality::Instant;
 use cells::types::key;
-use cells::{KeyAddress, OwnedOp, ReadCells as _, ReadControl};
+use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl};
 use storage::Store;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -89,6 +89,10 @@ impl Node<dyn Store> {
         let (mut sum, mut count) = (0_u64, 0);
         let mut bytes = Vec::new();
         let read = reader.scan(key, &[], &mut |column, cell| {
+            // Readers of streams write these.
+            if column.first() == Some(&(Family::StreamMark as u8)) {
+                return ReadControl::Continue;
+            }
             for version in &cell.live {
                 bytes.clear();
                 bytes.extend_from_slice(&version.dot.actor.bits().to_le_bytes());

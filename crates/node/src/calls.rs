@@ -165,10 +165,12 @@ impl Node<dyn Store> {
         let is_one = |level| matches!(level, Level::One | Level::LocalOne);
         let has_forgotten = needs == Needs::Forgotten;
         let level = if is_one(read) && has_forgotten { Level::Quorum } else { read };
+        let awaited = call.operation.on_stream().and_then(|one| one.awaited_clock());
         let until = match needs {
-            Needs::Clock(clock) if !self.replicas[shard].covers(&clock) => Some(clock),
-            _ => None,
+            Needs::Clock(clock) => Some(clock),
+            _ => awaited.cloned(),
         };
+        let until = until.filter(|clock| !self.replicas[shard].covers(clock));
         let is_sloppy = self.is_cut_off(shard, &call);
         let answering = Answering { client, deadline, is_sloppy, counting };
         if until.is_none() && is_one(level) {

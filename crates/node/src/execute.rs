@@ -7,12 +7,14 @@ mod maps;
 mod pages;
 mod sets;
 mod sketches;
+mod streams;
 mod strings;
 mod zsets;
 
 use api::{Call, CallError, Operation, Outcome, StringOperation};
 use causality::{Instant, Millis};
 use cells::types::key::{self, Kind};
+use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, TypeError};
 use cells::{KeyAddress, OwnedOp, ReadCells};
 use replica::{Replica, ReplicaError};
@@ -68,6 +70,11 @@ impl Node<dyn Store> {
         let is_pretended = self.is_pretended(&call.operation);
         let (time, read_time) = (self.time(now), self.call_time(now));
         let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+        let on_stream = match call.operation.on_stream() {
+            Some(operation) => Some((operation, self.stream_replication(now, shard, operation)?)),
+            None => None,
+        };
+        let may_trim = on_stream.is_some();
         let (secret, cluster) = (&self.config.secret, self.config.cluster);
         let contexts = Contexts { secret, cluster, shard, key };
         let replica = match place {
@@ -78,7 +85,10 @@ impl Node<dyn Store> {
         let mut draft = Draft::new(replica.next_dot()).with_history(self.topology.history());
         let group = replica.lend_group();
         let mut reader = replica.reader(&mut self.store, read_time).over(group);
-        let outcome = run(&mut reader, key, &call.operation, &mut draft, contexts);
+        let outcome = match on_stream {
+            Some(operation) => streams::run(&mut reader, key, operation, &mut draft),
+            None => run(&mut reader, key, &call.operation, &mut draft, contexts),
+        };
         let outcome = outcome.map_err(call_error)?;
         let begun = key::begin(&mut reader, key, &mut draft);
         begun.map_err(|error| call_error(error.into()))?;
@@ -86,6 +96,9 @@ impl Node<dyn Store> {
         replica.keep_group(group);
         if is_pretended || draft.is_empty() {
             return Ok((outcome, Vec::new()));
+        }
+        if may_trim && leaves_trimmed(&draft) {
+            self.housekeeping.trimmed.insert(key);
         }
         let ops = mint(replica, &mut self.store, time, key, draft);
         Ok((outcome, ops.map_err(|error| replica_error(&error))?))
@@ -107,6 +120,8 @@ pub(crate) fn mint(
     replica.write_after(draft.after());
     if draft.clears_key() {
         ops.push(replica.mint_clear(store, time, key)?);
+    } else if let Some(range) = draft.cleared_range() {
+        ops.push(replica.mint_range_clear(store, time, key, range.clone())?);
     }
     for change in draft.into_changes() {
         ops.push(replica.mint(store, time, key, change)?);
@@ -158,6 +173,7 @@ fn run<R: ReadCells>(
         Operation::Whole { .. }
         | Operation::OnShard { .. }
         | Operation::Batch(_)
+        | Operation::Stream(_)
         | Operation::Version => Ok(Outcome::Failed(CallError::EmptyKey)),
         Operation::SetAdd { .. }
         | Operation::SetRemove { .. }
@@ -231,6 +247,7 @@ fn call_error(stop: Stop) -> CallError {
         Stop::Type(TypeError::Siblings { count, limit }) => {
             CallError::TooManySiblings { count, limit }
         }
+        Stop::Type(TypeError::Stream(error)) => CallError::Stream(error),
         Stop::Type(TypeError::TooLong) => CallError::StringTooLong,
         Stop::Type(TypeError::Read(error)) => CallError::Storage(error.to_string()),
         Stop::Type(other) => CallError::Storage(other.to_string()),

@@ -4,12 +4,14 @@ mod ended;
 mod leftovers;
 mod retiring;
 mod trees;
+mod trimmed;
 
 use ended::Ended;
 pub use leftovers::LeftoverCounts;
 use leftovers::Walk;
 use retiring::Retiring;
 use trees::Trees;
+use trimmed::TrimmedStreams;
 
 /// Where the rounds of housekeeping stand.
 #[derive(Debug, Default)]
@@ -18,4 +20,5 @@ pub(crate) struct Housekeeping {
     pub(crate) walk: Walk,
     ended: Ended,
     trees: Trees,
+    pub(crate) trimmed: TrimmedStreams,
 }

@@ -74,6 +74,10 @@ pub enum Mutation {
     GapsCount,
     /// A primary answers for longer than the others wait.
     LeaseTooLong,
+    /// Readers of streams are given every entry that is here.
+    WatermarkIgnored,
+    /// A watermark is made of the fence of the reader's datacenter alone.
+    FencedLocally,
     /// Removals are answered and not made.
     RemovalNotMade,
     /// Removals are not sent to other owners; the next exchange brings them.

@@ -288,6 +288,7 @@ impl Node<dyn Store> {
             self.move_shards(now, out);
         }
         self.remove_ended(now, out);
+        self.reclaim_trimmed(now, out);
         self.fit_trees(now);
         self.follow_startup(now, out);
         self.gossip(now, out);
@@ -328,6 +329,7 @@ impl Node<dyn Store> {
             self.relays.next_deadline(),
             self.waiting_ops.next_deadline(),
             self.primaries.next_deadline(),
+            self.housekeeping.trimmed.next_deadline(),
         ];
         let startup = self.startup.as_ref().map(Startup::deadline);
         let dues = [self.next_round, self.next_end(), self.next_tree()];

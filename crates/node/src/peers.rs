@@ -121,7 +121,11 @@ impl Node<dyn Store> {
             self.hints.refused(now, from, request);
             return;
         }
-        for named in self.hints.acknowledged(from, request) {
+        let acknowledged = self.hints.acknowledged(from, request);
+        if let Some(last) = acknowledged.last().filter(|_| outcome == Outcome::Applied) {
+            self.primaries.note_acknowledged(from, shard.0, last.dot);
+        }
+        for named in acknowledged {
             self.note_held(from, named);
             self.settle(from, named);
         }

@@ -31,7 +31,7 @@ mod routing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use api::Level;
-use causality::{Clock, Instant, NodeId};
+use causality::{Clock, Dot, Instant, NodeId};
 use storage::Store;
 use wire::{Message, RequestId};
 
@@ -91,6 +91,8 @@ struct Post {
     role: Role,
     /// Until when this node carries out calls: it is primary, and a majority has confirmed that.
     lease_end: Instant,
+    /// The last operation that each other owner has acknowledged with no gap before it.
+    acknowledged: Vec<(NodeId, Dot)>,
 }
 
 /// Whether the holder of a term is known to be primary no more.
@@ -207,6 +209,14 @@ impl Primaries {
         self.posts.get(usize::from(shard)).is_some_and(|post| now < post.lease_end)
     }
 
+    pub(crate) fn note_acknowledged(&mut self, owner: NodeId, shard: u16, dot: Dot) {
+        let Some(post) = self.post_mut(shard) else { return };
+        match post.acknowledged.iter_mut().find(|(node, _)| *node == owner) {
+            Some((_, last)) => *last = dot,
+            None => post.acknowledged.push((owner, dot)),
+        }
+    }
+
     /// How many shards this node is primary of.
     pub(crate) fn led_count(&self) -> usize {
         self.posts.iter().filter(|post| post.is_primary()).count()
@@ -266,6 +276,17 @@ impl Node<dyn Store> {
     pub(crate) fn last_primary_of(&self, shard: u16) -> Option<NodeId> {
         let post = self.primaries.post(shard)?;
         (post.term.count > 0 && post.vacancy == Vacancy::No).then_some(post.term.node)
+    }
+
+    /// An operation of this node that a majority of the datacenter has, with all before it.
+    pub(crate) fn committed_through(&self, shard: u16) -> Option<Dot> {
+        let (post, actor) = (self.primaries.post(shard)?, self.replicas.get(shard)?.actor());
+        let own = || post.acknowledged.iter().filter(|(_, dot)| dot.actor == actor);
+        let is_committed = |dot: &Dot| {
+            let has = |node| own().any(|(owner, last)| *owner == node && last >= dot);
+            self.is_majority(shard, |node| node == self.config.me || has(node))
+        };
+        own().map(|(_, dot)| *dot).filter(is_committed).max()
     }
 
     /// Changes whenever a shard has another primary.

@@ -83,7 +83,8 @@ fn told(column: &[u8], cell: &Cell<'_>) -> Vec<TracedVersion> {
         siblings.iter().find(|sibling| sibling.dot == dot).map(|sibling| sibling.value)
     };
     let version = |version: &cells::Version<'_>| {
-        let value = written(version.dot).unwrap_or(version.payload);
+        let of_stream = cells::types::stream::show_version(column, version.payload);
+        let value = written(version.dot).or(of_stream.as_deref()).unwrap_or(version.payload);
         TracedVersion {
             column: column.to_vec(),
             dot: version.dot,

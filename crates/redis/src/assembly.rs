@@ -208,6 +208,9 @@ pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         | CallError::TooStale { .. } => {
             writer.error_fmt(format_args!("NOREPLICAS {error}"));
         }
+        CallError::Stream(api::streams::StreamError::GroupExists) => {
+            writer.error_fmt(format_args!("BUSYGROUP {error}"));
+        }
         CallError::Full { .. } => writer.error_fmt(format_args!("OOM {error}")),
         CallError::SessionAhead => writer.error_fmt(format_args!("TRYAGAIN {error}")),
         CallError::Busy | CallError::HeldUp => writer.error_fmt(format_args!("BUSY {error}")),

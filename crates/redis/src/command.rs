@@ -53,6 +53,7 @@ pub(crate) enum Group {
     HyperLogLog,
     Transactions,
     Geo,
+    Stream,
     Connection,
     Server,
     Cluster,
@@ -92,6 +93,7 @@ pub(crate) enum Category {
     Bitmap,
     HyperLogLog,
     Geo,
+    Stream,
     PubSub,
     Admin,
     Fast,
@@ -238,6 +240,7 @@ impl Group {
             Self::HyperLogLog => "hyperloglog",
             Self::Transactions => "transactions",
             Self::Geo => "geo",
+            Self::Stream => "stream",
             Self::Connection => "connection",
             Self::Server => "server",
             Self::Cluster => "cluster",
@@ -257,6 +260,7 @@ impl Group {
             Self::Bitmap => Some(Category::Bitmap),
             Self::HyperLogLog => Some(Category::HyperLogLog),
             Self::Geo => Some(Category::Geo),
+            Self::Stream => Some(Category::Stream),
             Self::Hash => Some(Category::Hash),
             Self::Connection => Some(Category::Connection),
             Self::Transactions => Some(Category::Transaction),
@@ -293,7 +297,7 @@ impl Category {
         Self::ALL.into_iter().find(|category| category.name() == name)
     }
 
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::Keyspace,
         Self::Read,
         Self::Write,
@@ -305,6 +309,7 @@ impl Category {
         Self::Bitmap,
         Self::HyperLogLog,
         Self::Geo,
+        Self::Stream,
         Self::PubSub,
         Self::Admin,
         Self::Fast,
@@ -330,6 +335,7 @@ impl Category {
             Self::Bitmap => "bitmap",
             Self::HyperLogLog => "hyperloglog",
             Self::Geo => "geo",
+            Self::Stream => "stream",
             Self::Admin => "admin",
             Self::Fast => "fast",
             Self::Slow => "slow",

@@ -2,6 +2,7 @@
 //!
 //! It is read by one batch and written by one, so that nothing comes between at the coordinator.
 
+use api::streams::{StreamCopy, StreamOperation, StreamOutcome};
 use api::{
     Batch, CallError, Check, Lifetime, ListOperation, Operation, Outcome, Part, Score,
     SetCondition, ZsetOperation,
@@ -18,6 +19,7 @@ pub(crate) enum Content {
     Map(Vec<(Vec<u8>, Vec<u8>)>),
     Zset(Vec<(Vec<u8>, Score)>),
     Sketch(Vec<u8>),
+    Stream(StreamCopy),
 }
 
 /// A key as it was at one moment.
@@ -60,6 +62,7 @@ impl Spot {
             Operation::SetMembers,
             Operation::MapAll,
             Operation::Zset(ZsetOperation::All),
+            StreamOperation::Copy.into(),
         ];
         let parts = parts.into_iter().map(|operation| self.part(operation)).collect();
         Operation::Batch(Batch { checks: Vec::new(), parts })
@@ -80,6 +83,7 @@ impl Spot {
                 let members = scored.into_iter().map(|(member, score)| (score, member)).collect();
                 vec![Operation::Zset(ZsetOperation::Replace { members })]
             }
+            Content::Stream(copy) => vec![StreamOperation::Replace(copy).into()],
             Content::Sketch(registers) => {
                 vec![Operation::Delete, Operation::SketchMerge { sketches: vec![registers] }]
             }
@@ -104,7 +108,7 @@ impl Held {
             return Ok(None);
         }
         let Outcome::Expiry(expiry) = expiry else { return Err(odd()) };
-        let [string, sketch, list, set, map, zset] = contents else { return Err(odd()) };
+        let [string, sketch, list, set, map, zset, stream] = contents else { return Err(odd()) };
         let content = match (*kind, string, sketch, list, set, map, zset) {
             ("string", Outcome::Value(value), ..) => Content::String(value.clone()),
             ("string", _, Outcome::Value(registers), ..) => Content::Sketch(registers.clone()),
@@ -112,6 +116,12 @@ impl Held {
             ("set", _, _, _, Outcome::Values(members), ..) => Content::Set(members.clone()),
             ("hash", _, _, _, _, Outcome::Pairs(pairs), _) => Content::Map(pairs.clone()),
             ("zset", .., Outcome::Scored(scored)) => Content::Zset(scored.clone()),
+            ("stream", ..)
+                if let Outcome::Stream(found) = stream
+                    && let StreamOutcome::Copy(copy) = &**found =>
+            {
+                Content::Stream(copy.clone())
+            }
             _ => {
                 let failed = contents.iter().find_map(|one| match one {
                     Outcome::Failed(CallError::WrongType | CallError::NotASketch) => None,

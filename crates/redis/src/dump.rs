@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 
 use api::Score;
+use api::streams::StreamCopy;
+use codec::Coded;
 
 use crate::content::Content;
 
@@ -20,6 +22,7 @@ const SET: u8 = 2;
 const MAP: u8 = 4;
 const ZSET: u8 = 5;
 const SKETCH: u8 = 200;
+const STREAM: u8 = 201;
 /// A library of functions, which is no key's.
 const LIBRARY: u8 = 245;
 
@@ -43,6 +46,10 @@ pub(crate) fn encode(content: &Content) -> Vec<u8> {
         Content::Sketch(registers) => {
             out.push(SKETCH);
             put_bytes(&mut out, registers);
+        }
+        Content::Stream(copy) => {
+            out.push(STREAM);
+            copy.put(&mut out);
         }
         Content::List(values) => put_all(&mut out, LIST, values),
         Content::Set(members) => put_all(&mut out, SET, members),
@@ -116,7 +123,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Content, Damage> {
         Content::List(values) | Content::Set(values) => values.is_empty(),
         Content::Map(pairs) => pairs.is_empty(),
         Content::Zset(scored) => scored.is_empty(),
-        Content::String(_) | Content::Sketch(_) => false,
+        Content::String(_) | Content::Sketch(_) | Content::Stream(_) => false,
     };
     if is_empty || !rest.is_empty() { Err(Damage::Content) } else { Ok(content) }
 }
@@ -127,6 +134,10 @@ fn take_content(rest: &mut &[u8]) -> Option<Content> {
     Some(match kind {
         STRING => Content::String(take_bytes(rest)?),
         SKETCH => Content::Sketch(take_bytes(rest)?),
+        STREAM => {
+            let copy = StreamCopy::from_bytes(std::mem::take(rest)).ok();
+            Content::Stream(copy.filter(StreamCopy::is_valid)?)
+        }
         LIST => Content::List(take_all(rest, take_bytes)?),
         SET => {
             let members = take_all(rest, |rest| Some((take_bytes(rest)?, ())))?;
@@ -319,7 +330,7 @@ mod tests {
         for _ in 0..20_000 {
             let mut bytes: Vec<u8> = (0..rng.usize(..40)).map(|_| rng.u8(..)).collect();
             if let Some(kind) = bytes.first_mut() {
-                *kind = [0, 1, 2, 4, 5, 200][rng.usize(..6)];
+                *kind = [0, 1, 2, 4, 5, 200, 201, 202][rng.usize(..8)];
             }
             bytes.extend_from_slice(&VERSION.to_le_bytes());
             let sum = crc64(&bytes);

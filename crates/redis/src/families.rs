@@ -35,6 +35,7 @@ mod sets;
 mod sort;
 mod spread;
 mod starling;
+mod streams;
 mod strings;
 pub(crate) mod transactions;
 mod walks;
@@ -70,6 +71,10 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     zsets::pops::COMMANDS,
     zsets::algebra::COMMANDS,
     hashes::COMMANDS,
+    streams::COMMANDS,
+    streams::reading::COMMANDS,
+    streams::groups::COMMANDS,
+    streams::info::COMMANDS,
     connection::COMMANDS,
     acl::COMMANDS,
     client::COMMANDS,

@@ -16,7 +16,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use api::{Call, KeyspaceConsistency, ListOperation, Operation, ZsetOperation};
+use api::KeyspaceConsistency;
 use causality::{Instant, Millis, NodeId};
 
 use crate::facts::Facts;
@@ -31,9 +31,9 @@ pub use room::Eviction;
 use room::Room;
 pub(crate) use settings::{SetError, Settings};
 use timing::{Runner, Thresholds, Timing};
-pub use waiters::Awaited;
 use waiters::Waiters;
 use waiters::Wake;
+pub use waiters::{Awaited, Fed, Wakes, fed_by};
 
 /// Something to be done for clients other than the one that asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,9 +45,9 @@ pub enum ClientAction {
     /// Let a client that waits look again.
     Retry(ClientId),
     /// Let the client of another node that has waited longest for the key look again.
-    RetryAt(NodeId, Awaited),
+    RetryAt(NodeId, Fed),
     /// Wake the next one: something was taken of the key, and there may be more.
-    Feed(Awaited),
+    Feed(Fed),
     /// End a client's waiting.
     Unblock(ClientId, Unblocking),
     /// End a connection, once its replies are sent.
@@ -63,34 +63,6 @@ pub enum Unblocking {
     Timeout,
     /// With an error.
     Error,
-}
-
-/// Returns the keys to which a call may have given something that is waited for.
-#[must_use]
-pub fn fed_by(call: &Call) -> Vec<Awaited> {
-    let feeds = |operation: &Operation| match operation {
-        Operation::List(operation) => matches!(
-            operation,
-            ListOperation::Push { .. }
-                | ListOperation::Insert { .. }
-                | ListOperation::Replace { .. }
-        ),
-        Operation::Zset(operation) => matches!(
-            operation,
-            ZsetOperation::Add { .. }
-                | ZsetOperation::Increment { .. }
-                | ZsetOperation::Replace { .. }
-        ),
-        _ => false,
-    };
-    match &call.operation {
-        Operation::Batch(batch) => {
-            let fed = batch.parts.iter().filter(|part| feeds(&part.operation));
-            fed.map(|part| (part.keyspace, part.key.clone())).collect()
-        }
-        operation if feeds(operation) => vec![(call.keyspace, call.key.clone())],
-        _ => Vec::new(),
-    }
 }
 
 /// A script that has run for so long that whatever needs its keys is refused.
@@ -160,7 +132,7 @@ impl ClientHub {
     }
 
     /// Lets whoever waits for a key look again, once the driver does what is left to be done.
-    pub fn feed_later(&self, key: Awaited) {
+    pub fn feed_later(&self, key: Fed) {
         self.add_action(ClientAction::Feed(key));
     }
 
@@ -212,12 +184,21 @@ impl ClientHub {
         self.waiters.borrow_mut().hear(node, key, since, now);
     }
 
-    /// Wakes whoever has waited longest for a key that may have something now.
-    pub fn feed(&self, me: NodeId, key: &Awaited, now: Instant) {
-        match self.waiters.borrow_mut().choose(me, key, now) {
-            Some(Wake::Here(client)) => self.add_action(ClientAction::Retry(client)),
-            Some(Wake::At(node)) => self.add_action(ClientAction::RetryAt(node, key.clone())),
-            None => {}
+    /// Wakes those who wait for a key that may have something now.
+    pub fn feed(&self, me: NodeId, (key, wakes): &Fed, now: Instant) {
+        let mut waiters = self.waiters.borrow_mut();
+        let (woken, there) = match wakes {
+            Wakes::First => (Vec::from_iter(waiters.choose(me, key, now)), Wakes::First),
+            Wakes::All | Wakes::AllHere => (waiters.all(key, now), Wakes::AllHere),
+        };
+        for wake in woken {
+            match wake {
+                Wake::Here(client) => self.retry(client),
+                Wake::At(_) if *wakes == Wakes::AllHere => {}
+                Wake::At(node) => {
+                    self.add_action(ClientAction::RetryAt(node, (key.clone(), there)));
+                }
+            }
         }
     }
 

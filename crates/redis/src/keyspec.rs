@@ -32,6 +32,8 @@ pub(crate) enum Span {
     Counted,
     /// One key, behind a word.
     Behind(&'static str),
+    /// The first half of what follows the options of a read of streams.
+    Streams,
 }
 
 /// The specifications of one command.
@@ -64,7 +66,7 @@ impl Keys {
     /// Returns the distance from one key to the next.
     pub(crate) const fn step(&self) -> usize {
         match self.span {
-            Span::One | Span::AllButLast | Span::Counted | Span::Behind(_) => 1,
+            Span::One | Span::AllButLast | Span::Counted | Span::Behind(_) | Span::Streams => 1,
             Span::Rest { step } => step,
         }
     }
@@ -83,6 +85,14 @@ impl Keys {
             Span::Counted => {
                 let count = args.get(self.first).and_then(|count| resp::parse_integer(count));
                 (self.first + 1, count.and_then(|count| usize::try_from(count).ok()).unwrap_or(0))
+            }
+            Span::Streams => {
+                let mut at = 1;
+                while let Some(option) = args.get(at).filter(|word| !is_word(word, "streams")) {
+                    at += 2 + usize::from(is_word(option, "group"))
+                        - usize::from(is_word(option, "noack"));
+                }
+                (at + 1, args.len().saturating_sub(at + 1) / 2)
             }
             Span::Behind(word) => {
                 let at = args.iter().skip(self.first).rposition(|arg| is_word(arg, word));
@@ -140,6 +150,8 @@ mod tests {
         for odd in ["zunion 9 a b", "zunion x a b", "zunion -1 a b", "zunion"] {
             assert!(["a b", ""].contains(&keys(Keys::counted(1, &[]), odd).as_str()), "{odd}");
         }
+        let streams = Keys { first: 4, span: Span::Streams, access: &[] };
+        assert_eq!(keys(streams, "xreadgroup noack group streams c streams a b > >"), "a b");
         let store = Keys { first: 3, span: Span::Behind("store"), access: &[] };
         assert_eq!(keys(store, "georadius k store 1 2 m STORE d"), "d");
         assert_eq!(keys(store, "georadius k store 1 2 m"), "");

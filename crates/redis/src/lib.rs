@@ -49,8 +49,8 @@ use command::{Command, Flag};
 pub use families::connection::finish_login;
 use families::{observing, pubsub, transactions};
 pub use hub::{
-    Awaited, BusyScript, ClientAction, ClientHub, Eviction, KeyEvent, Kind, Push, Said, Unblocking,
-    events_of, fed_by,
+    Awaited, BusyScript, ClientAction, ClientHub, Eviction, Fed, KeyEvent, Kind, Push, Said,
+    Unblocking, Wakes, events_of, fed_by,
 };
 pub use meter::{Meter, Named, Notes};
 pub use now::Now;

@@ -281,7 +281,7 @@ impl Asker {
     /// Makes a call about a key that is one.
     pub(crate) fn make(&self, key: Vec<u8>, operation: Operation) -> Call {
         let Self { keyspace, consistency, session, .. } = *self;
-        let Consistency { read, write, staleness, order } = consistency;
+        let Consistency { read, write, staleness, order, .. } = consistency;
         let order = if self.reads_near && !operation.is_write() { CallOrder::Near } else { order };
         let session = Some(session);
         Call { keyspace, key, read, write, session, staleness, order, operation }

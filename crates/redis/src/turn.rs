@@ -96,6 +96,13 @@ impl<'t> Turn<'t, '_> {
         }
     }
 
+    /// What Redis says to a subcommand whose arguments make no sense.
+    pub(crate) fn subcommand_syntax(&self) -> Refusal {
+        let container = self.command.container.unwrap_or(self.command.name).to_ascii_uppercase();
+        let before = "ERR unknown subcommand or wrong number of arguments for '";
+        Refusal::quoting(before, self.args[1], &format!("'. Try {container} HELP."))
+    }
+
     /// Answers `OK`.
     pub(crate) fn ok(&mut self) -> Result<Step, Refusal> {
         self.writer.ok();

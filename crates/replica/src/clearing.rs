@@ -31,7 +31,7 @@ impl Replica {
             dot: op.dot,
             covered: covered.clone(),
         };
-        self.drop_covered(store, &clear)?;
+        self.drop_covered(store, &clear, op.cell.subkey())?;
         if !self.state.covers(covered) && !self.is_mutated(Mutation::ClearForgotten) {
             self.state.clears.add(clear);
         }
@@ -49,16 +49,18 @@ impl Replica {
         self.state.clears = clears;
     }
 
-    /// Drops the live versions that a clear covers.
+    /// Drops the live versions that a clear covers. `range` holds the first and the last column in
+    /// which they can be, if those are known.
     pub(crate) fn drop_covered(
         &mut self,
         store: &mut dyn Store,
         clear: &Clear,
+        range: &[u8],
     ) -> Result<(), ReplicaError> {
         if clear.key.is_empty() && self.drop_keyspace(store, clear)? {
             return Ok(());
         }
-        for (cell, bytes) in self.pick_covered(store, clear)? {
+        for (cell, bytes) in self.pick_covered(store, clear, range)? {
             let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
             let mut new = old.clone();
             new.live.retain(|version| !clear.covered.contains(version.dot));
@@ -119,6 +121,7 @@ impl Replica {
         &self,
         store: &mut dyn Store,
         clear: &Clear,
+        range: &[u8],
     ) -> Result<Vec<Picked>, ReplicaError> {
         let mut picked = Vec::new();
         let mut failed = Ok(());
@@ -146,8 +149,12 @@ impl Replica {
             let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
             let mut group = Vec::new();
             put_group(key, &mut group);
-            let from = Row { shard: self.shard, group: &group, column: &[] };
-            store.scan_group(from, &mut |column, bytes| look(key, column, bytes))?;
+            let (first, last) = range.split_at(range.len() / 2);
+            let from = Row { shard: self.shard, group: &group, column: first };
+            store.scan_group(from, &mut |column, bytes| {
+                let is_behind = !last.is_empty() && column > last;
+                if is_behind { ScanControl::Stop } else { look(key, column, bytes) }
+            })?;
         }
         failed.map(|()| picked)
     }

@@ -35,7 +35,8 @@ pub(crate) enum Telling {
 
 /// Whether a live version of a family shows something, whatever else there is.
 pub(crate) const fn is_element(family: Family) -> bool {
-    family.is_clearable() && !matches!(family, Family::Clear | Family::KeyExpiry)
+    family.is_clearable()
+        && !matches!(family, Family::Clear | Family::KeyExpiry | Family::StreamMark)
 }
 
 impl Head {

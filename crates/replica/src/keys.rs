@@ -22,6 +22,8 @@ pub struct Leftover {
     pub key: Vec<u8>,
     /// It has a record of its end.
     pub has_end: bool,
+    /// It has marks of a stream.
+    pub has_marks: bool,
     /// How many floors and entries of counters it has, when it has floors.
     pub counter_count: u64,
     /// Where a walk meets it.
@@ -184,6 +186,7 @@ fn leftover(place: &[u8], key: KeyAddress<'_>, head: &Head) -> Option<Leftover> 
     let has_end = head.count(Family::KeyExpiry) > 0;
     let counter_count = if floors > 0 { floors + entries } else { 0 };
     let (keyspace, key, place) = (key.keyspace, key.key.to_vec(), place.to_vec());
-    let leftover = Leftover { keyspace, key, has_end, counter_count, place };
-    (has_end || floors > 0).then_some(leftover)
+    let has_marks = head.count(Family::StreamMark) > 0;
+    let leftover = Leftover { keyspace, key, has_end, has_marks, counter_count, place };
+    (has_end || has_marks || floors > 0).then_some(leftover)
 }

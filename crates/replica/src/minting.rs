@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use causality::{Dot, Dots, HybridTime, Millis};
+use cells::types::RangeClear;
 use cells::{
     Body, Cell, CellAddress, Change, Family, Insert, KeyAddress, Op, OwnedBody, OwnedCellAddress,
     OwnedOp,
@@ -67,8 +68,21 @@ impl Replica {
         now: Millis,
         key: KeyAddress<'_>,
     ) -> Result<OwnedOp, ReplicaError> {
-        let column = Family::Clear.column(&[]);
-        let covered = self.state.whole_clock();
+        let (column, covered) = (Family::Clear.column(&[]), self.state.whole_clock());
+        self.mint_range_clear(store, now, key, RangeClear { column, covered })
+    }
+
+    /// Mints and applies a clear of some versions of a key.
+    ///
+    /// # Errors
+    /// Nothing was minted; see [`ReplicaError`].
+    pub fn mint_range_clear(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        key: KeyAddress<'_>,
+        RangeClear { column, covered }: RangeClear,
+    ) -> Result<OwnedOp, ReplicaError> {
         let cell = CellAddress { key, column: &column };
         let body = Body::Clear(Cow::Borrowed(&covered));
         let (dot, time) = self.mint_op(store, now, cell, &mut Dots::new(), body)?;

@@ -328,6 +328,10 @@ impl ReadCells for Reader<'_> {
         if is_late { replica.whole_clock() } else { Clock::new() }
     }
 
+    fn has_all(&self, clock: &Clock) -> bool {
+        self.replica.covers(clock) || self.replica.covers_what_counts(clock)
+    }
+
     fn now(&self) -> Millis {
         self.now
     }

@@ -284,7 +284,7 @@ impl Replica {
                 dot: clear.dot,
                 covered: clear.covered.clone(),
             };
-            self.drop_covered(store, &clear)?;
+            self.drop_covered(store, &clear, &[])?;
             self.state.clears.add(clear);
         }
         self.retire_clears();

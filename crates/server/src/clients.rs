@@ -23,7 +23,7 @@ use std::time::Duration;
 use api::{Call, Outcome, SessionId};
 use causality::NodeId;
 use node::{Event, Micros, RequestId};
-use redis::{Awaited, ClientAction, ClientHub, ClientId, ClusterView, Liveness, SpreadWanted};
+use redis::{ClientAction, ClientHub, ClientId, ClusterView, Fed, Liveness, SpreadWanted};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -287,7 +287,7 @@ impl Clients {
     }
 
     /// Wakes whoever waits longest for a key.
-    fn feed(&self, key: &Awaited) {
+    fn feed(&self, key: &Fed) {
         self.hub.feed(self.view().me, key, clock::now());
     }
 

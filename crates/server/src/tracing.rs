@@ -154,7 +154,6 @@ fn version(version: &TracedVersion) -> Value {
     })
 }
 
-/// Which part of a key a column is, in words.
 /// Names one of a key's cells in words.
 pub(crate) fn place(column: &[u8]) -> String {
     let (family, subkey) =
@@ -171,6 +170,9 @@ pub(crate) fn place(column: &[u8]) -> String {
         Some(Family::ListItem) => "item",
         Some(Family::Flag) => "flag",
         Some(Family::Sketch) => "sketch",
+        Some(Family::StreamEntry | Family::StreamState | Family::StreamMark) => {
+            return cells::types::stream::name_cell(column).unwrap_or_else(|| to_hex(column));
+        }
         Some(Family::Clear) | None => "other",
     };
     match (subkey.is_empty(), std::str::from_utf8(subkey)) {

@@ -4,9 +4,9 @@
 //! a draft knows the first dot and counts on: whoever mints it gives its operations consecutive
 //! dots from there, the clear first, and mints nothing else in between.
 
-use causality::{Actor, Dot, Dots, Millis};
+use causality::{Actor, Clock, Dot, Dots, Millis};
 
-use crate::Change;
+use crate::{Change, Family};
 
 /// Changes of one key that are minted together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,10 +29,20 @@ pub enum History {
 }
 
 /// Whether the key is cleared before the changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Scope {
     Cells,
+    Range(Box<RangeClear>),
     WholeKey,
+}
+
+/// A clear that covers exactly the versions of some neighbouring cells.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RangeClear {
+    /// The column of the clear, which says where those cells are.
+    pub column: Vec<u8>,
+    /// The versions.
+    pub covered: Clock,
 }
 
 impl Draft {
@@ -61,11 +71,21 @@ impl Draft {
 
     /// Asks for a clear of the whole key, minted before every change.
     pub fn clear_key(&mut self) {
-        if self.scope == Scope::WholeKey {
-            return;
+        if self.scope != Scope::WholeKey {
+            self.clear(Scope::WholeKey);
         }
-        assert!(self.changes.is_empty(), "a clear comes first, or the dots would not fit");
-        self.scope = Scope::WholeKey;
+    }
+
+    /// Asks for one operation that removes versions between two columns of the same size.
+    pub(crate) fn clear_range(&mut self, (first, last): (&[u8], &[u8]), covered: Clock) {
+        assert_eq!(first.len(), last.len(), "the column of the clear is split in the middle");
+        let column = Family::Clear.column(&[first, last].concat());
+        self.clear(Scope::Range(Box::new(RangeClear { column, covered })));
+    }
+
+    fn clear(&mut self, scope: Scope) {
+        assert!(self.is_empty(), "a clear comes first, or the dots would not fit");
+        self.scope = scope;
         self.next.counter += 1;
     }
 
@@ -120,6 +140,12 @@ impl Draft {
     #[must_use]
     pub fn clears_key(&self) -> bool {
         self.scope == Scope::WholeKey
+    }
+
+    /// Returns the range that must be cleared before the changes are made.
+    #[must_use]
+    pub fn cleared_range(&self) -> Option<&RangeClear> {
+        if let Scope::Range(range) = &self.scope { Some(range) } else { None }
     }
 
     /// Returns the changes so far.

@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 
+use super::stream::StreamError;
 use crate::{Family, ReadError};
 
 /// Why a command was refused. Nothing was changed; a draft that was handed in is to be dropped.
@@ -11,6 +12,9 @@ pub enum TypeError {
     /// Reading failed below.
     #[error(transparent)]
     Read(#[from] ReadError),
+    /// A stream refused.
+    #[error(transparent)]
+    Stream(#[from] StreamError),
     /// A payload or column is not of the format of its family.
     #[error("a cell of family {0:?} holds bytes of no known format")]
     Malformed(Family),

@@ -41,6 +41,8 @@ pub enum Kind {
     Flag,
     /// A HyperLogLog.
     Sketch,
+    /// A stream.
+    Stream,
 }
 
 /// What a key shows, and what concurrent writers of other types left beside it.
@@ -54,14 +56,23 @@ pub struct Kinds {
 
 impl Kind {
     /// All of them, in the order of their families.
-    const ALL: [Self; 7] =
-        [Self::String, Self::Set, Self::Map, Self::Zset, Self::List, Self::Flag, Self::Sketch];
+    const ALL: [Self; 8] = [
+        Self::String,
+        Self::Set,
+        Self::Map,
+        Self::Zset,
+        Self::List,
+        Self::Flag,
+        Self::Sketch,
+        Self::Stream,
+    ];
 
     /// Returns the type of a family; nothing for what belongs to no type.
     #[must_use]
     pub const fn of(family: Family) -> Option<Self> {
         match family {
-            Family::Clear | Family::KeyExpiry => None,
+            Family::Clear | Family::KeyExpiry | Family::StreamMark => None,
+            Family::StreamEntry | Family::StreamState => Some(Self::Stream),
             Family::Register | Family::RegisterCount | Family::RegisterFloor => Some(Self::String),
             Family::SetMember => Some(Self::Set),
             Family::MapField | Family::MapCount | Family::MapFloor => Some(Self::Map),
@@ -82,6 +93,7 @@ impl Kind {
             Self::List => Family::ListItem,
             Self::Flag => Family::Flag,
             Self::Sketch => Family::Sketch,
+            Self::Stream => Family::StreamEntry,
         }
     }
 
@@ -91,7 +103,7 @@ impl Kind {
             Self::String => Some(Part::String),
             Self::Map => Some(Part::Map),
             Self::Zset => Some(Part::Zset),
-            Self::Set | Self::List | Self::Flag | Self::Sketch => None,
+            Self::Set | Self::List | Self::Flag | Self::Sketch | Self::Stream => None,
         }
     }
 }
@@ -103,7 +115,7 @@ impl Kind {
 pub fn kinds<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Kinds>, TypeError> {
     let families = cells.families(key)?;
     if families.is_plain() {
-        let is_there = has_element(cells, key, Kind::String)?;
+        let is_there = has_element(cells, key, Family::Register)?;
         return Ok(is_there.then(|| Kinds { shown: Kind::String, hidden: Vec::new() }));
     }
     let mut present = SmallVec::<[Kind; 2]>::new();
@@ -136,6 +148,7 @@ pub fn is_at_most<R: ReadCells>(
     let families = cells.families(key)?;
     let may_show = |other: Kind| {
         families.may_show(other.first_family())
+            || other == Kind::Stream && families.may_show(Family::StreamState)
             || other.part().is_some_and(|part| families.may_show(part.count()))
     };
     Ok(!Kind::ALL.into_iter().any(|other| other != kind && may_show(other)))
@@ -377,9 +390,12 @@ fn shows<R: ReadCells>(
     kind: Kind,
     families: Families,
 ) -> Result<bool, TypeError> {
-    let elements = kind.first_family();
-    let has_elements = families.surely_shows(elements)
-        || (families.may_show(elements) && has_element(cells, key, kind)?);
+    let mut has = |family| match families.surely_shows(family) {
+        false if families.may_show(family) => has_element(cells, key, family),
+        is_sure => Ok(is_sure),
+    };
+    let has_elements =
+        has(kind.first_family())? || kind == Kind::Stream && has(Family::StreamState)?;
     match kind.part() {
         Some(part) if !has_elements && families.may_show(part.count()) => {
             // An increment shows unless a floor hides it.
@@ -393,10 +409,9 @@ fn shows<R: ReadCells>(
 fn has_element<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
-    kind: Kind,
+    family: Family,
 ) -> Result<bool, TypeError> {
-    let family = kind.first_family();
-    if kind == Kind::String {
+    if family == Family::Register {
         return Ok(cells.read(key, &family.column(&[]), |cell| !cell.live.is_empty())?);
     }
     let mut is_found = false;

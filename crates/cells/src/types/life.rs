@@ -171,7 +171,10 @@ pub(crate) const fn is_governed(family: Family) -> bool {
         | Family::ZsetCount
         | Family::ListItem
         | Family::Flag
-        | Family::Sketch => true,
+        | Family::Sketch
+        | Family::StreamEntry
+        | Family::StreamState
+        | Family::StreamMark => true,
     }
 }
 

@@ -269,6 +269,10 @@ impl ReadCells for View<'_> {
         if is_late { self.replica.applied.clone() } else { Clock::new() }
     }
 
+    fn has_all(&self, clock: &Clock) -> bool {
+        self.replica.applied.covers(clock)
+    }
+
     fn now(&self) -> Millis {
         self.replica.now
     }

@@ -48,6 +48,7 @@ pub(crate) const fn word(kind: Kind) -> &'static str {
         Kind::Zset => "zset",
         Kind::List => "list",
         Kind::Flag => "flag",
+        Kind::Stream => "stream",
     }
 }
 

@@ -15,7 +15,7 @@ use api::{
 use causality::Millis;
 use cells::Keyspace;
 use cells::types::zset::{score_key, score_of_key};
-use codec::{DecodeError, Reader, put_slice, put_varint};
+use codec::{Coded, DecodeError, Reader, put_slice, put_varint};
 
 use super::batch_format::{put_batch, read_batch};
 use super::shard_format::{put_on_shard, read_on_shard};
@@ -119,6 +119,7 @@ pub(super) fn put_operation(out: &mut Vec<u8>, operation: &Operation) {
         }
         Operation::SketchAdd { elements } => put_list(out, 31, elements),
         Operation::SketchGet => out.push(32),
+        Operation::Stream(operation) => put_coded(out, 35, &**operation),
         Operation::SketchMerge { sketches } => put_list(out, 33, sketches),
         Operation::Page { of, after, limit } => put_page(out, *of, (after.as_deref(), *limit)),
         Operation::Zset(operation) => {
@@ -273,8 +274,14 @@ pub(super) fn read_operation(reader: &mut Reader<'_>) -> Result<Operation, Decod
         32 => Operation::SketchGet,
         33 => Operation::SketchMerge { sketches: read_list(reader)? },
         34 => read_page(reader)?,
+        35 => Operation::Stream(Box::new(Coded::read(reader)?)),
         _ => return Err(DecodeError::Unknown("operation")),
     })
+}
+
+pub(super) fn put_coded(out: &mut Vec<u8>, kind: u8, value: &impl Coded) {
+    out.push(kind);
+    value.put(out);
 }
 
 fn put_page(out: &mut Vec<u8>, of: Paged, (after, limit): (Option<&[u8]>, u64)) {

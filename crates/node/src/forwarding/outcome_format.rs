@@ -7,7 +7,9 @@
 use api::{CallError, Outcome, Position, Score, SealedContext, Sibling, Siblings};
 use causality::{Actor, Dot, HybridTime, Millis};
 use cells::types::zset::{score_key, score_of_key};
-use codec::{DecodeError, Reader, put_slice, put_varint};
+use codec::{Coded, DecodeError, Reader, put_slice, put_varint};
+
+use super::call_format::put_coded;
 
 /// The most items one outcome holds.
 const ITEMS_MAX: usize = 1 << 24;
@@ -16,13 +18,15 @@ const ITEMS_MAX: usize = 1 << 24;
 const BATCH: u8 = 42;
 
 /// The words that an outcome may say.
-const WORDS: [&str; 8] = ["none", "string", "set", "hash", "zset", "list", "flag", "sketch"];
+const WORDS: [&str; 9] =
+    ["none", "string", "set", "hash", "zset", "list", "flag", "sketch", "stream"];
 
 pub(super) fn encode(outcome: &Outcome) -> Vec<u8> {
     let mut out = Vec::new();
     match outcome {
         Outcome::Done => out.push(0),
         Outcome::Nothing => out.push(1),
+        Outcome::Stream(outcome) => put_coded(&mut out, 16, &**outcome),
         Outcome::Value(value) => {
             out.push(2);
             put_slice(&mut out, value);
@@ -164,6 +168,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Outcome, DecodeError> {
             _ => Err(DecodeError::Unknown("option")),
         })?),
         13 => Outcome::Scored(read_items(&mut reader, |r| Ok((read_bytes(r)?, read_score(r)?)))?),
+        16 => Outcome::Stream(Box::new(Coded::read(&mut reader)?)),
         14 => Outcome::Rank(reader.varint()?, read_score(&mut reader)?),
         _ => return Err(DecodeError::Unknown("outcome")),
     };
@@ -290,6 +295,8 @@ fn put_error(out: &mut Vec<u8>, error: &CallError) {
         CallError::PositionTooLong => 12,
         CallError::TooManySiblings { .. } => 13,
         CallError::BadContext => 31,
+        CallError::HeldUp => 32,
+        CallError::Stream(error) => return put_coded(out, 33, error),
         _ => 7,
     };
     out.push(kind);
@@ -325,6 +332,8 @@ fn read_error(reader: &mut Reader<'_>) -> Result<CallError, DecodeError> {
         }
         30 => CallError::NotASketch,
         31 => CallError::BadContext,
+        32 => CallError::HeldUp,
+        33 => CallError::Stream(Coded::read(reader)?),
         7 => CallError::Elsewhere(String::from_utf8_lossy(&read_bytes(reader)?).into_owned()),
         8 => CallError::SessionAhead,
         21 => {
@@ -406,6 +415,8 @@ mod tests {
             Outcome::Failed(CallError::TooManySiblings { count: 65, limit: 64 }),
             Outcome::Failed(CallError::NotASketch),
             Outcome::Failed(missed),
+            Outcome::Failed(CallError::HeldUp),
+            Outcome::Failed(CallError::Stream(api::streams::StreamError::NoGroup)),
             Outcome::Failed(CallError::Elsewhere("why".into())),
         ];
         for outcome in outcomes {

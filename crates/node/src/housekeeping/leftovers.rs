@@ -181,7 +181,10 @@ impl Node<dyn Store> {
         out: &mut Outbox,
     ) -> (usize, Option<Vec<u8>>) {
         let key = KeyAddress { keyspace: found.keyspace, key: &found.key };
-        let (time, limits) = (self.time(now), self.reap_limits(now, shard));
+        if found.has_marks {
+            self.housekeeping.trimmed.insert(key);
+        }
+        let limits = self.reap_limits(now, shard);
         let known = Known {
             me: Actor::new(self.config.me, self.config.incarnation),
             settled: match found.counter_count {
@@ -202,8 +205,7 @@ impl Node<dyn Store> {
                 Err(_) => return (0, None),
             }
         }
-        let is_idle = |draft: &Draft| draft.changes().is_empty() && !draft.clears_key();
-        if (1..=COUNTERS_MAX).contains(&found.counter_count) && is_idle(&draft) {
+        if (1..=COUNTERS_MAX).contains(&found.counter_count) && draft.is_empty() {
             let sealed = replica.sealed();
             let fate = |birth: Dot| known.fate(birth, sealed.is_retired(birth.actor));
             let alone = orphans(&mut stored, key);
@@ -214,11 +216,28 @@ impl Node<dyn Store> {
                 orphans.note(mine.map(|birth| birth.counter));
             }
         }
-        if is_idle(&draft) {
+        if draft.is_empty() {
             return (0, next);
         }
+        let count = self.mint_unawaited(now, shard, (key, draft), out);
+        (count, next.filter(|_| count > 0))
+    }
+
+    /// Mints what no client waits for and sends it to the other owners; returns how many operations
+    /// that took.
+    pub(super) fn mint_unawaited(
+        &mut self,
+        now: Instant,
+        shard: u16,
+        (key, draft): (KeyAddress<'_>, Draft),
+        out: &mut Outbox,
+    ) -> usize {
+        let time = self.time(now);
+        let Some(replica) = self.replicas.get_mut(shard).filter(|_| !draft.is_empty()) else {
+            return 0;
+        };
         // What could not be minted is found again.
-        let Ok(ops) = mint(replica, &mut self.store, time, key, draft) else { return (0, None) };
+        let Ok(ops) = mint(replica, &mut self.store, time, key, draft) else { return 0 };
         let count = ops.len();
         self.housekeeping.walk.counts.removed += count as u64;
         self.unstable.insert(shard);
@@ -228,7 +247,7 @@ impl Node<dyn Store> {
         owners.retain(|owner| owner.node != self.config.me && self.is_reachable(owner.node));
         // Nobody waits: who misses this takes it with the next comparison of clocks.
         self.send_to_owners(now, (ShardId(shard), request), &owners, &ops.into(), out);
-        (count, next)
+        count
     }
 
     fn reap_limits(&self, now: Instant, shard: u16) -> ReapLimits {

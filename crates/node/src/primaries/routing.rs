@@ -3,6 +3,7 @@
 //! Between two primaries calls wait. They are not refused, and not carried out twice: a write that
 //! a lost primary had begun is answered with an error that says so.
 
+use api::streams::StreamOperation;
 use api::{Call, CallError, CallOrder, Operation, Outcome, Staleness};
 use causality::{Instant, NodeId};
 use storage::Store;
@@ -55,6 +56,12 @@ impl Node<dyn Store> {
         let is_near = call.order == CallOrder::Near || is_bounded_read;
         if !self.has_primaries() || is_near || self.is_mutated(Mutation::PrimaryPassedOver) {
             return Route::Near;
+        }
+        if let Some(StreamOperation::Fence { beside, .. }) = call.operation.on_stream()
+            && !self.topology.is_near(*beside)
+        {
+            // Whoever is not the primary of that datacenter refuses it.
+            return if self.is_reachable(*beside) { Route::Through(*beside) } else { Route::Near };
         }
         let is_whole = matches!(call.operation, Operation::Whole { spans_all: true, .. });
         if self.primaries.leads(now, shard) {

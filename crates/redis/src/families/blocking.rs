@@ -16,7 +16,7 @@ use crate::assembly::write_failure;
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::lists::moves::{self, parse_end};
 use crate::families::zsets::pops::{parse_positive, write_key_and_members};
-use crate::hub::{Awaited, ClientAction, ClientHub};
+use crate::hub::{Awaited, ClientAction, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, Wait, misfit};
@@ -168,10 +168,18 @@ impl Patience {
     fn parse(turn: &Turn<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
         let seconds =
             parse_float(text).ok_or(Refusal::text("ERR timeout is not a float or out of range"))?;
-        let since = turn.now.time;
-        let length = millis_of(seconds).ok_or(Refusal::text("ERR timeout is negative"))?;
-        let until = (length > 0).then(|| turn.now.instant.plus(length));
-        Ok(Self { since, until, hub: Rc::clone(&turn.session.hub) })
+        Self::of(turn, millis_of(seconds))
+    }
+
+    pub(crate) fn parse_millis(turn: &Turn<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
+        let refusal = Refusal::text("ERR timeout is not an integer or out of range");
+        Self::of(turn, u64::try_from(resp::parse_integer(text).ok_or(refusal)?).ok())
+    }
+
+    fn of(turn: &Turn<'_, '_>, millis: Option<u64>) -> Result<Self, Refusal> {
+        let millis = millis.ok_or(Refusal::text("ERR timeout is negative"))?;
+        let until = (millis > 0).then(|| turn.now.instant.plus(millis));
+        Ok(Self { since: turn.now.time, until, hub: Rc::clone(&turn.session.hub) })
     }
 
     /// Waits for keys, and looks again like this.
@@ -183,7 +191,7 @@ impl Patience {
 
     /// Lets the next one look at a key of which something was taken: there may be more.
     pub(crate) fn pass_on(&self, key: Awaited) {
-        self.hub.add_action(ClientAction::Feed(key));
+        self.hub.add_action(ClientAction::Feed((key, Wakes::First)));
     }
 }
 

@@ -113,7 +113,11 @@ fn digest(mut content: Content) -> String {
     match &mut content {
         Content::Set(members) => members.sort_unstable(),
         Content::Map(pairs) => pairs.sort_unstable(),
-        Content::String(_) | Content::List(_) | Content::Zset(_) | Content::Sketch(_) => {}
+        Content::String(_)
+        | Content::List(_)
+        | Content::Zset(_)
+        | Content::Sketch(_)
+        | Content::Stream(_) => {}
     }
     let bytes = dump::encode(&content);
     let sum = bytes.iter().rev().take(8).map(|byte| format!("{byte:02x}")).collect::<String>();

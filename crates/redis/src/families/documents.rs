@@ -125,7 +125,9 @@ fn write_key_specification(keys: &Keys, writer: &mut Writer<'_>) {
     writer.set(keys.access.len());
     keys.access.iter().for_each(|access| writer.simple(access));
     writer.bulk(b"begin_search");
-    if let Span::Behind(word) = keys.span {
+    if keys.span == Span::Streams {
+        write_search_for_word("streams", integer(keys.first), writer);
+    } else if let Span::Behind(word) = keys.span {
         write_search_for_word(word, integer(keys.first) - 1, writer);
     } else {
         write_search("index", &[("index", integer(keys.first))], writer);
@@ -137,6 +139,9 @@ fn write_key_specification(keys: &Keys, writer: &mut Writer<'_>) {
         Span::One | Span::Behind(_) => write_search("range", &range(0), writer),
         Span::Rest { .. } => write_search("range", &range(-1), writer),
         Span::AllButLast => write_search("range", &range(-2), writer),
+        Span::Streams => {
+            write_search("range", &[("lastkey", -1), ("keystep", 1), ("limit", 2)], writer);
+        }
         Span::Counted => {
             let fields = [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)];
             write_search("keynum", &fields, writer);

@@ -141,6 +141,7 @@ fn encoding(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         let name = match (found.kind, &found.string) {
             ("string", value) => encoding_of_string(value.as_deref()),
             ("list", _) => "quicklist",
+            ("stream", _) => "stream",
             _ => match encoding_of_size(found.kind, found.count, &hub) {
                 Some(name) => name,
                 None => return Ok(look_whole(&spot, hub)),
@@ -202,6 +203,7 @@ pub(crate) fn encoding_of(content: &Content, hub: &ClientHub) -> &'static str {
         Content::String(value) => encoding_of_string(Some(value)),
         Content::Sketch(_) => "raw",
         Content::List(_) => "quicklist",
+        Content::Stream(_) => "stream",
         Content::Set(members) => {
             let is_small = members.len() <= number("set-max-intset-entries");
             let all = members.iter().all(|member| resp::parse_integer(member).is_some());
@@ -294,6 +296,7 @@ fn size_of(content: &Content) -> usize {
         Content::String(value) | Content::Sketch(value) => value.len(),
         Content::List(values) | Content::Set(values) => values.iter().map(Vec::len).sum(),
         Content::Map(pairs) => pairs.iter().map(|(field, value)| field.len() + value.len()).sum(),
+        Content::Stream(copy) => copy.entries().flat_map(|one| &one.fields).map(Vec::len).sum(),
         Content::Zset(scored) => scored.iter().map(|(member, _)| member.len() + 8).sum(),
     }
 }

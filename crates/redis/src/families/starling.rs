@@ -46,7 +46,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
         .run(node),
     row("order", -2, "Get or set who carries out this connection's calls: `primary` or `near`")
         .flags(ANYTIME_FAST)
-        .run(order),
+        .run(setting),
     row("resolve", -4, "Write over the versions of a string that a context names, or remove them")
         .flags(WRITE)
         .keys(Keys { first: 2, span: Span::One, access: &["RW", "access", "update"] })
@@ -57,10 +57,13 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
         .run(siblings),
     row("staleness", -2, "Get or set how stale reads of this connection may be: ms, or `off`")
         .flags(ANYTIME_FAST)
-        .run(staleness),
+        .run(setting),
     row("status", 2, "Get what the node says about itself, as JSON")
         .flags(ANYTIME_FAST)
         .run(status),
+    row("streams", -2, "Get or set what XREAD gives this connection: `complete` or `fast`")
+        .flags(ANYTIME_FAST)
+        .run(setting),
     row("token", -2, "Get what this session has seen, or make it see what another one has")
         .flags(ANYTIME_FAST)
         .run(token),
@@ -89,32 +92,17 @@ fn level(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.ok()
 }
 
-fn staleness(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let mut consistency = turn.session.consistency();
+/// Tells or changes the part of a connection's consistency that the subcommand is named for.
+fn setting(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let (mut consistency, name) = (turn.session.consistency(), turn.command.name);
     match turn.args.get(2..).unwrap_or_default() {
         [] => {
-            let [_, _, (_, bound), _] = consistency.describe();
-            turn.writer.bulk(bound.as_bytes());
+            let found = consistency.describe().into_iter().find(|(what, _)| *what == name);
+            turn.writer.bulk(found.ok_or(Refusal::Syntax)?.1.as_bytes());
             Ok(Step::Reply)
         }
-        [bound] => {
-            set(&mut consistency, "staleness", &String::from_utf8_lossy(bound))?;
-            turn.session.consistency = Some(consistency);
-            turn.ok()
-        }
-        _ => Err(Refusal::Syntax),
-    }
-}
-
-fn order(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let mut consistency = turn.session.consistency();
-    match turn.args.get(2..).unwrap_or_default() {
-        [] => {
-            turn.writer.bulk(consistency.order.name().as_bytes());
-            Ok(Step::Reply)
-        }
-        [order] => {
-            set(&mut consistency, "order", &String::from_utf8_lossy(order))?;
+        [value] => {
+            set(&mut consistency, name, &String::from_utf8_lossy(value))?;
             turn.session.consistency = Some(consistency);
             turn.ok()
         }

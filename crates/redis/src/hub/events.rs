@@ -5,6 +5,7 @@
 //! again. A key that ends by itself, or goes to make room, is told of by the node that speaks for
 //! its shard.
 
+use api::streams::{StreamOperation, StreamOutcome};
 use api::{
     Call, KEYSPACE_COUNT, Lifetime, ListEnd, ListOperation, Operation, Order, Outcome, Part, Score,
     StringOperation, ZsetOperation,
@@ -145,10 +146,14 @@ impl KeyEvent {
         let counts = matches!(
             self.name,
             "del" | "expire" | "persist" | "sadd" | "srem" | "hdel" | "zrem" | "lrem" | "pfadd"
-        ) || self.name.ends_with("zrem");
+        ) || self.name.ends_with("zrem")
+            || self.class == 't' && self.name != "xgroup-delconsumer";
         match outcome {
             Outcome::Failed(_) | Outcome::Nothing => false,
             Outcome::Integer(count) => !counts || *count > 0,
+            Outcome::Stream(outcome) if self.name == "xtrim" => {
+                matches!(**outcome, StreamOutcome::Added { trimmed_count: 1.., .. })
+            }
             Outcome::Values(values) => !values.is_empty(),
             Outcome::Scored(members) => !members.is_empty(),
             Outcome::Scores(scores) => scores.iter().any(Option::<Score>::is_some),
@@ -192,6 +197,9 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
             StringOperation::Resolve { .. } => one('$', "set"),
             _ => Vec::new(),
         },
+        Operation::Stream(operation) => {
+            names_on_stream(operation).iter().map(|name| ('t', *name)).collect()
+        }
         Operation::List(operation) => match operation {
             ListOperation::Push { end: ListEnd::Front, .. } => one('l', "lpush"),
             ListOperation::Push { .. } | ListOperation::Replace { .. } => one('l', "rpush"),
@@ -212,6 +220,22 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
             _ => Vec::new(),
         },
         _ => Vec::new(),
+    }
+}
+
+const fn names_on_stream(operation: &StreamOperation) -> &'static [&'static str] {
+    match operation {
+        StreamOperation::Add { .. } => &["xadd", "xtrim"],
+        StreamOperation::Replace(_) => &["xadd"],
+        StreamOperation::Trim(_) => &["xtrim"],
+        StreamOperation::Delete(_) => &["xdel"],
+        StreamOperation::SetLastId { .. } => &["xsetid"],
+        StreamOperation::CreateGroup { .. } => &["xgroup-create"],
+        StreamOperation::MoveGroup { .. } => &["xgroup-setid"],
+        StreamOperation::DestroyGroup(_) => &["xgroup-destroy"],
+        StreamOperation::CreateConsumer(_) => &["xgroup-createconsumer"],
+        StreamOperation::RemoveConsumer(_) => &["xgroup-delconsumer"],
+        _ => &[],
     }
 }
 

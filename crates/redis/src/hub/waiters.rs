@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 
+use api::streams::StreamOperation;
+use api::{Call, ListOperation, Operation, ZsetOperation};
 use causality::{Instant, Millis, NodeId};
 use cells::Keyspace;
 
@@ -16,6 +18,58 @@ use crate::session::ClientId;
 
 /// A key that is waited for.
 pub type Awaited = (Keyspace, Vec<u8>);
+
+/// A key that may have something now.
+pub type Fed = (Awaited, Wakes);
+
+/// Whom a key wakes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wakes {
+    /// Whoever has waited longest: an element is for one client.
+    First,
+    /// Everybody: an entry of a stream is for all its readers and groups.
+    All,
+    /// Everybody at this node; the others have been told.
+    AllHere,
+}
+
+/// Returns the keys to which a call may have given something that is waited for.
+#[must_use]
+pub fn fed_by(call: &Call) -> Vec<Fed> {
+    let fed = |keyspace, key: &[u8], operation| {
+        wakes(operation).map(|whom| ((keyspace, key.to_vec()), whom))
+    };
+    match &call.operation {
+        Operation::Batch(batch) => batch
+            .parts
+            .iter()
+            .filter_map(|one| fed(one.keyspace, &one.key, &one.operation))
+            .collect(),
+        operation => Vec::from_iter(fed(call.keyspace, &call.key, operation)),
+    }
+}
+
+fn wakes(operation: &Operation) -> Option<Wakes> {
+    match operation {
+        Operation::List(
+            ListOperation::Push { .. }
+            | ListOperation::Insert { .. }
+            | ListOperation::Replace { .. },
+        )
+        | Operation::Zset(
+            ZsetOperation::Add { .. }
+            | ZsetOperation::Increment { .. }
+            | ZsetOperation::Replace { .. },
+        ) => Some(Wakes::First),
+        _ => match operation.on_stream()? {
+            StreamOperation::Add { .. }
+            | StreamOperation::Replace(_)
+            | StreamOperation::MoveGroup { .. }
+            | StreamOperation::DestroyGroup(_) => Some(Wakes::All),
+            _ => None,
+        },
+    }
+}
 
 /// How long another node's waiting is believed after it was told last.
 const LEASE_MS: u64 = 3_000;
@@ -104,6 +158,14 @@ impl Waiters {
             let remote = Remote { since, until: now.plus(LEASE_MS) };
             self.elsewhere.entry(key).or_default().insert(node, remote);
         }
+    }
+
+    /// Returns everybody who waits for a key; those of this node in their order.
+    pub(crate) fn all(&self, key: &Awaited, now: Instant) -> Vec<Wake> {
+        let here = self.here.get(key).into_iter().flatten().map(|(_, client)| Wake::Here(*client));
+        let nodes = self.elsewhere.get(key).into_iter().flatten();
+        let live = nodes.filter(|(_, remote)| remote.until > now);
+        here.chain(live.map(|(node, _)| Wake::At(*node))).collect()
     }
 
     /// Chooses who is woken now that a key has something: whoever has waited longest.

@@ -112,6 +112,10 @@ impl User {
                     self.check_operation(part.keyspace, &part.key, &part.operation)
                 })
             }
+            // A reader's bookkeeping is written on its behalf.
+            Operation::Stream(operation) if operation.awaited_clock().is_some() => {
+                self.check_operation(keyspace, key, &Operation::Get)
+            }
             _ => {
                 self.check_keyspace(keyspace)?;
                 self.check_key(key, operation.reads_content(), operation.is_write())

@@ -109,7 +109,7 @@ impl CarriedCommand {
         for check in std::mem::take(&mut self.checks) {
             let key = check.key.clone();
             let batch = Batch { checks: vec![check], parts: Vec::new() };
-            let Consistency { read, write, staleness, order } = self.session.consistency();
+            let Consistency { read, write, staleness, order, .. } = self.session.consistency();
             let operation = Operation::Batch(batch);
             let keyspace = self.session.keyspace();
             let call =

@@ -177,7 +177,7 @@ impl RunningScript {
             let text = "ERR Wrong number of args calling Redis command from script";
             return Err(Refusal::text(text));
         }
-        if has(Flag::NoScript) || has(Flag::Blocking) {
+        if has(Flag::NoScript) {
             return Err(Refusal::text(NOT_ALLOWED));
         }
         if let Some(denial) = denial(session, command, args) {

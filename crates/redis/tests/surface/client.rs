@@ -137,7 +137,7 @@ impl Client {
 
 /// The call that a point command stands for.
 fn call_of(point: PointCommand<'_>) -> Call {
-    let Consistency { read, write, staleness, order } = point.consistency;
+    let Consistency { read, write, staleness, order, .. } = point.consistency;
     let name = |name: &[u8]| vec![name.to_vec()];
     let operation = match point.operation {
         PointOperation::Read(Item::String) => Operation::Get,

@@ -269,9 +269,9 @@ fn who_says_nothing_asks_as_is_usual_in_its_keyspace() {
 #[test]
 fn keyspaces_are_shown_and_what_is_wrong_with_a_change_is_said() {
     let mut client = Client::new();
-    let one = "*8\\r\\n$4\\r\\nread\\r\\n$9\\r\\nlocal_one\\r\\n$5\\r\\nwrite\\r\\n\
+    let one = "*10\\r\\n$4\\r\\nread\\r\\n$9\\r\\nlocal_one\\r\\n$5\\r\\nwrite\\r\\n\
                $12\\r\\nlocal_quorum\\r\\n$9\\r\\nstaleness\\r\\n$3\\r\\noff\\r\\n\
-               $5\\r\\norder\\r\\n$7\\r\\nprimary\\r\\n";
+               $5\\r\\norder\\r\\n$7\\r\\nprimary\\r\\n$7\\r\\nstreams\\r\\n$8\\r\\ncomplete\\r\\n";
     assert_eq!(client.local("STARLING KEYSPACE db15"), one);
     let all = client.local("STARLING KEYSPACE");
     assert!(all.starts_with(&format!("*32\\r\\n$3\\r\\ndb0\\r\\n{one}$3\\r\\ndb1\\r\\n")), "{all}");

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use node::{Micros, RequestId};
-use redis::{Awaited, KeyEvent};
+use redis::{Fed, KeyEvent};
 
 use super::connection::Client;
 use super::replies::Ticket;
@@ -23,7 +23,7 @@ pub(super) struct Asker {
     pub(super) ticket: Ticket,
     pub(super) call: usize,
     /// Keys to which it may give something that others wait for.
-    pub(super) fed: Vec<Awaited>,
+    pub(super) fed: Vec<Fed>,
     /// What happens to keys by it, if somebody is to be told.
     pub(super) events: Vec<KeyEvent>,
     /// From when to when the node worked on it, or waited for other owners.

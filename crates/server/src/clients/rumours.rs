@@ -10,7 +10,7 @@
 
 use causality::Millis;
 use cells::Keyspace;
-use redis::{Awaited, BusyScript, Kind, Said};
+use redis::{Awaited, BusyScript, Fed, Kind, Said, Wakes};
 use wire::{Message, RequestId};
 
 /// The first byte of a rumour; questions that want an answer are JSON and never begin with it.
@@ -24,7 +24,7 @@ pub(crate) enum Rumour {
     /// Somebody of the sender waits for a key, since a moment.
     Awaited(Awaited, Millis),
     /// Whoever waits for a key at the receiver may look again.
-    Fed(Awaited),
+    Fed(Fed),
     /// A script of the sender has run for so many milliseconds that whatever needs its keys is
     /// refused; with 0 it has ended.
     Busy(BusyScript, Millis),
@@ -45,7 +45,8 @@ impl Rumour {
             }
             Self::Said(Said { channel, payload, .. }) => (0, 0, 0, channel, payload.as_slice()),
             Self::Awaited((keyspace, key), since) => (2, keyspace.0, since.0, key, none),
-            Self::Fed((keyspace, key)) => (3, keyspace.0, 0, key, none),
+            Self::Fed(((keyspace, key), Wakes::First)) => (3, keyspace.0, 0, key, none),
+            Self::Fed(((keyspace, key), _)) => (5, keyspace.0, 0, key, none),
             Self::Busy(BusyScript { name, command, is_function }, took) => {
                 (4, u32::from(*is_function), took.0, name, command.as_slice())
             }
@@ -74,7 +75,8 @@ impl Rumour {
             0 => Some(Self::Said(Said { kind: Kind::Channel, channel: name, payload })),
             1 => Some(Self::Said(Said { kind: Kind::Shard, channel: name, payload })),
             2 => Some(Self::Awaited(key, Millis(u64::from_le_bytes(*moment)))),
-            3 => Some(Self::Fed(key)),
+            3 => Some(Self::Fed((key, Wakes::First))),
+            5 => Some(Self::Fed((key, Wakes::AllHere))),
             4 => {
                 let is_function = key.0.0 > 0;
                 let script = BusyScript { name, command: payload, is_function };
@@ -97,7 +99,8 @@ mod tests {
             Rumour::Said(Said { kind: Kind::Channel, channel: channel.clone(), payload }),
             Rumour::Said(Said { kind: Kind::Shard, channel, payload: Vec::new() }),
             Rumour::Awaited(key.clone(), Millis(7)),
-            Rumour::Fed(key),
+            Rumour::Fed((key.clone(), Wakes::First)),
+            Rumour::Fed((key, Wakes::AllHere)),
             Rumour::Busy(
                 BusyScript { name: b"f".to_vec(), command: b"fcall f".to_vec(), is_function: true },
                 Millis(8),

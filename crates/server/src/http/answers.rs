@@ -141,7 +141,8 @@ impl Http {
     /// How calls on each keyspace are made by those who do not say.
     fn keyspaces(&self) -> Value {
         let describe = |(keyspace, name): (Keyspace, String)| {
-            let Consistency { read, write, staleness, order } = self.usual_consistency.of(keyspace);
+            let Consistency { read, write, staleness, order, .. } =
+                self.usual_consistency.of(keyspace);
             let staleness = staleness.map(|Staleness(ms)| ms);
             json!({
                 "name": name,

@@ -1,0 +1,254 @@
+//! What can be done with a stream, what it comes to, and both as nodes send them to each other.
+
+use causality::{Clock, NodeId};
+pub use cells::types::stream::{
+    Claim, Claimed, Consumer, ConsumerInfo, Deliveries, Entry, GroupInfo, GroupStart, IdRange,
+    Keep, NewId, Pending, PendingFilter, StreamCopy, StreamError, StreamId, StreamInfo, Trim,
+    Watermark,
+};
+use codec::{coded_enum, coded_struct};
+
+/// One thing to do with a stream. Each variant names its [`StreamOutcome`], or a plain outcome.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields are described with their variants")]
+pub enum StreamOperation {
+    /// Appends fields and values, and trims: `Added`; `Nothing` without a stream unless it creates.
+    Add { id: NewId, fields: Vec<Vec<u8>>, trim: Option<Trim>, creates: bool },
+    /// `Integer` of the entries that went.
+    Trim(Trim),
+    /// `Integer` of the entries that were there.
+    Delete(Vec<StreamId>),
+    /// Sets the last id, and the figures that are given: `Done`.
+    SetLastId { last: StreamId, added_count: Option<u64>, max_deleted: Option<StreamId> },
+    /// `Integer`.
+    Length,
+    /// `Entries` that are here, complete or not; `Nothing` without a stream.
+    Range { range: IdRange, is_reversed: bool, limit: u64 },
+    /// The next entries for a reader: `Read`.
+    Read { from: ReadFrom, limit: u64, reads: StreamReads },
+    /// Has the primary of a node's datacenter write a fence, once it has the clock: `Fenced`.
+    Fence { beside: NodeId, clock: Clock },
+    /// Keeps a watermark, once its operations are here, and reads up to it: `Read`.
+    ReadTo { after: StreamId, limit: u64, watermark: Watermark },
+    /// Creates a group, and the stream too if it `creates`: `Done`.
+    CreateGroup { group: Vec<u8>, start: GroupStart, creates: bool },
+    /// Sets the position of a group: `Done`.
+    MoveGroup { group: Vec<u8>, start: GroupStart },
+    /// `Integer` 1 or 0.
+    DestroyGroup(Vec<u8>),
+    /// `Done` if there is such a group.
+    ExpectGroup(Vec<u8>),
+    /// `Integer` 1 or 0.
+    CreateConsumer(Consumer),
+    /// `Integer` of its pending entries.
+    RemoveConsumer(Consumer),
+    /// `Entries` that the group has not delivered yet.
+    Deliver { by: Consumer, limit: u64, needs_acknowledgement: bool },
+    /// `Entries` that are pending for a consumer.
+    DeliverAgain { by: Consumer, after: StreamId, limit: u64 },
+    /// `Integer` of the entries that were pending.
+    Acknowledge { group: Vec<u8>, ids: Vec<StreamId> },
+    /// `Pending`.
+    Pending { group: Vec<u8>, filter: PendingFilter },
+    /// `Claimed`.
+    Claim { claim: Claim, ids: Vec<StreamId> },
+    /// Searches entries to claim: `Claimed`.
+    ClaimIdle { claim: Claim, first: StreamId, limit: u64 },
+    /// `Info`.
+    Info,
+    /// One group or all, with so many pending entries: `Groups`.
+    Groups { only: Option<Vec<u8>>, limit: u64 },
+    /// `Copy`.
+    Copy,
+    /// Replaces whatever the key holds: `Done`.
+    Replace(StreamCopy),
+}
+coded_enum!(StreamOperation {
+    0 => Add { id, fields, trim, creates },
+    1 => Trim(trim),
+    2 => Delete(ids),
+    3 => SetLastId { last, added_count, max_deleted },
+    4 => Length,
+    5 => Range { range, is_reversed, limit },
+    6 => Read { from, limit, reads },
+    7 => Fence { beside, clock },
+    8 => ReadTo { after, limit, watermark },
+    9 => CreateGroup { group, start, creates },
+    10 => MoveGroup { group, start },
+    11 => DestroyGroup(group),
+    12 => ExpectGroup(group),
+    13 => CreateConsumer(by),
+    14 => RemoveConsumer(by),
+    15 => Deliver { by, limit, needs_acknowledgement },
+    16 => DeliverAgain { by, after, limit },
+    17 => Acknowledge { group, ids },
+    18 => Pending { group, filter },
+    19 => Claim { claim, ids },
+    20 => ClaimIdle { claim, first, limit },
+    21 => Info,
+    22 => Groups { only, limit },
+    23 => Copy,
+    24 => Replace(copy),
+});
+
+/// Where a reader goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadFrom {
+    /// After an id.
+    After(StreamId),
+    /// After everything that is there.
+    End,
+    /// With the last entry.
+    LastEntry,
+}
+coded_enum!(ReadFrom { 0 => After(id), 1 => End, 2 => LastEntry });
+
+/// Which entries a reader is given.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StreamReads {
+    /// Those before which no other can come any more, so that it misses none.
+    #[default]
+    Complete,
+    /// All that are here. It misses those that arrive later with lower ids.
+    Fast,
+}
+coded_enum!(StreamReads { 0 => Complete, 1 => Fast });
+
+/// The fences that are needed before more entries can be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fences {
+    /// An owner in each datacenter.
+    pub beside: Vec<NodeId>,
+    /// The operations that they have to follow.
+    pub clock: Clock,
+}
+coded_struct!(Fences { beside, clock });
+
+/// What an operation on a stream came to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each is described by its operation")]
+pub enum StreamOutcome {
+    Added { id: StreamId, trimmed_count: u64 },
+    Entries(Vec<Entry>),
+    Read { after: StreamId, entries: Vec<Entry>, fences: Option<Fences> },
+    Fenced(Watermark),
+    Pending(Vec<Pending>),
+    Claimed(Claimed),
+    Info(StreamInfo),
+    Groups(Vec<GroupInfo>),
+    Copy(StreamCopy),
+}
+coded_enum!(StreamOutcome {
+    0 => Added { id, trimmed_count },
+    1 => Entries(entries),
+    2 => Read { after, entries, fences },
+    3 => Fenced(watermark),
+    4 => Pending(pending),
+    5 => Claimed(claimed),
+    6 => Info(info),
+    7 => Groups(groups),
+    8 => Copy(copy),
+});
+
+impl StreamReads {
+    /// Returns its name.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Complete => "complete",
+            Self::Fast => "fast",
+        }
+    }
+
+    /// Finds one by its name, in any case.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Complete, Self::Fast].into_iter().find(|one| name.eq_ignore_ascii_case(one.name()))
+    }
+}
+
+impl StreamOperation {
+    /// Returns the operations that a replica needs before it carries this out. Only a reader's
+    /// bookkeeping has them, which changes nothing that a client can see.
+    #[must_use]
+    pub const fn awaited_clock(&self) -> Option<&Clock> {
+        match self {
+            Self::Fence { clock, .. } | Self::ReadTo { watermark: Watermark { clock, .. }, .. } => {
+                Some(clock)
+            }
+            _ => None,
+        }
+    }
+
+    pub(crate) const fn is_write(&self) -> bool {
+        !matches!(
+            self,
+            Self::Length
+                | Self::Range { .. }
+                | Self::Read { .. }
+                | Self::ExpectGroup(_)
+                | Self::Pending { .. }
+                | Self::Info
+                | Self::Groups { .. }
+                | Self::Copy
+        )
+    }
+
+    /// Consumers go on while the disk is short: that is how a stream gets shorter.
+    pub(crate) const fn needs_room(&self) -> bool {
+        matches!(
+            self,
+            Self::Add { .. }
+                | Self::CreateGroup { .. }
+                | Self::CreateConsumer(_)
+                | Self::Replace(_)
+        )
+    }
+
+    pub(crate) const fn reads_content(&self) -> bool {
+        !matches!(
+            self,
+            Self::Add { .. }
+                | Self::Trim(_)
+                | Self::Delete(_)
+                | Self::SetLastId { .. }
+                | Self::Length
+                | Self::CreateGroup { .. }
+                | Self::MoveGroup { .. }
+                | Self::DestroyGroup(_)
+                | Self::ExpectGroup(_)
+                | Self::CreateConsumer(_)
+                | Self::RemoveConsumer(_)
+                | Self::Acknowledge { .. }
+                | Self::Replace(_)
+        )
+    }
+}
+
+impl StreamOutcome {
+    /// Returns about how many bytes it holds.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::Entries(entries)
+            | Self::Read { entries, .. }
+            | Self::Claimed(Claimed { entries, .. }) => entries.iter().map(Entry::size).sum(),
+            Self::Copy(copy) => copy.entries().map(Entry::size).sum(),
+            Self::Added { .. } | Self::Fenced(_) => 0,
+            Self::Pending(_) | Self::Info(_) | Self::Groups(_) => {
+                codec::Coded::to_bytes(self).len()
+            }
+        }
+    }
+}
+
+impl From<StreamOperation> for crate::Operation {
+    fn from(operation: StreamOperation) -> Self {
+        Self::Stream(Box::new(operation))
+    }
+}
+
+impl From<StreamOutcome> for crate::Outcome {
+    fn from(outcome: StreamOutcome) -> Self {
+        Self::Stream(Box::new(outcome))
+    }
+}

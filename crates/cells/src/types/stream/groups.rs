@@ -1,0 +1,244 @@
+//! Consumer groups: their positions, their consumers, and the delivery of new entries.
+//!
+//! A position has an offset in each partition, so an entry that comes late with a low id is still
+//! ahead of it. Groups therefore wait for no other datacenter. Datacenters that have not heard of
+//! each other's deliveries may both deliver an entry; none is passed over.
+
+use causality::{Clock, Counters, Dot, Millis, NodeId};
+use codec::{coded_struct, put_slice};
+
+use super::entries::Stored;
+use super::{
+    CONSUMERS, Entry, GROUPS, IdRange, Merge, Offsets, PENDING, Stream, StreamError, StreamId,
+    raise,
+};
+use crate::ReadCells;
+use crate::types::zset::Toward;
+use crate::types::{Draft, TypeError};
+
+/// When a consumer was seen is written no more often than this, so that polling writes little.
+const SEEN_PRECISION_MS: u64 = 500;
+
+/// A consumer of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Consumer {
+    /// The group.
+    pub group: Vec<u8>,
+    /// Its name there.
+    pub name: Vec<u8>,
+}
+coded_struct!(Consumer { group, name });
+
+/// Where a group is told to go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupStart {
+    /// After this id; without it, after the entries that are here now.
+    pub after: Option<StreamId>,
+    /// How many entries count as read, if that is known.
+    pub read_count: Option<u64>,
+}
+coded_struct!(GroupStart { after, read_count });
+
+/// What a group has delivered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Position {
+    /// How often it was set: that wins over concurrent deliveries.
+    epoch: u64,
+    /// The offset of the partitions that have none of their own.
+    start: StreamId,
+    offsets: Offsets,
+    /// The highest id, which clients are told.
+    pub(super) last: StreamId,
+    pub(super) read_count: Option<u64>,
+}
+coded_struct!(Position { epoch, start, offsets, last, read_count });
+
+impl Position {
+    fn offset(&self, node: NodeId) -> StreamId {
+        self.offsets.get(&node).copied().unwrap_or_default().max(self.start)
+    }
+
+    /// Passes over all entries up to an id; says whether that moves it.
+    pub(super) fn skip_to(&mut self, id: StreamId) -> bool {
+        let is_ahead = id > self.last;
+        if is_ahead {
+            (self.start, self.last) = (id, id);
+        }
+        is_ahead
+    }
+}
+
+impl Merge for Position {
+    fn merge(mut self, other: Self) -> Self {
+        if self.epoch != other.epoch {
+            return if other.epoch > self.epoch { other } else { self };
+        }
+        raise(&mut self.offsets, other.offsets);
+        Self {
+            start: self.start.min(other.start),
+            last: self.last.max(other.last),
+            read_count: self.read_count.max(other.read_count),
+            ..self
+        }
+    }
+}
+
+impl Merge for Millis {
+    fn merge(self, other: Self) -> Self {
+        self.max(other)
+    }
+}
+
+pub(super) fn group_column(group: &[u8]) -> Vec<u8> {
+    [&GROUPS, group].concat()
+}
+
+/// What the columns of a group's consumers, or of its pending entries, begin with.
+pub(super) fn below(kind: [u8; 2], group: &[u8]) -> Vec<u8> {
+    let mut prefix = kind.to_vec();
+    put_slice(&mut prefix, group);
+    prefix
+}
+
+impl Consumer {
+    fn column(&self) -> Vec<u8> {
+        [below(CONSUMERS, &self.group).as_slice(), &self.name].concat()
+    }
+}
+
+impl<R: ReadCells> Stream<'_, '_, R> {
+    /// Creates a group, and the stream if there is none. Refuses a name that is taken.
+    pub fn create_group(
+        &mut self,
+        group: &[u8],
+        start: GroupStart,
+        draft: &mut Draft,
+    ) -> Result<(), TypeError> {
+        if self.get::<Position>(&group_column(group))?.is_some() {
+            return Err(StreamError::GroupExists.into());
+        }
+        self.remove_orphaned_marks(draft)?;
+        // Another datacenter may have used a group of this name while it was destroyed.
+        self.empty_group(group, draft)?;
+        self.put(group_column(group), &self.position_at(start, 0), draft)
+    }
+
+    /// Sets the position of a group.
+    pub fn move_group(
+        &mut self,
+        group: &[u8],
+        start: GroupStart,
+        draft: &mut Draft,
+    ) -> Result<(), TypeError> {
+        let epoch = self.position(group)?.epoch.saturating_add(1);
+        self.put(group_column(group), &self.position_at(start, epoch), draft)
+    }
+
+    /// Removes a group; says whether it was there.
+    pub fn destroy_group(&mut self, group: &[u8], draft: &mut Draft) -> Result<bool, TypeError> {
+        self.expect_stream()?;
+        let was_there = self.remove(&group_column(group), draft)?;
+        if was_there {
+            self.empty_group(group, draft)?;
+            // The stream stays, also if the group was all it had.
+            self.write_header(0, draft)?;
+        }
+        Ok(was_there)
+    }
+
+    /// Adds a consumer; says whether it is new.
+    pub fn create_consumer(&mut self, by: &Consumer, draft: &mut Draft) -> Result<bool, TypeError> {
+        self.expect_group(&by.group)?;
+        let is_new = self.get::<Millis>(&by.column())?.is_none();
+        if is_new {
+            self.note_seen(by, draft)?;
+        }
+        Ok(is_new)
+    }
+
+    /// Removes a consumer with its pending entries; returns how many those were.
+    pub fn remove_consumer(&mut self, by: &Consumer, draft: &mut Draft) -> Result<u64, TypeError> {
+        self.expect_group(&by.group)?;
+        self.remove(&by.column(), draft)?;
+        let pending = self.pending_of(by, StreamId::ZERO, u64::MAX)?;
+        let ids: Vec<StreamId> = pending.iter().map(|pending| pending.id).collect();
+        self.acknowledge(&by.group, &ids, draft)
+    }
+
+    /// Takes entries that the group has not delivered yet; [`Stream::add_pending`] notes them.
+    pub fn deliver(
+        &mut self,
+        by: &Consumer,
+        limit: u64,
+        draft: &mut Draft,
+    ) -> Result<Vec<Entry>, TypeError> {
+        let mut position = self.position(&by.group)?;
+        self.note_seen(by, draft)?;
+        let next = self.undelivered(&position, limit)?;
+        if next.is_empty() {
+            return Ok(Vec::new());
+        }
+        let extent = self.extent_for(&position)?;
+        for Stored { entry, node, .. } in &next {
+            position.offsets.insert(*node, entry.id);
+            position.last = position.last.max(entry.id);
+            position.read_count = extent.count_read(position.read_count, entry.id);
+        }
+        self.put(group_column(&by.group), &position, draft)?;
+        Ok(next.into_iter().map(|stored| stored.entry).collect())
+    }
+
+    /// Refuses unless there is such a group.
+    pub fn expect_group(&mut self, group: &[u8]) -> Result<(), TypeError> {
+        self.position(group).map(|_| ())
+    }
+
+    pub(super) fn position(&mut self, group: &[u8]) -> Result<Position, TypeError> {
+        self.expect_stream()?;
+        Ok(self.get(&group_column(group))?.ok_or(StreamError::NoGroup)?)
+    }
+
+    pub(super) fn note_seen(&mut self, by: &Consumer, draft: &mut Draft) -> Result<(), TypeError> {
+        let (column, now) = (by.column(), self.cells.now());
+        let seen = self.get::<Millis>(&column)?;
+        if seen.is_some_and(|seen| now.0.abs_diff(seen.0) < SEEN_PRECISION_MS) {
+            return Ok(());
+        }
+        self.put(column, &now, draft)
+    }
+
+    /// The next entries after a position. A partition is read only as far as it has arrived without
+    /// a gap: its offset would pass the entries that are missing.
+    fn undelivered(&mut self, position: &Position, limit: u64) -> Result<Vec<Stored>, TypeError> {
+        let mut starts = self.starts(|node| position.offset(node).next());
+        loop {
+            let mut next = self.collect(starts.clone(), (IdRange::ALL, Toward::Up), limit)?;
+            let has_gap = |one: &Stored| one.previous.is_some_and(|dot| !self.has_through(dot));
+            match next.iter().position(has_gap) {
+                Some(0) => starts.retain(|start| start.node != next[0].node),
+                gap => {
+                    next.truncate(gap.unwrap_or(next.len()));
+                    return Ok(next);
+                }
+            }
+        }
+    }
+
+    fn has_through(&self, dot: Dot) -> bool {
+        let mut clock = Clock::new();
+        clock.insert_all(dot.actor, &Counters::up_to(dot.counter));
+        self.cells.has_all(&clock)
+    }
+
+    fn position_at(&self, GroupStart { after, read_count }: GroupStart, epoch: u64) -> Position {
+        let tails = self.tails.iter().filter(|_| after.is_none());
+        let offsets = tails.map(|tail| (tail.place.node, tail.place.id)).collect();
+        let (start, last) = (after.unwrap_or_default(), after.unwrap_or(self.header.last));
+        Position { epoch, start, offsets, last, read_count }
+    }
+
+    fn empty_group(&mut self, group: &[u8], draft: &mut Draft) -> Result<(), TypeError> {
+        self.remove_all(&below(CONSUMERS, group), draft)?;
+        self.remove_all(&below(PENDING, group), draft)
+    }
+}

@@ -1,0 +1,170 @@
+//! What is told about a stream and its groups. Counts of read entries follow Redis's rules, which
+//! give up where deleted entries make them uncertain.
+
+use std::collections::BTreeMap;
+
+use causality::Millis;
+use codec::coded_struct;
+
+use super::groups::{Position, below};
+use super::{CONSUMERS, Entry, GROUPS, IdRange, Pending, Stream, StreamId};
+use crate::types::TypeError;
+use crate::{ReadCells, ReadControl};
+
+/// A stream in figures.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamInfo {
+    /// How many entries it has.
+    pub length: u64,
+    /// How many it ever had.
+    pub added_count: u64,
+    /// The highest id that it ever had.
+    pub last: StreamId,
+    /// The highest id that was deleted, trimming apart.
+    pub max_deleted: StreamId,
+    /// How many groups it has.
+    pub group_count: u64,
+    /// Its first entry and its last one.
+    pub ends: Option<(Entry, Entry)>,
+}
+coded_struct!(StreamInfo { length, added_count, last, max_deleted, group_count, ends });
+
+/// A group in figures.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupInfo {
+    /// Its name.
+    pub name: Vec<u8>,
+    /// The highest id that it has delivered.
+    pub last: StreamId,
+    /// How many entries it has read, if that is known.
+    pub read_count: Option<u64>,
+    /// How many it has not, if that is known.
+    pub lag: Option<u64>,
+    /// The lowest and the highest pending id.
+    pub pending_range: Option<IdRange>,
+    /// Its first pending entries.
+    pub pending: Vec<Pending>,
+    /// Its consumers, by name.
+    pub consumers: BTreeMap<Vec<u8>, ConsumerInfo>,
+}
+coded_struct!(GroupInfo { name, last, read_count, lag, pending_range, pending, consumers });
+
+/// A consumer in figures.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsumerInfo {
+    /// When it read or claimed last.
+    pub seen: Millis,
+    /// How many entries are pending for it.
+    pub pending_count: u64,
+    /// The first of them.
+    pub pending: Vec<Pending>,
+}
+coded_struct!(ConsumerInfo { seen, pending_count, pending });
+
+/// What counts of read entries are worked out from.
+pub(super) struct Extent {
+    length: u64,
+    added_count: u64,
+    first: StreamId,
+    last: StreamId,
+    max_deleted: StreamId,
+}
+
+impl GroupInfo {
+    /// Counts its pending entries.
+    #[must_use]
+    pub fn pending_count(&self) -> u64 {
+        self.consumers.values().map(|consumer| consumer.pending_count).sum()
+    }
+}
+
+impl Extent {
+    /// How many entries a group has read once it has delivered one more.
+    pub(super) fn count_read(&self, before: Option<u64>, id: StreamId) -> Option<u64> {
+        let counted = before.filter(|_| !self.has_deleted_from(id));
+        counted.map(|count| count.saturating_add(1)).or_else(|| self.count_through(id))
+    }
+
+    fn lag(&self, position: &Position) -> Option<u64> {
+        let counted = position.read_count.filter(|_| !self.has_deleted_from(position.last));
+        let read_count = counted.or_else(|| self.count_through(position.last))?;
+        Some(self.added_count.saturating_sub(read_count))
+    }
+
+    fn has_deleted_from(&self, id: StreamId) -> bool {
+        self.length > 0
+            && self.max_deleted > StreamId::ZERO
+            && self.max_deleted >= self.first.max(id)
+    }
+
+    /// How many entries were ever added up to an id, if that can be told without counting.
+    fn count_through(&self, id: StreamId) -> Option<u64> {
+        if self.added_count == 0 || id == self.last || self.length == 0 && id < self.last {
+            return Some(self.added_count);
+        }
+        let is_known = id <= self.first && !self.has_deleted_from(StreamId::ZERO);
+        is_known.then(|| self.added_count - self.length + u64::from(id == self.first))
+    }
+}
+
+impl<R: ReadCells> Stream<'_, '_, R> {
+    /// Describes the stream.
+    pub fn info(&mut self) -> Result<StreamInfo, TypeError> {
+        self.expect_stream()?;
+        let Extent { length, added_count, last, max_deleted, .. } = self.extent()?;
+        let group_count = self.get_all::<Position>(&GROUPS)?.len() as u64;
+        let ends = self.first_entry()?.zip(self.last_entry()?);
+        Ok(StreamInfo { length, added_count, last, max_deleted, group_count, ends })
+    }
+
+    /// Describes one group or all, with at most `limit` pending entries in each list.
+    pub fn groups(&mut self, only: Option<&[u8]>, limit: u64) -> Result<Vec<GroupInfo>, TypeError> {
+        self.expect_stream()?;
+        let groups = match only {
+            Some(name) => vec![(name.to_vec(), self.position(name)?)],
+            None => self.get_all(&GROUPS)?,
+        };
+        groups.into_iter().map(|(name, position)| self.group(name, &position, limit)).collect()
+    }
+
+    /// The first entry is looked up only if the group's count depends on it.
+    pub(super) fn extent_for(&mut self, position: &Position) -> Result<Extent, TypeError> {
+        let mut extent = self.extent()?;
+        if position.read_count.is_none() || extent.has_deleted_from(position.last) {
+            extent.first = self.first_entry()?.map_or(StreamId::ZERO, |entry| entry.id);
+        }
+        Ok(extent)
+    }
+
+    fn extent(&mut self) -> Result<Extent, TypeError> {
+        let (length, header) = (self.length()?, self.header);
+        let added_count = length.saturating_add(header.removed_count);
+        let (last, max_deleted) = (header.last, header.max_deleted);
+        Ok(Extent { length, added_count, first: StreamId::ZERO, last, max_deleted })
+    }
+
+    fn group(
+        &mut self,
+        name: Vec<u8>,
+        position: &Position,
+        limit: u64,
+    ) -> Result<GroupInfo, TypeError> {
+        let idle = |seen| ConsumerInfo { seen, pending_count: 0, pending: Vec::new() };
+        let consumers = self.get_all(&below(CONSUMERS, &name))?.into_iter();
+        let mut consumers: BTreeMap<_, _> = consumers.map(|(name, at)| (name, idle(at))).collect();
+        let (mut pending, mut pending_range) = (Vec::new(), None);
+        self.visit_pending(&name, StreamId::ZERO, &mut |one| {
+            pending_range.get_or_insert(IdRange::from(one.id)).last = one.id;
+            // Its consumer may have been removed in another datacenter meanwhile.
+            let consumer = consumers.entry(one.consumer.clone()).or_insert(idle(one.delivered));
+            consumer.pending_count += 1;
+            for list in [&mut consumer.pending, &mut pending] {
+                list.extend(((list.len() as u64) < limit).then(|| one.clone()));
+            }
+            ReadControl::Continue
+        })?;
+        let (last, read_count) = (position.last, position.read_count);
+        let lag = self.extent_for(position)?.lag(position);
+        Ok(GroupInfo { name, last, read_count, lag, pending_range, pending, consumers })
+    }
+}

@@ -1,0 +1,308 @@
+//! Pending entries: delivered to a consumer and not acknowledged yet.
+//!
+//! An entry is pending while the cell of its first delivery is there. Claims and repeated
+//! deliveries go to a second cell, which means nothing alone. So an acknowledgement wins over a
+//! concurrent claim, and needs no tombstone.
+
+use causality::Millis;
+use codec::{coded_enum, coded_struct};
+
+use super::entries::grow;
+use super::groups::{below, group_column};
+use super::{Consumer, Entry, IdRange, MALFORMED, Merge, PENDING, Stream, StreamId};
+use crate::types::walk::walk_from;
+use crate::types::{Draft, TypeError};
+use crate::{ReadCells, ReadControl};
+
+pub(super) const FIRST: u8 = 0;
+const LATER: u8 = 1;
+
+/// How many pending entries are looked at for each one that may be claimed, as in Redis.
+const ATTEMPTS_FACTOR: u64 = 10;
+
+/// A pending entry.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Pending {
+    /// Its id.
+    pub id: StreamId,
+    /// When it was delivered last.
+    pub delivered: Millis,
+    /// How often it was.
+    pub count: u64,
+    /// To whom.
+    pub consumer: Vec<u8>,
+}
+coded_struct!(Pending { id, delivered, count, consumer });
+
+/// Which pending entries are wanted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingFilter {
+    /// Their ids.
+    pub range: IdRange,
+    /// How many at most.
+    pub limit: u64,
+    /// How long ago they were delivered at least.
+    pub idle_ms: u64,
+    /// Of one consumer only.
+    pub consumer: Option<Vec<u8>>,
+}
+coded_struct!(PendingFilter { range, limit, idle_ms, consumer });
+
+/// What a claim does to the count of deliveries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deliveries {
+    /// It adds so many.
+    Add(u64),
+    /// It sets it.
+    Set(u64),
+}
+coded_enum!(Deliveries { 0 => Add(count), 1 => Set(count) });
+
+/// How pending entries go to another consumer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// To whom.
+    pub by: Consumer,
+    /// How long ago they were delivered at least.
+    pub idle_ms: u64,
+    /// When they count as delivered; now without it.
+    pub delivered: Option<Millis>,
+    /// What becomes of their counts.
+    pub deliveries: Deliveries,
+    /// Entries that are not pending become so.
+    pub is_forced: bool,
+    /// The group passes over the entries up to this id.
+    pub last: StreamId,
+}
+coded_struct!(Claim { by, idle_ms, delivered, deliveries, is_forced, last });
+
+/// What a claim came to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Claimed {
+    /// The entries that were claimed.
+    pub entries: Vec<Entry>,
+    /// Entries that are pending no more because they were deleted.
+    pub deleted: Vec<StreamId>,
+    /// Where a search goes on; zero at the end.
+    pub next: StreamId,
+}
+coded_struct!(Claimed { entries, deleted, next });
+
+impl Merge for Pending {
+    fn merge(self, other: Self) -> Self {
+        self.max(other)
+    }
+}
+
+pub(super) fn column(group: &[u8], id: StreamId, which: u8) -> Vec<u8> {
+    let mut column = below(PENDING, group);
+    column.extend_from_slice(&id.bits().to_be_bytes());
+    column.push(which);
+    column
+}
+
+impl<R: ReadCells> Stream<'_, '_, R> {
+    /// Notes that entries were delivered to a consumer for the first time.
+    pub fn add_pending(
+        &mut self,
+        by: &Consumer,
+        entries: &[Entry],
+        draft: &mut Draft,
+    ) -> Result<(), TypeError> {
+        for twins in entries.chunk_by(|one, other| one.id == other.id) {
+            let (delivered, consumer) = (self.cells.now(), by.name.clone());
+            let pending = Pending { id: twins[0].id, delivered, count: 1, consumer };
+            self.put_first(&by.group, &pending, draft)?;
+        }
+        Ok(())
+    }
+
+    /// Delivers the pending entries of a consumer after an id again.
+    pub fn deliver_again(
+        &mut self,
+        by: &Consumer,
+        (after, limit): (StreamId, u64),
+        draft: &mut Draft,
+    ) -> Result<Vec<Entry>, TypeError> {
+        self.expect_group(&by.group)?;
+        self.note_seen(by, draft)?;
+        let (mut entries, mut size) = (Vec::new(), 0);
+        let Some(first) = after.next() else { return Ok(entries) };
+        for pending in self.pending_of(by, first, limit)? {
+            let (id, found) = (pending.id, self.find(pending.id)?);
+            if found.is_empty() {
+                entries.push(Entry { id, fields: Vec::new() });
+                continue;
+            }
+            found.iter().try_for_each(|entry| grow(&mut size, entry))?;
+            entries.extend(found);
+            let (delivered, count) = (self.cells.now(), pending.count.saturating_add(1));
+            self.put(
+                column(&by.group, id, LATER),
+                &Pending { delivered, count, ..pending },
+                draft,
+            )?;
+        }
+        Ok(entries)
+    }
+
+    /// Acknowledges entries, each named once; returns how many were pending.
+    pub fn acknowledge(
+        &mut self,
+        group: &[u8],
+        ids: &[StreamId],
+        draft: &mut Draft,
+    ) -> Result<u64, TypeError> {
+        let mut count = 0;
+        for id in ids {
+            count += u64::from(self.remove(&column(group, *id, FIRST), draft)?);
+            self.remove(&column(group, *id, LATER), draft)?;
+        }
+        Ok(count)
+    }
+
+    /// Claims entries, each named once.
+    pub fn claim(
+        &mut self,
+        claim: &Claim,
+        ids: &[StreamId],
+        draft: &mut Draft,
+    ) -> Result<Claimed, TypeError> {
+        let group = &claim.by.group;
+        let mut position = self.position(group)?;
+        if position.skip_to(claim.last) {
+            self.put(group_column(group), &position, draft)?;
+        }
+        let (mut claimed, mut size) = (Claimed::default(), 0);
+        for id in ids {
+            let first = self.get(&column(group, *id, FIRST))?;
+            let later = self.get(&column(group, *id, LATER))?;
+            let pending = first.map(|first| later.unwrap_or(first));
+            self.claim_one(claim, (*id, pending), (&mut claimed, &mut size), draft)?;
+        }
+        Ok(claimed)
+    }
+
+    /// Claims the first entries from an id on that have been idle for long enough.
+    pub fn claim_idle(
+        &mut self,
+        claim: &Claim,
+        (first, limit): (StreamId, u64),
+        draft: &mut Draft,
+    ) -> Result<Claimed, TypeError> {
+        let attempts = limit.saturating_mul(ATTEMPTS_FACTOR);
+        let (range, looked_at) = (IdRange::from(first), attempts.saturating_add(1));
+        let filter = PendingFilter { range, limit: looked_at, idle_ms: 0, consumer: None };
+        let (mut claimed, mut size) = (Claimed::default(), 0);
+        for (attempt, pending) in (0..).zip(self.pending(&claim.by.group, &filter)?) {
+            let count = claimed.entries.len() + claimed.deleted.len();
+            if attempt == attempts || count as u64 >= limit {
+                claimed.next = pending.id;
+                break;
+            }
+            self.claim_one(claim, (pending.id, Some(pending)), (&mut claimed, &mut size), draft)?;
+        }
+        Ok(claimed)
+    }
+
+    /// Returns pending entries of a group.
+    pub fn pending(
+        &mut self,
+        group: &[u8],
+        filter: &PendingFilter,
+    ) -> Result<Vec<Pending>, TypeError> {
+        self.expect_group(group)?;
+        let (mut found, now) = (Vec::new(), self.cells.now());
+        self.visit_pending(group, filter.range.first, &mut |pending| {
+            if pending.id > filter.range.last || found.len() as u64 == filter.limit {
+                return ReadControl::Stop;
+            }
+            let is_own = filter.consumer.as_ref().is_none_or(|name| *name == pending.consumer);
+            if is_own && now.minus(pending.delivered.0).0 >= filter.idle_ms {
+                found.push(pending);
+            }
+            ReadControl::Continue
+        })?;
+        Ok(found)
+    }
+
+    pub(super) fn pending_of(
+        &mut self,
+        by: &Consumer,
+        first: StreamId,
+        limit: u64,
+    ) -> Result<Vec<Pending>, TypeError> {
+        let (range, consumer) = (IdRange::from(first), Some(by.name.clone()));
+        self.pending(&by.group, &PendingFilter { range, limit, idle_ms: 0, consumer })
+    }
+
+    /// Visits the pending entries of a group from an id on, each with its last delivery.
+    pub(super) fn visit_pending(
+        &mut self,
+        group: &[u8],
+        first: StreamId,
+        visit: &mut dyn FnMut(Pending) -> ReadControl,
+    ) -> Result<(), TypeError> {
+        let (prefix, from) = (below(PENDING, group), column(group, first, FIRST));
+        let mut held: Option<Pending> = None;
+        walk_from(self.cells, self.key, &prefix, &from, &mut |rest, cell| {
+            let next = Pending::of(cell)?.ok_or(MALFORMED)?;
+            if rest.last() == Some(&FIRST) {
+                if held.take().is_some_and(|held| visit(held) == ReadControl::Stop) {
+                    return Ok(ReadControl::Stop);
+                }
+                held = Some(next);
+            } else if held.as_ref().is_some_and(|held| held.id == next.id) {
+                held = Some(next);
+            }
+            Ok(ReadControl::Continue)
+        })?;
+        held.map(visit);
+        Ok(())
+    }
+
+    fn claim_one(
+        &mut self,
+        claim: &Claim,
+        (id, before): (StreamId, Option<Pending>),
+        (claimed, size): (&mut Claimed, &mut usize),
+        draft: &mut Draft,
+    ) -> Result<(), TypeError> {
+        let (group, now, found) = (&claim.by.group, self.cells.now(), self.find(id)?);
+        if found.is_empty() {
+            claimed.deleted.extend((self.acknowledge(group, &[id], draft)? > 0).then_some(id));
+            return Ok(());
+        }
+        let is_idle = |before: &Pending| now.minus(before.delivered.0).0 >= claim.idle_ms;
+        if !before.as_ref().map_or(claim.is_forced, is_idle) {
+            return Ok(());
+        }
+        if claimed.entries.is_empty() {
+            self.note_seen(&claim.by, draft)?;
+        }
+        found.iter().try_for_each(|entry| grow(size, entry))?;
+        claimed.entries.extend(found);
+        let count = match claim.deliveries {
+            Deliveries::Add(more) => {
+                before.as_ref().map_or(1, |one| one.count).saturating_add(more)
+            }
+            Deliveries::Set(count) => count,
+        };
+        let delivered = claim.delivered.map_or(now, |at| at.min(now));
+        let pending = Pending { id, delivered, count, consumer: claim.by.name.clone() };
+        match before {
+            Some(_) => self.put(column(group, id, LATER), &pending, draft),
+            None => self.put_first(group, &pending, draft),
+        }
+    }
+
+    fn put_first(
+        &mut self,
+        group: &[u8],
+        pending: &Pending,
+        draft: &mut Draft,
+    ) -> Result<(), TypeError> {
+        self.remove(&column(group, pending.id, LATER), draft)?;
+        self.put(column(group, pending.id, FIRST), pending, draft)
+    }
+}

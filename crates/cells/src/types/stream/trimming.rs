@@ -1,0 +1,197 @@
+//! Trimming: the oldest entries go, as far as they are seen here.
+//!
+//! A few are removed one by one. Many are hidden at once by one cell with an offset for each
+//! partition; their rows are reclaimed afterwards, a range with each operation. Either way an entry
+//! that another datacenter has added meanwhile stays, however low its id.
+
+use std::cmp::Reverse;
+
+use causality::{Clock, NodeId};
+use codec::{coded_enum, coded_struct};
+
+use super::entries::Place;
+use super::{Merge, Offsets, Stream, StreamId, TRIMMED, raise};
+use crate::types::zset::Toward;
+use crate::types::{Draft, TypeError};
+use crate::{ReadCells, ReadControl};
+
+/// The most entries that are removed one by one.
+const REMOVED_COUNT_MAX: u64 = 256;
+/// The entries whose rows one operation reclaims.
+const RECLAIMED_COUNT_MAX: u64 = 1_024;
+
+/// Which entries stay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// The last so many.
+    Last(u64),
+    /// Those from an id on.
+    From(StreamId),
+}
+coded_enum!(Keep { 0 => Last(count), 1 => From(id) });
+
+/// How a stream is trimmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Trim {
+    /// Which entries stay at least.
+    pub keep: Keep,
+    /// Entries go in multiples of this, unless all go.
+    pub step: u64,
+    /// How many go at most.
+    pub limit: u64,
+}
+coded_struct!(Trim { keep, step, limit });
+
+/// Entries that are trimmed and still stored.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Trimmed {
+    pub(super) through: Offsets,
+    /// An estimate while two datacenters trim at the same time.
+    pub(super) count: u64,
+}
+coded_struct!(Trimmed { through, count });
+
+impl Trimmed {
+    pub(super) fn through_in(&self, node: NodeId) -> StreamId {
+        self.through.get(&node).copied().unwrap_or_default()
+    }
+}
+
+impl Merge for Trimmed {
+    fn merge(mut self, other: Self) -> Self {
+        let progress = |one: &Self| (one.through.values().max().copied(), Reverse(one.count));
+        if progress(&other) > progress(&self) {
+            self.count = other.count;
+        }
+        raise(&mut self.through, other.through);
+        self
+    }
+}
+
+/// Says whether a draft leaves entries for [`Stream::reclaim`].
+#[must_use]
+pub fn leaves_trimmed(draft: &Draft) -> bool {
+    draft.changes().iter().any(|change| change.column == TRIMMED && change.insert.is_some())
+}
+
+impl<R: ReadCells> Stream<'_, '_, R> {
+    /// Trims, as if an entry with the id `added` were there already; returns how many go.
+    pub fn trim(
+        &mut self,
+        Trim { keep, step, limit }: Trim,
+        added: Option<StreamId>,
+        draft: &mut Draft,
+    ) -> Result<u64, TypeError> {
+        let stored = self.length()?;
+        let length = stored + u64::from(added.is_some());
+        let excess = match keep {
+            Keep::Last(count) => length.saturating_sub(count),
+            Keep::From(id) if id > self.header.last => length,
+            Keep::From(id) => self.count_below(id, (stored, limit))?,
+        };
+        let count = excess.min(limit);
+        let count = if count == length { count } else { count - count % step.max(1) };
+        match count.min(stored) {
+            0 => {}
+            few @ ..=REMOVED_COUNT_MAX => self.remove_first(few, draft)?,
+            many => self.hide_first(many, stored, draft)?,
+        }
+        if count > 0 {
+            self.write_header(count, draft)?;
+        }
+        Ok(count)
+    }
+
+    /// Reclaims the rows of some trimmed entries, or the marks of a stream that is gone.
+    pub fn reclaim(&mut self, draft: &mut Draft) -> Result<(), TypeError> {
+        self.remove_orphaned_marks(draft)?;
+        let mut trimmed = self.trimmed.clone();
+        let Some((&node, &id)) = trimmed.through.first_key_value() else { return Ok(()) };
+        let (mut dots, mut count) = (Clock::new(), 0);
+        let mut range: Option<(Place, Place)> = None;
+        let from = Place { id: StreamId::ZERO, node }.column();
+        self.cells.scan(self.key, &from, &mut |column, cell| {
+            let place = Place::of(column).filter(|place| place.node == node && place.id <= id);
+            let Some(place) = place else { return ReadControl::Stop };
+            cell.live.iter().for_each(|version| _ = dots.insert(version.dot));
+            range.get_or_insert((place, place)).1 = place;
+            count += 1;
+            if count < RECLAIMED_COUNT_MAX { ReadControl::Continue } else { ReadControl::Stop }
+        })?;
+        if let Some((first, last)) = range {
+            draft.clear_range((&first.column(), &last.column()), dots);
+        }
+        trimmed.count = trimmed.count.saturating_sub(count);
+        if count < RECLAIMED_COUNT_MAX {
+            trimmed.through.remove(&node);
+        }
+        if trimmed.through.is_empty() {
+            return self.remove(&TRIMMED, draft).map(|_| ());
+        }
+        self.put(TRIMMED.to_vec(), &trimmed, draft)
+    }
+
+    fn remove_first(&mut self, mut count: u64, draft: &mut Draft) -> Result<(), TypeError> {
+        self.visit(self.starts(|_| Some(StreamId::ZERO)), Toward::Up, &mut |place, cell| {
+            draft.remove(place.column().to_vec(), cell.dots());
+            count -= 1;
+            Ok(if count > 0 { ReadControl::Continue } else { ReadControl::Stop })
+        })
+    }
+
+    fn hide_first(&mut self, count: u64, length: u64, draft: &mut Draft) -> Result<(), TypeError> {
+        let (_, last) = match length - count {
+            kept if kept < count => self.pass(Toward::Down, kept + 1, |_| true)?,
+            _ => self.pass(Toward::Up, count, |_| true)?,
+        };
+        let Some(last) = last else { return Ok(()) };
+        let mut trimmed = self.trimmed.clone();
+        for Place { node, .. } in self.ends(last.id) {
+            let id =
+                if node <= last.node { last.id } else { last.id.previous().unwrap_or_default() };
+            let found = self.last_up_to(Place { id, node })?.filter(|tail| tail.place.node == node);
+            raise(&mut trimmed.through, found.iter().map(|tail| (node, tail.place.id)).collect());
+        }
+        trimmed.count += count;
+        self.put(TRIMMED.to_vec(), &trimmed, draft)
+    }
+
+    /// Counts the entries below an id, at least up to a limit, from whichever end is nearer.
+    fn count_below(&mut self, id: StreamId, (length, limit): (u64, u64)) -> Result<u64, TypeError> {
+        let mut budget = REMOVED_COUNT_MAX;
+        loop {
+            let (below, _) = self.pass(Toward::Up, budget, |other| other < id)?;
+            if below < budget || below >= limit {
+                return Ok(below);
+            }
+            let (kept, _) = self.pass(Toward::Down, budget, |other| other >= id)?;
+            if kept < budget {
+                return Ok(length.saturating_sub(kept));
+            }
+            budget *= 8;
+        }
+    }
+
+    /// Passes entries from one end while their ids fit, `limit` at most; returns
+    /// how many, and the last of them.
+    fn pass(
+        &mut self,
+        toward: Toward,
+        limit: u64,
+        fits: impl Fn(StreamId) -> bool,
+    ) -> Result<(u64, Option<Place>), TypeError> {
+        let starts = match toward {
+            Toward::Up => self.starts(|_| Some(StreamId::ZERO)),
+            Toward::Down => self.ends(StreamId::MAX),
+        };
+        let (mut count, mut last) = (0, None);
+        self.visit(starts, toward, &mut |place, _| {
+            if count == limit || !fits(place.id) {
+                return Ok(ReadControl::Stop);
+            }
+            (count, last) = (count + 1, Some(place));
+            Ok(ReadControl::Continue)
+        })?;
+        Ok((count, last))
+    }
+}

@@ -1,0 +1,131 @@
+//! Reading so that no entry is missed by a reader that goes on from the last id it was given.
+//!
+//! Such a reader is given an entry only when no acknowledged entry with a lower id can follow.
+//!
+//! - A fence is a write by the primary of a datacenter: its last id. Once a majority there has it,
+//!   no primary of that datacenter gives an id at or below it, whatever its clock says.
+//! - A watermark is the lowest fence of all datacenters, with the operations that their primaries
+//!   had. At a replica that has those operations, the stream is complete up to that id.
+//!
+//! Where there is one datacenter, an entry that a majority has is a fence by itself.
+
+use causality::{Clock, Dot, Millis};
+use codec::coded_struct;
+
+use super::entries::Stored;
+use super::{Entry, FENCES, IdRange, Merge, Stream, StreamId, WATERMARKS};
+use crate::ReadCells;
+use crate::types::zset::Toward;
+use crate::types::{Draft, TypeError};
+
+/// No entry up to an id is missing at a replica that has some operations.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Watermark {
+    /// The id.
+    pub id: StreamId,
+    /// The operations.
+    pub clock: Clock,
+}
+coded_struct!(Watermark { id, clock });
+
+/// Which entries may be given to readers without a watermark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Committed {
+    /// None.
+    Nothing,
+    /// Those that this operation, or an earlier one of its actor, has added; and all below them.
+    Through(Dot),
+    /// All.
+    Everything,
+}
+
+impl Watermark {
+    /// Returns what holds for the datacenters of both.
+    #[must_use]
+    pub fn and(mut self, other: &Self) -> Self {
+        self.clock.union(&other.clock);
+        Self { id: self.id.min(other.id), ..self }
+    }
+}
+
+impl Merge for Watermark {
+    fn merge(self, other: Self) -> Self {
+        if other.id > self.id { other } else { self }
+    }
+}
+
+impl Merge for StreamId {
+    fn merge(self, other: Self) -> Self {
+        self.max(other)
+    }
+}
+
+impl<R: ReadCells> Stream<'_, '_, R> {
+    /// Returns the entries after an id before which nothing can come any more, and whether others
+    /// were held back. A new watermark counts, and is kept for later readers.
+    pub fn read(
+        &mut self,
+        (after, limit): (StreamId, u64),
+        committed: Committed,
+        new: Option<&Watermark>,
+        draft: &mut Draft,
+    ) -> Result<(Vec<Entry>, bool), TypeError> {
+        let starts = self.starts(|_| after.next());
+        let stored = self.collect(starts, (IdRange::ALL, Toward::Up), limit)?;
+        let is_committed = |Stored { dot, .. }: &Stored| match committed {
+            Committed::Nothing => false,
+            Committed::Through(last) => dot.actor == last.actor && dot.counter <= last.counter,
+            Committed::Everything => true,
+        };
+        let last = stored.iter().rev().find(|stored| is_committed(stored));
+        let mut until = last.map_or(after, |stored| stored.entry.id);
+        let top = stored.last().map_or(after, |stored| stored.entry.id);
+        if until < top {
+            until = until.max(self.raise_watermark(new, draft)?);
+        }
+        let entries = stored.into_iter().map(|stored| stored.entry);
+        Ok((entries.take_while(|entry| entry.id <= until).collect(), until < top))
+    }
+
+    /// Writes a fence; returns the watermark of this datacenter, which holds once a majority has
+    /// the write. It is written even if it is there: the earlier write may not have a majority.
+    pub fn fence(&mut self, draft: &mut Draft) -> Result<Watermark, TypeError> {
+        self.expect_stream()?;
+        let id = self.header.last;
+        self.put(own_column(FENCES, draft), &id, draft)?;
+        Ok(Watermark { id, clock: self.clock() })
+    }
+
+    /// Names all operations that the replica has.
+    #[must_use]
+    pub fn clock(&self) -> Clock {
+        self.cells.written_since(Millis(0))
+    }
+
+    pub(super) fn highest_fence(&mut self) -> Result<StreamId, TypeError> {
+        Ok(self.get_all(&FENCES)?.into_iter().map(|(_, id)| id).max().unwrap_or_default())
+    }
+
+    /// Returns the id up to which the stream is complete here.
+    fn raise_watermark(
+        &mut self,
+        new: Option<&Watermark>,
+        draft: &mut Draft,
+    ) -> Result<StreamId, TypeError> {
+        let stored: Vec<(_, Watermark)> = self.get_all(&WATERMARKS)?;
+        // One above the last id is that of an earlier stream under the same key.
+        let holds = |one: &&Watermark| one.id <= self.header.last && self.cells.has_all(&one.clock);
+        let valid = stored.iter().map(|(_, one)| one).filter(holds);
+        let highest = valid.map(|one| one.id).max().unwrap_or_default();
+        let Some(new) = new.filter(holds).filter(|new| new.id > highest) else {
+            return Ok(highest);
+        };
+        self.put(own_column(WATERMARKS, draft), new, draft)?;
+        Ok(new.id)
+    }
+}
+
+/// Each node has a cell of its own, so that its writes depend on none of another datacenter.
+fn own_column(prefix: [u8; 2], draft: &Draft) -> Vec<u8> {
+    [&prefix[..], &draft.actor().node().0.to_be_bytes()].concat()
+}

@@ -1,0 +1,196 @@
+//! Layouts that are nothing but their fields in order, stated once for both directions.
+//!
+//! Numbers are varints. Bytes, lists and maps have their length before them. An option, a boolean
+//! and the variant of an enum take one byte.
+
+use std::collections::BTreeMap;
+
+use crate::{DecodeError, Reader, put_slice, put_varint};
+
+/// A value with one layout, of at least one byte.
+pub trait Coded: Sized {
+    /// Appends the value.
+    fn put(&self, out: &mut Vec<u8>);
+
+    /// Reads a value.
+    ///
+    /// # Errors
+    /// The bytes are not of this layout.
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError>;
+
+    /// Returns the bytes of the value.
+    fn to_bytes(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.put(&mut out);
+        out
+    }
+
+    /// Reads a value that takes all of the bytes.
+    ///
+    /// # Errors
+    /// The bytes are not of this layout.
+    fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let value = Self::read(&mut reader)?;
+        reader.finish().map(|()| value)
+    }
+}
+
+/// Lays a struct out as the listed fields. A missing field does not compile.
+#[macro_export]
+macro_rules! coded_struct {
+    ($name:ty { $($field:tt),+ $(,)? }) => {
+        impl $crate::Coded for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                $($crate::Coded::put(&self.$field, out);)+
+            }
+
+            fn read(reader: &mut $crate::Reader<'_>) -> Result<Self, $crate::DecodeError> {
+                Ok(Self { $($field: $crate::Coded::read(reader)?),+ })
+            }
+        }
+    };
+}
+
+/// Lays an enum out as the number of its variant and the listed fields. Never reuse a number.
+#[macro_export]
+macro_rules! coded_enum {
+    ($name:ty {
+        $($tag:literal => $variant:ident $(($only:ident))? $({ $($field:ident),+ })?),+ $(,)?
+    }) => {
+        impl $crate::Coded for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                match self {
+                    $(Self::$variant $(($only))? $({ $($field),+ })? => {
+                        out.push($tag);
+                        $($crate::Coded::put($only, out);)?
+                        $($($crate::Coded::put($field, out);)+)?
+                    })+
+                }
+            }
+
+            fn read(reader: &mut $crate::Reader<'_>) -> Result<Self, $crate::DecodeError> {
+                match reader.byte()? {
+                    $($tag => {
+                        $(let $only = $crate::Coded::read(reader)?;)?
+                        $($(let $field = $crate::Coded::read(reader)?;)+)?
+                        Ok(Self::$variant $(($only))? $({ $($field),+ })?)
+                    })+
+                    _ => Err($crate::DecodeError::Unknown(stringify!($name))),
+                }
+            }
+        }
+    };
+}
+
+impl Coded for u64 {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, *self);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        reader.varint()
+    }
+}
+
+impl Coded for u32 {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, u64::from(*self));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::try_from(reader.varint()?).map_err(|_| DecodeError::Number)
+    }
+}
+
+impl Coded for bool {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(u8::from(*self));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::try_from(reader.byte()?).map_err(|_| DecodeError::Unknown("boolean"))
+    }
+}
+
+impl Coded for Vec<u8> {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_slice(out, self);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(reader.slice("bytes", usize::MAX)?.to_vec())
+    }
+}
+
+impl<T: Coded> Coded for Vec<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.len() as u64);
+        self.iter().for_each(|item| item.put(out));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let count = reader.count("items", reader.rest().len())?;
+        (0..count).map(|_| T::read(reader)).collect()
+    }
+}
+
+impl<K: Coded + Ord, V: Coded> Coded for BTreeMap<K, V> {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.len() as u64);
+        for (key, value) in self {
+            key.put(out);
+            value.put(out);
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Vec::<(K, V)>::read(reader)?.into_iter().collect())
+    }
+}
+
+impl<T: Coded> Coded for Option<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.is_some().put(out);
+        self.iter().for_each(|value| value.put(out));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        bool::read(reader)?.then(|| T::read(reader)).transpose()
+    }
+}
+
+impl<A: Coded, B: Coded> Coded for (A, B) {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+        self.1.put(out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok((A::read(reader)?, B::read(reader)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug, PartialEq)]
+    enum Shape {
+        Bare,
+        One(Option<u32>),
+        Named { bytes: Vec<u8>, map: BTreeMap<u64, bool> },
+    }
+    coded_enum!(Shape { 0 => Bare, 1 => One(number), 7 => Named { bytes, map } });
+
+    #[test]
+    fn values_have_the_stated_layout_and_no_prefix_is_one() {
+        let named = Shape::Named { bytes: vec![9], map: BTreeMap::from([(300, true)]) };
+        let shapes = vec![Shape::Bare, Shape::One(Some(5)), named];
+        let bytes = shapes.to_bytes();
+        assert_eq!(bytes, [3, 0, 1, 1, 5, 7, 1, 9, 1, 0xac, 2, 1]);
+        assert_eq!(Vec::from_bytes(&bytes), Ok(shapes));
+        assert!((0..bytes.len()).all(|size| Vec::<Shape>::from_bytes(&bytes[..size]).is_err()));
+        assert!(Shape::from_bytes(&[2]).is_err() && Shape::from_bytes(&[1, 2]).is_err());
+    }
+}

@@ -1,0 +1,198 @@
+//! What is done with streams, and what the node's place in the cluster means for their ids and
+//! their readers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::streams::{
+    Fences, ReadFrom, StreamError, StreamId, StreamOperation, StreamOutcome, StreamReads,
+};
+use api::{CallError, Outcome};
+use causality::{Instant, NodeId};
+use cells::types::key::{self, Kind};
+use cells::types::stream::{Committed, Stream, Writers};
+use cells::types::zset::Toward;
+use cells::types::{Draft, TypeError};
+use cells::{KeyAddress, ReadCells};
+use storage::Store;
+
+use super::{Ran, count, expect_kind, integer};
+use crate::levels::Owner;
+use crate::mutation::Mutation;
+use crate::node::Node;
+
+/// What an operation on a stream needs to know of the other replicas.
+pub(super) struct Replication {
+    writers: Writers,
+    committed: Committed,
+    /// An owner in each datacenter; nothing when some datacenter cannot be reached.
+    fenced_beside: Option<Vec<NodeId>>,
+}
+
+impl Node<dyn Store> {
+    /// Works out as much of it as an operation needs. Refuses a fence that is another node's to
+    /// write.
+    pub(super) fn stream_replication(
+        &self,
+        now: Instant,
+        shard: u16,
+        operation: &StreamOperation,
+    ) -> Result<Replication, CallError> {
+        let is_primary = self.primaries.leads(now, shard);
+        let is_alone = self.topology.is_mine_alone(shard);
+        let is_only_primary =
+            is_primary && self.topology.all_owners(shard).iter().all(|owner| owner.is_local);
+        let writers = if is_alone || is_only_primary { Writers::One } else { Writers::Several };
+        let mut found = Replication { writers, committed: Committed::Nothing, fenced_beside: None };
+        match operation {
+            StreamOperation::Read { reads: StreamReads::Complete, .. }
+                if self.has_primaries()
+                    && !is_alone
+                    && !self.is_mutated(Mutation::WatermarkIgnored) =>
+            {
+                let last = is_only_primary.then(|| self.committed_through(shard)).flatten();
+                found.committed = last.map_or(Committed::Nothing, Committed::Through);
+                found.fenced_beside = self.owner_in_each_datacenter(shard);
+            }
+            StreamOperation::Read { .. } => found.committed = Committed::Everything,
+            StreamOperation::Fence { beside, .. }
+                if !is_primary || !self.topology.is_near(*beside) =>
+            {
+                return Err(CallError::NoPrimary);
+            }
+            _ => {}
+        }
+        Ok(found)
+    }
+
+    fn owner_in_each_datacenter(&self, shard: u16) -> Option<Vec<NodeId>> {
+        let mut datacenters: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
+        let is_fenced =
+            |owner: &&Owner| owner.is_local || !self.is_mutated(Mutation::FencedLocally);
+        for owner in self.topology.all_owners(shard).iter().filter(is_fenced) {
+            let reachable = self.is_reachable(owner.node).then_some(owner.node);
+            datacenters.entry(owner.datacenter).or_default().extend(reachable);
+        }
+        let best = |nodes: Vec<NodeId>| nodes.into_iter().min_by_key(|node| self.liveness(*node));
+        datacenters.into_values().map(best).collect()
+    }
+}
+
+pub(super) fn run<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    (operation, replication): (&StreamOperation, Replication),
+    draft: &mut Draft,
+) -> Ran {
+    if let StreamOperation::Replace(copy) = operation {
+        key::delete(cells, key, draft)?;
+        copy.write(draft);
+        return Ok(Outcome::Done);
+    }
+    expect_kind(cells, key, Kind::Stream)?;
+    Ok(run_on(&mut Stream::open(cells, key)?, operation, replication, draft)?)
+}
+
+fn run_on<R: ReadCells>(
+    stream: &mut Stream<'_, '_, R>,
+    operation: &StreamOperation,
+    Replication { writers, committed, fenced_beside }: Replication,
+    draft: &mut Draft,
+) -> Result<Outcome, TypeError> {
+    Ok(match operation {
+        StreamOperation::Add { creates: false, .. } | StreamOperation::Range { .. }
+            if !stream.exists() =>
+        {
+            Outcome::Nothing
+        }
+        StreamOperation::Add { id, fields, trim, .. } => {
+            let (id, trimmed_count) = stream.add((*id, writers), fields, *trim, draft)?;
+            StreamOutcome::Added { id, trimmed_count }.into()
+        }
+        StreamOperation::Trim(trim) => count(stream.trim(*trim, None, draft)?),
+        StreamOperation::Delete(ids) => count(stream.delete(&distinct(ids), draft)?),
+        StreamOperation::SetLastId { last, added_count, max_deleted } => {
+            stream.set_last_id(*last, *added_count, *max_deleted, draft)?;
+            Outcome::Done
+        }
+        StreamOperation::Length => count(stream.length()?),
+        StreamOperation::Range { range, is_reversed, limit } => {
+            let toward = if *is_reversed { Toward::Down } else { Toward::Up };
+            StreamOutcome::Entries(stream.range(*range, toward, *limit)?).into()
+        }
+        StreamOperation::Read { from, limit, .. } => {
+            let after = match from {
+                ReadFrom::After(id) => Some(*id),
+                ReadFrom::End => None,
+                ReadFrom::LastEntry => stream.last_entry()?.and_then(|last| last.id.previous()),
+            };
+            let after = after.unwrap_or(stream.last_id());
+            let (entries, has_more) = stream.read((after, *limit), committed, None, draft)?;
+            let beside = fenced_beside.filter(|_| has_more);
+            let fences = beside.map(|beside| Fences { beside, clock: stream.clock() });
+            StreamOutcome::Read { after, entries, fences }.into()
+        }
+        StreamOperation::Fence { .. } => StreamOutcome::Fenced(stream.fence(draft)?).into(),
+        StreamOperation::ReadTo { after, limit, watermark } => {
+            let (entries, _) = stream.read((*after, *limit), committed, Some(watermark), draft)?;
+            StreamOutcome::Read { after: *after, entries, fences: None }.into()
+        }
+        StreamOperation::Info => StreamOutcome::Info(stream.info()?).into(),
+        StreamOperation::Copy => StreamOutcome::Copy(stream.copy()?).into(),
+        _ => run_on_group(stream, operation, draft)?,
+    })
+}
+
+fn run_on_group<R: ReadCells>(
+    stream: &mut Stream<'_, '_, R>,
+    operation: &StreamOperation,
+    draft: &mut Draft,
+) -> Result<Outcome, TypeError> {
+    let done = |()| Outcome::Done;
+    Ok(match operation {
+        StreamOperation::CreateGroup { creates: false, .. } if !stream.exists() => {
+            return Err(StreamError::NoStream.into());
+        }
+        StreamOperation::CreateGroup { group, start, .. } => {
+            stream.create_group(group, *start, draft).map(done)?
+        }
+        StreamOperation::MoveGroup { group, start } => {
+            stream.move_group(group, *start, draft).map(done)?
+        }
+        StreamOperation::DestroyGroup(group) => integer(stream.destroy_group(group, draft)?),
+        StreamOperation::ExpectGroup(group) => stream.expect_group(group).map(done)?,
+        StreamOperation::CreateConsumer(by) => integer(stream.create_consumer(by, draft)?),
+        StreamOperation::RemoveConsumer(by) => count(stream.remove_consumer(by, draft)?),
+        StreamOperation::Deliver { by, limit, needs_acknowledgement } => {
+            let entries = stream.deliver(by, *limit, draft)?;
+            if *needs_acknowledgement {
+                stream.add_pending(by, &entries, draft)?;
+            }
+            StreamOutcome::Entries(entries).into()
+        }
+        StreamOperation::DeliverAgain { by, after, limit } => {
+            StreamOutcome::Entries(stream.deliver_again(by, (*after, *limit), draft)?).into()
+        }
+        StreamOperation::Acknowledge { group, ids } => {
+            count(stream.acknowledge(group, &distinct(ids), draft)?)
+        }
+        StreamOperation::Pending { group, filter } => {
+            StreamOutcome::Pending(stream.pending(group, filter)?).into()
+        }
+        StreamOperation::Claim { claim, ids } => {
+            StreamOutcome::Claimed(stream.claim(claim, &distinct(ids), draft)?).into()
+        }
+        StreamOperation::ClaimIdle { claim, first, limit } => {
+            StreamOutcome::Claimed(stream.claim_idle(claim, (*first, *limit), draft)?).into()
+        }
+        StreamOperation::Groups { only, limit } => {
+            StreamOutcome::Groups(stream.groups(only.as_deref(), *limit)?).into()
+        }
+        _ => unreachable!("every other operation is about the stream itself"),
+    })
+}
+
+/// Each id once, in the order given: a draft changes a cell at most once.
+fn distinct(ids: &[StreamId]) -> Vec<StreamId> {
+    let mut seen = BTreeSet::new();
+    ids.iter().copied().filter(|id| seen.insert(*id)).collect()
+}

@@ -1,0 +1,214 @@
+//! Streams: entries are appended, trimmed, deleted and read by ranges.
+
+pub(crate) mod groups;
+pub(crate) mod info;
+pub(crate) mod reading;
+mod words;
+
+use api::Outcome;
+use api::streams::{Keep, NewId, StreamId, StreamOperation, StreamOutcome, Trim};
+
+use crate::Step;
+use crate::assembly::Assembly;
+use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
+use crate::refusal::Refusal;
+use crate::rounds::{Then, misfit};
+use crate::turn::{Turn, is_word, parse_integer};
+use words::{of_stream, parse_id, parse_ids, parse_range, parse_unsigned, write_entries, write_id};
+
+/// An approximate trim removes at most so many steps, unless it is given a limit; as in Redis.
+const STEPS_COUNT: u64 = 100;
+/// The step where `stream-node-max-entries` sets none.
+const STEP: u64 = 100;
+
+const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
+    Command::new(Group::Stream, name, arity, "5.0.0", summary)
+}
+
+pub(crate) const COMMANDS: &[Command] = &[
+    row("xadd", -5, "Append an entry to a stream")
+        .flags(GROW_FAST)
+        .key(&["RW", "update"])
+        .tips(&["nondeterministic_output"])
+        .run(xadd),
+    row("xdel", -3, "Delete entries of a stream")
+        .flags(WRITE_FAST)
+        .key(&["RW", "delete"])
+        .run(xdel),
+    row("xlen", 2, "Count the entries of a stream")
+        .flags(READ_FAST)
+        .key(&["RO"])
+        .run(|turn| turn.call(turn.only()?, StreamOperation::Length.into(), Assembly::Sum)),
+    row("xrange", -4, "Get the entries of a stream between two ids")
+        .flags(READ)
+        .key(&["RO", "access"])
+        .run(xrange),
+    row("xrevrange", -4, "Get the entries of a stream between two ids, the last one first")
+        .flags(READ)
+        .key(&["RO", "access"])
+        .run(xrange),
+    row("xsetid", -3, "Set the last id of a stream")
+        .flags(GROW_FAST)
+        .key(&["RW", "update"])
+        .run(xsetid),
+    row("xtrim", -4, "Remove the oldest entries of a stream")
+        .flags(WRITE)
+        .key(&["RW", "delete"])
+        .tips(&["nondeterministic_output"])
+        .run(xtrim),
+];
+
+/// The options that `XADD` and `XTRIM` share.
+#[derive(Default)]
+struct Trimming {
+    keep: Option<Keep>,
+    is_approximate: bool,
+    limit: Option<u64>,
+}
+
+impl Trimming {
+    /// Takes one option off the front of the words; false when there is none.
+    fn take(&mut self, words: &mut &[&[u8]]) -> Result<bool, Refusal> {
+        let [option, value, rest @ ..] = *words else { return Ok(false) };
+        if is_word(option, "limit") {
+            self.limit = Some(parse_unsigned(value, "ERR The LIMIT argument must be >= 0.")?);
+            *words = rest;
+            return Ok(true);
+        }
+        if !is_word(option, "maxlen") && !is_word(option, "minid") {
+            return Ok(false);
+        }
+        if self.keep.is_some() {
+            return Err(Refusal::text(
+                "ERR syntax error, MAXLEN and MINID options at the same time are not compatible",
+            ));
+        }
+        self.is_approximate = *value == b"~";
+        let (value, rest) = match (*value, rest) {
+            (b"~" | b"=", [value, rest @ ..]) => (value, rest),
+            _ => (value, rest),
+        };
+        self.keep = Some(match is_word(option, "maxlen") {
+            true => Keep::Last(parse_unsigned(value, "ERR The MAXLEN argument must be >= 0.")?),
+            false => Keep::From(parse_id(value)?),
+        });
+        *words = rest;
+        Ok(true)
+    }
+
+    fn finish(self, turn: &Turn<'_, '_>) -> Result<Option<Trim>, Refusal> {
+        if self.keep.is_none() && self.limit.is_some_and(|limit| limit > 0) {
+            return Err(Refusal::text(
+                "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
+            ));
+        }
+        let (step, limit) = match (self.is_approximate, self.limit) {
+            (false, None) => (1, 0),
+            (false, Some(_)) => {
+                let text = "ERR syntax error, LIMIT cannot be used without the special ~ option";
+                return Err(Refusal::text(text));
+            }
+            (true, limit) => {
+                let set = turn.session.hub.settings.borrow().number("stream-node-max-entries");
+                let step = u64::try_from(set).ok().filter(|step| *step > 0).unwrap_or(STEP);
+                (step, limit.unwrap_or(step.saturating_mul(STEPS_COUNT)))
+            }
+        };
+        let limit = if limit == 0 { u64::MAX } else { limit };
+        Ok(self.keep.map(|keep| Trim { keep, step, limit }))
+    }
+}
+
+fn xadd(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let (mut words, mut trimming, mut creates) = (&turn.args[2..], Trimming::default(), true);
+    while let [word, rest @ ..] = words {
+        if is_word(word, "nomkstream") {
+            (words, creates) = (rest, false);
+        } else if !trimming.take(&mut words)? {
+            break;
+        }
+    }
+    let [id, fields @ ..] = words else { return Err(Refusal::Arity) };
+    let id = match id.strip_suffix(b"-*") {
+        Some(millis) if !millis.contains(&b'-') => NewId::Within(parse_id(millis)?.millis),
+        _ if *id == b"*" => NewId::Any,
+        _ => NewId::Exactly(parse_id(id)?),
+    };
+    let trim = trimming.finish(turn)?;
+    if fields.is_empty() || !fields.len().is_multiple_of(2) {
+        return Err(Refusal::Arity);
+    }
+    if id == NewId::Exactly(StreamId::ZERO) {
+        return Err(Refusal::text("ERR The ID specified in XADD must be greater than 0-0"));
+    }
+    let fields = fields.iter().map(|field| field.to_vec()).collect();
+    let then = Then::write(|outcomes, writer| {
+        match outcomes.first().and_then(of_stream) {
+            Some(StreamOutcome::Added { id, .. }) => write_id(*id, writer),
+            _ => writer.null(),
+        }
+        Ok(())
+    });
+    turn.call_then(turn.args[1], StreamOperation::Add { id, fields, trim, creates }.into(), then)
+}
+
+fn xtrim(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let (mut words, mut trimming) = (&turn.args[2..], Trimming::default());
+    while trimming.take(&mut words)? {}
+    if !words.is_empty() {
+        return Err(Refusal::Syntax);
+    }
+    let trim = trimming.finish(turn)?.ok_or(Refusal::Syntax)?;
+    turn.call(turn.args[1], StreamOperation::Trim(trim).into(), Assembly::Sum)
+}
+
+fn xdel(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let ids = parse_ids(&turn.args[2..])?;
+    turn.call(turn.args[1], StreamOperation::Delete(ids).into(), Assembly::Sum)
+}
+
+fn xrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, from, to, options @ ..] = turn.args else { return Err(Refusal::Arity) };
+    let is_reversed = turn.command.name == "xrevrange";
+    let range = if is_reversed { parse_range(to, from) } else { parse_range(from, to) }?;
+    let mut limit = u64::MAX;
+    for option in options.chunks(2) {
+        limit = match option {
+            [word, count] if is_word(word, "count") => parse_integer(count)?.max(0).unsigned_abs(),
+            _ => return Err(Refusal::Syntax),
+        };
+    }
+    let then = Then::write(move |outcomes, writer| {
+        match outcomes.first().and_then(of_stream) {
+            Some(_) if limit == 0 => writer.null_array(),
+            Some(StreamOutcome::Entries(entries)) => write_entries(entries, writer),
+            _ if outcomes == [Outcome::Nothing] => writer.array(0),
+            _ => return Err(misfit()),
+        }
+        Ok(())
+    });
+    turn.call_then(key, StreamOperation::Range { range, is_reversed, limit }.into(), then)
+}
+
+fn xsetid(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, last, options @ ..] = turn.args else { return Err(Refusal::Arity) };
+    let (last, mut added_count, mut max_deleted) = (parse_id(last)?, None, None);
+    for option in options.chunks(2) {
+        match option {
+            [word, count] if is_word(word, "entriesadded") => {
+                added_count = Some(parse_unsigned(count, "ERR entries_added must be positive")?);
+            }
+            [word, id] if is_word(word, "maxdeletedid") => {
+                max_deleted = Some(parse_id(id)?).filter(|id| *id > StreamId::ZERO);
+            }
+            _ => return Err(Refusal::Syntax),
+        }
+    }
+    if max_deleted.is_some_and(|id| id > last) {
+        return Err(Refusal::text(
+            "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
+        ));
+    }
+    let operation = StreamOperation::SetLastId { last, added_count, max_deleted };
+    turn.call_then(key, operation.into(), Then::write(words::write_plain))
+}

@@ -1,0 +1,248 @@
+//! `XINFO` and `XPENDING`: what is told about streams, groups and pending entries.
+
+use api::Outcome;
+use api::streams::{
+    GroupInfo, IdRange, PendingFilter, StreamId, StreamInfo, StreamOperation, StreamOutcome,
+};
+use resp::Writer;
+
+use super::row;
+use super::words::{
+    Missing, of_stream, parse_range, write_count, write_entries, write_entry, write_id,
+};
+use crate::Step;
+use crate::command::{Command, Group, READ};
+use crate::families::documents::help_row;
+use crate::keyspec::Keys;
+use crate::refusal::Refusal;
+use crate::rounds::{Then, misfit};
+use crate::turn::{Turn, is_word, parse_integer};
+
+/// How many entries `XINFO STREAM FULL` lists unless it is told.
+const LISTED_COUNT: u64 = 10;
+
+const fn of_info(name: &'static str, arity: i32, summary: &'static str) -> Command {
+    row(name, arity, summary).within("xinfo").flags(READ).keys(Keys::one(2, &["RO", "access"]))
+}
+
+pub(crate) const COMMANDS: &[Command] = &[
+    row("xinfo", -2, "A container for stream introspection commands").subcommands(&[
+        of_info("consumers", 4, "List the consumers of a group").run(consumers),
+        of_info("groups", 3, "List the consumer groups of a stream").run(groups),
+        help_row(Group::Stream, "xinfo"),
+        of_info("stream", -3, "Describe a stream").run(stream),
+    ]),
+    row("xpending", -3, "List the entries that were delivered and not acknowledged")
+        .flags(READ)
+        .key(&["RO", "access"])
+        .tips(&["nondeterministic_output"])
+        .run(xpending),
+];
+
+/// Writes the name of a field; its value follows.
+fn field<'a, 'w>(name: &str, writer: &'a mut Writer<'w>) -> &'a mut Writer<'w> {
+    writer.bulk(name.as_bytes());
+    writer
+}
+
+fn groups_of(outcomes: &[Outcome]) -> Result<&[GroupInfo], Refusal> {
+    match outcomes.last().and_then(of_stream) {
+        Some(StreamOutcome::Groups(groups)) => Ok(groups),
+        _ => Err(misfit()),
+    }
+}
+
+fn xpending(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, group, words @ ..] = turn.args else { return Err(Refusal::Arity) };
+    let (missing, group, now) = (Missing::either(key, group, ""), group.to_vec(), turn.now.time);
+    let (idle_ms, words) = match words {
+        [] => {
+            let operation = StreamOperation::Groups { only: Some(group), limit: 0 };
+            return turn.call_then(key, operation.into(), missing.or(write_summary));
+        }
+        [word, idle, rest @ ..] if is_word(word, "idle") => (parse_integer(idle)?, rest),
+        _ => (0, words),
+    };
+    let ([first, last, limit] | [first, last, limit, _]) = words else {
+        return Err(Refusal::Syntax);
+    };
+    let filter = PendingFilter {
+        limit: parse_integer(limit)?.max(0).unsigned_abs(),
+        range: parse_range(first, last)?,
+        idle_ms: idle_ms.max(0).unsigned_abs(),
+        consumer: words.get(3).map(|name| name.to_vec()),
+    };
+    let then = missing.or(move |outcomes, writer| {
+        let Some(StreamOutcome::Pending(all)) = outcomes.first().and_then(of_stream) else {
+            return Err(misfit());
+        };
+        writer.array(all.len());
+        for pending in all {
+            writer.array(4);
+            write_id(pending.id, writer);
+            writer.bulk(&pending.consumer);
+            write_count(now.minus(pending.delivered.0).0, writer);
+            write_count(pending.count, writer);
+        }
+        Ok(())
+    });
+    turn.call_then(key, StreamOperation::Pending { group, filter }.into(), then)
+}
+
+fn write_summary(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
+    let [group] = groups_of(outcomes)? else { return Err(misfit()) };
+    writer.array(4);
+    write_count(group.pending_count(), writer);
+    let Some(IdRange { first, last }) = group.pending_range else {
+        writer.null();
+        writer.null();
+        writer.null_array();
+        return Ok(());
+    };
+    write_id(first, writer);
+    write_id(last, writer);
+    let busy = group.consumers.iter().filter(|(_, consumer)| consumer.pending_count > 0);
+    writer.array(busy.clone().count());
+    for (name, consumer) in busy {
+        writer.array(2);
+        writer.bulk(name);
+        writer.bulk(consumer.pending_count.to_string().as_bytes());
+    }
+    Ok(())
+}
+
+fn consumers(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let (key, group, now) = (turn.args[2], turn.args[3], turn.now.time);
+    let then = Missing::each("ERR no such key", key, group).or(move |outcomes, writer| {
+        let [group] = groups_of(outcomes)? else { return Err(misfit()) };
+        writer.array(group.consumers.len());
+        for (name, consumer) in &group.consumers {
+            writer.map(3);
+            field("name", writer).bulk(name);
+            write_count(consumer.pending_count, field("pending", writer));
+            write_count(now.minus(consumer.seen.0).0, field("idle", writer));
+        }
+        Ok(())
+    });
+    turn.call_then(
+        key,
+        StreamOperation::Groups { only: Some(group.to_vec()), limit: 0 }.into(),
+        then,
+    )
+}
+
+fn groups(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let then = Then::write(|outcomes, writer| {
+        let groups = groups_of(outcomes)?;
+        writer.array(groups.len());
+        for group in groups {
+            writer.map(6);
+            field("name", writer).bulk(&group.name);
+            write_count(group.consumers.len() as u64, field("consumers", writer));
+            write_count(group.pending_count(), field("pending", writer));
+            write_position(group, writer);
+        }
+        Ok(())
+    });
+    turn.call_then(turn.only()?, StreamOperation::Groups { only: None, limit: 0 }.into(), then)
+}
+
+fn write_position(group: &GroupInfo, writer: &mut Writer<'_>) {
+    write_id(group.last, field("last-delivered-id", writer));
+    for (name, count) in [("entries-read", group.read_count), ("lag", group.lag)] {
+        match count {
+            Some(count) => write_count(count, field(name, writer)),
+            None => field(name, writer).null(),
+        }
+    }
+}
+
+fn stream(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, key, words @ ..] = turn.args else { return Err(Refusal::Arity) };
+    let limit = match words {
+        [] => return turn.call_then(key, StreamOperation::Info.into(), Then::write(write_stream)),
+        [full] if is_word(full, "full") => LISTED_COUNT,
+        [full, word, count] if is_word(full, "full") && is_word(word, "count") => {
+            u64::try_from(parse_integer(count)?).unwrap_or(LISTED_COUNT)
+        }
+        _ => return Err(turn.subcommand_syntax()),
+    };
+    let limit = if limit == 0 { u64::MAX } else { limit };
+    let operations = [
+        StreamOperation::Info,
+        StreamOperation::Range { range: IdRange::ALL, is_reversed: false, limit },
+        StreamOperation::Groups { only: None, limit },
+    ];
+    turn.ask(operations.map(|one| (key.to_vec(), one.into())).into(), Then::write(write_stream))
+}
+
+fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
+    match outcomes.iter().filter_map(of_stream).collect::<Vec<_>>()[..] {
+        [StreamOutcome::Info(info)] => {
+            writer.map(10);
+            write_figures(info, writer);
+            write_count(info.group_count, field("groups", writer));
+            let (first, last) = info.ends.as_ref().map(|(first, last)| (first, last)).unzip();
+            for (name, entry) in [("first-entry", first), ("last-entry", last)] {
+                match entry {
+                    Some(entry) => write_entry(entry, field(name, writer)),
+                    None => field(name, writer).null(),
+                }
+            }
+        }
+        [
+            StreamOutcome::Info(info),
+            StreamOutcome::Entries(entries),
+            StreamOutcome::Groups(all),
+        ] => {
+            writer.map(9);
+            write_figures(info, writer);
+            write_entries(entries, field("entries", writer));
+            field("groups", writer).array(all.len());
+            all.iter().for_each(|group| write_whole_group(group, writer));
+        }
+        _ => return Err(misfit()),
+    }
+    Ok(())
+}
+
+fn write_figures(info: &StreamInfo, writer: &mut Writer<'_>) {
+    write_count(info.length, field("length", writer));
+    // There is no such tree here; clients expect the fields.
+    field("radix-tree-keys", writer).integer(0);
+    field("radix-tree-nodes", writer).integer(0);
+    write_id(info.last, field("last-generated-id", writer));
+    write_id(info.max_deleted, field("max-deleted-entry-id", writer));
+    write_count(info.added_count, field("entries-added", writer));
+    let first = info.ends.as_ref().map_or(StreamId::ZERO, |(first, _)| first.id);
+    write_id(first, field("recorded-first-entry-id", writer));
+}
+
+fn write_whole_group(group: &GroupInfo, writer: &mut Writer<'_>) {
+    writer.map(7);
+    field("name", writer).bulk(&group.name);
+    write_position(group, writer);
+    write_count(group.pending_count(), field("pel-count", writer));
+    field("pending", writer).array(group.pending.len());
+    for pending in &group.pending {
+        writer.array(4);
+        write_id(pending.id, writer);
+        writer.bulk(&pending.consumer);
+        write_count(pending.delivered.0, writer);
+        write_count(pending.count, writer);
+    }
+    field("consumers", writer).array(group.consumers.len());
+    for (name, consumer) in &group.consumers {
+        writer.map(4);
+        field("name", writer).bulk(name);
+        write_count(consumer.seen.0, field("seen-time", writer));
+        write_count(consumer.pending_count, field("pel-count", writer));
+        field("pending", writer).array(consumer.pending.len());
+        for pending in &consumer.pending {
+            writer.array(3);
+            write_id(pending.id, writer);
+            write_count(pending.delivered.0, writer);
+            write_count(pending.count, writer);
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! `XREAD` and `XREADGROUP`: the next entries of several streams, or a wait for them.
+//!
+//! `XREAD` gives an entry only when none with a lower id can follow. Where the primary cannot tell
+//! that by itself, it takes three rounds:
+//!
+//! ```text
+//! read -> a fence at the primary of each datacenter -> read up to the lowest fence
+//! ```
+//!
+//! When a fence fails, the reader gets what the first round found, and tries again by itself.
+
+use api::streams::{
+    Consumer, Entry, Fences, ReadFrom, StreamError, StreamOperation, StreamOutcome, StreamReads,
+    Watermark,
+};
+use api::{Call, CallError, CallOrder, Level, Outcome};
+use resp::{Protocol, Writer};
+
+use super::row;
+use super::words::{Missing, of_stream, parse_id, write_entries};
+use crate::Step;
+use crate::command::{Category, Command, Flag};
+use crate::families::blocking::Patience;
+use crate::keyspec::{Keys, Span};
+use crate::refusal::Refusal;
+use crate::rounds::{Asker, Next, Then};
+use crate::turn::{Turn, is_word, parse_integer};
+
+/// The most entries of a stream in one answer, whatever the count: a reader asks again.
+const LIMIT_MAX: u64 = 100_000;
+
+pub(crate) const COMMANDS: &[Command] = &[
+    row("xread", -4, "Get the entries of streams after given ids, or wait for some")
+        .flags(&[Flag::Readonly, Flag::Blocking])
+        .categories(&[Category::Blocking])
+        .keys(Keys { first: 1, span: Span::Streams, access: &["RO", "access"] })
+        .run(read),
+    row("xreadgroup", -7, "Get entries of streams as a consumer of a group, or wait for some")
+        .flags(&[Flag::Write, Flag::Blocking])
+        .categories(&[Category::Blocking])
+        .keys(Keys { first: 4, span: Span::Streams, access: &["RO", "access"] })
+        .run(read),
+];
+
+/// A read of several streams, through its rounds and its waits.
+struct Reading {
+    asker: Asker,
+    sources: Vec<Source>,
+    limit: u64,
+    reads: StreamReads,
+    consumer: Option<Consumer>,
+    needs_acknowledgement: bool,
+    patience: Option<Patience>,
+    has_waited: bool,
+}
+
+struct Source {
+    key: Vec<u8>,
+    /// For a group, the end stands for what it has not delivered.
+    from: ReadFrom,
+    /// What it answers, if it has a part in the reply.
+    entries: Option<Vec<Entry>>,
+    fences: Option<Fences>,
+}
+
+fn read(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let asker = turn.asker();
+    // A transaction or a script is one moment, and cannot wait for other nodes.
+    let reads = if turn.session.is_whole { StreamReads::Fast } else { asker.consistency.streams };
+    let mut reading = Reading {
+        asker,
+        sources: Vec::new(),
+        limit: LIMIT_MAX,
+        reads,
+        consumer: None,
+        needs_acknowledgement: true,
+        patience: None,
+        has_waited: false,
+    };
+    let words = reading.take_options(turn)?;
+    if !words.len().is_multiple_of(2) {
+        return Err(Refusal::text(
+            "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be \
+             specified.",
+        ));
+    }
+    if turn.command.name == "xreadgroup" && reading.consumer.is_none() {
+        return Err(Refusal::text("ERR Missing GROUP option for XREADGROUP"));
+    }
+    let (keys, ids) = words.split_at(words.len() / 2);
+    for (key, id) in keys.iter().zip(ids) {
+        let from = reading.parse_from(id)?;
+        reading.sources.push(Source { key: key.to_vec(), from, entries: None, fences: None });
+    }
+    turn.go_on(reading.check_groups())
+}
+
+impl Reading {
+    /// Reads the options; returns the keys and ids behind them.
+    fn take_options<'t>(&mut self, turn: &Turn<'t, '_>) -> Result<&'t [&'t [u8]], Refusal> {
+        let for_groups = |option: &str| match turn.command.name {
+            "xreadgroup" => Ok(()),
+            _ => Err(Refusal::owned(format!(
+                "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
+            ))),
+        };
+        let mut words = &turn.args[1..];
+        loop {
+            words = match words {
+                [word, _, ..] if is_word(word, "streams") => return Ok(&words[1..]),
+                [word, millis, rest @ ..] if is_word(word, "block") => {
+                    self.patience = Some(Patience::parse_millis(turn, millis)?);
+                    rest
+                }
+                [word, count, rest @ ..] if is_word(word, "count") => {
+                    let count = u64::try_from(parse_integer(count)?).ok();
+                    self.limit =
+                        count.filter(|one| (1..LIMIT_MAX).contains(one)).unwrap_or(LIMIT_MAX);
+                    rest
+                }
+                [word, group, name, rest @ ..] if is_word(word, "group") => {
+                    for_groups("GROUP")?;
+                    self.consumer = Some(Consumer { group: group.to_vec(), name: name.to_vec() });
+                    rest
+                }
+                [word, rest @ ..] if is_word(word, "noack") => {
+                    for_groups("NOACK")?;
+                    self.needs_acknowledgement = false;
+                    rest
+                }
+                _ => return Err(Refusal::Syntax),
+            };
+        }
+    }
+
+    fn parse_from(&self, id: &[u8]) -> Result<ReadFrom, Refusal> {
+        match (id, &self.consumer) {
+            (b"$", None) | (b">", Some(_)) => Ok(ReadFrom::End),
+            (b"+", None) => Ok(ReadFrom::LastEntry),
+            (b"$", Some(_)) => Err(Refusal::text(
+                "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \
+                 history of this consumer by specifying a proper ID, or use the > ID to get new \
+                 messages. The $ ID would just return an empty result set.",
+            )),
+            (b">", None) => Err(Refusal::text(
+                "ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
+                 <group> <consumer> option.",
+            )),
+            _ => parse_id(id).map(ReadFrom::After),
+        }
+    }
+
+    /// Nothing is taken from one stream when another lacks the group.
+    fn check_groups(self) -> Next {
+        let Some(by) = self.consumer.as_ref().filter(|_| self.sources.len() > 1) else {
+            return self.read();
+        };
+        let expected = || StreamOperation::ExpectGroup(by.group.clone()).into();
+        let asked = self.sources.iter().map(|source| (source.key.clone(), expected())).collect();
+        Next::Ask(asked, Then::go_any(|outcomes, _| self.check(outcomes).map(|()| self.read())))
+    }
+
+    fn read(mut self) -> Next {
+        let asked = self.sources.iter().map(|one| (one.key.clone(), self.operation(one).into()));
+        let asked = asked.collect();
+        let then = Then::go_any(move |outcomes, writer| {
+            self.sources.iter_mut().zip(outcomes).for_each(|(source, found)| source.take(found));
+            // What a group has delivered reaches its consumer, whatever became of other streams.
+            if self.consumer.is_none() || self.sources.iter().all(|one| one.entries.is_none()) {
+                self.check(outcomes)?;
+            }
+            Ok(self.fence(writer))
+        });
+        Next::Ask(asked, then)
+    }
+
+    fn operation(&self, source: &Source) -> StreamOperation {
+        let Self { limit, reads, needs_acknowledgement, .. } = *self;
+        match (self.consumer.clone(), source.from) {
+            (None, from) => StreamOperation::Read { from, limit, reads },
+            (Some(by), ReadFrom::After(after)) => {
+                StreamOperation::DeliverAgain { by, after, limit }
+            }
+            (Some(by), _) => StreamOperation::Deliver { by, limit, needs_acknowledgement },
+        }
+    }
+
+    /// Refuses with the first failure. A key that is waited for may have another type meanwhile.
+    fn check(&self, outcomes: &[Outcome]) -> Result<(), Refusal> {
+        for (source, outcome) in self.sources.iter().zip(outcomes) {
+            let Outcome::Failed(error) = outcome else { continue };
+            return Err(match (&self.consumer, self.has_waited, error) {
+                (None, true, CallError::WrongType) => continue,
+                (None, ..) => error.clone().into(),
+                (Some(_), true, CallError::WrongType) => {
+                    Missing::meanwhile().refusal(&CallError::Stream(StreamError::NoStream))
+                }
+                (Some(_), true, _) => Missing::meanwhile().refusal(error),
+                (Some(by), false, _) => {
+                    let suffix = " in XREADGROUP with GROUP option";
+                    Missing::either(&source.key, &by.group, suffix).refusal(error)
+                }
+            });
+        }
+        Ok(())
+    }
+
+    fn fence(self, writer: &mut Writer<'_>) -> Next {
+        let mut calls = Vec::new();
+        for source in &self.sources {
+            let Some(Fences { beside, clock }) = &source.fences else { continue };
+            calls.extend(beside.iter().map(|beside| {
+                let fence = StreamOperation::Fence { beside: *beside, clock: clock.clone() };
+                self.bookkeeping(source, Level::LocalQuorum, fence)
+            }));
+        }
+        if calls.is_empty() {
+            return self.answer(writer);
+        }
+        Next::Call(calls, Then::go_any(|fenced, writer| Ok(self.read_fenced(fenced, writer))))
+    }
+
+    fn read_fenced(mut self, mut fenced: &[Outcome], writer: &mut Writer<'_>) -> Next {
+        let (mut places, mut calls) = (Vec::new(), Vec::new());
+        for (place, source) in self.sources.iter().enumerate() {
+            let count = source.fences.as_ref().map_or(0, |fences| fences.beside.len());
+            let watermark = fenced.split_off(..count).and_then(watermark_of);
+            if let (Some(watermark), ReadFrom::After(after)) = (watermark, source.from) {
+                let read = StreamOperation::ReadTo { after, limit: self.limit, watermark };
+                calls.push(self.bookkeeping(source, Level::LocalOne, read));
+                places.push(place);
+            }
+        }
+        if calls.is_empty() {
+            return self.answer(writer);
+        }
+        let then = Then::go_any(move |outcomes, writer| {
+            places.iter().zip(outcomes).for_each(|(at, found)| self.sources[*at].take(found));
+            Ok(self.answer(writer))
+        });
+        Next::Call(calls, then)
+    }
+
+    /// A call outside of the session, which would otherwise depend on other datacenters.
+    fn bookkeeping(&self, source: &Source, write: Level, operation: StreamOperation) -> Call {
+        let call = self.asker.make(source.key.clone(), operation.into());
+        let (read, order) = (Level::LocalOne, CallOrder::Primary);
+        Call { read, write, order, session: None, staleness: None, ..call }
+    }
+
+    fn answer(mut self, writer: &mut Writer<'_>) -> Next {
+        let found = self.sources.iter().filter_map(|one| Some((&one.key, one.entries.as_ref()?)));
+        let is_map = writer.protocol() == Protocol::Resp3;
+        match (found.clone().count(), self.patience.clone()) {
+            (0, Some(patience)) => {
+                let keys = self.sources.iter().map(|one| (self.asker.keyspace, one.key.clone()));
+                let keys = keys.collect();
+                self.has_waited = true;
+                return patience.wait(keys, move || self.read());
+            }
+            (0, None) => writer.null_array(),
+            (count, _) if is_map => writer.map(count),
+            (count, _) => writer.array(count),
+        }
+        for (key, entries) in found {
+            if !is_map {
+                writer.array(2);
+            }
+            writer.bulk(key);
+            write_entries(entries, writer);
+        }
+        Next::Answered
+    }
+}
+
+impl Source {
+    fn take(&mut self, outcome: &Outcome) {
+        self.fences = None;
+        match of_stream(outcome) {
+            Some(StreamOutcome::Read { after, entries, fences }) => {
+                (self.from, self.fences) = (ReadFrom::After(*after), fences.clone());
+                self.entries = (!entries.is_empty()).then(|| entries.clone());
+            }
+            // The history of a consumer is answered also when it is empty.
+            Some(StreamOutcome::Entries(entries))
+                if !entries.is_empty() || self.from != ReadFrom::End =>
+            {
+                self.entries = Some(entries.clone());
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The watermark that fences come to; nothing when one of them failed.
+fn watermark_of(fenced: &[Outcome]) -> Option<Watermark> {
+    let mut each = fenced.iter().map(|outcome| match of_stream(outcome) {
+        Some(StreamOutcome::Fenced(watermark)) => Some(watermark),
+        _ => None,
+    });
+    let first = each.next()??.clone();
+    each.try_fold(first, |all, next| Some(all.and(next?)))
+}

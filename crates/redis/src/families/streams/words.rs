@@ -1,0 +1,137 @@
+//! How ids and entries are read from arguments and written to replies.
+
+use api::streams::{Entry, IdRange, StreamError, StreamId, StreamOutcome};
+use api::{CallError, Outcome};
+use resp::Writer;
+
+use crate::refusal::Refusal;
+use crate::rounds::{Then, misfit};
+use crate::turn::parse_integer;
+
+/// Reads an id, of which the sequence number may be left out.
+pub(super) fn parse_id(text: &[u8]) -> Result<StreamId, Refusal> {
+    parse_partial(text, 0)
+}
+
+pub(super) fn parse_ids(words: &[&[u8]]) -> Result<Vec<StreamId>, Refusal> {
+    words.iter().map(|word| parse_id(word)).collect()
+}
+
+fn parse_partial(text: &[u8], sequence: u64) -> Result<StreamId, Refusal> {
+    let id = std::str::from_utf8(text).ok().and_then(|text| match text.split_once('-') {
+        Some((millis, sequence)) => millis.parse().ok().zip(sequence.parse().ok()),
+        None => Some((text.parse().ok()?, sequence)),
+    });
+    let invalid = Refusal::text("ERR Invalid stream ID specified as stream command argument");
+    id.map(|(millis, sequence)| StreamId { millis, sequence }).ok_or(invalid)
+}
+
+/// Reads an id, `-` or `+`.
+pub(super) fn parse_bound(text: &[u8], sequence: u64) -> Result<StreamId, Refusal> {
+    match text {
+        b"-" => Ok(StreamId::ZERO),
+        b"+" => Ok(StreamId::MAX),
+        _ => parse_partial(text, sequence),
+    }
+}
+
+/// Reads two bounds, each of which `(` excludes.
+pub(super) fn parse_range(first: &[u8], last: &[u8]) -> Result<IdRange, Refusal> {
+    let first = match first.strip_prefix(b"(") {
+        Some(id) => parse_id(id)?.next(),
+        None => Some(parse_bound(first, 0)?),
+    };
+    let first = first.ok_or(Refusal::text("ERR invalid start ID for the interval"))?;
+    let last = match last.strip_prefix(b"(") {
+        Some(id) => parse_partial(id, u64::MAX)?.previous(),
+        None => Some(parse_bound(last, u64::MAX)?),
+    };
+    Ok(IdRange { first, last: last.ok_or(Refusal::text("ERR invalid end ID for the interval"))? })
+}
+
+pub(super) fn parse_unsigned(text: &[u8], if_negative: &'static str) -> Result<u64, Refusal> {
+    u64::try_from(parse_integer(text)?).map_err(|_| Refusal::text(if_negative))
+}
+
+pub(super) fn of_stream(outcome: &Outcome) -> Option<&StreamOutcome> {
+    if let Outcome::Stream(outcome) = outcome { Some(outcome) } else { None }
+}
+
+/// What a command says when there is no stream, and when there is no group.
+pub(super) struct Missing {
+    stream: Refusal,
+    group: Refusal,
+}
+
+impl Missing {
+    /// The same for both.
+    pub(super) fn either(key: &[u8], group: &[u8], suffix: &str) -> Self {
+        let parts = [b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"];
+        let group = Refusal::quoting("", &parts.concat(), suffix);
+        Self { stream: group.clone(), group }
+    }
+
+    pub(super) fn each(stream: &'static str, key: &[u8], group: &[u8]) -> Self {
+        let parts = [b"NOGROUP No such consumer group '", group, b"' for key name '", key, b"'"];
+        Self { stream: Refusal::text(stream), group: Refusal::owned(parts.concat()) }
+    }
+
+    /// For a client that has waited.
+    pub(super) const fn meanwhile() -> Self {
+        let group = "NOGROUP the consumer group this client was blocked on no longer exists";
+        let stream = Refusal::text("UNBLOCKED the stream key no longer exists");
+        Self { stream, group: Refusal::text(group) }
+    }
+
+    pub(super) fn refusal(self, error: &CallError) -> Refusal {
+        match error {
+            CallError::Stream(StreamError::NoStream) => self.stream,
+            CallError::Stream(StreamError::NoGroup) => self.group,
+            other => other.clone().into(),
+        }
+    }
+
+    /// Answers a failure in these words, and anything else with `write`.
+    pub(super) fn or(
+        self,
+        write: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal> + 'static,
+    ) -> Then {
+        Then::write_any(|outcomes, writer| match outcomes {
+            [Outcome::Failed(error)] => Err(self.refusal(error)),
+            _ => write(outcomes, writer),
+        })
+    }
+}
+
+/// Writes `OK` or a number.
+pub(super) fn write_plain(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
+    match outcomes {
+        [Outcome::Done] => writer.ok(),
+        [Outcome::Integer(count)] => writer.integer(*count),
+        _ => return Err(misfit()),
+    }
+    Ok(())
+}
+
+pub(super) fn write_count(count: u64, writer: &mut Writer<'_>) {
+    writer.integer(i64::try_from(count).unwrap_or(i64::MAX));
+}
+
+pub(super) fn write_id(id: StreamId, writer: &mut Writer<'_>) {
+    writer.bulk(id.to_string().as_bytes());
+}
+
+pub(super) fn write_entry(entry: &Entry, writer: &mut Writer<'_>) {
+    writer.array(2);
+    write_id(entry.id, writer);
+    if entry.fields.is_empty() {
+        return writer.null_array();
+    }
+    writer.array(entry.fields.len());
+    entry.fields.iter().for_each(|field| writer.bulk(field));
+}
+
+pub(super) fn write_entries(entries: &[Entry], writer: &mut Writer<'_>) {
+    writer.array(entries.len());
+    entries.iter().for_each(|entry| write_entry(entry, writer));
+}
