@@ -10,6 +10,7 @@
 mod budget;
 mod checkpoint;
 mod compaction;
+mod dead_runs;
 mod dropping;
 mod look;
 mod open;
@@ -26,7 +27,7 @@ use crate::memtable::{Below, HashSeed, Hashed, Known, Memtable};
 use crate::options::{Millis, Options};
 use crate::range_tombstones::RangeTombstones;
 use crate::store::{Entry, EntryId, Opening, Prefetched, Row, ScanControl, Store, StoreError};
-use crate::table::{Blocks, Cache, Table, row_hash};
+use crate::table::{Blocks, Cache, Direction, Table, row_hash};
 use checkpoint::Checkpointing;
 use compaction::Compaction;
 use look::{Found, LastLook};
@@ -87,6 +88,7 @@ pub struct DurableStore {
     tables: Vec<Arc<Table>>,
     cache: Cache,
     range_tombstones: RangeTombstones,
+    dead_runs: dead_runs::DeadRuns,
     states: BTreeMap<u16, Arc<[u8]>>,
     /// What the manifest file says.
     manifest: Manifest,
@@ -307,6 +309,7 @@ impl Store for DurableStore {
         self.make_room(value.len());
         let at = self.hashed(row);
         let (tables, range_tombstones) = (&self.tables, &self.range_tombstones);
+        self.dead_runs.split(at.hash, row);
         self.memtable.put(at, value, || Self::below(tables, range_tombstones, at));
         Ok(())
     }
@@ -324,7 +327,7 @@ impl Store for DurableStore {
         from: Row<'_>,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanControl,
     ) -> Result<(), StoreError> {
-        self.scan_group_up(from, visit)
+        self.scan_columns(from, Direction::Up, visit)
     }
 
     fn scan_group_back(
@@ -332,7 +335,7 @@ impl Store for DurableStore {
         from: Row<'_>,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanControl,
     ) -> Result<(), StoreError> {
-        self.scan_group_down(from, visit)
+        self.scan_columns(from, Direction::Down, visit)
     }
 
     fn scan_shard(

@@ -75,6 +75,7 @@ impl DurableStore {
         let mut store = Self {
             hash_seed,
             range_tombstones: manifest.range_tombstones.clone(),
+            dead_runs: super::dead_runs::DeadRuns::default(),
             states: manifest.states.clone(),
             next_table: manifest.next_table,
             next_age: manifest.next_age,

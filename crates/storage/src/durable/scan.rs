@@ -11,33 +11,62 @@ use crate::table::{Blocks, Direction, Extent, Merge};
 type VisitColumn<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ScanControl;
 type VisitRow<'a> = &'a mut dyn FnMut(Row<'_>, &[u8]) -> ScanControl;
 
-impl DurableStore {
-    pub(super) fn scan_group_up(
-        &mut self,
-        from: Row<'_>,
-        visit: VisitColumn<'_>,
-    ) -> Result<(), StoreError> {
-        let range = (Bound::Included(from.column), Bound::Unbounded);
-        let at = self.hashed(from);
-        let mut merge = self.seek_group(from, Direction::Up)?;
-        let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
-        let held = self.memtable.columns(at, range).into_iter().flatten();
-        let held = held.map(|(column, _, value)| (column, value));
-        walk_group(from, held, merge.as_mut(), &mut blocks, Direction::Up, visit)
-    }
+/// After so many tombstones in a row a scan looks whether their end is known.
+const PASSED_COUNT_MAX: usize = 16;
 
-    pub(super) fn scan_group_down(
+impl DurableStore {
+    /// Visits the live rows of a group, and notes long runs of tombstones for the next scan.
+    pub(super) fn scan_columns(
         &mut self,
         from: Row<'_>,
+        direction: Direction,
         visit: VisitColumn<'_>,
     ) -> Result<(), StoreError> {
-        let range = (Bound::Unbounded, Bound::Included(from.column));
         let at = self.hashed(from);
-        let mut merge = self.seek_group(from, Direction::Down)?;
-        let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
-        let held = self.memtable.columns(at, range).into_iter().flat_map(Iterator::rev);
-        let held = held.map(|(column, _, value)| (column, value));
-        walk_group(from, held, merge.as_mut(), &mut blocks, Direction::Down, visit)
+        // The first and the last column of the present run, once it is long.
+        let mut run: Option<(Vec<u8>, Vec<u8>)> = None;
+        let mut skipped_to: Option<Vec<u8>> = None;
+        loop {
+            let start = skipped_to.take();
+            let from = Row { column: start.as_deref().unwrap_or(from.column), ..from };
+            let mut merge = self.seek_group(from, direction)?;
+            let (dead_runs, mut passed_count) = (&mut self.dead_runs, 0);
+            let step = |column: &[u8], value: Option<&[u8]>| {
+                if let Some(value) = value {
+                    passed_count = 0;
+                    if let Some((first, last)) = run.take() {
+                        dead_runs.insert(at.hash, Row { column: &first, ..from }, &last);
+                    }
+                    return visit(column, value);
+                }
+                passed_count += 1;
+                if passed_count % PASSED_COUNT_MAX > 0 {
+                    return ScanControl::Continue;
+                }
+                column.clone_into(&mut run.get_or_insert_with(|| (column.to_vec(), Vec::new())).1);
+                skipped_to = dead_runs.skip(at.hash, Row { column, ..from }, direction);
+                if skipped_to.is_some() { ScanControl::Stop } else { ScanControl::Continue }
+            };
+            let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
+            let (bound, merge) = (Bound::Included(from.column), merge.as_mut());
+            if direction == Direction::Up {
+                let held = self.memtable.columns(at, (bound, Bound::Unbounded));
+                let held = held.into_iter().flatten().map(|(column, _, value)| (column, value));
+                walk_group(from, held, merge, &mut blocks, direction, step)?;
+            } else {
+                let held = self.memtable.columns(at, (Bound::Unbounded, bound));
+                let held = held.into_iter().flat_map(Iterator::rev);
+                let held = held.map(|(column, _, value)| (column, value));
+                walk_group(from, held, merge, &mut blocks, direction, step)?;
+            }
+            if skipped_to.is_none() {
+                break;
+            }
+        }
+        if let Some((first, last)) = run {
+            self.dead_runs.insert(at.hash, Row { column: &first, ..from }, &last);
+        }
+        Ok(())
     }
 
     pub(super) fn scan_groups(
@@ -97,14 +126,14 @@ impl DurableStore {
     }
 }
 
-/// Walks one group, taking from memory and tables whichever column comes next.
+/// Walks one group, taking from memory and tables whichever column comes next; tombstones too.
 fn walk_group<'a>(
     from: Row<'_>,
     held: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     mut merge: Option<&mut Merge>,
     blocks: &mut Blocks<'_>,
     direction: Direction,
-    visit: VisitColumn<'_>,
+    mut visit: impl FnMut(&[u8], Option<&[u8]>) -> ScanControl,
 ) -> Result<(), StoreError> {
     let mut held = held.peekable();
     loop {
@@ -125,13 +154,13 @@ fn walk_group<'a>(
         let is_stored_taken = if is_held_next {
             let (column, value) = held.next().expect("it was looked at just now");
             let is_hidden = stored.is_some_and(|(row, _)| row.column == column);
-            if value.is_some_and(|value| visit(column, value) == ScanControl::Stop) {
+            if visit(column, value) == ScanControl::Stop {
                 return Ok(());
             }
             is_hidden
         } else {
             let (row, value) = stored.expect("one of the two is next");
-            if value.is_some_and(|value| visit(row.column, value) == ScanControl::Stop) {
+            if visit(row.column, value) == ScanControl::Stop {
                 return Ok(());
             }
             true
