@@ -5,8 +5,9 @@ use cells::Keyspace;
 
 use crate::streams::{StreamOperation, StreamOutcome};
 use crate::{
-    Batch, CallError, Comparison, Level, ListOperation, Pick, Position, Presence, Score, SessionId,
-    ShardOperation, Siblings, Staleness, StringOperation, ZsetOperation,
+    Batch, CallError, Comparison, FieldsOperation, Level, Lifetime, ListOperation, Pick, Position,
+    Presence, Score, SessionId, SetCondition, ShardOperation, Siblings, Staleness, StringOperation,
+    ZsetOperation,
 };
 
 /// One request about one key, or about one shard.
@@ -209,6 +210,8 @@ pub enum Operation {
     List(ListOperation),
     /// Does something with a sorted set.
     Zset(ZsetOperation),
+    /// Does something with the expiry of fields of a map.
+    Fields(Box<FieldsOperation>),
     /// Does something with a stream.
     Stream(Box<StreamOperation>),
     /// Adds elements to a `HyperLogLog`: `Integer` 1 when the estimate may have changed, or 0.
@@ -284,6 +287,7 @@ impl Operation {
             Self::String(operation) => operation.needs_room(),
             Self::List(operation) => operation.needs_room(),
             Self::Zset(operation) => operation.needs_room(),
+            Self::Fields(operation) => operation.action.needs_room(),
             Self::Stream(operation) => operation.needs_room(),
             Self::Batch(batch) => batch.parts.iter().any(|part| part.operation.needs_room()),
             other => other.is_write(),
@@ -333,6 +337,7 @@ impl Operation {
             Self::String(operation) => operation.reads_content(),
             Self::List(operation) => operation.reads_content(),
             Self::Zset(operation) => operation.reads_content(),
+            Self::Fields(operation) => operation.action.reads_content(),
             Self::Stream(operation) => operation.reads_content(),
             Self::Batch(batch) => batch.parts.iter().any(|part| part.operation.reads_content()),
         }
@@ -379,6 +384,7 @@ impl Operation {
             Self::String(operation) => operation.is_write(),
             Self::List(operation) => operation.is_write(),
             Self::Zset(operation) => operation.is_write(),
+            Self::Fields(operation) => operation.action.is_write(),
             Self::Stream(operation) => operation.is_write(),
             Self::OnShard { operation, .. } => operation.is_write(),
             Self::Batch(batch) => batch.is_write(),
@@ -395,28 +401,6 @@ pub enum Paged {
     Map,
     /// Members of a sorted set.
     Zset,
-}
-
-/// What becomes of a key's expiry when its string is written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lifetime {
-    /// It has none afterwards.
-    Forever,
-    /// It stays as it was.
-    Keep,
-    /// It is this.
-    Until(Millis),
-}
-
-/// When a write happens at all.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SetCondition {
-    /// In any case.
-    Always,
-    /// If the key is there.
-    IfPresent,
-    /// If the key is not there.
-    IfAbsent,
 }
 
 /// What a call came to.

@@ -5,7 +5,9 @@
 
 mod batch;
 mod call;
+mod conditions;
 mod error;
+mod fields;
 mod hexadecimal;
 mod keyspace;
 mod leaving;
@@ -20,8 +22,10 @@ mod strings;
 mod zset;
 
 pub use batch::{Batch, Check, Part};
-pub use call::{Call, CallOrder, Lifetime, Operation, Outcome, Paged, SetCondition};
+pub use call::{Call, CallOrder, Operation, Outcome, Paged};
+pub use conditions::{Lifetime, SetCondition};
 pub use error::CallError;
+pub use fields::{FieldAction, FieldsOperation, NO_EXPIRY, NO_FIELD};
 pub use keyspace::{
     Consistency, ConsistencyError, KEYSPACE_COUNT, KeyspaceConsistency, keyspaces, parse_keyspace,
 };

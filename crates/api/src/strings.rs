@@ -26,6 +26,14 @@ pub enum StringOperation {
     },
     /// Deletes the string: `Value` of what was there, or `Nothing`.
     Take,
+    /// Writes or removes the string if it is as expected: `Done`; else `Value` of what it is
+    /// instead, or `Nothing`.
+    IfEqual {
+        /// What it must be.
+        expected: Vec<u8>,
+        /// What is written; without it the key is removed.
+        then: Option<(Vec<u8>, Lifetime)>,
+    },
     /// Changes the expiry: `Value`, or `Nothing`.
     Touch {
         /// What becomes of it.
@@ -166,7 +174,9 @@ impl StringOperation {
     #[must_use]
     pub fn needs_room(&self) -> bool {
         match self {
-            Self::Take | Self::Resolve { value: None, .. } => false,
+            Self::Take | Self::IfEqual { then: None, .. } | Self::Resolve { value: None, .. } => {
+                false
+            }
             other => other.is_write(),
         }
     }
@@ -177,6 +187,7 @@ impl StringOperation {
         match self {
             Self::Exchange { .. }
             | Self::Take
+            | Self::IfEqual { .. }
             | Self::Touch { .. }
             | Self::Range { .. }
             | Self::IncrementDecimal { .. }
@@ -196,6 +207,7 @@ impl StringOperation {
             Self::Exchange { .. }
             | Self::Resolve { .. }
             | Self::Take
+            | Self::IfEqual { .. }
             | Self::Touch { .. }
             | Self::Append { .. }
             | Self::Overwrite { .. }

@@ -42,6 +42,12 @@ impl<'a> Cell<'a> {
         self.live.is_empty() && self.gone.is_empty()
     }
 
+    /// Says whether a live version has an expiry.
+    #[must_use]
+    pub fn has_expiry(&self) -> bool {
+        self.live.iter().any(|version| version.expiry.is_some())
+    }
+
     /// Returns the live version of a dot.
     #[must_use]
     pub fn version(&self, dot: Dot) -> Option<&Version<'a>> {

@@ -51,7 +51,7 @@ impl Node<dyn Store> {
                 _ if self.topology.shard_of(&part.key) != shard => Err(CallError::NoOwner),
                 operation => {
                     let (keyspace, key) = (part.keyspace, part.key.clone());
-                    let call = Call { keyspace, key, operation: operation.clone(), ..call.clone() };
+                    let call = Call { keyspace, key, operation: operation.clone(), ..*call };
                     self.execute(now, (shard, place), &call)
                 }
             };

@@ -1,6 +1,7 @@
 //! Carrying a call out on the replica here: read, decide, mint.
 
 mod bits;
+mod fields;
 mod keys;
 mod lists;
 mod maps;
@@ -196,6 +197,7 @@ fn run<R: ReadCells>(
             pages::run(cells, key, *of, (after.as_deref(), *limit))
         }
         Operation::String(operation) => strings::run_more(cells, key, operation, draft),
+        Operation::Fields(operation) => fields::run(cells, key, operation, draft),
         Operation::List(operation) => lists::run(cells, key, operation, draft),
         Operation::SketchAdd { .. } | Operation::SketchGet | Operation::SketchMerge { .. } => {
             sketches::run(cells, key, operation, draft)

@@ -2,10 +2,12 @@
 //!
 //! It is read by one batch and written by one, so that nothing comes between at the coordinator.
 
+use std::collections::BTreeMap;
+
 use api::streams::{StreamCopy, StreamOperation, StreamOutcome};
 use api::{
-    Batch, CallError, Check, Lifetime, ListOperation, Operation, Outcome, Part, Score,
-    SetCondition, ZsetOperation,
+    Batch, CallError, Check, Comparison, FieldAction, Lifetime, ListOperation, Operation, Outcome,
+    Part, Presence, Score, SetCondition, ZsetOperation,
 };
 use causality::Millis;
 use cells::Keyspace;
@@ -16,7 +18,8 @@ pub(crate) enum Content {
     String(Vec<u8>),
     List(Vec<Vec<u8>>),
     Set(Vec<Vec<u8>>),
-    Map(Vec<(Vec<u8>, Vec<u8>)>),
+    /// Fields and values, and the expiries of the fields that have one.
+    Map(Vec<(Vec<u8>, Vec<u8>)>, BTreeMap<Vec<u8>, Millis>),
     Zset(Vec<(Vec<u8>, Score)>),
     Sketch(Vec<u8>),
     Stream(StreamCopy),
@@ -63,6 +66,7 @@ impl Spot {
             Operation::MapAll,
             Operation::Zset(ZsetOperation::All),
             StreamOperation::Copy.into(),
+            FieldAction::AllExpiries.on(Vec::new()),
         ];
         let parts = parts.into_iter().map(|operation| self.part(operation)).collect();
         Operation::Batch(Batch { checks: Vec::new(), parts })
@@ -78,7 +82,13 @@ impl Spot {
             }
             Content::List(values) => vec![Operation::List(ListOperation::Replace { values })],
             Content::Set(members) => vec![Operation::SetReplace { members }],
-            Content::Map(fields) => vec![Operation::Delete, Operation::MapSet { fields }],
+            Content::Map(fields, expiries) => {
+                let (presence, comparison) = (Presence::Any, Comparison::Any);
+                let expire =
+                    |(field, at)| FieldAction::Expire { at, presence, comparison }.on(vec![field]);
+                let written = [Operation::Delete, Operation::MapSet { fields }];
+                written.into_iter().chain(expiries.into_iter().map(expire)).collect()
+            }
             Content::Zset(scored) => {
                 let members = scored.into_iter().map(|(member, score)| (score, member)).collect();
                 vec![Operation::Zset(ZsetOperation::Replace { members })]
@@ -108,13 +118,21 @@ impl Held {
             return Ok(None);
         }
         let Outcome::Expiry(expiry) = expiry else { return Err(odd()) };
-        let [string, sketch, list, set, map, zset, stream] = contents else { return Err(odd()) };
+        let [string, sketch, list, set, map, zset, stream, expiries] = contents else {
+            return Err(odd());
+        };
         let content = match (*kind, string, sketch, list, set, map, zset) {
             ("string", Outcome::Value(value), ..) => Content::String(value.clone()),
             ("string", _, Outcome::Value(registers), ..) => Content::Sketch(registers.clone()),
             ("list", _, _, Outcome::Values(values), ..) => Content::List(values.clone()),
             ("set", _, _, _, Outcome::Values(members), ..) => Content::Set(members.clone()),
-            ("hash", _, _, _, _, Outcome::Pairs(pairs), _) => Content::Map(pairs.clone()),
+            ("hash", _, _, _, _, Outcome::Pairs(pairs), _) => {
+                let Outcome::Integers(expiries) = expiries else { return Err(odd()) };
+                let expiring = pairs.iter().zip(expiries).filter_map(|((field, _), at)| {
+                    u64::try_from(*at).ok().map(|at| (field.clone(), Millis(at)))
+                });
+                Content::Map(pairs.clone(), expiring.collect())
+            }
             ("zset", .., Outcome::Scored(scored)) => Content::Zset(scored.clone()),
             ("stream", ..)
                 if let Outcome::Stream(found) = stream

@@ -3,7 +3,7 @@
 //! Bytes that come from outside are bounded by their own size and never trusted: what does not
 //! parse is [`Damage`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::Score;
 use api::streams::StreamCopy;
@@ -23,6 +23,8 @@ const MAP: u8 = 4;
 const ZSET: u8 = 5;
 const SKETCH: u8 = 200;
 const STREAM: u8 = 201;
+/// A map, followed by the expiries of its fields.
+const EXPIRING_MAP: u8 = 202;
 /// A library of functions, which is no key's.
 const LIBRARY: u8 = 245;
 
@@ -53,12 +55,15 @@ pub(crate) fn encode(content: &Content) -> Vec<u8> {
         }
         Content::List(values) => put_all(&mut out, LIST, values),
         Content::Set(members) => put_all(&mut out, SET, members),
-        Content::Map(pairs) => {
-            out.push(MAP);
+        Content::Map(pairs, expiries) => {
+            out.push(if expiries.is_empty() { MAP } else { EXPIRING_MAP });
             put_size(&mut out, pairs.len());
             for (field, value) in pairs {
                 put_bytes(&mut out, field);
                 put_bytes(&mut out, value);
+            }
+            if !expiries.is_empty() {
+                expiries.put(&mut out);
             }
         }
         Content::Zset(scored) => {
@@ -121,7 +126,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Content, Damage> {
     let content = take_content(&mut rest).ok_or(Damage::Content)?;
     let is_empty = match &content {
         Content::List(values) | Content::Set(values) => values.is_empty(),
-        Content::Map(pairs) => pairs.is_empty(),
+        Content::Map(pairs, _) => pairs.is_empty(),
         Content::Zset(scored) => scored.is_empty(),
         Content::String(_) | Content::Sketch(_) | Content::Stream(_) => false,
     };
@@ -143,9 +148,13 @@ fn take_content(rest: &mut &[u8]) -> Option<Content> {
             let members = take_all(rest, |rest| Some((take_bytes(rest)?, ())))?;
             Content::Set(each_once(members)?.into_iter().map(|(member, ())| member).collect())
         }
-        MAP => {
+        MAP | EXPIRING_MAP => {
             let pairs = take_all(rest, |rest| Some((take_bytes(rest)?, take_bytes(rest)?)))?;
-            Content::Map(each_once(pairs)?)
+            let expiries = match kind {
+                MAP => BTreeMap::new(),
+                _ => Coded::from_bytes(std::mem::take(rest)).ok()?,
+            };
+            Content::Map(each_once(pairs)?, expiries)
         }
         ZSET => {
             let scored = take_all(rest, |rest| {
@@ -295,7 +304,14 @@ mod tests {
             Content::String(long(16_384)),
             Content::List(vec![long(1), long(1), Vec::new()]),
             Content::Set((0_u8..100).map(|byte| vec![byte]).collect()),
-            Content::Map(vec![(b"f".to_vec(), b"v".to_vec()), (Vec::new(), long(70))]),
+            Content::Map(
+                vec![(b"f".to_vec(), b"v".to_vec()), (Vec::new(), long(70))],
+                BTreeMap::new(),
+            ),
+            Content::Map(
+                vec![(long(1), long(2))],
+                BTreeMap::from([(long(1), causality::Millis(9))]),
+            ),
             Content::Zset(vec![
                 (b"m".to_vec(), score(-1.5)),
                 (b"n".to_vec(), score(f64::INFINITY)),

@@ -15,6 +15,7 @@ mod debug;
 mod documents;
 mod dumps;
 mod edits;
+mod field_expiry;
 mod functions;
 mod geo;
 mod hashes;
@@ -71,6 +72,7 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     zsets::pops::COMMANDS,
     zsets::algebra::COMMANDS,
     hashes::COMMANDS,
+    field_expiry::COMMANDS,
     streams::COMMANDS,
     streams::reading::COMMANDS,
     streams::groups::COMMANDS,

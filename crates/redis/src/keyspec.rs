@@ -29,7 +29,10 @@ pub(crate) enum Span {
     /// Every argument from the first key on but the last one.
     AllButLast,
     /// As many as the argument at the place says, right behind it.
-    Counted,
+    Counted {
+        /// From one key to the next.
+        step: usize,
+    },
     /// One key, behind a word.
     Behind(&'static str),
     /// The first half of what follows the options of a read of streams.
@@ -60,14 +63,14 @@ impl Keys {
 
     /// As many as the argument at the place says.
     pub(crate) const fn counted(first: usize, access: &'static [&'static str]) -> Self {
-        Self { first, span: Span::Counted, access }
+        Self { first, span: Span::Counted { step: 1 }, access }
     }
 
     /// Returns the distance from one key to the next.
     pub(crate) const fn step(&self) -> usize {
         match self.span {
-            Span::One | Span::AllButLast | Span::Counted | Span::Behind(_) | Span::Streams => 1,
-            Span::Rest { step } => step,
+            Span::One | Span::AllButLast | Span::Behind(_) | Span::Streams => 1,
+            Span::Rest { step } | Span::Counted { step } => step,
         }
     }
 
@@ -82,7 +85,7 @@ impl Keys {
             Span::One => (self.first, 1),
             Span::Rest { .. } => (self.first, usize::MAX),
             Span::AllButLast => (self.first, args.len().saturating_sub(self.first + 1)),
-            Span::Counted => {
+            Span::Counted { .. } => {
                 let count = args.get(self.first).and_then(|count| resp::parse_integer(count));
                 (self.first + 1, count.and_then(|count| usize::try_from(count).ok()).unwrap_or(0))
             }

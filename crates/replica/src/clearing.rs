@@ -100,7 +100,7 @@ impl Replica {
     ) -> Result<bool, ReplicaError> {
         let mut found = false;
         let mut look = |column: &[u8], bytes: &[u8]| {
-            let has_end = |cell: Cell<'_>| cell.live.iter().any(|one| one.expiry.is_some());
+            let has_end = |cell: Cell<'_>| cell.has_expiry();
             found |= column.first() == Some(&(Family::KeyExpiry as u8))
                 || is_cell_column(column) && decode_cell(bytes).map_or(true, has_end);
             if found { ScanControl::Stop } else { ScanControl::Continue }

@@ -16,6 +16,7 @@ use storage::{Row, Store};
 use crate::conflicts::Met;
 use crate::error::ReplicaError;
 use crate::format::encode_cell;
+use crate::head::EXPIRING_FIELDS;
 use crate::replica::Replica;
 use crate::rows::{HEAD_COLUMN, Index, put_expiry_column, put_gone_column, put_group};
 use crate::scores::written_score;
@@ -188,7 +189,7 @@ impl Replica {
         if is_record && self.standing(store, address, group, edit.after)?.stands {
             self.list_ends(store, address.key, group, Listed::Yes)?;
         }
-        self.index_edit(store, address, edit)
+        self.index_edit(store, (address, group), edit)
     }
 
     fn sum_edit(&mut self, address: CellAddress<'_>, key_hash: u64, edit: &Edit) {
@@ -274,19 +275,17 @@ impl Replica {
     fn index_edit(
         &mut self,
         store: &mut dyn Store,
-        address: CellAddress<'_>,
+        (address, group): (CellAddress<'_>, &[u8]),
         edit: &Edit,
     ) -> Result<(), ReplicaError> {
-        for (dot, expiry) in &edit.dropped {
-            if let Some(expiry) = *expiry {
+        for (versions, listed) in [(&edit.dropped, Listed::No), (&edit.inserted, Listed::Yes)] {
+            for (dot, expiry) in versions {
+                let Some(expiry) = *expiry else { continue };
                 put_expiry_column(expiry, *dot, address, &mut self.scratch.index);
-                self.list(store, Index::Expiry, Listed::No)?;
-            }
-        }
-        for (dot, expiry) in &edit.inserted {
-            if let Some(expiry) = *expiry {
-                put_expiry_column(expiry, *dot, address, &mut self.scratch.index);
-                self.list(store, Index::Expiry, Listed::Yes)?;
+                self.list(store, Index::Expiry, listed)?;
+                if address.family() == Some(Family::MapField) {
+                    self.count_in_head(store, group, EXPIRING_FIELDS, listed)?;
+                }
             }
         }
         if edit.before.gone != edit.after.gone {

@@ -1,6 +1,6 @@
 //! Keys that end, in the order of their ends.
 //!
-//! A string's end is in its versions, which the index of expiries lists already. What is made of
+//! The end of a string or a field is in its versions, which the index of expiries lists. A key of
 //! many cells ends by a record; the index of ends lists the moments from which on it hides
 //! something, for as long as the key holds anything. Both serve those who want to know which keys
 //! have ended of late, without a look at the others.
@@ -60,7 +60,7 @@ impl Replica {
         let mut endings = Vec::new();
         let first = from.map_or(0, |from| from.0.saturating_add(1)).to_be_bytes();
         for (index, read) in [
-            (Index::Expiry, read_string_end as ReadEnd),
+            (Index::Expiry, read_version_end as ReadEnd),
             (Index::End, |column| read_end_column(column).map(Some)),
         ] {
             let (mut failed, mut left) = (Ok(()), count_max);
@@ -113,8 +113,8 @@ impl Replica {
 /// Reads when which key ends, if it is one that an index is asked for.
 type ReadEnd = fn(&[u8]) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError>;
 
-fn read_string_end(column: &[u8]) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError> {
+fn read_version_end(column: &[u8]) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError> {
     let (at, cell) = read_expiry_column(column)?;
     let CellAddress { key, .. } = cell;
-    Ok((cell.family() == Some(Family::Register)).then_some((at, key)))
+    Ok(matches!(cell.family(), Some(Family::Register | Family::MapField)).then_some((at, key)))
 }

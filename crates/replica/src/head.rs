@@ -6,7 +6,8 @@
 //!
 //! ```text
 //! count x (family 1 B, live cells varint), families ascending, no zero counts;
-//! first byte of the index's columns instead of a family: members with a score
+//! first byte of the index's columns instead of a family: members with a score;
+//! 0xf1: versions of fields that have an expiry
 //! ```
 
 use cells::Family;
@@ -16,6 +17,9 @@ use smallvec::SmallVec;
 
 use crate::format::COUNTER_MAX;
 use crate::scores::SCORE_COLUMN;
+
+/// What versions of fields with an expiry are counted as.
+pub(crate) const EXPIRING_FIELDS: u8 = 0xf1;
 
 /// Counts of cells with live versions, by family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,6 +99,11 @@ impl Head {
 
     fn count_of(&self, kind: u8) -> u64 {
         self.counts.iter().find(|(held, _)| *held == kind).map_or(0, |(_, count)| *count)
+    }
+
+    /// Whether some of the fields that are counted may have expired.
+    pub(crate) fn has_expiring_fields(&self) -> bool {
+        self.count_of(EXPIRING_FIELDS) > 0
     }
 
     /// Returns how many rows the index by score has.

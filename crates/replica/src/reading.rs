@@ -202,10 +202,11 @@ impl Reader<'_> {
 
     fn count_shown(&mut self, key: KeyAddress<'_>, family: Family) -> Result<u64, ReplicaError> {
         self.enter(key)?;
-        if !self.here().hidden.hides_any() {
+        let may_expire = family == Family::MapField && self.here().head.has_expiring_fields();
+        if !may_expire && !self.here().hidden.hides_any() {
             return Ok(self.here().head.count(family));
         }
-        // Some of the cells may have ended with the key: look at each.
+        // Some of the cells may have ended: look at each.
         let mut count = 0;
         let from = family.column(&[]);
         self.visit_shown(&from, Direction::Up, &mut |column, _| {

@@ -56,6 +56,8 @@ impl Replica {
         let shown = endings.into_iter().take(count_max).filter(|ending| {
             let key = KeyAddress { keyspace: ending.keyspace, key: &ending.key };
             key::exists(&mut reader, key).unwrap_or(false)
+// A key does not end with one of its fields.
+&& key::expiry(&mut reader, key).is_ok_and(|expiry| expiry.is_some())
         });
         Ok(shown.map(|ending| (ending.at, ending.keyspace, ending.key)).collect())
     }

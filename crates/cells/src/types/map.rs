@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Dot, HybridTime};
+use causality::{Dot, HybridTime, Millis};
 use codec::{Reader, put_slice};
 
 use super::counter::{self, Part};
-use super::number::{self, Place};
+use super::number::{self, Number, Place};
 use super::walk::walk;
 use super::{Draft, TypeError, register};
 use crate::{Family, KeyAddress, ReadCells, ReadControl};
@@ -97,6 +97,70 @@ pub fn set<R: ReadCells>(
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
     path.place().write(cells, key, value, draft)
+}
+
+/// Writes a field with an expiry, or removes it when that has passed.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn set_until<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    path: &Path,
+    (value, expiry): (&[u8], Option<Millis>),
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    if expiry.is_some_and(|at| at <= cells.now()) {
+        return remove(cells, key, path, draft).map(|_| ());
+    }
+    path.place().replace(&Number { expiry, ..path.place().read(cells, key)? }, value, draft);
+    Ok(())
+}
+
+/// Gives a field another expiry, or none. Of two concurrent ones the later holds, and a concurrent
+/// write wins over both. Increments become a part of the value, so that they expire with it.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn expire<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    path: &Path,
+    expiry: Option<Millis>,
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    let number = path.place().read(cells, key)?;
+    let Some(value) = number.show() else { return Ok(()) };
+    if number.tally.total().is_some() || expiry.is_some_and(|at| at <= cells.now()) {
+        return set_until(cells, key, path, (&value, expiry), draft);
+    }
+    register::touch(cells, key, &path.place().column(), expiry, draft).map(|_| ())
+}
+
+/// Returns the expiry of a field, if there is such a field.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn expiry<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    path: &Path,
+) -> Result<Option<Option<Millis>>, TypeError> {
+    let Number { written, expiry, tally, .. } = path.place().read(cells, key)?;
+    Ok((written.is_some() || tally.total().is_some()).then_some(expiry))
+}
+
+/// Says whether any field has an expiry.
+///
+/// # Errors
+/// Reading failed.
+pub fn has_expiries<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, TypeError> {
+    let mut found = false;
+    walk(cells, key, &[Family::MapField as u8], |_, cell| {
+        found = cell.has_expiry();
+        Ok(if found { ReadControl::Stop } else { ReadControl::Continue })
+    })?;
+    Ok(found)
 }
 
 /// Removes a field and resets the increments that are seen; says whether it was there.

@@ -129,17 +129,19 @@ impl Place<'_> {
     }
 
     /// Counts an increment. What was counted in all may leave the range while the sum with the
-    /// value does not: then the sum is written as a value.
+    /// value does not: then the sum is written as a value. So it is to a field with an expiry,
+    /// which increments would outlive.
     fn count(self, number: &Number, by: Fixed, sum: &[u8], draft: &mut Draft) {
         let total = number.tally.total().unwrap_or_default();
-        if total.checked_add(by).is_some() {
+        let is_expiring_field = self.part == Part::Map && number.expiry.is_some();
+        if total.checked_add(by).is_some() && !is_expiring_field {
             number.tally.add(self.part, self.subkey, by, draft);
         } else {
             self.replace(number, sum, draft);
         }
     }
 
-    fn replace(self, number: &Number, value: &[u8], draft: &mut Draft) {
+    pub(crate) fn replace(self, number: &Number, value: &[u8], draft: &mut Draft) {
         let payload = register::write_payload(value);
         draft.insert(self.column(), number.dots.clone(), payload, number.expiry);
         number.tally.reset(self.part, self.subkey, draft);

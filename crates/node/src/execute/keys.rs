@@ -6,7 +6,7 @@ use cells::types::Draft;
 use cells::types::key::{self, Kind};
 use cells::{KeyAddress, ReadCells};
 
-use super::{Ran, Stop, integer};
+use super::{Ran, integer};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,
@@ -24,7 +24,7 @@ pub(super) fn run<R: ReadCells>(
         }
         Operation::ExpireAt { at } => Ok(integer(key::expire(cells, key, *at, draft)?)),
         Operation::ExpireIf { at, presence, comparison } => {
-            if !may_end(cells, key, *at, (*presence, *comparison))? {
+            if !may_become(key::expiry(cells, key)?, *at, (*presence, *comparison)) {
                 return Ok(integer(false));
             }
             run(cells, key, &Operation::ExpireAt { at: *at }, draft)
@@ -52,17 +52,12 @@ pub(crate) const fn word(kind: Kind) -> &'static str {
     }
 }
 
-/// Says whether there is a key whose end may become this one. A key without an end ends last.
-fn may_end<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+/// Says whether an expiry may become another one. To have none is the latest.
+pub(super) fn may_become(
+    end: Option<Millis>,
     at: Millis,
     (presence, comparison): (Presence, Comparison),
-) -> Result<bool, Stop> {
-    if !key::exists(cells, key)? {
-        return Ok(false);
-    }
-    let end = key::expiry(cells, key)?;
+) -> bool {
     let fits = match presence {
         Presence::Any => true,
         Presence::Present => end.is_some(),
@@ -73,5 +68,5 @@ fn may_end<R: ReadCells>(
         Comparison::Greater => end.is_some_and(|end| at > end),
         Comparison::Less => end.is_none_or(|end| at < end),
     };
-    Ok(fits && compares)
+    fits && compares
 }

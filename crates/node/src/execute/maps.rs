@@ -75,7 +75,10 @@ pub(super) fn run<R: ReadCells>(
 
 /// Returns the fields of a small map in the order in which they were written last, as whoever put
 /// them there knows them; those of a larger one as [`all`] does.
-fn all_as_written<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Pairs, TypeError> {
+pub(super) fn all_as_written<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+) -> Result<Pairs, TypeError> {
     let mut fields = map::ranked_below(cells, key, &Path::default())?;
     if fields.len() <= ORDERED_COUNT_MAX {
         fields.sort_by_key(|(_, _, rank)| *rank);

@@ -84,12 +84,7 @@ fn write<R: ReadCells>(
 ) -> Ran {
     let is_sure = condition == SetCondition::Always && key::is_at_most(cells, key, Kind::String)?;
     let kinds = if is_sure { None } else { key::kinds(cells, key)? };
-    let is_wanted = match condition {
-        SetCondition::Always => true,
-        SetCondition::IfPresent => kinds.is_some(),
-        SetCondition::IfAbsent => kinds.is_none(),
-    };
-    if !is_wanted {
+    if !condition.holds(kinds.is_some()) {
         return Ok(Outcome::Nothing);
     }
     let expiry = expiry_after(cells, key, lifetime)?;
@@ -120,6 +115,14 @@ pub(super) fn run_more<R: ReadCells>(
         }
         // Who carries a call out opens its context first.
         StringOperation::Resolve { .. } => Err(Stop::BadContext),
+        StringOperation::IfEqual { expected, then } => match (string::get(cells, key)?, then) {
+            (None, _) => Ok(Outcome::Nothing),
+            (Some(other), _) if other != *expected => Ok(Outcome::Value(other)),
+            (_, Some((value, lifetime))) => {
+                write(cells, key, value, (*lifetime, SetCondition::Always), draft)
+            }
+            (_, None) => Ok(key::delete(cells, key, draft).map(|_| Outcome::Done)?),
+        },
         StringOperation::Take => {
             let before = string::get(cells, key)?;
             key::delete(cells, key, draft)?;

@@ -8,10 +8,7 @@ mod lists;
 mod strings;
 mod zset;
 
-use api::{
-    Amount, Call, CallOrder, Level, Lifetime, Operation, Paged, Pick, Score, ScoreRule,
-    SetCondition,
-};
+use api::{Amount, Call, CallOrder, Level, Operation, Paged, Pick, Score, ScoreRule};
 use causality::Millis;
 use cells::Keyspace;
 use cells::types::zset::{score_key, score_of_key};
@@ -81,8 +78,8 @@ pub(super) fn put_operation(out: &mut Vec<u8>, operation: &Operation) {
         Operation::Set { value, lifetime, condition } => {
             out.push(1);
             put_slice(out, value);
-            put_lifetime(out, *lifetime);
-            put_condition(out, *condition);
+            lifetime.put(out);
+            condition.put(out);
         }
         Operation::Increment { by } => {
             out.push(2);
@@ -119,6 +116,7 @@ pub(super) fn put_operation(out: &mut Vec<u8>, operation: &Operation) {
         }
         Operation::SketchAdd { elements } => put_list(out, 31, elements),
         Operation::SketchGet => out.push(32),
+        Operation::Fields(operation) => put_coded(out, 36, &**operation),
         Operation::Stream(operation) => put_coded(out, 35, &**operation),
         Operation::SketchMerge { sketches } => put_list(out, 33, sketches),
         Operation::Page { of, after, limit } => put_page(out, *of, (after.as_deref(), *limit)),
@@ -224,8 +222,8 @@ pub(super) fn read_operation(reader: &mut Reader<'_>) -> Result<Operation, Decod
         0 => Operation::Get,
         1 => Operation::Set {
             value: read_bytes(reader)?,
-            lifetime: read_lifetime(reader)?,
-            condition: read_condition(reader)?,
+            lifetime: Coded::read(reader)?,
+            condition: Coded::read(reader)?,
         },
         2 => Operation::Increment { by: read_integer(reader)? },
         3 => Operation::Delete,
@@ -274,6 +272,7 @@ pub(super) fn read_operation(reader: &mut Reader<'_>) -> Result<Operation, Decod
         32 => Operation::SketchGet,
         33 => Operation::SketchMerge { sketches: read_list(reader)? },
         34 => read_page(reader)?,
+        36 => Operation::Fields(Box::new(Coded::read(reader)?)),
         35 => Operation::Stream(Box::new(Coded::read(reader)?)),
         _ => return Err(DecodeError::Unknown("operation")),
     })
@@ -311,43 +310,6 @@ fn read_page(reader: &mut Reader<'_>) -> Result<Operation, DecodeError> {
     };
     let name = read_bytes(reader)?;
     Ok(Operation::Page { of, after: after.map(|()| name), limit })
-}
-
-fn put_condition(out: &mut Vec<u8>, condition: SetCondition) {
-    out.push(match condition {
-        SetCondition::Always => 0,
-        SetCondition::IfPresent => 1,
-        SetCondition::IfAbsent => 2,
-    });
-}
-
-fn read_condition(reader: &mut Reader<'_>) -> Result<SetCondition, DecodeError> {
-    Ok(match reader.byte()? {
-        0 => SetCondition::Always,
-        1 => SetCondition::IfPresent,
-        2 => SetCondition::IfAbsent,
-        _ => return Err(DecodeError::Unknown("condition")),
-    })
-}
-
-fn put_lifetime(out: &mut Vec<u8>, lifetime: Lifetime) {
-    match lifetime {
-        Lifetime::Forever => out.push(0),
-        Lifetime::Keep => out.push(1),
-        Lifetime::Until(at) => {
-            out.push(2);
-            put_varint(out, at.0);
-        }
-    }
-}
-
-fn read_lifetime(reader: &mut Reader<'_>) -> Result<Lifetime, DecodeError> {
-    Ok(match reader.byte()? {
-        0 => Lifetime::Forever,
-        1 => Lifetime::Keep,
-        2 => Lifetime::Until(Millis(reader.varint()?)),
-        _ => return Err(DecodeError::Unknown("lifetime")),
-    })
 }
 
 fn put_pick(out: &mut Vec<u8>, pick: Pick) {

@@ -112,7 +112,7 @@ fn digests(turn: &Turn<'_, '_>, keys: &[&[u8]]) -> Result<Step, Refusal> {
 fn digest(mut content: Content) -> String {
     match &mut content {
         Content::Set(members) => members.sort_unstable(),
-        Content::Map(pairs) => pairs.sort_unstable(),
+        Content::Map(pairs, _) => pairs.sort_unstable(),
         Content::String(_)
         | Content::List(_)
         | Content::Zset(_)

@@ -142,8 +142,8 @@ fn write_key_specification(keys: &Keys, writer: &mut Writer<'_>) {
         Span::Streams => {
             write_search("range", &[("lastkey", -1), ("keystep", 1), ("limit", 2)], writer);
         }
-        Span::Counted => {
-            let fields = [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)];
+        Span::Counted { step } => {
+            let fields = [("keynumidx", 0), ("firstkey", 1), ("keystep", integer(step))];
             write_search("keynum", &fields, writer);
         }
     }

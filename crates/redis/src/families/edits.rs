@@ -1,6 +1,6 @@
 //! Strings changed in part, read with a change, or several at once.
 
-use api::{Lifetime, Operation, Outcome, SetCondition, StringOperation};
+use api::{Lifetime, Operation, SetCondition, StringOperation};
 
 use super::strings::row;
 use crate::Step;
@@ -9,7 +9,6 @@ use crate::command::{Command, GROW, GROW_FAST, READ, WRITE_FAST};
 use crate::expiry::TimeForm;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
 use crate::turn::{Turn, is_word, pairs, parse_float, parse_integer};
 
 /// The longest string that Redis takes.
@@ -153,34 +152,5 @@ fn incrbyfloat(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 /// Looks for all keys first, and writes when none is there.
 fn msetnx(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let pairs = pairs(turn.args.get(1..).unwrap_or_default())?;
-    let look = pairs.iter().map(|(key, _)| (key.to_vec(), Operation::Exists)).collect();
-    let write = |(key, value): (&[u8], &[u8])| {
-        let operation = Operation::Set {
-            value: value.to_vec(),
-            lifetime: Lifetime::Forever,
-            condition: SetCondition::Always,
-        };
-        (key.to_vec(), operation)
-    };
-    let writes: Vec<_> = pairs.into_iter().map(write).collect();
-    turn.ask(
-        look,
-        Then::go(|found, writer| {
-            let is_there = |outcome: &Outcome| match outcome {
-                Outcome::Integer(count) => Ok(*count > 0),
-                _ => Err(misfit()),
-            };
-            for outcome in found {
-                if is_there(outcome)? {
-                    writer.integer(0);
-                    return Ok(Next::Answered);
-                }
-            }
-            let then = Then::write(|_, writer| {
-                writer.integer(1);
-                Ok(())
-            });
-            Ok(Next::Ask(writes, then))
-        }),
-    )
+    super::strings::set_all(turn, &pairs, Lifetime::Forever, SetCondition::IfAbsent)
 }

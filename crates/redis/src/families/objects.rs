@@ -209,7 +209,7 @@ pub(crate) fn encoding_of(content: &Content, hub: &ClientHub) -> &'static str {
             let all = members.iter().all(|member| resp::parse_integer(member).is_some());
             if is_small && all { "intset" } else { "hashtable" }
         }
-        Content::Map(pairs) => {
+        Content::Map(pairs, _) => {
             let mut sizes = pairs.iter().flat_map(|(field, value)| [field.len(), value.len()]);
             if fits("hash", pairs.len(), &mut sizes) { "listpack" } else { "hashtable" }
         }
@@ -295,7 +295,9 @@ fn size_of(content: &Content) -> usize {
     match content {
         Content::String(value) | Content::Sketch(value) => value.len(),
         Content::List(values) | Content::Set(values) => values.iter().map(Vec::len).sum(),
-        Content::Map(pairs) => pairs.iter().map(|(field, value)| field.len() + value.len()).sum(),
+        Content::Map(pairs, _) => {
+            pairs.iter().map(|(field, value)| field.len() + value.len()).sum()
+        }
         Content::Stream(copy) => copy.entries().flat_map(|one| &one.fields).map(Vec::len).sum(),
         Content::Zset(scored) => scored.iter().map(|(member, _)| member.len() + 8).sum(),
     }

@@ -1,14 +1,15 @@
 //! Strings: one value per key, and counters in decimal.
 
-use api::{Lifetime, Operation, SetCondition, StringOperation};
+use api::{Lifetime, Operation, Outcome, SetCondition, StringOperation};
 
 use crate::Step;
 use crate::assembly::Assembly;
-use crate::command::{Command, GROW, GROW_FAST, Group, READ_FAST};
+use crate::command::{Command, GROW, GROW_FAST, Group, READ_FAST, WRITE_FAST};
 use crate::expiry::TimeForm;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::turn::{Turn, is_word, pairs, parse_integer};
+use crate::rounds::{Next, Then};
+use crate::turn::{Pair, Turn, is_word, pairs, parse_integer};
 
 pub(crate) const fn row(
     name: &'static str,
@@ -66,6 +67,14 @@ pub(crate) const COMMANDS: &[Command] = &[
         .keys(Keys { first: 1, span: Span::Rest { step: 2 }, access: &["OW", "update"] })
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
         .run(mset),
+    row("msetex", -4, "8.4.0", "Set multiple keys with one expiration")
+        .flags(GROW)
+        .keys(Keys { first: 1, span: Span::Counted { step: 2 }, access: &["OW", "update"] })
+        .run(msetex),
+    row("delifeq", 3, "9.0.0", "Delete a key if its string is the given one")
+        .flags(WRITE_FAST)
+        .key(&["RW", "access", "delete"])
+        .run(delifeq),
     row("strlen", 2, "2.2.0", "Get the length of the value stored in a key")
         .flags(READ_FAST)
         .key(&["RO"])
@@ -81,14 +90,22 @@ fn set(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::Arity);
     };
     let options = SetOptions::parse(words)?;
-    let lifetime = match options.expiry {
-        Expiry::None => Lifetime::Forever,
-        Expiry::Keep => Lifetime::Keep,
-        Expiry::At(form, amount) => {
-            Lifetime::Until(form.moment_ahead(parse_integer(amount)?, turn.now)?)
-        }
-    };
-    let (value, condition) = (value.to_vec(), options.condition);
+    let (value, lifetime, condition) = (value.to_vec(), options.lifetime(turn)?, options.condition);
+    if let Some(expected) = options.expected.map(<[u8]>::to_vec) {
+        let then = Some((value, lifetime));
+        let operation = StringOperation::IfEqual { expected: expected.clone(), then };
+        let old_value = options.old_value;
+        let then = Then::write(move |outcomes, writer| {
+            match (outcomes, old_value) {
+                ([Outcome::Done], OldValue::Unwanted) => writer.ok(),
+                ([Outcome::Done], OldValue::Wanted) => writer.bulk(&expected),
+                ([Outcome::Value(other)], OldValue::Wanted) => writer.bulk(other),
+                _ => writer.null(),
+            }
+            Ok(())
+        });
+        return turn.call_then(key, Operation::String(operation), then);
+    }
     if options.old_value == OldValue::Wanted {
         let exchange = StringOperation::Exchange { value, lifetime, condition };
         return turn.call(key, Operation::String(exchange), Assembly::FirstOptional);
@@ -100,6 +117,8 @@ fn set(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 /// The options of `SET`, as typed.
 struct SetOptions<'a> {
     condition: SetCondition,
+    /// What the string must be.
+    expected: Option<&'a [u8]>,
     expiry: Expiry<'a>,
     old_value: OldValue,
 }
@@ -124,6 +143,7 @@ impl<'a> SetOptions<'a> {
     fn parse(words: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut options = Self {
             condition: SetCondition::Always,
+            expected: None,
             expiry: Expiry::None,
             old_value: OldValue::Unwanted,
         };
@@ -133,6 +153,8 @@ impl<'a> SetOptions<'a> {
                 options.restrict(SetCondition::IfAbsent)?;
             } else if is_word(word, "xx") {
                 options.restrict(SetCondition::IfPresent)?;
+            } else if is_word(word, "ifeq") {
+                options.expected = Some(words.next().ok_or(Refusal::Syntax)?);
             } else if is_word(word, "get") {
                 options.old_value = OldValue::Wanted;
             } else if is_word(word, "keepttl") {
@@ -143,7 +165,20 @@ impl<'a> SetOptions<'a> {
                 options.expire_at(form, amount)?;
             }
         }
+        if options.expected.is_some() && options.condition != SetCondition::Always {
+            return Err(Refusal::Syntax);
+        }
         Ok(options)
+    }
+
+    fn lifetime(&self, turn: &Turn<'_, '_>) -> Result<Lifetime, Refusal> {
+        Ok(match self.expiry {
+            Expiry::None => Lifetime::Forever,
+            Expiry::Keep => Lifetime::Keep,
+            Expiry::At(form, amount) => {
+                Lifetime::Until(form.moment_ahead(parse_integer(amount)?, turn.now)?)
+            }
+        })
     }
 
     fn restrict(&mut self, condition: SetCondition) -> Result<(), Refusal> {
@@ -242,6 +277,57 @@ fn mset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         (key, operation)
     });
     turn.calls(calls, Assembly::Ok)
+}
+
+fn msetex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let count = resp::parse_integer(turn.args[1]).and_then(|count| usize::try_from(count).ok());
+    let count =
+        count.filter(|count| *count > 0).ok_or(Refusal::text("ERR invalid numkeys value"))?;
+    let split = turn.args[2..].split_at_checked(count.saturating_mul(2));
+    let (written, words) = split.ok_or(Refusal::text("ERR wrong number of key-value pairs"))?;
+    let options = SetOptions::parse(words)?;
+    if options.expected.is_some() || options.old_value == OldValue::Wanted {
+        return Err(Refusal::Syntax);
+    }
+    set_all(turn, &pairs(written)?, options.lifetime(turn)?, options.condition)
+}
+
+/// Writes all keys if a condition holds for each, and answers 1 or 0.
+pub(super) fn set_all(
+    turn: &Turn<'_, '_>,
+    pairs: &[Pair<'_>],
+    lifetime: Lifetime,
+    condition: SetCondition,
+) -> Result<Step, Refusal> {
+    let write = |(key, value): &Pair<'_>| {
+        let (value, condition) = (value.to_vec(), SetCondition::Always);
+        (key.to_vec(), Operation::Set { value, lifetime, condition })
+    };
+    let written = Then::write(|_, writer| {
+        writer.integer(1);
+        Ok(())
+    });
+    let writes = Next::Ask(pairs.iter().map(write).collect(), written);
+    if condition == SetCondition::Always {
+        return turn.go_on(writes);
+    }
+    let then = Then::go(move |found, writer| {
+        if found.iter().all(|found| condition.holds(*found != Outcome::Integer(0))) {
+            return Ok(writes);
+        }
+        writer.integer(0);
+        Ok(Next::Answered)
+    });
+    turn.ask(pairs.iter().map(|(key, _)| (key.to_vec(), Operation::Exists)).collect(), then)
+}
+
+fn delifeq(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let operation = StringOperation::IfEqual { expected: turn.args[2].to_vec(), then: None };
+    let then = Then::write(|outcomes, writer| {
+        writer.integer(i64::from(outcomes == [Outcome::Done]));
+        Ok(())
+    });
+    turn.call_then(turn.args[1], Operation::String(operation), then)
 }
 
 fn strlen(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {

@@ -7,8 +7,8 @@
 
 use api::streams::{StreamOperation, StreamOutcome};
 use api::{
-    Call, KEYSPACE_COUNT, Lifetime, ListEnd, ListOperation, Operation, Order, Outcome, Part, Score,
-    StringOperation, ZsetOperation,
+    Call, FieldAction, KEYSPACE_COUNT, Lifetime, ListEnd, ListOperation, Operation, Order, Outcome,
+    Part, Score, StringOperation, ZsetOperation,
 };
 use cells::Keyspace;
 
@@ -36,6 +36,8 @@ pub struct KeyEvent {
     name: &'static str,
     /// Which part of a batch it is about.
     part: Option<usize>,
+    /// The outcome says whether a condition held.
+    is_conditional: bool,
 }
 
 /// The place of a character; nothing for one that means nothing.
@@ -102,7 +104,18 @@ impl Classes {
 #[must_use]
 pub fn events_of(call: &Call) -> Vec<KeyEvent> {
     let of = |keyspace: Keyspace, key: &[u8], operation: &Operation, part| {
-        let event = |(class, name)| KeyEvent { keyspace, key: key.to_vec(), class, name, part };
+        let is_conditional = matches!(
+            operation,
+            Operation::String(StringOperation::IfEqual { .. }) | Operation::Fields(_)
+        );
+        let event = |(class, name)| KeyEvent {
+            keyspace,
+            key: key.to_vec(),
+            class,
+            name,
+            part,
+            is_conditional,
+        };
         names(operation).into_iter().map(event).collect::<Vec<_>>()
     };
     match &call.operation {
@@ -120,13 +133,13 @@ impl KeyEvent {
     /// A key's time is over.
     #[must_use]
     pub fn expired((keyspace, key): (Keyspace, Vec<u8>)) -> Self {
-        Self { keyspace, key, class: 'x', name: "expired", part: None }
+        Self { keyspace, key, class: 'x', name: "expired", part: None, is_conditional: false }
     }
 
     /// A key went to make room.
     #[must_use]
     pub fn evicted((keyspace, key): (Keyspace, Vec<u8>)) -> Self {
-        Self { keyspace, key, class: 'e', name: "evicted", part: None }
+        Self { keyspace, key, class: 'e', name: "evicted", part: None, is_conditional: false }
     }
 
     /// Whether it has happened, by what the call came to.
@@ -150,6 +163,10 @@ impl KeyEvent {
             || self.class == 't' && self.name != "xgroup-delconsumer";
         match outcome {
             Outcome::Failed(_) | Outcome::Nothing => false,
+            Outcome::Value(_) | Outcome::Integer(0) if self.is_conditional => false,
+            Outcome::Integers(each) if self.name == "hdel" => each.contains(&2),
+            Outcome::Integers(each) => each.contains(&1),
+            Outcome::Optionals(each) if self.is_conditional => each.iter().any(Option::is_some),
             Outcome::Integer(count) => !counts || *count > 0,
             Outcome::Stream(outcome) if self.name == "xtrim" => {
                 matches!(**outcome, StreamOutcome::Added { trimmed_count: 1.., .. })
@@ -168,13 +185,17 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
     let ends = |lifetime: &Lifetime| matches!(lifetime, Lifetime::Until(_));
     match operation {
         Operation::Set { lifetime, .. }
+        | Operation::String(StringOperation::IfEqual { then: Some((_, lifetime)), .. })
         | Operation::String(StringOperation::Exchange { lifetime, .. }) => {
             let mut all = one('$', "set");
             all.extend(ends(lifetime).then_some(('g', "expire")));
             all
         }
         Operation::Increment { .. } => one('$', "incrby"),
-        Operation::Delete | Operation::String(StringOperation::Take) => one('g', "del"),
+        Operation::Delete
+        | Operation::String(StringOperation::Take | StringOperation::IfEqual { .. }) => {
+            one('g', "del")
+        }
         Operation::ExpireAt { .. } | Operation::ExpireIf { .. } => one('g', "expire"),
         Operation::Persist => one('g', "persist"),
         Operation::SetAdd { .. } | Operation::SetReplace { .. } => one('s', "sadd"),
@@ -197,6 +218,9 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
             StringOperation::Resolve { .. } => one('$', "set"),
             _ => Vec::new(),
         },
+        Operation::Fields(operation) => {
+            names_on_fields(&operation.action).iter().map(|name| ('h', *name)).collect()
+        }
         Operation::Stream(operation) => {
             names_on_stream(operation).iter().map(|name| ('t', *name)).collect()
         }
@@ -235,6 +259,18 @@ const fn names_on_stream(operation: &StreamOperation) -> &'static [&'static str]
         StreamOperation::DestroyGroup(_) => &["xgroup-destroy"],
         StreamOperation::CreateConsumer(_) => &["xgroup-createconsumer"],
         StreamOperation::RemoveConsumer(_) => &["xgroup-delconsumer"],
+        _ => &[],
+    }
+}
+
+const fn names_on_fields(action: &FieldAction) -> &'static [&'static str] {
+    match action {
+        FieldAction::Expire { .. } => &["hexpire", "hdel"],
+        FieldAction::Persist | FieldAction::Touch(Lifetime::Forever) => &["hpersist"],
+        FieldAction::Touch(Lifetime::Until(at)) if at.0 == 0 => &["hdel"],
+        FieldAction::Touch(Lifetime::Until(_)) => &["hexpire"],
+        FieldAction::Set { lifetime: Lifetime::Until(_), .. } => &["hset", "hexpire"],
+        FieldAction::Set { .. } => &["hset"],
         _ => &[],
     }
 }

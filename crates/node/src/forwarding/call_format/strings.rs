@@ -7,24 +7,26 @@
 use api::{
     Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, SealedContext, Sign, StringOperation,
 };
-use codec::{DecodeError, Reader, put_slice, put_varint};
+use codec::{Coded, DecodeError, Reader, put_slice, put_varint};
 
-use super::{
-    ITEMS_MAX, put_condition, put_lifetime, read_bytes, read_condition, read_integer, read_lifetime,
-};
+use super::{ITEMS_MAX, put_coded, read_bytes, read_integer};
 
 pub(super) fn put(out: &mut Vec<u8>, operation: &StringOperation) {
     match operation {
         StringOperation::Exchange { value, lifetime, condition } => {
             out.push(0);
             put_slice(out, value);
-            put_lifetime(out, *lifetime);
-            put_condition(out, *condition);
+            lifetime.put(out);
+            condition.put(out);
         }
         StringOperation::Take => out.push(1),
+        StringOperation::IfEqual { expected, then } => {
+            put_coded(out, 13, expected);
+            then.put(out);
+        }
         StringOperation::Touch { lifetime } => {
             out.push(2);
-            put_lifetime(out, *lifetime);
+            lifetime.put(out);
         }
         StringOperation::Range { start, end } => {
             out.push(3);
@@ -73,7 +75,7 @@ pub(super) fn put(out: &mut Vec<u8>, operation: &StringOperation) {
             out.push(12);
             out.push(u8::from(value.is_some()));
             put_slice(out, value.as_deref().unwrap_or_default());
-            put_lifetime(out, *lifetime);
+            lifetime.put(out);
             put_slice(out, &context.0);
         }
     }
@@ -83,11 +85,14 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<StringOperation, DecodeErr
     Ok(match reader.byte()? {
         0 => StringOperation::Exchange {
             value: read_bytes(reader)?,
-            lifetime: read_lifetime(reader)?,
-            condition: read_condition(reader)?,
+            lifetime: Coded::read(reader)?,
+            condition: Coded::read(reader)?,
         },
         1 => StringOperation::Take,
-        2 => StringOperation::Touch { lifetime: read_lifetime(reader)? },
+        13 => {
+            StringOperation::IfEqual { expected: read_bytes(reader)?, then: Coded::read(reader)? }
+        }
+        2 => StringOperation::Touch { lifetime: Coded::read(reader)? },
         3 => StringOperation::Range { start: read_integer(reader)?, end: read_integer(reader)? },
         4 => StringOperation::Append { bytes: read_bytes(reader)? },
         5 => StringOperation::Overwrite { offset: reader.varint()?, bytes: read_bytes(reader)? },
@@ -115,7 +120,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<StringOperation, DecodeErr
             let value = read_bytes(reader)?;
             StringOperation::Resolve {
                 value: has_value.then_some(value),
-                lifetime: read_lifetime(reader)?,
+                lifetime: Coded::read(reader)?,
                 context: SealedContext(read_bytes(reader)?),
             }
         }

@@ -1,6 +1,6 @@
 //! Every call there is, through its bytes and back.
 
-use api::{
+use api::{Lifetime, SetCondition, 
     Batch, Bit, BitOverflow, BitRange, BitUnit, Bound, Check, Comparison, Counted, Field,
     FieldStep, LexBound, ListEnd, ListOperation, ListSide, Order, Part, Position, Presence,
     PushRule, ScoreRule, SealedContext, ShardOperation, Sign, StringOperation, ZsetOperation,

@@ -1,0 +1,52 @@
+//! When a value is written, and what becomes of its expiry.
+
+use causality::Millis;
+use codec::coded_enum;
+
+/// What becomes of an expiry when a value is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lifetime {
+    /// It has none afterwards.
+    Forever,
+    /// It stays as it was.
+    Keep,
+    /// It is this.
+    Until(Millis),
+}
+coded_enum!(Lifetime { 0 => Forever, 1 => Keep, 2 => Until(at) });
+
+/// When a write happens at all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SetCondition {
+    /// In any case.
+    Always,
+    /// If there is a value.
+    IfPresent,
+    /// If there is none.
+    IfAbsent,
+}
+coded_enum!(SetCondition { 0 => Always, 1 => IfPresent, 2 => IfAbsent });
+
+impl Lifetime {
+    /// Returns the expiry afterwards.
+    #[must_use]
+    pub const fn after(self, before: Option<Millis>) -> Option<Millis> {
+        match self {
+            Self::Forever => None,
+            Self::Keep => before,
+            Self::Until(at) => Some(at),
+        }
+    }
+}
+
+impl SetCondition {
+    /// Says whether the write happens.
+    #[must_use]
+    pub const fn holds(self, is_present: bool) -> bool {
+        match self {
+            Self::Always => true,
+            Self::IfPresent => is_present,
+            Self::IfAbsent => !is_present,
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The expiry of single fields of a map.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{
+    ANSWER_SIZE_MAX, CallError, FieldAction, FieldsOperation, Lifetime, NO_EXPIRY, NO_FIELD,
+    Outcome, SetCondition,
+};
+use causality::Millis;
+use cells::types::key::Kind;
+use cells::types::map::{self, Path};
+use cells::types::{Draft, TypeError};
+use cells::{KeyAddress, ReadCells};
+
+use super::keys::may_become;
+use super::{Ran, expect_kind, integer, maps};
+
+pub(super) fn run<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    FieldsOperation { fields, action }: &FieldsOperation,
+    draft: &mut Draft,
+) -> Ran {
+    expect_kind(cells, key, Kind::Map)?;
+    let now = cells.now();
+    // A field may be named twice, and a draft changes a cell once.
+    let mut changed: BTreeMap<&[u8], Option<Millis>> = BTreeMap::new();
+    let (mut numbers, mut values, mut size) = (Vec::new(), Vec::new(), 0);
+    match action {
+        FieldAction::Set { values, lifetime, condition } => {
+            return set(cells, key, (fields, values), (*lifetime, *condition), draft);
+        }
+        FieldAction::AllExpiries => return Ok(Outcome::Integers(all_expiries(cells, key)?)),
+        _ => {}
+    }
+    for field in fields {
+        let path = Path::field(field);
+        let before = match changed.get(field.as_slice()) {
+            Some(expiry) => expiry.is_none_or(|at| at > now).then_some(*expiry),
+            None => map::expiry(cells, key, &path)?,
+        };
+        let (number, after) = before.map_or((NO_FIELD, None), |before| step(action, before, now));
+        if before.is_some_and(|before| before != after) {
+            changed.insert(field, after);
+        }
+        numbers.push(number);
+        if matches!(action, FieldAction::Touch(_)) {
+            let value = map::get(cells, key, &path)?.filter(|_| before.is_some());
+            size += value.as_ref().map_or(0, Vec::len);
+            values.push(value);
+        }
+        if size > ANSWER_SIZE_MAX {
+            return Ok(Outcome::Failed(CallError::TooLarge { what: "the answer" }));
+        }
+    }
+    for (field, expiry) in changed {
+        map::expire(cells, key, &Path::field(field), expiry, draft)?;
+    }
+    Ok(if values.is_empty() { Outcome::Integers(numbers) } else { Outcome::Optionals(values) })
+}
+
+/// What is answered for a field that is there, and its expiry afterwards.
+fn step(action: &FieldAction, before: Option<Millis>, now: Millis) -> (i64, Option<Millis>) {
+    match *action {
+        FieldAction::Expire { at, presence, comparison } => {
+            match may_become(before, at, (presence, comparison)) {
+                true => (if at > now { 1 } else { 2 }, Some(at)),
+                false => (0, before),
+            }
+        }
+        FieldAction::Persist => (before.map_or(NO_EXPIRY, |_| 1), None),
+        FieldAction::Touch(lifetime) => (0, lifetime.after(before)),
+        _ => (number_of(before), before),
+    }
+}
+
+fn number_of(expiry: Option<Millis>) -> i64 {
+    expiry.map_or(NO_EXPIRY, |at| i64::try_from(at.0).unwrap_or(i64::MAX))
+}
+
+fn set<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    (fields, values): (&[Vec<u8>], &[Vec<u8>]),
+    (lifetime, condition): (Lifetime, SetCondition),
+    draft: &mut Draft,
+) -> Ran {
+    let (mut seen, mut writes) = (BTreeSet::new(), Vec::new());
+    for (field, value) in fields.iter().zip(values).rev().filter(|(field, _)| seen.insert(*field)) {
+        let path = Path::field(field);
+        let before = map::expiry(cells, key, &path)?;
+        if !condition.holds(before.is_some()) {
+            return Ok(integer(false));
+        }
+        writes.push((path, value, lifetime.after(before.flatten())));
+    }
+    for (path, value, expiry) in writes.into_iter().rev() {
+        map::set_until(cells, key, &path, (value, expiry), draft)?;
+    }
+    Ok(integer(true))
+}
+
+fn all_expiries<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Vec<i64>, TypeError> {
+    if !map::has_expiries(cells, key)? {
+        return Ok(Vec::new());
+    }
+    let fields =
+        maps::all_as_written(cells, key)?.into_iter().map(|(field, _)| Path::field(&field));
+    fields.map(|path| Ok(number_of(map::expiry(cells, key, &path)?.flatten()))).collect()
+}
