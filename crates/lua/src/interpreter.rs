@@ -13,6 +13,9 @@ use crate::{Flags, Function, Library, Problem, Run, Sha, world};
 /// Room for the deepest recursion that Lua allows; only what is used takes memory.
 const STACK_SIZE: usize = 32 * 1024 * 1024;
 
+/// How often a library may pause while it is loaded: a million instructions at least.
+const LOADING_PAUSES_MAX: u32 = 20_000;
+
 /// Compiled scripts that are kept.
 const SCRIPTS_COUNT_MAX: usize = 10_000;
 
@@ -48,6 +51,7 @@ pub(crate) enum Input {
     Compile { sha: Sha, code: Vec<u8> },
     Load { name: String, code: Vec<u8>, taken: BTreeSet<String> },
     Unload(String),
+    ForgetScripts,
     Run(Run),
     Answer(Vec<u8>),
     GoOn,
@@ -126,8 +130,9 @@ impl Interpreter {
         let taken = others.flat_map(|(_, library)| &library.functions);
         let taken = taken.map(|function| function.name.to_ascii_lowercase()).collect();
         let mut output = self.resume(Input::Load { name: name.clone(), code: code.into(), taken });
+        let mut pauses = 0..LOADING_PAUSES_MAX;
         while matches!(output, Output::Step(Step::Paused | Step::Logged { .. })) {
-            output = if is_late() {
+            output = if pauses.next().is_none() || is_late() {
                 self.resume(Input::Kill("FUNCTION LOAD timeout"))
             } else {
                 self.resume(Input::GoOn)
@@ -224,19 +229,14 @@ impl Interpreter {
         self.scripts.len()
     }
 
-    /// Starts anew without scripts; libraries are loaded again.
+    /// Forgets every compiled script.
     ///
     /// # Panics
     /// A script is running.
     pub fn forget_scripts(&mut self) {
         assert!(!self.is_running, "a script still runs");
-        if self.scripts.is_empty() {
-            return;
-        }
-        let libraries = std::mem::take(&mut self.libraries);
-        self.resume(Input::End);
-        for library in libraries.into_values() {
-            self.load(&library.code, true, || false).expect("it was loaded before");
+        if !std::mem::take(&mut self.scripts).is_empty() {
+            self.resume(Input::ForgetScripts);
         }
     }
 }

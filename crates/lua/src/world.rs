@@ -20,8 +20,13 @@ use crate::number::whole;
 use crate::replies::{self, Answer};
 use crate::{Callee, Flags, Function, Problem, Run, Sha};
 
-/// After so many instructions a script asks whether it may go on.
-const INSTRUCTIONS_COUNT: u32 = 100_000;
+/// After so many instructions a script asks whether it may go on. They are few, because one may
+/// copy a string of many megabytes.
+const INSTRUCTIONS_COUNT: u32 = 1_000;
+
+/// The same while scripts hold more memory than [`LARGE_SIZE`].
+const LARGE_INSTRUCTIONS_COUNT: u32 = 50;
+const LARGE_SIZE: usize = 2 * 1024 * 1024;
 
 /// Memory of all scripts together, while one runs: what is done for it between has no bound, so that
 /// it takes less care.
@@ -101,9 +106,12 @@ fn kill(lua: &Lua, shared: &Rc<Shared>, why: &'static str) -> mlua::Result<()> {
 
 /// Has scripts ask after so many instructions whether they may go on.
 fn watch(lua: &Lua, shared: &Rc<Shared>, count: u32) -> mlua::Result<()> {
-    let shared = Rc::clone(shared);
+    let (shared, unasked) = (Rc::clone(shared), Cell::new(0_u32));
     lua.set_global_hook(HookTriggers::new().every_nth_instruction(count), move |lua, _| {
-        if shared.killed.get().is_none() {
+        unasked.set(unasked.get().saturating_add(count));
+        let is_due = unasked.get() >= INSTRUCTIONS_COUNT || lua.used_memory() > LARGE_SIZE;
+        if is_due && shared.killed.get().is_none() {
+            unasked.set(0);
             lua.named_registry_value::<LuaFunction>(PAUSE)?.call::<bool>(())?;
         }
         match shared.killed.get() {
@@ -131,6 +139,9 @@ fn call(door: Door<'_>, lua: &Lua, shared: &Rc<Shared>, args: &MultiValue) -> ml
             lua.set_memory_limit(0)?;
             let answer = replies::read(lua, &reply, protocol);
             lua.set_memory_limit(MEMORY_MAX)?;
+            if lua.used_memory() > MEMORY_MAX {
+                return Err(mlua::Error::MemoryError("not enough memory".into()));
+            }
             answer
         }
         Input::Kill(why) => {
@@ -308,7 +319,7 @@ impl<'a> World<'a> {
         let made: Table = prelude.call(host)?;
         let script_globals: Table = made.get("scripts")?;
         lua.set_globals(script_globals.clone())?;
-        watch(lua, &shared, INSTRUCTIONS_COUNT)?;
+        watch(lua, &shared, LARGE_INSTRUCTIONS_COUNT)?;
         Ok(Self {
             lua,
             shared,
@@ -327,6 +338,10 @@ impl<'a> World<'a> {
         loop {
             let output = match input {
                 Input::Compile { sha, code } => Output::Compiled(self.compile(sha, &code)),
+                Input::ForgetScripts => {
+                    self.scripts.clear();
+                    Output::Unloaded
+                }
                 Input::Load { name, code, taken } => {
                     Output::Loaded(self.load_library(name, &code, &taken))
                 }
@@ -401,7 +416,7 @@ impl<'a> World<'a> {
     fn revive(&self) -> mlua::Result<Option<&'static str>> {
         let killed = self.shared.killed.take();
         if killed.is_some() {
-            watch(self.lua, &self.shared, INSTRUCTIONS_COUNT)?;
+            watch(self.lua, &self.shared, LARGE_INSTRUCTIONS_COUNT)?;
         }
         Ok(killed)
     }

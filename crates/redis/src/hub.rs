@@ -105,6 +105,8 @@ pub struct ClientHub {
     pub(crate) pause: Cell<Option<Pause>>,
     pub(crate) room: Room,
     pub(crate) scripts: RefCell<Scripts>,
+    /// Tells which library has a function. It runs nothing, so it can be asked while a script runs.
+    pub(crate) catalog: RefCell<Scripts>,
     /// Nearly always there is none.
     busy_until: Cell<Option<Instant>>,
     busy: RefCell<Option<(BusyScript, Instant)>>,

@@ -90,7 +90,7 @@ fn flush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         [_, _, _] => {
             return Err(Refusal::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
         }
-        _ => return Err(unknown("flush")),
+        _ => return Err(turn.subcommand_syntax()),
     }
     manage(turn, |_, records, _, writer| {
         records.clear()?;
@@ -220,7 +220,7 @@ fn restore(
         let all: Vec<String> = interpreter.libraries().keys().cloned().collect();
         all.iter().for_each(|name| _ = interpreter.unload(name));
     }
-    let loaded = codes.iter().map(|code| interpreter.load(code, is_replaced, || false));
+    let loaded = codes.iter().map(|code| interpreter.load(code, is_replaced, || records.is_late()));
     let loaded: Result<Vec<String>, _> = loaded.collect();
     // When one does not fit, none of them is kept.
     scripts.forget_libraries();

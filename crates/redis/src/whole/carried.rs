@@ -3,17 +3,19 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use api::{Batch, Call, Check, Consistency, Operation, Outcome};
+use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Check, Consistency, Operation, Outcome};
 use resp::{Protocol, Writer};
+use smallvec::SmallVec;
 
 use super::format::Parcel;
 use super::running::RunningScript;
 use crate::assembly::write_failure;
+use crate::command::Flag;
 use crate::hub::{BusyScript, ClientHub};
 use crate::refusal::Refusal;
 use crate::session::{ClientId, Session};
 use crate::users::Guard;
-use crate::{ClusterView, Now, Step, begin, finish};
+use crate::{ClusterView, Now, Step, begin, finish, table};
 
 /// What a command needs of the node that carries it out.
 pub trait World {
@@ -31,6 +33,7 @@ pub trait World {
 #[derive(Debug)]
 pub struct CarriedCommand {
     session: Session,
+    libraries: Vec<Vec<u8>>,
     checks: Vec<Check>,
     ahead: VecDeque<Vec<Vec<u8>>>,
     script: Option<RunningScript>,
@@ -59,7 +62,7 @@ impl CarriedCommand {
         session.protocol = parcel.protocol;
         let [read, write] = parcel.levels;
         session.consistency = Some(Consistency { read, write, ..Consistency::default() });
-        hub.scripts.borrow_mut().take_libraries(&parcel.libraries);
+
         let mut reply = Vec::new();
         if parcel.is_transaction {
             Writer::new(&mut reply, session.protocol).array(parcel.commands.len());
@@ -67,6 +70,7 @@ impl CarriedCommand {
         let ahead = parcel.commands.into();
         Some(Self {
             session,
+            libraries: parcel.libraries,
             checks: parcel.checks,
             ahead,
             script: None,
@@ -82,6 +86,7 @@ impl CarriedCommand {
         view: &ClusterView,
         world: &mut dyn World,
     ) -> Option<Vec<u8>> {
+        self.session.hub.scripts.borrow_mut().take_libraries(&std::mem::take(&mut self.libraries));
         if let Some(refused) = self.check(world) {
             return Some(refused);
         }
@@ -95,7 +100,13 @@ impl CarriedCommand {
                 return Some(std::mem::take(&mut self.reply));
             };
             let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+            let is_full = self.reply.len() > ANSWER_SIZE_MAX;
             let mut writer = Writer::new(&mut self.reply, self.session.protocol);
+            // Writes are still carried out: a transaction is not left half done.
+            if is_full && table::find(&args).is_ok_and(|one| one.flags.contains(&Flag::Readonly)) {
+                write_failure(&CallError::TooLarge { what: "the answer" }, &mut writer);
+                continue;
+            }
             carry_out(&mut self.session, &args, (now, view), world, &mut writer);
             if let Some(begun) = self.session.begun.take() {
                 self.script = begun.start(&mut self.session, &args, world, &mut writer);
@@ -163,8 +174,16 @@ pub(super) fn carry_out(
     loop {
         step = match step {
             Step::Calls { calls, pending } => {
-                let outcomes: Vec<Outcome> =
-                    calls.into_iter().map(|call| world.call(call)).collect();
+                let mut size = 0;
+                let make = |call: Call| {
+                    if size > ANSWER_SIZE_MAX && !call.operation.is_write() {
+                        return Outcome::Failed(CallError::TooLarge { what: "the answer" });
+                    }
+                    let outcome = world.call(call);
+                    size += outcome.size();
+                    outcome
+                };
+                let outcomes: SmallVec<[Outcome; 1]> = calls.into_iter().map(make).collect();
                 finish(pending, &outcomes, writer)
             }
             Step::Wait(blocked) => return blocked.give_up(writer),

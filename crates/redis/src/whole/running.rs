@@ -18,7 +18,7 @@ use crate::users::{Denial, Rights};
 use crate::{ClusterView, Now, table};
 
 /// After so many calls a script looks whether others should have a turn.
-const CALLS_COUNT: u32 = 64;
+const CALLS_COUNT: u32 = 4;
 
 /// Commands that write no data and are heard or kept elsewhere all the same.
 const MAY_SPREAD: [&str; 3] = ["publish", "spublish", "pfcount"];

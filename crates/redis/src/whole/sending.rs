@@ -121,9 +121,9 @@ fn send_with_text(turn: &Turn<'_, '_>, way: Way, key: Vec<u8>, mut parcel: Parce
         let mut further = None;
         match (way.by, outcomes) {
             (Named::Function, [outcome]) => {
-                let mut scripts = hub.scripts.borrow_mut();
+                let mut scripts = hub.catalog.borrow_mut();
                 scripts.follow(records::texts_of(outcome.clone()));
-                scripts.forget_libraries();
+
                 let name = String::from_utf8_lossy(&name);
                 let code = scripts.interpreter.library_of(&name).map(|found| found.code.clone());
                 parcel.libraries.push(code.ok_or(Refusal::text("ERR Function not found"))?);
