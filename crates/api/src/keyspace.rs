@@ -171,13 +171,22 @@ mod tests {
     #[test]
     fn a_consistency_takes_what_it_describes_and_nothing_wrong() {
         let mut consistency = Consistency::default();
-        for (what, value) in
-            [("READ", "quorum"), ("write", "ALL"), ("Staleness", "500"), ("order", "NEAR"), ("streams", "complete")]
-        {
+        for (what, value) in [
+            ("READ", "quorum"),
+            ("write", "ALL"),
+            ("Staleness", "500"),
+            ("order", "NEAR"),
+            ("streams", "complete"),
+        ] {
             consistency.set(what, value).unwrap();
         }
-        let expected =
-            [("read", "quorum"), ("write", "all"), ("staleness", "500"), ("order", "near"), ("streams", "complete")];
+        let expected = [
+            ("read", "quorum"),
+            ("write", "all"),
+            ("staleness", "500"),
+            ("order", "near"),
+            ("streams", "complete"),
+        ];
         let shown = consistency.describe();
         assert_eq!(shown.each_ref().map(|(what, value)| (*what, value.as_str())), expected);
         let mut other = Consistency::default();

@@ -8,6 +8,7 @@
 mod batch_format;
 mod call_format;
 mod envelope;
+mod keepalive;
 mod outcome_format;
 mod routing;
 mod shard_format;
@@ -33,9 +34,6 @@ use envelope::{Handed, Told};
 
 /// How much longer than its own timeout an owner may take to answer.
 const GRACE_MS: u64 = 500;
-
-/// How long a command may take that runs in one turn of its primary.
-const SCRIPT_MS: u64 = 24 * 3_600_000;
 
 /// After how long without an answer the next calls are handed to other owners.
 const SILENT_AFTER_MS: u64 = 50;
@@ -92,9 +90,7 @@ pub(crate) const TAKEN_BIT: u64 = 1 << 63;
 
 impl Forwarded {
     fn given_up_at(&self) -> Instant {
-        // A script may run as long as it likes; when its node is lost, that is noticed.
-        let is_whole = matches!(self.asked.call.operation, Operation::Whole { .. });
-        self.asked.deadline.plus(if is_whole { SCRIPT_MS } else { GRACE_MS })
+        self.asked.deadline.plus(GRACE_MS)
     }
 }
 

@@ -377,6 +377,7 @@ impl Node<dyn Store> {
         self.ask_what_is_known(peer, out);
         self.tell_view(peer, out);
         self.tell_terms(now, peer, out);
+        self.reconcile(now, peer, out);
         self.hints.link_up(now, peer, self.hint_patience_ms());
         self.round_to(now, peer, out);
         self.ask_newcomer(peer, out);

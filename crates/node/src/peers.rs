@@ -37,6 +37,9 @@ impl Node<dyn Store> {
             Message::Replicate { shard, request, ops } => {
                 self.take_replicated(now, from, Batch { shard, request }, &ops, out);
             }
+            Message::Transaction { parts } => {
+                parts.into_iter().for_each(|part| self.received(now, from, part.into(), out));
+            }
             Message::Relay { shard, request, targets, ops } => {
                 self.take_relay(now, from, Batch { shard, request }, (&targets, ops), out);
             }
@@ -71,6 +74,9 @@ impl Node<dyn Store> {
             }
             Message::Forward { request, bytes } => {
                 self.take_forward(now, from, request, &bytes, out);
+            }
+            Message::Forwarded { request, bytes } if bytes.is_empty() => {
+                self.wait_longer(now, request, out);
             }
             Message::Forwarded { request, bytes } => {
                 self.take_forwarded(now, (from, request), &bytes, out);
@@ -261,6 +267,11 @@ impl Node<dyn Store> {
                     self.learn_sealed(now, from, (shard.0, sealed), out);
                 }
                 let dots = groups.iter().flat_map(|group| &group.members).map(|member| member.dot);
+                if request == UNAWAITED
+                    && dots.clone().any(|dot| self.topology.is_near(dot.actor.node()))
+                {
+                    self.reconcile(now, from, out);
+                }
                 self.others_have_written(now, shard.0, dots);
                 let time = self.time(now);
                 let Some(replica) = self.replicas.get_mut(shard.0) else { return };

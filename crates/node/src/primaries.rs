@@ -26,6 +26,7 @@ mod claims;
 mod election;
 mod handing_over;
 mod messages;
+mod reconciling;
 mod routing;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -128,6 +129,8 @@ enum Purpose {
     CatchUp,
     /// To have what the primary has.
     Follow,
+    /// To have all of what a former primary has written.
+    Reconcile,
 }
 
 /// What this node is to have of a shard before it counts for its primary.
@@ -164,6 +167,7 @@ pub(crate) struct Primaries {
     tenure_end: Option<Instant>,
     next_claim: Instant,
     next_look: Instant,
+    reconciling_until: Instant,
     questions: BTreeMap<RequestId, (u16, Purpose)>,
     covering: BTreeMap<u16, Covering>,
     /// Calls that wait for a primary.

@@ -11,6 +11,7 @@ use api::{Call, CallError, Level, Outcome, SessionId};
 use causality::Instant;
 use cells::OwnedOp;
 use storage::Store;
+use wire::{Message, ShardOps};
 
 use crate::calls::Answering;
 use crate::event::{Outbox, RequestId};
@@ -68,6 +69,8 @@ struct Open {
 pub(crate) struct WholeCommands {
     /// What the command of this moment has written, by shard.
     written: BTreeMap<u16, Vec<OwnedOp>>,
+    /// About how much memory that takes.
+    written_size: usize,
     level: Option<Level>,
     open: BTreeMap<RequestId, Open>,
     last: u64,
@@ -78,6 +81,12 @@ pub(crate) struct WholeCommands {
 /// The numbers of the parts of a command have this bit; those of drivers do not.
 const PART_BIT: u64 = 1 << 61;
 
+/// What one command may write: it is held until the end. Removals may take four times as much.
+const WRITTEN_SIZE_MAX: usize = 256 << 20;
+
+/// What a command may have written for it to travel as one message.
+const MESSAGE_SIZE_MAX: usize = 16 << 20;
+
 impl Node<dyn Store> {
     /// Carries one call of a command out, here and now.
     pub fn carry_out_part(&mut self, now: Instant, call: &Call) -> Outcome {
@@ -86,6 +95,10 @@ impl Node<dyn Store> {
         };
         if !self.serves(shard) {
             return Outcome::Failed(CallError::NoOwner);
+        }
+        let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
+        if self.whole_commands.written_size > size_max && call.operation.is_write() {
+            return Outcome::Failed(CallError::TooLarge { what: "what a transaction writes" });
         }
         let fallback_nodes =
             if call.operation.is_write() { self.fallback_nodes(shard) } else { Vec::new() };
@@ -96,6 +109,7 @@ impl Node<dyn Store> {
         match self.execute(now, (shard, Place::Owned), call) {
             Ok((outcome, ops)) => {
                 if !ops.is_empty() {
+                    self.whole_commands.written_size += ops.iter().map(size_of_op).sum::<usize>();
                     self.whole_commands.level = Some(call.write);
                     self.whole_commands.written.entry(shard).or_default().extend(ops);
                 }
@@ -107,7 +121,8 @@ impl Node<dyn Store> {
 
     /// Notes that a command needs more than this turn: nobody else's calls on its keys come
     /// between. Other nodes are still answered, and get what it has written when it ends.
-    pub const fn prolong_whole(&mut self, span: Span) {
+    pub fn prolong_whole(&mut self, span: Span, out: &mut Outbox) {
+        self.keep_forwards_waiting(out);
         self.whole_commands.span = span;
     }
 
@@ -124,12 +139,14 @@ impl Node<dyn Store> {
         reply: Vec<u8>,
         out: &mut Outbox,
     ) {
-        let replies_before = out.replies.len();
+        let (replies_before, sends_before) = (out.replies.len(), out.sends.len());
         if self.is_held_up() {
             self.whole_commands.span = Span::Short;
             self.primaries.hurry();
         }
         let written = std::mem::take(&mut self.whole_commands.written);
+        let fits = std::mem::take(&mut self.whole_commands.written_size) <= MESSAGE_SIZE_MAX;
+        let is_joined = written.len() > 1 && fits;
         let level = self.whole_commands.level.take().unwrap_or(Level::One);
         let (client, outcome) = (answering.client, Outcome::Value(reply));
         if written.is_empty() {
@@ -147,6 +164,9 @@ impl Node<dyn Store> {
                 let answering = Answering { client: part, deadline, ..answering };
                 self.replicate(now, answering, (shard, level), (Outcome::Done, ops), out);
             }
+        }
+        if is_joined {
+            join_shards(sends_before, out);
         }
         self.answer_whole(replies_before, out);
         self.return_forwarded(replies_before, out);
@@ -186,4 +206,23 @@ impl Node<dyn Store> {
         let had = Requirement::new(Level::LocalQuorum, &owners);
         had.implies(&Requirement::new(level, &owners))
     }
+}
+
+fn size_of_op(op: &OwnedOp) -> usize {
+    size_of::<OwnedOp>() + op.cell.key.len() + op.cell.column.len() + op.payload_size()
+}
+
+/// Makes one message for each owner of the writes from the `first` message on, so that a primary
+/// that dies leaves all of a transaction with an owner, or none of it.
+fn join_shards(first: usize, out: &mut Outbox) {
+    let mut by_owner: BTreeMap<_, Vec<ShardOps>> = BTreeMap::new();
+    for (to, message) in out.sends.split_off(first) {
+        match message {
+            Message::Replicate { shard, request, ops } => {
+                by_owner.entry(to).or_default().push(ShardOps { shard, request, ops });
+            }
+            other => out.sends.push((to, other)),
+        }
+    }
+    out.sends.extend(by_owner.into_iter().map(|(to, parts)| (to, Message::Transaction { parts })));
 }

@@ -15,7 +15,8 @@ mod sending;
 use api::{Call, Check, Consistency, Level, Operation, Outcome};
 
 use crate::command::{Flag, Group};
-use crate::rounds::{Asker, Then, misfit};
+use crate::families::blocking::Patience;
+use crate::rounds::{Asker, Next, Then, misfit};
 use crate::turn::Turn;
 use crate::{Pending, Step, table};
 pub use carried::{CarriedCommand, World};
@@ -43,6 +44,29 @@ pub(crate) fn instead_of(step: Step, turn: &Turn<'_, '_>) -> Step {
     let Some(first) = calls.first() else { return step };
     let is_write = turn.command.flags.contains(&Flag::Write);
     send(turn, first.key.clone(), &Parcel::of(turn), is_write)
+}
+
+/// Lets the primary carry out each attempt of a command that waits for one key and writes another;
+/// nothing when it cannot.
+pub(crate) fn attempts(turn: &Turn<'_, '_>, key: &[u8], patience: &Patience) -> Option<Step> {
+    let call =
+        is_whole(turn).then(|| call_of(&turn.asker(), key.to_vec(), &Parcel::of(turn), true))?;
+    let then = after_attempt(call.clone(), patience.clone());
+    Some(Step::Calls { calls: vec![call], pending: pending(turn, then) })
+}
+
+fn after_attempt(call: Call, patience: Patience) -> Then {
+    Then::go(move |outcomes, writer| {
+        let [Outcome::Value(reply)] = outcomes else { return Err(misfit()) };
+        if !matches!(reply.as_slice(), b"*-1\r\n" | b"_\r\n") {
+            writer.raw(reply);
+            patience.pass_on((call.keyspace, call.key));
+            return Ok(Next::Answered);
+        }
+        let keys = vec![(call.keyspace, call.key.clone())];
+        let again = Next::Call(vec![call.clone()], after_attempt(call, patience.clone()));
+        Ok(patience.wait(keys, || again))
+    })
 }
 
 /// Lets the primary carry a transaction out whole; nothing when it cannot.

@@ -248,7 +248,7 @@ fn open(
     let records = Rc::new(Records::new(config, &caller));
     let security = (records.accounts.guard(), tls.clone());
     let peers = Rc::new(Peers::new(config, incarnation, Rc::clone(&inbox), security));
-    let view = view::of(config, now, &node.borrow().members(), &node.borrow().owners_for_clients());
+    let view = view::of(config, now, &node.borrow());
     let connections = Connections::claim(config);
     let clients = Rc::new_cyclic(|clients| {
         let describer = Rc::new(Describer {

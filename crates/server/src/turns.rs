@@ -410,10 +410,8 @@ impl Turns {
     fn follow_members(&self, node: &Node<Body>) {
         let version = (node.members_version(), node.primaries_version());
         if self.followed_versions.replace(version) != version {
-            let members = node.members();
-            self.peers.follow(&members);
-            let (started, owners) = (self.clients.view().started, node.owners_for_clients());
-            self.clients.set_view(view::of(&self.config, started, &members, &owners));
+            self.peers.follow(&node.members());
+            self.clients.set_view(view::of(&self.config, self.clients.view().started, node));
         }
     }
 

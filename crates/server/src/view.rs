@@ -1,14 +1,20 @@
 //! What clients are told about the cluster: members, their addresses, and who owns which slots.
 
 use causality::{Instant, NodeId};
-use node::{Liveness as Seems, MemberStatus};
+use node::{Liveness as Seems, MemberStatus, Node};
 use placement::ShardCount;
 use redis::{ClusterNode, ClusterView, Liveness, SlotRange};
 
 use crate::config::{Address, Config};
+use crate::store::Body;
 
 /// Describes the members, and who owns what.
-pub(crate) fn of(
+pub(crate) fn of(config: &Config, started: Instant, source: &Node<Body>) -> ClusterView {
+    let view = of_members(config, started, &source.members(), &source.owners_for_clients());
+    ClusterView { has_one_primary: source.has_one_primary(), ..view }
+}
+
+fn of_members(
     config: &Config,
     started: Instant,
     members: &[MemberStatus],
@@ -20,7 +26,7 @@ pub(crate) fn of(
     let (me, process) = (config.me, std::process::id());
     let mut datacenters = members.iter().filter(|member| !member.state.is_out());
     let has_one_datacenter = datacenters.all(|member| member.datacenter == config.own().datacenter);
-    let has_one_primary = config.coordination.has_primaries && ranges.len() == 1;
+
     ClusterView {
         me,
         process,
@@ -28,7 +34,7 @@ pub(crate) fn of(
         nodes,
         shard_count,
         ranges,
-        has_one_primary,
+        has_one_primary: false,
         has_one_datacenter,
     }
 }
@@ -110,7 +116,7 @@ mod tests {
 
     fn view(config: &Config, members: &[MemberStatus]) -> ClusterView {
         let owners = vec![vec![NodeId(1), NodeId(2)]; usize::from(config.shard_count)];
-        of(config, Instant(7), members, &owners)
+        of_members(config, Instant(7), members, &owners)
     }
 
     #[test]

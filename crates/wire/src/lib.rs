@@ -36,7 +36,7 @@ mod version;
 pub use frame::{Frame, FrameLimit, HEADER_SIZE, Scan, TooLong, WireError, scan};
 pub use ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 pub use link::{Batch, Decoder, Encoder};
-pub use message::{Hello, Kind, Message, Outcome, Reason, ShardHash, TEXT_SIZE_MAX};
+pub use message::{Hello, Kind, Message, Outcome, Reason, ShardHash, ShardOps, TEXT_SIZE_MAX};
 pub use news::{Contact, MintedIn, NEWS_SIZE_MAX, News, Roster, RosterHash, ShardReport, Standing};
 pub use ops::Ops;
 pub use shard::Repair;

@@ -44,7 +44,7 @@ pub enum Message {
     Forwarded {
         /// The request.
         request: RequestId,
-        /// The answer, as the surfaces write it.
+        /// The answer, as the surfaces write it; empty while the request waits for a script.
         bytes: Box<[u8]>,
     },
     /// Operations to apply: live replication, or hints.
@@ -55,6 +55,12 @@ pub enum Message {
         request: RequestId,
         /// The operations; the messages to all owners share them.
         ops: Ops,
+    },
+    /// What one transaction has written to several shards. Each part is taken and answered like a
+    /// [`Message::Replicate`]; they arrive together or not at all.
+    Transaction {
+        /// One for each shard.
+        parts: Vec<ShardOps>,
     },
     /// The answer to [`Message::Replicate`].
     Acknowledged {
@@ -305,6 +311,23 @@ pub struct Hello {
     pub proof: Proof,
 }
 
+/// The part of a [`Message::Transaction`] in one shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShardOps {
+    /// The shard.
+    pub shard: ShardId,
+    /// Names the batch.
+    pub request: RequestId,
+    /// The operations.
+    pub ops: Ops,
+}
+
+impl From<ShardOps> for Message {
+    fn from(ShardOps { shard, request, ops }: ShardOps) -> Self {
+        Self::Replicate { shard, request, ops }
+    }
+}
+
 /// The hash of one shard's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardHash {
@@ -396,6 +419,7 @@ numbered! {
         Relay = 29,
         Relayed = 30,
         Primaries = 31,
+        Transaction = 32,
     }
 }
 
@@ -408,6 +432,7 @@ impl Message {
             Self::Refused { .. } => Kind::Refused,
             Self::Gossip(_) => Kind::Gossip,
             Self::Primaries(_) => Kind::Primaries,
+            Self::Transaction { .. } => Kind::Transaction,
             Self::Forward { .. } => Kind::Forward,
             Self::Forwarded { .. } => Kind::Forwarded,
             Self::Replicate { .. } => Kind::Replicate,

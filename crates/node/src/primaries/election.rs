@@ -99,9 +99,11 @@ impl Node<dyn Store> {
             let post = posts.get(usize::from(shard));
             post.is_some_and(|post| matches!(post.role, Role::CatchingUp { .. }))
         };
-        self.primaries
-            .questions
-            .retain(|_, (shard, purpose)| *purpose == Purpose::Follow || is_open(*shard));
+        self.primaries.questions.retain(|_, (shard, purpose)| match purpose {
+            Purpose::CatchUp => is_open(*shard),
+            Purpose::Follow => true,
+            Purpose::Reconcile => now < self.primaries.reconciling_until,
+        });
     }
 
     /// Votes for a node where nobody is primary.
@@ -242,7 +244,7 @@ impl Node<dyn Store> {
         is_complete: bool,
     ) {
         let Some((shard, purpose)) = self.primaries.questions.remove(&request) else { return };
-        if purpose == Purpose::Follow || !is_complete {
+        if purpose != Purpose::CatchUp || !is_complete {
             return;
         }
         let Some(post) = self.primaries.post_mut(shard) else { return };

@@ -69,6 +69,7 @@ impl Node<dyn Store> {
                 true if self.is_held_up() => Route::Later,
                 // While shards are handed over, one by one, there is no such moment.
                 true if is_whole && !self.primaries.leads_all(now) => Route::Later,
+                true if is_whole && self.primaries.is_reconciling(now) => Route::Later,
                 true => Route::Here,
                 false => Route::Near,
             };
@@ -114,6 +115,15 @@ impl Node<dyn Store> {
             primary.into_iter().chain(others).chain(far).collect()
         };
         (0..self.topology.shard_count()).map(owners).collect()
+    }
+
+    /// Whether the same node is to be primary of all shards in this datacenter, whoever is at the
+    /// moment.
+    #[must_use]
+    pub fn has_one_primary(&self) -> bool {
+        let first = self.topology.candidates(0);
+        let mut shards = 1..self.topology.shard_count();
+        self.has_primaries() && shards.all(|shard| self.topology.candidates(shard) == first)
     }
 
     /// Whether a node has said something lately.
@@ -182,15 +192,18 @@ impl Node<dyn Store> {
 
     /// Goes on with the calls that have waited for a primary.
     pub(super) fn go_on_with_parked(&mut self, now: Instant, out: &mut Outbox) {
-        for Parked { shard, asked, since } in std::mem::take(&mut self.primaries.parked) {
-            let is_held_up = self.is_held_up();
-            if self.whole_commands.span == Span::TooLong || is_held_up && asked.deadline <= now {
+        for Parked { shard, mut asked, mut since } in std::mem::take(&mut self.primaries.parked) {
+            if self.is_held_up() {
+                // The time behind a script does not count.
+                (asked.deadline, since) = (self.deadline(now), now);
+            }
+            if self.whole_commands.span == Span::TooLong {
                 out.replies.push((asked.client, Outcome::Failed(CallError::HeldUp)));
             } else if asked.deadline <= now {
                 out.replies.push((asked.client, Outcome::Failed(CallError::NoPrimary)));
             } else if self.route(now, shard, &asked.call) != Route::Later {
                 self.dispatch(now, shard, asked, out);
-            } else if !is_held_up && since.plus(PATIENCE_MS) <= now && self.serves(shard) {
+            } else if since.plus(PATIENCE_MS) <= now && self.serves(shard) {
                 self.called_here(now, shard, (asked, Counting::Unled), out);
             } else {
                 self.primaries.parked.push(Parked { shard, asked, since });

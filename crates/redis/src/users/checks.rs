@@ -153,9 +153,10 @@ impl User {
 
     /// Whether a command of the user that waits may still take what it waits for.
     pub(crate) fn may_go_on(&self, blocked: &Blocked, database: u32) -> bool {
+        let is_write = blocked.command.flags.contains(&crate::command::Flag::Write);
         self.may_run(blocked.command)
             && self.may_use_database(database)
-            && blocked.keys().iter().all(|(_, key)| self.check_key(key, true, true).is_ok())
+            && blocked.keys().iter().all(|(_, key)| self.check_key(key, true, is_write).is_ok())
     }
 
     fn check_databases(

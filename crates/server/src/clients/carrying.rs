@@ -23,12 +23,18 @@ const SLICE_MICROS: u64 = 50_000;
 /// How often others are told of a script that holds them up.
 const TELL_MICROS: u64 = 200_000;
 
+/// A script is ended after so many times `busy-reply-threshold`, and no sooner than this. One that
+/// has written cannot be killed, and would hold up its datacenter for ever.
+const LIMIT_FACTOR: u64 = 6;
+const LIMIT_MS_MIN: u64 = 10_000;
+
 /// A command under way.
 #[derive(Debug)]
 pub(super) struct Carried {
     command: WholeCommand,
     run: CarriedCommand,
-    since: Micros,
+    /// When it began to run, once it has needed another turn.
+    since: Option<Micros>,
     /// When others were told last that it holds them up.
     told_at: Option<Micros>,
 }
@@ -95,7 +101,7 @@ impl Clients {
         for command in commands {
             match CarriedCommand::read(&command.command, (&self.hub, &guard), at) {
                 Some(run) => {
-                    let since = clock::steady();
+                    let since = None;
                     self.carrying.borrow_mut().push_back(Carried {
                         command,
                         run,
@@ -119,7 +125,8 @@ impl Clients {
         (now, at): (causality::Instant, Now),
         out: &mut Outbox,
     ) {
-        let (view, until) = (self.view(), Micros(clock::steady().0 + SLICE_MICROS));
+        let (view, begun) = (self.view(), clock::steady());
+        let until = Micros(begun.0 + SLICE_MICROS);
         while let Some(mut carried) = self.next_carried() {
             let mut here = Here { clients: self, node, now, until };
             match carried.run.go_on(at, &view, &mut here) {
@@ -131,9 +138,14 @@ impl Clients {
                 }
                 None => {
                     let steady = clock::steady();
-                    let took_ms = steady.0.saturating_sub(carried.since.0) / 1_000;
+                    let took_ms =
+                        steady.0.saturating_sub(carried.since.get_or_insert(begun).0) / 1_000;
+                    let limit_ms = self.hub.busy_after_ms().saturating_mul(LIMIT_FACTOR);
+                    if took_ms >= limit_ms.max(LIMIT_MS_MIN) {
+                        carried.run.kill("Script ended at its time limit; what it wrote stays.");
+                    }
                     let is_too_long = took_ms >= self.hub.busy_after_ms();
-                    node.prolong_whole(if is_too_long { Span::TooLong } else { Span::Long });
+                    node.prolong_whole(if is_too_long { Span::TooLong } else { Span::Long }, out);
                     let told_at = carried.told_at.map_or(0, |at| at.0);
                     if is_too_long && steady.0.saturating_sub(told_at) >= TELL_MICROS {
                         carried.told_at = Some(steady);
@@ -167,9 +179,8 @@ impl Clients {
         }
         if script.has_written() {
             return Some(Err(
-                "UNKILLABLE Sorry the script already executed write commands against \
-                             the dataset. You can either wait the script termination or kill the \
-                             server in a hard way using the SHUTDOWN NOSAVE command.",
+                "UNKILLABLE Sorry the script already executed write commands against the dataset. \
+                 It is ended after six times busy-reply-threshold, ten seconds at least.",
             ));
         }
         run.kill("Script killed by user with SCRIPT KILL...");

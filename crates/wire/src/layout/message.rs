@@ -6,10 +6,10 @@ use causality::Dots;
 use cells::Op;
 use codec::DecodeError;
 
-use super::{BodyReader, BodyWriter, Layout};
+use super::{BodyReader, BodyWriter, Layout, fields};
 use crate::ids::{RequestId, ShardId};
 use crate::link::Batch;
-use crate::message::{Kind, Message};
+use crate::message::{Kind, Message, ShardOps};
 
 macro_rules! bodies {
     (
@@ -70,7 +70,10 @@ bodies! {
     KeysWanted { shard, request, repair, patience_ms, keys, wanted }
     Relay { shard, request, targets, ops }
     Relayed { shard, request, origin, ops }
+    Transaction { parts }
 }
+
+fields!(ShardOps { shard, request, ops } at least 3);
 
 /// Writes the body of a [`Message::Replicate`] from borrowed operations.
 pub(crate) fn write_ops<'a>(

@@ -55,6 +55,10 @@ impl Generator {
             Kind::Forwarded => Message::Forwarded { request, bytes: self.bytes(300) },
             Kind::Describe => Message::Describe { request, bytes: self.bytes(300) },
             Kind::Described => Message::Described { request, bytes: self.bytes(300) },
+            Kind::Transaction => {
+                let ops: wire::Ops = (0..self.small()).map(|_| self.op()).collect();
+                Message::Transaction { parts: vec![wire::ShardOps { shard, request, ops }; 2] }
+            }
             Kind::Replicate => {
                 let ops = (0..self.small()).map(|_| self.op()).collect();
                 Message::Replicate { shard, request, ops }

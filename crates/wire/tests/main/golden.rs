@@ -117,6 +117,9 @@ fn sample(kind: Kind) -> Message {
         Kind::Forwarded => Message::Forwarded { request, bytes: Box::from(*b"nil") },
         Kind::Describe => Message::Describe { request, bytes: Box::from(*b"you?") },
         Kind::Described => Message::Described { request, bytes: Box::from(*b"{}") },
+        Kind::Transaction => Message::Transaction {
+            parts: vec![wire::ShardOps { shard, request, ops: ops().into() }],
+        },
         Kind::Replicate => Message::Replicate { shard, request, ops: ops().into() },
         Kind::Acknowledged => {
             Message::Acknowledged { shard, request, outcome: Outcome::Busy, clock: Some(clock()) }

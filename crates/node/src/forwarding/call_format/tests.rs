@@ -1,10 +1,10 @@
 //! Every call there is, through its bytes and back.
 
-use api::{Lifetime, SetCondition, 
+use api::{
     Batch, Bit, BitOverflow, BitRange, BitUnit, Bound, Check, Comparison, Counted, Field,
-    FieldStep, LexBound, ListEnd, ListOperation, ListSide, Order, Part, Position, Presence,
-    PushRule, ScoreRule, SealedContext, ShardOperation, Sign, StringOperation, ZsetOperation,
-    ZsetRange,
+    FieldStep, LexBound, Lifetime, ListEnd, ListOperation, ListSide, Order, Part, Position,
+    Presence, PushRule, ScoreRule, SealedContext, SetCondition, ShardOperation, Sign,
+    StringOperation, ZsetOperation, ZsetRange,
 };
 
 use super::*;

@@ -7,7 +7,6 @@ use cells::Keyspace;
 use resp::Writer;
 
 use super::row;
-use crate::Step;
 use crate::assembly::write_failure;
 use crate::command::{Command, GROW, WRITE};
 use crate::families::blocking::Patience;
@@ -16,6 +15,7 @@ use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Asked, Next, Then, misfit};
 use crate::turn::{Turn, counted_keys, is_word};
+use crate::{Step, whole};
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("lmpop", -4, "7.0.0", "Pop elements from a list")
@@ -135,6 +135,9 @@ pub(crate) fn start(
     (target, to): Place<'_>,
     patience: Option<Patience>,
 ) -> Result<Step, Refusal> {
+    if let Some(step) = patience.as_ref().and_then(|one| whole::attempts(turn, source, one)) {
+        return Ok(step);
+    }
     let keyspace = turn.session.database.keyspace();
     let (source, target) = (source.to_vec(), target.to_vec());
     turn.go_on(Move { keyspace, source, from, target, to, patience }.look())

@@ -208,9 +208,10 @@ fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
 
 fn write_figures(info: &StreamInfo, writer: &mut Writer<'_>) {
     write_count(info.length, field("length", writer));
-    // There is no such tree here; clients expect the fields.
-    field("radix-tree-keys", writer).integer(0);
-    field("radix-tree-nodes", writer).integer(0);
+    // There is no such tree here; clients are told about what Redis would have.
+    let blocks_count = info.length.div_ceil(super::STEP);
+    write_count(blocks_count, field("radix-tree-keys", writer));
+    write_count(blocks_count + 1, field("radix-tree-nodes", writer));
     write_id(info.last, field("last-generated-id", writer));
     write_id(info.max_deleted, field("max-deleted-entry-id", writer));
     write_count(info.added_count, field("entries-added", writer));
