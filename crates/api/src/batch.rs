@@ -24,6 +24,7 @@ pub struct Check {
     /// What [`Operation::Version`] said about it.
     pub version: i64,
 }
+codec::coded_struct!(Check { keyspace, key, version });
 
 /// One operation of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,6 +10,7 @@ use crate::joined::joined;
 /// A named set of keys with its own policies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Keyspace(pub u32);
+codec::coded_struct!(Keyspace { 0 });
 
 impl Keyspace {
     /// The cluster's own: its users, and its settings. No client's call reaches it.

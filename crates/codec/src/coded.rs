@@ -1,7 +1,7 @@
 //! Layouts that are nothing but their fields in order, stated once for both directions.
 //!
-//! Numbers are varints. Bytes, lists and maps have their length before them. An option, a boolean
-//! and the variant of an enum take one byte.
+//! Unsigned numbers are varints, signed ones 8 bytes, little-endian. Bytes, lists and maps have
+//! their length before them. An option, a boolean and the variant of an enum take one byte.
 
 use std::collections::BTreeMap;
 
@@ -83,23 +83,30 @@ macro_rules! coded_enum {
     };
 }
 
-impl Coded for u64 {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, *self);
-    }
+macro_rules! varints {
+    ($($number:ty),+) => {$(
+        impl Coded for $number {
+            #[inline]
+            fn put(&self, out: &mut Vec<u8>) {
+                put_varint(out, u64::from(*self));
+            }
 
-    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        reader.varint()
-    }
+            #[inline]
+            fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+                Self::try_from(reader.varint()?).map_err(|_| DecodeError::Number)
+            }
+        }
+    )+};
 }
+varints!(u16, u32, u64);
 
-impl Coded for u32 {
+impl Coded for i64 {
     fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, u64::from(*self));
+        out.extend_from_slice(&self.to_le_bytes());
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Self::try_from(reader.varint()?).map_err(|_| DecodeError::Number)
+        reader.array().map(Self::from_le_bytes)
     }
 }
 

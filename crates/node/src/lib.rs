@@ -9,6 +9,7 @@
 
 mod batches;
 mod calls;
+mod changes;
 mod config;
 mod contexts;
 mod coverage;

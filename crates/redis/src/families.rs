@@ -38,6 +38,7 @@ mod spread;
 mod starling;
 mod streams;
 mod strings;
+pub(crate) mod tracking;
 pub(crate) mod transactions;
 mod walks;
 pub(crate) mod zsets;

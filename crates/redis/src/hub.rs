@@ -10,6 +10,7 @@ mod events;
 mod room;
 mod settings;
 pub(crate) mod timing;
+pub(crate) mod tracking;
 mod waiters;
 
 use std::cell::{Cell, RefCell};
@@ -54,6 +55,8 @@ pub enum ClientAction {
     Close(ClientId),
     /// Let every client go on that was held up.
     Resume,
+    /// Learn from now on which keys change: a client has begun to cache.
+    FollowChanges,
 }
 
 /// How a client's waiting ends that did not get anything.
@@ -96,6 +99,7 @@ pub struct ClientHub {
     pub(crate) cursors: RefCell<Cursors>,
     pub(crate) channels: RefCell<Channels>,
     pub(crate) waiters: RefCell<Waiters>,
+    pub(crate) tracking: RefCell<tracking::Tracking>,
     pub(crate) clients: RefCell<BTreeMap<ClientId, Rc<Facts>>>,
     pub(crate) monitors: RefCell<BTreeSet<ClientId>>,
     pub(crate) commands_count: Cell<u64>,
@@ -209,6 +213,7 @@ impl ClientHub {
         self.channels.borrow_mut().leave(client);
         self.waiters.borrow_mut().leave(client);
         self.clients.borrow_mut().remove(&client);
+        self.tracking.borrow_mut().remove(client);
         self.monitors.borrow_mut().remove(&client);
     }
 
@@ -238,6 +243,7 @@ impl ClientHub {
         self.timing.borrow_mut().set_thresholds(thresholds);
         let classes = settings.get("notify-keyspace-events").and_then(Classes::parse);
         self.classes.set(classes.unwrap_or_default());
+        self.limit_tracking();
     }
 
     /// After how long a script holds others up so much that they are refused.

@@ -47,7 +47,8 @@ use resp::{Protocol, Writer};
 
 use command::{Command, Flag};
 pub use families::connection::finish_login;
-use families::{observing, pubsub, transactions};
+use families::{observing, pubsub, tracking, transactions};
+pub use hub::tracking::Origin;
 pub use hub::{
     Awaited, BusyScript, ClientAction, ClientHub, Eviction, Fed, KeyEvent, Kind, Push, Said,
     Unblocking, Wakes, events_of, fed_by,
@@ -355,8 +356,12 @@ fn take(
     let step = match pubsub::check(&turn) {
         Err(refusal) => Err(refusal),
         Ok(()) if is_queued => transactions::queue(&mut turn),
-        Ok(()) => turn.run().map(|step| whole::instead_of(step, &turn)),
+        Ok(()) => {
+            tracking::note_reads(&mut turn);
+            turn.run().map(|step| whole::instead_of(step, &turn))
+        }
     };
+    turn.session.end_exception();
     turn.session.note_settled();
     match step {
         Ok(step) => step,

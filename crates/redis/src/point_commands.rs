@@ -119,6 +119,7 @@ impl Session {
     fn is_alone(&self, is_write: bool) -> bool {
         let is_noticed = || self.hub.is_anything_awaited() || self.hub.tells_events();
         self.answers == Answers::On
+            && !self.is_caching()
             && !self.transaction.is_open()
             && !self.is_listening_only()
             && self.hub.pause.get().is_none()

@@ -1,8 +1,9 @@
 //! What one connection has settled: protocol, keyspace, levels, names.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use api::{Consistency, SessionId};
+use api::{CallOrder, Consistency, SessionId};
 use causality::Instant;
 use cells::Keyspace;
 use resp::{Protocol, Writer};
@@ -11,6 +12,7 @@ use crate::command::{Command, Flag};
 use crate::facts::Facts;
 use crate::families::connection::Login;
 use crate::families::protocol_number;
+use crate::families::tracking::Caching;
 use crate::families::transactions::Transaction;
 use crate::hub::{ClientHub, Push};
 use crate::meter::Meter;
@@ -25,6 +27,7 @@ const MAY_SPREAD: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsh
 /// Names a connection to this node; never used again while the node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId(pub u64);
+codec::coded_struct!(ClientId { 0 });
 
 /// Whether commands are answered: what `CLIENT REPLY` said last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +56,9 @@ pub struct Session {
     pub(crate) only_shard: Option<u16>,
     /// What such a command has begun to do with scripts.
     pub(crate) begun: Option<Begun>,
+    /// The keys that such a command has read, if its client caches them.
+    pub(crate) read_keys: Option<BTreeSet<Vec<u8>>>,
+    pub(crate) caching: Option<Caching>,
     /// Its reads are answered by the nearest owner.
     pub(crate) reads_near: bool,
     pub(crate) answers: Answers,
@@ -105,6 +111,8 @@ impl Session {
             is_whole: false,
             only_shard: None,
             begun: None,
+            read_keys: None,
+            caching: None,
             reads_near: false,
             answers: Answers::On,
             transaction: Transaction::default(),
@@ -147,7 +155,12 @@ impl Session {
     /// Returns how its calls are made: as it has said, else as is usual in its keyspace.
     pub(crate) fn consistency(&self) -> Consistency {
         let usual = || self.hub.usual_consistency.of(self.database.keyspace());
-        self.consistency.unwrap_or_else(usual)
+        let chosen = self.consistency.unwrap_or_else(usual);
+        match self.caching {
+            // What is cached is read where its changes are told from.
+            Some(_) => Consistency { order: CallOrder::Primary, staleness: None, ..chosen },
+            None => chosen,
+        }
     }
 
     /// Returns who measures how long the commands of the connection take.
@@ -229,6 +242,7 @@ impl Session {
         self.hub.channels.borrow_mut().leave(self.id);
         self.hub.monitors.borrow_mut().remove(&self.id);
         self.transaction.end();
+        self.stop_caching();
         self.speak_as(self.guard.nobody());
     }
 

@@ -83,7 +83,7 @@ impl<'t> Turn<'t, '_> {
             rights: self.rights.clone(),
             keyspace: self.session.database.keyspace(),
             consistency: self.session.consistency(),
-            reads_near: self.session.reads_near,
+            reads_near: self.session.reads_near && !self.session.is_caching(),
             session: self.session.at_node(),
         }
     }

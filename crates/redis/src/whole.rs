@@ -34,7 +34,10 @@ const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];
 /// about several keys, or asks again.
 pub(crate) fn instead_of(step: Step, turn: &Turn<'_, '_>) -> Step {
     let Step::Calls { calls, pending } = &step else { return step };
-    let is_one = calls.len() == 1 && pending.is_last_round();
+    // Only of a command that travels whole does the primary know whose it is.
+    let is_named = turn.session.caching.is_some_and(|caching| caching.skips_own_writes)
+        && turn.command.flags.contains(&Flag::Write);
+    let is_one = calls.len() == 1 && pending.is_last_round() && !is_named;
     let is_of_shard = |call: &Call| matches!(call.operation, Operation::OnShard { .. });
     let is_blocking = turn.command.flags.contains(&Flag::Blocking);
     let is_settling = matches!(turn.command.group, Group::Transactions | Group::Scripting);

@@ -9,6 +9,7 @@
 //! It leaves to others: who the other replicas are, when to talk to them, and levels.
 
 mod applying;
+mod changes;
 mod clearing;
 mod clears;
 mod comparing;

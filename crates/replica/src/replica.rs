@@ -14,6 +14,7 @@ use merkle::Tree;
 use storage::{Entry, Store};
 use wire::shard::Summary;
 
+use crate::changes::Changes;
 use crate::conflicts::Meetings;
 use crate::error::ReplicaError;
 use crate::format::{decode_record, decode_state, encode_state};
@@ -91,6 +92,7 @@ pub struct Replica {
     pub(crate) ranks: Ranks,
     pub(crate) held_hash: Option<HeldHash>,
     pub(crate) meetings: Meetings,
+    pub(crate) changes: Changes,
     pub(crate) scratch: Scratch,
     #[cfg(feature = "mutation")]
     pub(crate) mutation: Option<crate::mutation::Mutation>,
@@ -160,6 +162,7 @@ impl Replica {
             ranks: Ranks::default(),
             held_hash: None,
             meetings: Meetings::default(),
+            changes: Changes::default(),
             scratch: Scratch::default(),
             #[cfg(feature = "mutation")]
             mutation: None,

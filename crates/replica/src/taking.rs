@@ -277,6 +277,7 @@ impl Replica {
         store: &mut dyn Store,
         opened: &StateOpened,
     ) -> Result<(), ReplicaError> {
+        self.changes.note_any();
         for clear in &opened.clears {
             let clear = Clear {
                 keyspace: clear.cell.keyspace,

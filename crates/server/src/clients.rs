@@ -8,6 +8,7 @@ mod begun;
 mod carrying;
 mod connection;
 mod held_replies;
+mod invalidations;
 mod replies;
 mod rumours;
 mod state;
@@ -74,6 +75,7 @@ pub(crate) struct Clients {
     queue: RefCell<Vec<Rc<Client>>>,
     called: Notify,
     carrying: RefCell<Carrying>,
+    subscriptions: RefCell<invalidations::Subscriptions>,
     /// Memory for what clients send.
     inputs: RefCell<Vec<Vec<u8>>>,
     pub(crate) held_replies: HeldReplies,
@@ -119,6 +121,7 @@ impl Clients {
             queue: RefCell::default(),
             called: Notify::new(),
             carrying: RefCell::default(),
+            subscriptions: RefCell::default(),
             inputs: RefCell::default(),
             held_replies: HeldReplies::default(),
             records,
@@ -271,6 +274,10 @@ impl Clients {
                 self.connected.borrow().values().for_each(|client| client.resume());
                 None
             }
+            ClientAction::FollowChanges => {
+                self.subscribe();
+                None
+            }
             ClientAction::Feed(key) => {
                 self.feed(&key);
                 None
@@ -349,7 +356,8 @@ impl Clients {
             Some(Rumour::Busy(script, took)) => {
                 self.hub.set_busy((took.0 > 0).then_some(script), took, clock::now());
             }
-            None => {}
+            Some(Rumour::Changed(notice)) => self.take_notice(from, &notice),
+            Some(Rumour::Subscribed { .. }) | None => {}
         }
         self.deliver();
     }
@@ -357,6 +365,10 @@ impl Clients {
     /// Replaces what clients are told about the cluster.
     pub(crate) fn set_view(&self, view: ClusterView) {
         *self.view.borrow_mut() = Rc::new(view);
+        if self.hub.is_tracking() {
+            self.subscribe();
+            self.hub.invalidate_all();
+        }
     }
 
     pub(crate) fn view(&self) -> Rc<ClusterView> {

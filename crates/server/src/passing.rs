@@ -36,6 +36,7 @@ pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
             let ended = node.borrow_mut().ended(from, until);
             ended.into_iter().for_each(|key| hub.tell_event(&KeyEvent::expired(key)));
         }
+        clients.keep_subscriptions(&mut node.borrow_mut(), clock::now(), (from, until));
         from = until.max(from);
         let holding = node.borrow().holding();
         hub.set_held(holding.key_count, holding.bytes);

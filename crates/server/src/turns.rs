@@ -213,6 +213,7 @@ impl Turns {
             self.pace.set(pace);
             node.store_mut().end_flush(ended)?;
         }
+        self.clients.tell_changes(&mut node, now, None);
         let served = self.clients.held_replies.begin_turn();
         let ((mut arrivals, mut out), mut described) = (self.spare.take(), Vec::new());
         if self.may_take() {
@@ -241,6 +242,7 @@ impl Turns {
         if self.clients.is_carrying() {
             self.clients.carry(&mut node, now, Vec::new(), &mut out);
         }
+        self.clients.tell_changes(&mut node, now, None);
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().0 = arrivals;
         std::mem::take(&mut out.notices).into_iter().for_each(|notice| self.log.warn(notice));
@@ -286,6 +288,9 @@ impl Turns {
             self.follow_links(&event);
             if let Event::Called { request, .. } = &event {
                 self.clients.note_begun(*request, at);
+            }
+            if let Event::Received { from, message: Message::Describe { bytes, .. } } = &event {
+                self.clients.take_subscription(node, now, *from, bytes);
             }
             match event {
                 Event::Received {

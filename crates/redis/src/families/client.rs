@@ -9,6 +9,7 @@ use crate::Step;
 use crate::command::{Command, Flag, Group, integer};
 use crate::facts::Facts;
 use crate::families::documents::help_row;
+use crate::families::tracking;
 use crate::hub::{ClientAction, ClientHub, Kind, Pause, Unblocking};
 use crate::refusal::Refusal;
 use crate::session::{Answers, ClientId};
@@ -34,9 +35,11 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
     "A container for client connection commands",
 )
 .subcommands(&[
+    row("caching", 3, "6.0.0", "Say whether the keys of the next command are tracked")
+        .run(tracking::caching),
     row("getname", 2, "2.6.9", "Get the current connection name").run(get_name),
     row("getredir", 2, "6.0.0", "Get the connection that invalidations are sent to")
-        .run(get_redirection),
+        .run(tracking::get_redirect),
     row("id", 2, "5.0.0", "Returns the client ID for the current connection").run(id),
     row("info", 2, "6.2.0", "Returns information about the current client connection.")
         .tips(&["nondeterministic_output"])
@@ -56,9 +59,9 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
     row("setinfo", 4, "7.2.0", "Set client or connection specific info").run(set_info),
     row("setname", 3, "2.6.9", "Set the current connection name").run(set_name),
     row("tracking", -3, "6.0.0", "Enable or disable server assisted client side caching support")
-        .run(tracking),
+        .run(tracking::tracking),
     row("trackinginfo", 2, "6.2.0", "Return information about server assisted client side caching")
-        .run(tracking_info),
+        .run(tracking::info),
     row("unblock", -3, "5.0.0", "Unblock a client blocked in a blocking command")
         .flags(OPERATOR)
         .run(unblock),
@@ -147,37 +150,6 @@ fn reply(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     }
 }
 
-fn tracking(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, wish, ..] = turn.args else {
-        return Err(Refusal::Arity);
-    };
-    match () {
-        () if is_word(wish, "off") => turn.ok(),
-        () if is_word(wish, "on") => {
-            Err(Refusal::text("ERR this release of Starling has no client side caching"))
-        }
-        () => Err(Refusal::Syntax),
-    }
-}
-
-fn tracking_info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let writer = &mut *turn.writer;
-    writer.map(3);
-    writer.bulk(b"flags");
-    writer.set(1);
-    writer.bulk(b"off");
-    writer.bulk(b"redirect");
-    writer.integer(-1);
-    writer.bulk(b"prefixes");
-    writer.array(0);
-    Ok(Step::Reply)
-}
-
-fn get_redirection(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.integer(-1);
-    Ok(Step::Reply)
-}
-
 fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.session.note_settled();
     let line = line_of(&turn.session.facts, &turn.session.hub, turn.now.instant);
@@ -244,6 +216,7 @@ fn flags_of(facts: &Facts, hub: &ClientHub) -> String {
         ('P', is_listening(facts, hub)),
         ('x', facts.multi.get() >= 0),
         ('b', is_blocked),
+        ('t', hub.tracking.borrow().trackers.contains_key(&facts.id)),
     ];
     let held: String = flags.iter().filter(|(_, is)| *is).map(|(flag, _)| *flag).collect();
     if held.is_empty() { "N".to_owned() } else { held }

@@ -27,8 +27,8 @@ pub(crate) const COMMANDS: &[Command] =
         .run(debug)];
 
 /// What changes nothing that a client could see.
-const WITHOUT_EFFECT: [&str; 5] =
-    ["set-active-expire", "quicklist-packed-threshold", "jmap", "reload", "loadaof"];
+const WITHOUT_EFFECT: [&str; 6] =
+    ["set-active-expire", "quicklist-packed-threshold", "jmap", "pause-cron", "reload", "loadaof"];
 
 fn debug(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let [_, word, rest @ ..] = turn.args else {
@@ -40,11 +40,7 @@ fn debug(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         [seconds] if is_word(word, "sleep") => sleep(turn, seconds),
         keys @ [_, ..] if is_word(word, "digest-value") => digests(turn, keys),
         [kind] if is_word(word, "protocol") => protocol(turn, kind),
-        _ => {
-            let after = "'. Try DEBUG HELP.";
-            let before = "ERR unknown subcommand or wrong number of arguments for '";
-            Err(Refusal::quoting(before, word, after))
-        }
+        _ => Err(turn.subcommand_syntax()),
     }
 }
 

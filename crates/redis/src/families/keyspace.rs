@@ -408,6 +408,8 @@ fn flush(turn: &Turn<'_, '_>, keyspaces: Vec<Keyspace>) -> Result<Step, Refusal>
         [_, word] if is_word(word, "async") || is_word(word, "sync") => {}
         _ => return Err(Refusal::Syntax),
     }
+    // Shards without keys change nothing, and clients expect to be told all the same.
+    turn.session.hub.invalidate_all();
     let (asked, then) = clear(Everything::of(0..turn.view.shard_count), keyspaces);
     turn.ask(asked, then)
 }

@@ -170,6 +170,10 @@ impl Section {
                     ("connected_clients", clients.to_string()),
                     ("maxclients", maximum.to_string()),
                     ("blocked_clients", blocked.to_string()),
+                    (
+                        "tracking_clients",
+                        turn.session.hub.tracking.borrow().trackers.len().to_string(),
+                    ),
                 ]
             }
             Self::Memory => {
@@ -187,14 +191,20 @@ impl Section {
             Self::Stats => {
                 let hub = &turn.session.hub;
                 let count = |kind| hub.channels.borrow().active(kind).count().to_string();
-                vec![
+                let errors_count: u64 = hub.timing.borrow().errors.values().sum();
+                let mut facts = vec![
                     ("total_connections_received", hub.connections_count.get().to_string()),
                     ("total_commands_processed", hub.commands_count.get().to_string()),
                     ("evicted_keys", hub.room.evicted_count.get().to_string()),
                     ("pubsub_channels", count(Kind::Channel)),
                     ("pubsub_patterns", count(Kind::Pattern)),
                     ("pubsubshard_channels", count(Kind::Shard)),
-                ]
+                    ("total_error_replies", errors_count.to_string()),
+                ];
+                facts.extend(
+                    hub.tracking.borrow().counts().map(|(name, count)| (name, count.to_string())),
+                );
+                facts
             }
             // A node serves once its recovery is done, so no client ever meets it loading.
             Self::Persistence => vec![("loading", "0".to_owned())],

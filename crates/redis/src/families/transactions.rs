@@ -187,7 +187,13 @@ fn exec(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if let Some(step) = whole::transaction(turn, &queue.commands, &watched.borrow()) {
         return Ok(step);
     }
-    let planned = queue.commands.iter().map(|command| plan(turn, command)).collect();
+    let caching = turn.session.caching;
+    let planned = queue.commands.iter().map(|command| {
+        // `CLIENT CACHING` before a transaction holds for all of it.
+        turn.session.repeat_exception(caching);
+        plan(turn, command)
+    });
+    let planned = planned.collect();
     let shard_count = turn.view.shard_count;
     let run = Run::new(planned, watched.take(), shard_count, turn.asker());
     let next = run.start(turn.writer)?;

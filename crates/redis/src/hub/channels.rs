@@ -44,6 +44,10 @@ pub enum Push {
     },
     /// A command was begun, for whoever monitors.
     Command(Vec<u8>),
+    /// Keys that it may have cached have changed; without any, all may have.
+    Invalidate(Option<Vec<Vec<u8>>>),
+    /// The client to which its invalidations go has left.
+    RedirectBroken(ClientId),
 }
 
 impl Push {
@@ -65,6 +69,22 @@ impl Push {
                 writer.bulk(&said.payload);
             }
             Self::Command(line) => writer.simple(line),
+            Self::Invalidate(keys) => {
+                let head: &[&[u8]] = match writer.protocol() {
+                    resp::Protocol::Resp2 => &[b"message", b"__redis__:invalidate"],
+                    resp::Protocol::Resp3 => &[b"invalidate"],
+                };
+                writer.push(head.len() + 1);
+                head.iter().for_each(|word| writer.bulk(word));
+                let Some(keys) = keys else { return writer.null() };
+                writer.array(keys.len());
+                keys.iter().for_each(|key| writer.bulk(key));
+            }
+            Self::RedirectBroken(client) => {
+                writer.push(2);
+                writer.bulk(b"tracking-redir-broken");
+                writer.integer(client.0.cast_signed());
+            }
         }
     }
 }

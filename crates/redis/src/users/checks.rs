@@ -145,6 +145,7 @@ impl User {
         match push {
             Push::Message { pattern: Some(pattern), .. } => self.may_use(Places::Patterns, pattern),
             Push::Message { said, pattern: None } => self.may_use(Places::All, &said.channel),
+            Push::Invalidate(_) | Push::RedirectBroken(_) => true,
             Push::Command(_) => {
                 crate::table::command(b"monitor").is_some_and(|it| self.may_run(it))
             }

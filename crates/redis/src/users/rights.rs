@@ -89,6 +89,10 @@ impl User {
         self.check_operation(call.keyspace, &call.key, &call.operation)
     }
 
+    pub(crate) fn may_read(&self, keyspace: Keyspace, key: &[u8]) -> bool {
+        self.check_operation(keyspace, key, &Operation::Get).is_ok()
+    }
+
     fn check_operation(
         &self,
         keyspace: Keyspace,

@@ -1,6 +1,6 @@
 //! A command that another surface has sent whole, while it is carried out here.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Check, Consistency, Operation, Outcome};
@@ -12,10 +12,11 @@ use super::running::RunningScript;
 use crate::assembly::write_failure;
 use crate::command::Flag;
 use crate::hub::{BusyScript, ClientHub};
+use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::session::{ClientId, Session};
 use crate::users::Guard;
-use crate::{ClusterView, Now, Step, begin, finish, table};
+use crate::{ClusterView, Now, Origin, Step, begin, finish, table};
 
 /// What a command needs of the node that carries it out.
 pub trait World {
@@ -33,6 +34,7 @@ pub trait World {
 #[derive(Debug)]
 pub struct CarriedCommand {
     session: Session,
+    origin: Option<Origin>,
     libraries: Vec<Vec<u8>>,
     checks: Vec<Check>,
     ahead: VecDeque<Vec<Vec<u8>>>,
@@ -56,6 +58,7 @@ impl CarriedCommand {
         let mut session = Session::within(shared, nobody, now.instant);
         session.choose_anew(hub.next_choice());
         session.is_whole = true;
+        session.read_keys = parcel.tracks_reads.then(BTreeSet::new);
         session.only_shard = parcel.only_shard;
         session.set_user(parcel.user);
         session.database = parcel.database;
@@ -70,6 +73,7 @@ impl CarriedCommand {
         let ahead = parcel.commands.into();
         Some(Self {
             session,
+            origin: parcel.origin,
             libraries: parcel.libraries,
             checks: parcel.checks,
             ahead,
@@ -95,6 +99,7 @@ impl CarriedCommand {
                 let said = script.go_on(&mut self.session, (now, view), world)?;
                 self.reply.extend_from_slice(&said);
                 self.script = None;
+                self.track_declared_keys();
             }
             let Some(words) = self.ahead.pop_front() else {
                 return Some(std::mem::take(&mut self.reply));
@@ -136,6 +141,28 @@ impl CarriedCommand {
             return Some(reply);
         }
         None
+    }
+
+    /// Clients cache the reply of a script under the keys that they have declared.
+    fn track_declared_keys(&mut self) {
+        if let Some(read) = self.session.read_keys.as_mut().filter(|read| !read.is_empty()) {
+            let args: Vec<&[u8]> = self.command.iter().map(Vec::as_slice).collect();
+            read.extend(Keys::counted(2, &[]).of(&args).map(<[u8]>::to_vec));
+        }
+    }
+
+    /// Its client, if that caches, and the keys that were read for it since this was asked last.
+    pub fn take_reads(&mut self) -> Option<(Origin, BTreeSet<Vec<u8>>)> {
+        Some((
+            self.origin?,
+            self.session.read_keys.as_mut().map(std::mem::take).unwrap_or_default(),
+        ))
+    }
+
+    /// Says whether its client caches.
+    #[must_use]
+    pub const fn is_caching(&self) -> bool {
+        self.origin.is_some()
     }
 
     /// The script that runs, if there is one.

@@ -1,19 +1,19 @@
 //! A command on its way to the surface of another node.
 //!
 //! ```text
-//! 1 B: + 1 in RESP3, + 2 a transaction, + 4 it touches one shard | read level 1 B | write level 1 B
-//! | database | that shard, or 0 | user | count of libraries | libraries
-//! | count of checks | then for each: keyspace | key | version 8 B LE
-//! | count of commands | then for each: count of its words | words
+//! 1 B: + 1 in RESP3, + 2 a transaction, + 4 its reads are tracked | read level 1 B
+//! | write level 1 B | database | the only shard, if any | its client, if that caches | user
+//! | libraries | checks, each: keyspace, key, version | commands, each a list of words
 //! ```
 //!
-//! Numbers are varints; user, libraries, keys and words are their size, a varint, and their bytes.
+//! Everything behind the levels is laid out by [`Coded`].
 
 use api::{Check, Consistency, Level};
-use cells::Keyspace;
-use codec::{DecodeError, Reader, put_slice, put_varint};
+use codec::{Coded, DecodeError, Reader, put_slice};
 use resp::Protocol;
 
+use crate::Origin;
+use crate::families::tracking::Caching;
 use crate::session::Database;
 use crate::turn::Turn;
 
@@ -29,6 +29,9 @@ pub(super) struct Parcel {
     pub(super) levels: [Level; 2],
     pub(super) only_shard: Option<u16>,
     pub(super) is_transaction: bool,
+    /// Its client, if that caches.
+    pub(super) origin: Option<Origin>,
+    pub(super) tracks_reads: bool,
     /// Libraries of functions that it needs, where the receiver cannot look them up.
     pub(super) libraries: Vec<Vec<u8>>,
     pub(super) checks: Vec<Check>,
@@ -46,6 +49,8 @@ impl Parcel {
             levels: [read, write],
             only_shard: None,
             is_transaction: false,
+            origin: turn.session.is_caching().then_some((turn.view.me, turn.session.id)),
+            tracks_reads: turn.session.caching.is_some_and(Caching::tracks_reads),
             libraries: Vec::new(),
             checks: Vec::new(),
             commands: vec![turn.args.iter().map(|arg| arg.to_vec()).collect()],
@@ -60,25 +65,15 @@ impl Parcel {
             u8::try_from(place.unwrap_or_default()).expect("there are few levels")
         };
         let is_resp3 = u8::from(self.protocol == Protocol::Resp3);
-        let is_alone = u8::from(self.only_shard.is_some());
-        out.push(is_resp3 | u8::from(self.is_transaction) << 1 | is_alone << 2);
+        out.push(is_resp3 | u8::from(self.is_transaction) << 1 | u8::from(self.tracks_reads) << 2);
         out.extend(self.levels.iter().map(level));
-        put_varint(&mut out, u64::from(self.database.0));
-        put_varint(&mut out, u64::from(self.only_shard.unwrap_or_default()));
+        self.database.0.put(&mut out);
+        self.only_shard.put(&mut out);
+        self.origin.put(&mut out);
         put_slice(&mut out, self.user.as_bytes());
-        put_varint(&mut out, self.libraries.len() as u64);
-        self.libraries.iter().for_each(|library| put_slice(&mut out, library));
-        put_varint(&mut out, self.checks.len() as u64);
-        for check in &self.checks {
-            put_varint(&mut out, u64::from(check.keyspace.0));
-            put_slice(&mut out, &check.key);
-            out.extend_from_slice(&check.version.to_le_bytes());
-        }
-        put_varint(&mut out, self.commands.len() as u64);
-        for command in &self.commands {
-            put_varint(&mut out, command.len() as u64);
-            command.iter().for_each(|word| put_slice(&mut out, word));
-        }
+        self.libraries.put(&mut out);
+        self.checks.put(&mut out);
+        self.commands.put(&mut out);
         out
     }
 
@@ -91,44 +86,21 @@ impl Parcel {
             found.ok_or(DecodeError::Unknown("level"))
         };
         let levels = [level()?, level()?];
-        let database = Database(number(&mut reader)?);
-        let shard = number(&mut reader)?;
-        let user = String::from_utf8_lossy(reader.slice("user", usize::MAX)?).into_owned();
-        let libraries = list(&mut reader, word)?;
-        let checks = list(&mut reader, |reader| {
-            let (keyspace, key) = (Keyspace(number(reader)?), word(reader)?);
-            Ok(Check { keyspace, key, version: i64::from_le_bytes(reader.array()?) })
-        })?;
-        let commands = list(&mut reader, |reader| list(reader, word))?;
-        reader.finish()?;
-        Ok(Self {
-            user,
-            database,
+        let parcel = Self {
             protocol: if flags & 1 > 0 { Protocol::Resp3 } else { Protocol::Resp2 },
-            levels,
-            only_shard: (flags & 4 > 0).then_some(shard),
             is_transaction: flags & 2 > 0,
-            libraries,
-            checks,
-            commands,
-        })
+            tracks_reads: flags & 4 > 0,
+            levels,
+            database: Database(Coded::read(&mut reader)?),
+            only_shard: Coded::read(&mut reader)?,
+            origin: Coded::read(&mut reader)?,
+            user: String::from_utf8_lossy(reader.slice("user", usize::MAX)?).into_owned(),
+            libraries: Coded::read(&mut reader)?,
+            checks: Coded::read(&mut reader)?,
+            commands: Coded::read(&mut reader)?,
+        };
+        reader.finish().map(|()| parcel)
     }
-}
-
-fn number<T: TryFrom<u64>>(reader: &mut Reader<'_>) -> Result<T, DecodeError> {
-    T::try_from(reader.varint()?).map_err(|_| DecodeError::Unknown("number"))
-}
-
-fn word(reader: &mut Reader<'_>) -> Result<Vec<u8>, DecodeError> {
-    Ok(reader.slice("word", usize::MAX)?.to_vec())
-}
-
-fn list<T>(
-    reader: &mut Reader<'_>,
-    read: impl Fn(&mut Reader<'_>) -> Result<T, DecodeError>,
-) -> Result<Vec<T>, DecodeError> {
-    let count = reader.count("items", reader.rest().len())?;
-    (0..count).map(|_| read(reader)).collect()
 }
 
 #[cfg(test)]
@@ -145,8 +117,10 @@ mod tests {
             levels: [Level::One, Level::All],
             only_shard: Some(7),
             is_transaction: true,
+            origin: Some((causality::NodeId(2), crate::ClientId(9))),
+            tracks_reads: true,
             libraries: vec![b"#!lua name=l".to_vec()],
-            checks: vec![Check { keyspace: Keyspace(4), key: b"k".to_vec(), version: -5 }],
+            checks: vec![Check { keyspace: cells::Keyspace(4), key: b"k".to_vec(), version: -5 }],
             commands: vec![words("get k"), words("set k v")],
         };
         for _ in 0..2 {

@@ -95,6 +95,8 @@ pub fn script_operation(
         levels,
         only_shard,
         is_transaction: false,
+        origin: None,
+        tracks_reads: false,
         libraries: Vec::new(),
         checks: Vec::new(),
         commands: vec![words],

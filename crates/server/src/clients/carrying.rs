@@ -128,8 +128,14 @@ impl Clients {
         let (view, begun) = (self.view(), clock::steady());
         let until = Micros(begun.0 + SLICE_MICROS);
         while let Some(mut carried) = self.next_carried() {
-            let mut here = Here { clients: self, node, now, until };
-            match carried.run.go_on(at, &view, &mut here) {
+            if carried.run.is_caching() {
+                self.tell_changes(node, now, None);
+            }
+            let reply = carried.run.go_on(at, &view, &mut Here { clients: self, node, now, until });
+            if carried.run.is_caching() {
+                self.tell_changes(node, now, carried.run.take_reads().as_ref());
+            }
+            match reply {
                 Some(reply) => {
                     if carried.told_at.is_some() {
                         self.tell_busy(&carried.run, Millis(0));

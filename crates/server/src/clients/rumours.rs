@@ -1,5 +1,5 @@
 //! What nodes tell each other for their clients' sake: what was said on a channel, what is waited
-//! for, and that it may have come.
+//! for, that it may have come, and which keys have changed.
 //!
 //! ```text
 //! 1 | kind 1 B | keyspace 4 B LE | moment 8 B LE | size of the name 4 B LE | name | payload
@@ -10,11 +10,16 @@
 
 use causality::Millis;
 use cells::Keyspace;
+use codec::Coded;
 use redis::{Awaited, BusyScript, Fed, Kind, Said, Wakes};
 use wire::{Message, RequestId};
 
+use super::invalidations::Notice;
+
 /// The first byte of a rumour; questions that want an answer are JSON and never begin with it.
 pub(crate) const RUMOUR: u8 = 1;
+
+const SUBSCRIBED: u8 = 6;
 
 /// What is told.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +33,10 @@ pub(crate) enum Rumour {
     /// A script of the sender has run for so many milliseconds that whatever needs its keys is
     /// refused; with 0 it has ended.
     Busy(BusyScript, Millis),
+    /// Clients of the sender cache keys.
+    Subscribed { is_renewal: bool },
+    /// Keys have changed at the sender.
+    Changed(Notice),
 }
 
 impl Rumour {
@@ -39,11 +48,19 @@ impl Rumour {
 
     fn encode(&self) -> Vec<u8> {
         let none: &[u8] = &[];
+        let coded;
         let (kind, keyspace, moment, name, payload) = match self {
             Self::Said(Said { kind: Kind::Shard, channel, payload }) => {
                 (1, 0, 0, channel, payload.as_slice())
             }
             Self::Said(Said { channel, payload, .. }) => (0, 0, 0, channel, payload.as_slice()),
+            Self::Subscribed { is_renewal } => {
+                (SUBSCRIBED, 0, u64::from(*is_renewal), &Vec::new(), none)
+            }
+            Self::Changed(notice) => {
+                coded = notice.to_bytes();
+                (7, 0, 0, &coded, none)
+            }
             Self::Awaited((keyspace, key), since) => (2, keyspace.0, since.0, key, none),
             Self::Fed(((keyspace, key), Wakes::First)) => (3, keyspace.0, 0, key, none),
             Self::Fed(((keyspace, key), _)) => (5, keyspace.0, 0, key, none),
@@ -59,6 +76,12 @@ impl Rumour {
         out.extend_from_slice(name);
         out.extend_from_slice(payload);
         out
+    }
+
+    /// Says whether bytes renew a subscription; nothing when they are about something else.
+    pub(crate) fn subscription(bytes: &[u8]) -> Option<bool> {
+        let read = bytes.starts_with(&[RUMOUR, SUBSCRIBED]).then(|| Self::decode(bytes))??;
+        Some(read == Self::Subscribed { is_renewal: true })
     }
 
     /// Reads a rumour.
@@ -82,6 +105,8 @@ impl Rumour {
                 let script = BusyScript { name, command: payload, is_function };
                 Some(Self::Busy(script, Millis(u64::from_le_bytes(*moment))))
             }
+            SUBSCRIBED => Some(Self::Subscribed { is_renewal: u64::from_le_bytes(*moment) > 0 }),
+            7 => Notice::from_bytes(&name).ok().map(Self::Changed),
             _ => None,
         }
     }

@@ -184,6 +184,7 @@ impl State {
     ) -> Option<(Pending, Vec<Call>)> {
         let is_alone = clients.held_replies.is_open()
             && self.replies.is_settled()
+            && !self.session.is_caching()
             && pending.is_last_round()
             && !clients.hub.is_anything_awaited()
             && !clients.hub.tells_events();

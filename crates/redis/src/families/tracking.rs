@@ -1,0 +1,238 @@
+//! `CLIENT TRACKING` and its relatives, and what a connection that caches does with its commands.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use crate::Step;
+use crate::command::{Flag, Group};
+use crate::hub::ClientAction;
+use crate::hub::tracking::{Mode, Options, Tracker};
+use crate::refusal::Refusal;
+use crate::session::{ClientId, Session};
+use crate::turn::{Turn, is_word, parse_integer};
+
+/// What a connection that caches keeps at hand.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caching {
+    mode: Mode,
+    pub(crate) skips_own_writes: bool,
+    /// `CLIENT CACHING` came right before.
+    is_excepted: bool,
+}
+
+impl Caching {
+    /// Whether what the present command reads is tracked.
+    pub(crate) const fn tracks_reads(self) -> bool {
+        match self.mode {
+            Mode::Reads => true,
+            Mode::OptIn => self.is_excepted,
+            Mode::OptOut => !self.is_excepted,
+            Mode::Broadcast => false,
+        }
+    }
+}
+
+impl Session {
+    /// Says whether the connection caches what it reads.
+    #[must_use]
+    pub const fn is_caching(&self) -> bool {
+        self.caching.is_some()
+    }
+
+    pub(crate) fn stop_caching(&mut self) {
+        self.caching = None;
+        self.hub.tracking.borrow_mut().remove(self.id);
+    }
+
+    pub(crate) const fn repeat_exception(&mut self, earlier: Option<Caching>) {
+        if let (Some(caching), Some(earlier)) = (&mut self.caching, earlier) {
+            caching.is_excepted |= earlier.is_excepted;
+        }
+    }
+
+    /// Ends what `CLIENT CACHING` has said, after the next command or transaction.
+    pub(crate) fn end_exception(&mut self) {
+        if let Some(caching) = &mut self.caching {
+            let is_client =
+                self.facts.command.get().is_some_and(|one| one.container == Some("client"));
+            caching.is_excepted &= is_client || self.transaction.is_open();
+        }
+    }
+}
+
+/// Tracks the keys of a command that reads, before it does.
+pub(crate) fn note_reads(turn: &mut Turn<'_, '_>) {
+    let session = &mut *turn.session;
+    let is_tracked =
+        session.read_keys.is_some() || session.caching.is_some_and(Caching::tracks_reads);
+    // Scripts are tracked by the commands that they call.
+    if is_tracked
+        && turn.command.flags.contains(&Flag::Readonly)
+        && turn.command.group != Group::Scripting
+    {
+        let keys = turn.command.key_specs().flat_map(|keys| keys.of(turn.args));
+        match &mut session.read_keys {
+            Some(read) => read.extend(keys.map(<[u8]>::to_vec)),
+            None => keys.for_each(|key| session.hub.track(session.id, key)),
+        }
+    }
+}
+
+pub(super) fn tracking(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let (mut options, prefixes) = parse_options(turn)?;
+    if is_word(turn.args[2], "off") {
+        turn.session.stop_caching();
+        return turn.ok();
+    }
+    if !is_word(turn.args[2], "on") {
+        return Err(Refusal::Syntax);
+    }
+    if !prefixes.is_empty() && options.mode != Mode::Broadcast {
+        return Err(Refusal::text("ERR PREFIX option requires BCAST mode to be enabled"));
+    }
+    if let Some(before) = options_of(turn.session) {
+        check_switch(before.mode, options.mode)?;
+        options.prefixes = before.prefixes;
+    }
+    add_prefixes(&mut options.prefixes, &prefixes)?;
+    if options.mode == Mode::Broadcast && prefixes.is_empty() {
+        options.prefixes = BTreeSet::from([Vec::new()]);
+    }
+    let (Options { mode, skips_own_writes, .. }, session) = (&options, &mut *turn.session);
+    session.caching =
+        Some(Caching { mode: *mode, skips_own_writes: *skips_own_writes, is_excepted: false });
+    if !session.hub.is_tracking() {
+        session.hub.add_action(ClientAction::FollowChanges);
+    }
+    let (facts, guard) = (Rc::clone(&session.facts), Rc::clone(&session.guard));
+    session.hub.tracking.borrow_mut().insert(session.id, Tracker { options, facts, guard });
+    turn.ok()
+}
+
+fn options_of(session: &Session) -> Option<Options> {
+    Some(session.hub.tracking.borrow().trackers.get(&session.id)?.options.clone())
+}
+
+fn parse_options<'t>(turn: &Turn<'t, '_>) -> Result<(Options, Vec<&'t [u8]>), Refusal> {
+    let (mut options, mut prefixes) = (Options::default(), Vec::new());
+    let mut words = turn.args[3..].iter();
+    while let Some(word) = words.next() {
+        let before = options.mode;
+        match word.to_ascii_lowercase().as_slice() {
+            b"bcast" => options.mode = Mode::Broadcast,
+            b"optin" => options.mode = Mode::OptIn,
+            b"optout" => options.mode = Mode::OptOut,
+            b"noloop" => options.skips_own_writes = true,
+            b"prefix" => prefixes.push(*words.next().ok_or(Refusal::Syntax)?),
+            b"redirect" => {
+                let id =
+                    ClientId(parse_integer(words.next().ok_or(Refusal::Syntax)?)?.cast_unsigned());
+                if options.redirect.replace(id).is_some() {
+                    let text = "ERR A client can only redirect to a single other client";
+                    return Err(Refusal::text(text));
+                }
+                if !turn.session.hub.clients.borrow().contains_key(&id) {
+                    let text = "ERR The client ID you want redirect to does not exist";
+                    return Err(Refusal::text(text));
+                }
+            }
+            _ => return Err(Refusal::Syntax),
+        }
+        if before != Mode::Reads && before != options.mode {
+            return Err(Refusal::text(match [before, options.mode].contains(&Mode::Broadcast) {
+                true => "ERR OPTIN and OPTOUT are not compatible with BCAST",
+                false => "ERR You can't use both OPTIN and OPTOUT",
+            }));
+        }
+    }
+    Ok((options, prefixes))
+}
+
+fn check_switch(before: Mode, after: Mode) -> Result<(), Refusal> {
+    let what = match (before, after) {
+        (Mode::OptIn, Mode::OptOut) | (Mode::OptOut, Mode::OptIn) => "OPTIN/OPTOUT mode",
+        (Mode::Broadcast, _) | (_, Mode::Broadcast) if before != after => "BCAST mode on/off",
+        _ => return Ok(()),
+    };
+    Err(Refusal::owned(format!(
+        "ERR You can't switch {what} before disabling tracking for this client, and then \
+         re-enabling it with a different mode."
+    )))
+}
+
+/// Adds prefixes, of which none may begin with another.
+fn add_prefixes(held: &mut BTreeSet<Vec<u8>>, new: &[&[u8]]) -> Result<(), Refusal> {
+    for (at, prefix) in new.iter().map(|prefix| prefix.to_vec()).enumerate().rev() {
+        let below =
+            held.range::<Vec<u8>, _>(..=&prefix).next_back().filter(|one| prefix.starts_with(one));
+        let above =
+            held.range::<Vec<u8>, _>(&prefix..).next().filter(|one| one.starts_with(&prefix));
+        if let Some(other) = below.or(above) {
+            let is_new = new[at + 1..].contains(&other.as_slice());
+            let which = if is_new { "another provided" } else { "an existing" };
+            let (prefix, other) = (prefix.escape_ascii(), other.escape_ascii());
+            return Err(Refusal::owned(format!(
+                "ERR Prefix '{prefix}' overlaps with {which} prefix '{other}'. Prefixes for a \
+                 single client must not overlap."
+            )));
+        }
+        held.insert(prefix);
+    }
+    Ok(())
+}
+
+pub(super) fn caching(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let caching = turn.session.caching.as_mut().ok_or(Refusal::text(
+        "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or \
+         OPTOUT mode enabled",
+    ))?;
+    let (mode, word, name) = match turn.args[2] {
+        word if is_word(word, "yes") => (Mode::OptIn, "YES", "OPTIN"),
+        word if is_word(word, "no") => (Mode::OptOut, "NO", "OPTOUT"),
+        _ => return Err(Refusal::Syntax),
+    };
+    if caching.mode != mode {
+        return Err(Refusal::owned(format!(
+            "ERR CLIENT CACHING {word} is only valid when tracking is enabled in {name} mode."
+        )));
+    }
+    caching.is_excepted = true;
+    turn.ok()
+}
+
+pub(super) fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let (session, writer) = (&*turn.session, &mut *turn.writer);
+    let Options { mode, redirect, prefixes, skips_own_writes } =
+        options_of(session).unwrap_or_default();
+    let is_excepted = session.caching.is_some_and(|caching| caching.is_excepted);
+    let is_gone = |client| !session.hub.clients.borrow().contains_key(&client);
+    let flags = [
+        (if session.is_caching() { "on" } else { "off" }, true),
+        ("bcast", mode == Mode::Broadcast),
+        ("optin", mode == Mode::OptIn),
+        ("optout", mode == Mode::OptOut),
+        (if mode == Mode::OptIn { "caching-yes" } else { "caching-no" }, is_excepted),
+        ("noloop", skips_own_writes),
+        ("broken_redirect", redirect.is_some_and(is_gone)),
+    ];
+    let flags = flags.iter().filter(|(_, is_set)| *is_set);
+    writer.map(3);
+    writer.bulk(b"flags");
+    writer.set(flags.clone().count());
+    flags.for_each(|(name, _)| writer.bulk(name.as_bytes()));
+    writer.bulk(b"redirect");
+    writer.integer(redirect_of(session));
+    writer.bulk(b"prefixes");
+    writer.array(prefixes.len());
+    prefixes.iter().for_each(|prefix| writer.bulk(prefix));
+    Ok(Step::Reply)
+}
+
+pub(super) fn get_redirect(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    turn.writer.integer(redirect_of(turn.session));
+    Ok(Step::Reply)
+}
+
+fn redirect_of(session: &Session) -> i64 {
+    options_of(session).map_or(-1, |options| options.redirect.map_or(0, |id| id.0.cast_signed()))
+}

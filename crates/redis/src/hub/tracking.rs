@@ -1,0 +1,180 @@
+//! Client-side caching: which clients of this node may have cached which keys.
+//!
+//! A key is tracked before it is read, and a client is told behind the replies that are open. So a
+//! client may be told too often, and never too seldom. As in Redis, databases are not told apart.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use causality::NodeId;
+use cells::Keyspace;
+
+use super::{ClientAction, ClientHub, Kind, Push};
+use crate::facts::Facts;
+use crate::session::ClientId;
+use crate::users::Guard;
+
+/// A client of any node.
+pub type Origin = (NodeId, ClientId);
+
+/// Which keys a client is told about.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Those that it has read.
+    #[default]
+    Reads,
+    /// Those that it has read right after `CLIENT CACHING YES`.
+    OptIn,
+    /// Those that it has read, but for right after `CLIENT CACHING NO`.
+    OptOut,
+    /// All with one of its prefixes.
+    Broadcast,
+}
+
+/// What `CLIENT TRACKING ON` has said.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Options {
+    pub(crate) mode: Mode,
+    pub(crate) redirect: Option<ClientId>,
+    pub(crate) prefixes: BTreeSet<Vec<u8>>,
+    pub(crate) skips_own_writes: bool,
+}
+
+/// A client that caches.
+#[derive(Debug)]
+pub(crate) struct Tracker {
+    pub(crate) options: Options,
+    pub(crate) facts: Rc<Facts>,
+    pub(crate) guard: Rc<Guard>,
+}
+
+/// The clients that cache, and their keys. Clients that have left go with the keys.
+#[derive(Debug, Default)]
+pub(crate) struct Tracking {
+    pub(crate) trackers: BTreeMap<ClientId, Tracker>,
+    /// Those in the mode `Broadcast`.
+    broadcast: BTreeSet<ClientId>,
+    keys: BTreeMap<Vec<u8>, BTreeSet<ClientId>>,
+}
+
+impl Tracking {
+    pub(crate) fn insert(&mut self, client: ClientId, tracker: Tracker) {
+        self.broadcast.extend((tracker.options.mode == Mode::Broadcast).then_some(client));
+        self.trackers.insert(client, tracker);
+    }
+
+    pub(crate) fn remove(&mut self, client: ClientId) {
+        self.broadcast.remove(&client);
+        if self.trackers.remove(&client).is_some() && self.trackers.is_empty() {
+            self.keys.clear();
+        }
+    }
+
+    /// What `INFO` tells.
+    pub(crate) fn counts(&self) -> [(&'static str, usize); 3] {
+        let prefixes = self.trackers.values().flat_map(|tracker| &tracker.options.prefixes);
+        [
+            ("tracking_total_keys", self.keys.len()),
+            ("tracking_total_items", self.keys.values().map(BTreeSet::len).sum()),
+            ("tracking_total_prefixes", prefixes.collect::<BTreeSet<_>>().len()),
+        ]
+    }
+
+    /// Forgets a key; returns the clients that may have cached it.
+    fn take(&mut self, key: &[u8]) -> impl Iterator<Item = &Tracker> + use<'_> {
+        let clients = self.keys.remove(key).into_iter().flatten();
+        clients
+            .filter(|one| !self.broadcast.contains(one))
+            .filter_map(|one| self.trackers.get(&one))
+    }
+}
+
+impl ClientHub {
+    /// Says whether any client of this node caches.
+    pub fn is_tracking(&self) -> bool {
+        !self.tracking.borrow().trackers.is_empty()
+    }
+
+    /// Notes that a client may cache a key.
+    pub fn track(&self, client: ClientId, key: &[u8]) {
+        let mut tracking = self.tracking.borrow_mut();
+        let Tracking { trackers, keys, .. } = &mut *tracking;
+        if trackers.contains_key(&client) {
+            let clients = keys.entry(key.to_vec()).or_default();
+            if clients.insert(client) && clients.len() > 2 * trackers.len() {
+                clients.retain(|client| trackers.contains_key(client));
+            }
+        }
+        drop(tracking);
+        self.limit_tracking();
+    }
+
+    /// Tells clients that keys have changed, perhaps by one of them. The empty key stands for any.
+    pub fn invalidate(&self, keys: &[(Keyspace, Vec<u8>)], writer: Option<ClientId>) {
+        if keys.iter().any(|(_, key)| key.is_empty()) {
+            return self.invalidate_all();
+        }
+        let mut tracking = self.tracking.borrow_mut();
+        let is_told =
+            |one: &&Tracker| !one.options.skips_own_writes || Some(one.facts.id) != writer;
+        for (_, key) in keys {
+            tracking
+                .take(key)
+                .filter(is_told)
+                .for_each(|one| self.tell(one, Some(vec![key.clone()])));
+        }
+        let trackers = tracking.broadcast.iter().filter_map(|client| tracking.trackers.get(client));
+        for tracker in trackers.filter(is_told) {
+            let user =
+                tracker.facts.user.borrow().as_ref().and_then(|name| tracker.guard.active(name));
+            let Some(user) = user else { continue };
+            let mut by_prefix: BTreeMap<_, BTreeSet<Vec<u8>>> = BTreeMap::new();
+            for (keyspace, key) in keys {
+                // Prefixes do not overlap, so only the nearest one can fit.
+                let nearest = tracker.options.prefixes.range::<Vec<u8>, _>(..=key).next_back();
+                if nearest.is_some_and(|one| key.starts_with(one)) && user.may_read(*keyspace, key)
+                {
+                    by_prefix.entry(nearest).or_default().insert(key.clone());
+                }
+            }
+            by_prefix.into_values().for_each(|keys| self.tell(tracker, Some(Vec::from_iter(keys))));
+        }
+    }
+
+    /// Tells clients to drop everything that they have cached.
+    pub fn invalidate_all(&self) {
+        let mut tracking = self.tracking.borrow_mut();
+        let mut clients = tracking.broadcast.clone();
+        clients.extend(std::mem::take(&mut tracking.keys).into_values().flatten());
+        let trackers = clients.iter().filter_map(|client| tracking.trackers.get(client));
+        trackers.for_each(|tracker| self.tell(tracker, None));
+    }
+
+    /// Invalidates keys until no more are tracked than `tracking-table-max-keys`.
+    pub(super) fn limit_tracking(&self) {
+        let mut tracking = self.tracking.borrow_mut();
+        let count_max = self.settings.borrow().number("tracking-table-max-keys").unsigned_abs();
+        while count_max > 0
+            && tracking.keys.len() as u64 > count_max
+            && let Some(key) = tracking.keys.keys().next().cloned()
+        {
+            tracking.take(&key).for_each(|tracker| self.tell(tracker, Some(vec![key.clone()])));
+        }
+    }
+
+    fn tell(&self, tracker: &Tracker, keys: Option<Vec<Vec<u8>>>) {
+        let (own, clients) = (tracker.facts.id, self.clients.borrow());
+        let to = tracker.options.redirect.unwrap_or(own);
+        let is_listening = || self.channels.borrow().count(to, &[Kind::Channel, Kind::Pattern]) > 0;
+        // RESP2 has no way to tell a client that does not listen.
+        match clients.get(&to) {
+            Some(facts) if facts.protocol.get() == 3 || is_listening() => {
+                self.add_action(ClientAction::Push(to, Push::Invalidate(keys)));
+            }
+            None if tracker.facts.protocol.get() == 3 => {
+                self.add_action(ClientAction::Push(own, Push::RedirectBroken(to)));
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Which keys have changed since somebody asked last: what client-side caching is told.
+//!
+//! Nothing is noted unless somebody asks. The empty key stands for any key.
+
+use causality::Millis;
+use cells::{CellAddress, Family, Keyspace};
+use storage::Store;
+
+use crate::replica::Replica;
+
+/// Beyond so many keys at once, any key counts as changed.
+const KEYS_COUNT_MAX: usize = 16_384;
+
+const ANY_KEY: (Keyspace, Vec<u8>) = (Keyspace::OWN, Vec::new());
+
+/// The keys that have changed, while they are noted.
+#[derive(Debug, Default)]
+pub(crate) struct Changes(Option<Vec<(Keyspace, Vec<u8>)>>);
+
+impl Changes {
+    #[inline]
+    pub(crate) fn note(&mut self, cell: CellAddress<'_>) {
+        let Some(keys) = &mut self.0 else { return };
+        let (keyspace, key) = (cell.key.keyspace, cell.key.key);
+        let is_noted = keys.last().is_some_and(|last| last.0 == keyspace && last.1 == key);
+        if keys.len() == KEYS_COUNT_MAX {
+            self.note_any();
+        } else if !is_noted
+            && keyspace != Keyspace::OWN
+            && cell.family() != Some(Family::StreamMark)
+        {
+            keys.push((keyspace, key.to_vec()));
+        }
+    }
+
+    pub(crate) fn note_any(&mut self) {
+        self.0.iter_mut().for_each(|keys| *keys = vec![ANY_KEY]);
+    }
+}
+
+impl Replica {
+    /// Returns the keys that have changed since the last call, and notes them from now on.
+    pub fn take_changes(&mut self) -> Vec<(Keyspace, Vec<u8>)> {
+        self.changes.0.replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Notes changes no more.
+    pub fn ignore_changes(&mut self) {
+        self.changes.0 = None;
+    }
+
+    /// Notes the keys of which something has expired after one moment and until another.
+    pub fn note_expired(&mut self, store: &mut dyn Store, from: Millis, until: Millis) {
+        match self.endings(store, (Some(from), until), KEYS_COUNT_MAX) {
+            Ok(endings) if endings.len() < KEYS_COUNT_MAX => {
+                for ending in endings {
+                    self.changes.note(CellAddress::new(ending.keyspace, &ending.key, &[]));
+                }
+            }
+            _ => self.changes.note_any(),
+        }
+    }
+}

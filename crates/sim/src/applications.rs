@@ -1,0 +1,204 @@
+//! Applications written for one Redis: clients that send its commands through the production
+//! surface. They use ids, locks, a queue with blocking pops, `WATCH`, transactions, scripts and a
+//! stream, each job at a node drawn at random. What they rely on is in [`promises`].
+
+mod jobs;
+mod promises;
+
+use std::collections::BTreeMap;
+
+use api::Outcome;
+use fastrand::Rng;
+use node::{Event, RequestId};
+use redis::{Blocked, ClientId, Pending, Session, Step};
+use resp::{ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer};
+
+use crate::check::Checking;
+use crate::surface;
+use crate::world::World;
+use jobs::Job;
+use promises::Promises;
+
+/// The requests and sessions of applications have this bit.
+pub(crate) const APPLICATION_BIT: u64 = 1 << 60;
+
+const CHECKER: &str = "applications are right";
+
+/// How often a blocked command looks again before its time is over.
+const LOOKS_COUNT: u32 = 3;
+
+/// How often each reader may read in the end, to get what it has not seen.
+const LAST_READS_COUNT: u32 = 50;
+
+/// The clients, and what they have been told.
+#[derive(Default)]
+pub(crate) struct Applications {
+    connections: BTreeMap<u32, Connection>,
+    promises: Promises,
+    last: u64,
+}
+
+/// One job under way.
+struct Connection {
+    at: usize,
+    session: Session,
+    job: Job,
+    commands: Vec<String>,
+    replies: Vec<Reply>,
+    output: Vec<u8>,
+    /// The present command waits for calls, or is blocked.
+    pending: Option<Pending>,
+    outcomes: BTreeMap<RequestId, Option<Outcome>>,
+    blocked: Option<Blocked>,
+    looks_count: u32,
+}
+
+impl Applications {
+    /// Ends the connections to a process that is gone.
+    pub(crate) fn disconnect(&mut self, at: usize) {
+        self.connections.retain(|_, connection| connection.at != at);
+    }
+
+    /// How many jobs were answered without an error, and how many were begun.
+    pub(crate) const fn counts(&self) -> (usize, usize) {
+        (self.promises.done_count, self.promises.begun_count)
+    }
+
+    pub(crate) fn is_asked(&self) -> bool {
+        self.connections.values().any(|connection| connection.pending.is_some())
+    }
+}
+
+impl World<'_> {
+    /// A client begins a job at a node, or looks again if it is blocked.
+    pub(crate) fn run_application(&mut self, client: u32, at: usize, rng: &mut Rng) {
+        let Some(connection) = self.applications.connections.get_mut(&client) else {
+            let job = Job::draw(rng, self.applications.promises.begun_count, self.setup);
+            return self.begin_job(client, at, job);
+        };
+        if let Some(blocked) = connection.blocked.take() {
+            connection.looks_count += 1;
+            self.go_on(client, Some(blocked.retry()));
+        }
+    }
+
+    /// Takes the outcome of a call of an application.
+    pub(crate) fn answer_application(&mut self, request: RequestId, outcome: Outcome) {
+        let mut connections = self.applications.connections.iter_mut();
+        let found = connections.find(|(_, connection)| connection.outcomes.contains_key(&request));
+        let Some((&client, connection)) = found else { return };
+        connection.outcomes.insert(request, Some(outcome));
+        if let Some(outcomes) = connection.outcomes.values().cloned().collect::<Option<Vec<_>>>() {
+            connection.outcomes.clear();
+            let pending = connection.pending.take().expect("it has made these calls");
+            let mut writer = Writer::new(&mut connection.output, Protocol::Resp2);
+            let step = redis::finish(pending, &outcomes, &mut writer);
+            self.go_on(client, Some(step));
+        }
+    }
+
+    /// Lets readers read what is left, and checks that nothing is missing then.
+    pub(crate) fn end_applications(&mut self) -> Checking {
+        self.applications.connections.clear();
+        self.applications.promises.is_over = true;
+        let machines = 0..self.machines.len();
+        let members: Vec<usize> = machines.filter(|at| self.is_member(*at)).collect();
+        for at in members.into_iter().cycle().take(LAST_READS_COUNT as usize) {
+            let left = self.applications.promises.left(self.setup);
+            if left.is_empty() || self.violation.is_some() {
+                return Ok(());
+            }
+            for (client, job, _) in left {
+                if !self.applications.connections.contains_key(&client) {
+                    self.begin_job(client, at, job);
+                }
+            }
+            self.run_for(500).map_err(|text| self.violation(CHECKER, text))?;
+        }
+        let left = self.applications.promises.left(self.setup).pop();
+        left.map_or(Ok(()), |(_, _, text)| Err(self.violation(CHECKER, text)))
+    }
+
+    fn begin_job(&mut self, client: u32, at: usize, job: Job) {
+        let Applications { connections, promises, last } = &mut self.applications;
+        *last += 1;
+        promises.begun_count += 1;
+        let (id, clock) = (ClientId(APPLICATION_BIT | *last), self.machines[at].clock.runs(self.now));
+        let connection = Connection {
+            at,
+            session: Session::new(id, String::new(), String::new(), clock),
+            job,
+            commands: job.commands(client, promises),
+            replies: Vec::new(),
+            output: Vec::new(),
+            pending: None,
+            outcomes: BTreeMap::new(),
+            blocked: None,
+            looks_count: 0,
+        };
+        connections.insert(client, connection);
+        self.go_on(client, None);
+    }
+
+    /// Follows a step of a client's command, or begins its next one, until it has to wait.
+    fn go_on(&mut self, client: u32, mut step: Option<Step>) {
+        while let Some(one) = self.applications.connections.get_mut(&client) {
+            let (at, mut writer) = (one.at, Writer::new(&mut one.output, Protocol::Resp2));
+            match step.take() {
+                None => {
+                    let Some(line) = one.commands.get(one.replies.len()) else { break };
+                    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+                    let machine = &self.machines[at];
+                    let Some(node) = &machine.process else { break };
+                    let (now, view) = surface::seen_by((machine.id, node), machine.clock.runs(self.now), self.setup);
+                    step = Some(redis::begin(&mut one.session, &args, now, &view, &mut writer));
+                }
+                Some(Step::Calls { calls, pending }) => {
+                    let requests = (self.applications.last + 1..).map(|n| RequestId(APPLICATION_BIT | n));
+                    self.applications.last += calls.len() as u64;
+                    one.outcomes = requests.clone().take(calls.len()).map(|id| (id, None)).collect();
+                    one.pending = Some(pending);
+                    for (call, request) in calls.into_iter().zip(requests) {
+                        self.event(at, Event::Called { request, call });
+                    }
+                    return;
+                }
+                Some(Step::Wait(blocked)) if one.looks_count < LOOKS_COUNT => {
+                    one.blocked = Some(blocked);
+                    return;
+                }
+                Some(Step::Reply) => one.replies.push(parse(&std::mem::take(&mut one.output))),
+                Some(Step::Wait(_) | Step::Close | Step::Ask(_)) => break,
+            }
+        }
+        self.end_job(client);
+    }
+
+    fn end_job(&mut self, client: u32) {
+        let Some(Connection { at, job, commands, replies, .. }) = self.applications.connections.remove(&client) else {
+            return;
+        };
+        let who = self.name(at);
+        let words: Vec<Vec<String>> = replies.iter().map(promises::words).collect();
+        self.trace.tell(self.now, &who, || format!("client {client}: {commands:?} -> {words:?}"));
+        if replies.len() == commands.len() && !replies.iter().any(is_error) {
+            let checked = self.applications.promises.check((client, job), &words, self.setup);
+            let found = checked.err().map(|text| self.violation(CHECKER, text));
+            self.violation = self.violation.take().or(found);
+        }
+    }
+}
+
+fn is_error(reply: &Reply) -> bool {
+    match reply {
+        Reply::Array(replies) => replies.iter().any(is_error),
+        other => matches!(other, Reply::Error(_)),
+    }
+}
+
+fn parse(output: &[u8]) -> Reply {
+    match ReplyParser::new(ReplyLimits::default()).parse(output) {
+        Ok(ParsedReply::Complete { reply, .. }) => reply,
+        other => panic!("a command is answered with a reply, not {other:?}"),
+    }
+}

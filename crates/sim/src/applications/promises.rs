@@ -1,0 +1,118 @@
+//! What applications rely on, checked against the replies that they get. Errors promise nothing.
+//!
+//! - Within one datacenter, through any fault: no id, lock, element or entry of a group twice.
+//! - There, while no fault occurs: `WATCH` notices every write, and no audit sees half a transfer.
+//! - Always: a reader of the stream sees every acknowledged entry exactly once, wherever it reads;
+//!   the group delivers each at least once; in the end no money has appeared or gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use resp::Reply;
+
+use super::jobs::Job;
+use crate::setup::Setup;
+
+/// What clients have been told.
+#[derive(Debug, Default)]
+pub(super) struct Promises {
+    pub(super) begun_count: usize,
+    pub(super) done_count: usize,
+    /// All nodes are equal, and no fault follows.
+    pub(super) is_over: bool,
+    is_audited: bool,
+    /// What only one client may get, in words.
+    given: BTreeSet<String>,
+    /// The values of the entries whose `XADD` was answered, and of those that the group delivered.
+    appended: BTreeSet<String>,
+    consumed: BTreeSet<String>,
+    /// By client: the last id that it has read, and the values.
+    read: BTreeMap<u32, (String, BTreeSet<String>)>,
+    /// By client: the ids that it has to acknowledge.
+    unacknowledged: BTreeMap<u32, String>,
+}
+
+/// A reply as a flat list of words; nulls are left out.
+pub(super) fn words(reply: &Reply) -> Vec<String> {
+    match reply {
+        Reply::Array(replies) => replies.iter().flat_map(words).collect(),
+        Reply::Integer(number) => vec![number.to_string()],
+        Reply::Simple(text) | Reply::Bulk(text) | Reply::Error(text) => {
+            vec![String::from_utf8_lossy(text).into_owned()]
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The ids and values of the entries in a reply, which has one word before them.
+fn entries(words: &[String]) -> impl Iterator<Item = (&String, &String)> {
+    words.get(1..).unwrap_or_default().as_chunks().0.iter().map(|[id, _, value]| (id, value))
+}
+
+fn sum(words: &[String]) -> i64 {
+    words.iter().map(|word| word.parse::<i64>().expect("counters hold integers")).sum()
+}
+
+impl Promises {
+    /// Takes the replies to a job that had no error.
+    pub(super) fn check(&mut self, (client, job): (u32, Job), replies: &[Vec<String>], setup: &Setup) -> Result<(), String> {
+        self.done_count += 1;
+        let is_ordered = setup.datacenters.len() == 1;
+        let is_calm = is_ordered && setup.fault_every_ms.is_none();
+        let reply = replies.last().expect("a job has commands");
+        self.is_audited |= self.is_over && job == Job::Audit;
+        let Some(last) = reply.last() else { return Ok(()) };
+        match job {
+            Job::Id if is_ordered => self.give(format!("id {last}")),
+            Job::Lock(number) if is_ordered => self.give(format!("lock {number}")),
+            Job::Pop | Job::Move if is_ordered => self.give(format!("element {last}")),
+            Job::Watch if is_calm && sum(reply) != sum(&replies[1]) + 1 => {
+                Err(format!("a watched counter went from {:?} to {last}", replies[1]))
+            }
+            Job::Watch if is_ordered => self.give(format!("version {last}")),
+            Job::Audit if (is_calm || self.is_over) && sum(reply) != 0 => {
+                Err(format!("the accounts hold {reply:?}"))
+            }
+            Job::Append(number) => {
+                self.appended.insert(number.to_string());
+                self.give(format!("entry id {last}"))
+            }
+            Job::Read(_) => entries(reply).try_for_each(|(id, value)| {
+                let (last, values) = self.read.entry(client).or_default();
+                last.clone_from(id);
+                let twice = || format!("client {client} has read entry {value} twice");
+                values.insert(value.clone()).then_some(()).ok_or_else(twice)
+            }),
+            Job::Consume(_) | Job::Recover => {
+                let ids: Vec<&str> = entries(reply).map(|(id, _)| id.as_str()).collect();
+                self.unacknowledged.insert(client, ids.join(" "));
+                self.consumed.extend(entries(reply).map(|(_, value)| value.clone()));
+                let mut once = entries(reply).filter(|_| is_ordered && job != Job::Recover);
+                once.try_for_each(|(_, value)| self.give(format!("entry {value} of the group")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// What has not happened yet and has to: the client and the job that see to it, and in words.
+    pub(super) fn left(&self, setup: &Setup) -> Vec<(u32, Job, String)> {
+        let missed = |seen| self.appended.difference(seen).next();
+        let readers = self.read.iter().filter_map(|(client, (_, seen))| {
+            Some((*client, Job::Read(0), format!("client {client} missed entry {}", missed(seen)?)))
+        });
+        let group = missed(&self.consumed).map(|value| (u32::MAX, Job::Recover, format!("the group lost entry {value}")));
+        let audit = (!self.is_audited && setup.has_one_primary()).then(|| (u32::MAX - 1, Job::Audit, "no audit was answered".to_owned()));
+        readers.chain(group).chain(audit).collect()
+    }
+
+    pub(super) fn last_read(&self, client: u32) -> &str {
+        self.read.get(&client).map_or("0", |(last, _)| last)
+    }
+
+    pub(super) fn last_consumed(&self, client: u32) -> &str {
+        self.unacknowledged.get(&client).map_or("0", String::as_str)
+    }
+
+    fn give(&mut self, what: String) -> Result<(), String> {
+        self.given.replace(what).map_or(Ok(()), |what| Err(format!("{what} was given twice")))
+    }
+}
