@@ -123,7 +123,8 @@ impl World<'_> {
         let Applications { connections, promises, last } = &mut self.applications;
         *last += 1;
         promises.begun_count += 1;
-        let (id, clock) = (ClientId(APPLICATION_BIT | *last), self.machines[at].clock.runs(self.now));
+        let (id, clock) =
+            (ClientId(APPLICATION_BIT | *last), self.machines[at].clock.runs(self.now));
         let connection = Connection {
             at,
             session: Session::new(id, String::new(), String::new(), clock),
@@ -150,13 +151,19 @@ impl World<'_> {
                     let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
                     let machine = &self.machines[at];
                     let Some(node) = &machine.process else { break };
-                    let (now, view) = surface::seen_by((machine.id, node), machine.clock.runs(self.now), self.setup);
+                    let (now, view) = surface::seen_by(
+                        (machine.id, node),
+                        machine.clock.runs(self.now),
+                        self.setup,
+                    );
                     step = Some(redis::begin(&mut one.session, &args, now, &view, &mut writer));
                 }
                 Some(Step::Calls { calls, pending }) => {
-                    let requests = (self.applications.last + 1..).map(|n| RequestId(APPLICATION_BIT | n));
+                    let requests =
+                        (self.applications.last + 1..).map(|n| RequestId(APPLICATION_BIT | n));
                     self.applications.last += calls.len() as u64;
-                    one.outcomes = requests.clone().take(calls.len()).map(|id| (id, None)).collect();
+                    one.outcomes =
+                        requests.clone().take(calls.len()).map(|id| (id, None)).collect();
                     one.pending = Some(pending);
                     for (call, request) in calls.into_iter().zip(requests) {
                         self.event(at, Event::Called { request, call });
@@ -175,7 +182,9 @@ impl World<'_> {
     }
 
     fn end_job(&mut self, client: u32) {
-        let Some(Connection { at, job, commands, replies, .. }) = self.applications.connections.remove(&client) else {
+        let Some(Connection { at, job, commands, replies, .. }) =
+            self.applications.connections.remove(&client)
+        else {
             return;
         };
         let who = self.name(at);

@@ -5,6 +5,7 @@ use fastrand::Rng;
 use node::{Event, RequestId};
 
 use crate::actions;
+use crate::applications::APPLICATION_BIT;
 use crate::check;
 use crate::history::RecordId;
 use crate::observed::Observed;
@@ -29,6 +30,9 @@ impl World<'_> {
         let first = rng.usize(0..count);
         let up = (0..count).map(|step| (first + step) % count);
         let Some(at) = up.into_iter().find(|at| self.machines[*at].serves()) else { return };
+        if self.setup.applications {
+            return self.run_application(client, at, rng);
+        }
         if !self.busy.insert(client) {
             return;
         }
@@ -81,6 +85,9 @@ impl World<'_> {
     }
 
     pub(crate) fn reply(&mut self, request: RequestId, outcome: Outcome, is_sloppy: bool) {
+        if request.0 & APPLICATION_BIT != 0 {
+            return self.answer_application(request, outcome);
+        }
         let is_script = self.open.get(&request).is_some_and(|open| open.is_script);
         let outcome = if is_script { actions::outcome_of(outcome) } else { outcome };
         let outcome = actions::as_a_whole(outcome);
@@ -103,6 +110,6 @@ impl World<'_> {
 
     /// Says whether a command is still to be answered.
     pub(crate) fn is_asked(&self) -> bool {
-        !self.open.is_empty()
+        !self.open.is_empty() || self.applications.is_asked()
     }
 }

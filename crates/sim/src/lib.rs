@@ -9,6 +9,7 @@
 //! `check/` and one line in its list.
 
 mod actions;
+mod applications;
 mod check;
 mod clients;
 mod clock;

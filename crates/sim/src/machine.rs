@@ -345,7 +345,7 @@ impl Machine {
         process.set_wall_clock(clock, wall);
         let mut out = Outbox::default();
         action(process, clock, &mut out);
-        self.surface.carry_out((self.id, setup.shards), process, clock, &mut out);
+        self.surface.carry_out((self.id, setup), process, clock, &mut out);
         if let Some(incarnation) = out.incarnation {
             self.incarnation = incarnation.0;
         }

@@ -20,7 +20,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every family.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -32,6 +32,7 @@ impl Profile {
         Self { name: "behind", draw: behind },
         Self { name: "clocks", draw: clocks },
         Self { name: "ordered", draw: ordered },
+        Self { name: "applications", draw: applications },
     ];
 
     /// Finds a family by its name.
@@ -257,6 +258,27 @@ fn ordered(rng: &mut Rng) -> Setup {
         _ => vec![(Level::LocalOne, Level::LocalQuorum)],
     };
     Setup { coordination, levels, request_timeout_ms: 2_000, scripts: rng.bool(), ..setup }
+}
+
+/// Applications that were written for one Redis, under the faults that lose nothing flushed.
+fn applications(rng: &mut Rng) -> Setup {
+    let setup = if rng.u8(0..5) == 0 { calm(rng) } else { narrow(rng) };
+    let coordination = CoordinationConfig {
+        has_primaries: true,
+        spreads_primaries: rng.u8(0..4) == 0,
+        ..setup.coordination
+    };
+    Setup {
+        applications: true,
+        clients: 8,
+        ask_every_ms: *pick(rng, &[5, 10, 20]),
+        fault_every_ms: setup.fault_every_ms.map(|every_ms| 2 * every_ms),
+        faults: swarm(rng, &["cut", "crash", "kill", "pause", "jump", "slow", "clog"]),
+        flush: FlushPolicy::Always,
+        request_timeout_ms: 2_000,
+        coordination,
+        ..setup
+    }
 }
 
 /// No faults at all: everything that is asked is promised.

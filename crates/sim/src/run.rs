@@ -138,10 +138,14 @@ fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     world.question();
     let converged_after_ms = calm(world)?;
     world.check_end()?;
+    let (done_count, begun_count) = world.applications.counts();
+    if setup.applications {
+        world.end_applications()?;
+    }
     broken(world)?;
     Ok(Report {
-        promised_count: world.history.promised_count(),
-        attempted_count: world.history.records().len(),
+        promised_count: world.history.promised_count() + done_count,
+        attempted_count: world.history.records().len() + begun_count,
         event_count: world.event_count,
         span_ms: world.now.0 - START.0,
         converged_after_ms,

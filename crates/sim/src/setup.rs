@@ -80,6 +80,8 @@ pub struct Setup {
     pub mix: Mix,
     /// Whether some commands are sent as scripts.
     pub scripts: bool,
+    /// Whether the clients are applications that were written for one Redis.
+    pub applications: bool,
     /// Read and write levels; each command takes one of these.
     pub levels: Vec<(Level, Level)>,
     /// How stale reads may be; each read takes one of these, or none if there are none.
@@ -218,6 +220,7 @@ impl Default for Setup {
             faults: crate::faults::names(),
             mix: Mix::default(),
             scripts: false,
+            applications: false,
             levels: vec![(Level::Quorum, Level::Quorum)],
             staleness: Vec::new(),
             coordination: CoordinationConfig::default(),

@@ -10,6 +10,7 @@ use node::{Node, Outbox};
 use redis::{CarriedCommand, ClientHub, ClusterView, Guard, Now, World};
 
 use crate::machine::Body;
+use crate::setup::Setup;
 
 /// What commands share while a process lives.
 #[derive(Default)]
@@ -46,25 +47,14 @@ impl Surface {
     /// Carries out what the node has handed out in this turn.
     pub(crate) fn carry_out(
         &self,
-        (me, shard_count): (NodeId, u16),
+        (me, setup): (NodeId, &Setup),
         node: &mut Node<Body>,
         clock: Instant,
         out: &mut Outbox,
     ) {
-        let view = ClusterView {
-            me,
-            process: 0,
-            started: clock,
-            nodes: Vec::new(),
-            shard_count,
-            ranges: Vec::new(),
-            has_one_primary: true,
-            has_one_datacenter: true,
-        };
         while !out.commands.is_empty() {
             for command in std::mem::take(&mut out.commands) {
-                let time = node.time(clock);
-                let now = Now { instant: clock, time, date: time };
+                let (now, view) = seen_by((me, node), clock, setup);
                 let shared = (&self.hub, &self.guard);
                 let read = CarriedCommand::read(&command.command, shared, now);
                 let mut carried = read.expect("all machines run one release");
@@ -75,4 +65,24 @@ impl Surface {
             }
         }
     }
+}
+
+/// The time and the cluster as the commands of a node see them.
+pub(crate) fn seen_by(
+    (me, node): (NodeId, &Node<Body>),
+    clock: Instant,
+    setup: &Setup,
+) -> (Now, ClusterView) {
+    let view = ClusterView {
+        me,
+        process: 0,
+        started: clock,
+        nodes: Vec::new(),
+        shard_count: setup.shards,
+        ranges: Vec::new(),
+        has_one_primary: node.has_one_primary(),
+        has_one_datacenter: setup.datacenters.len() == 1,
+    };
+    let time = node.time(clock);
+    (Now { instant: clock, time, date: time }, view)
 }

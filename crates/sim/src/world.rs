@@ -9,6 +9,7 @@ use fastrand::Rng;
 use node::{Event, MemberConfig, Outbox, RequestId};
 use storage::{Crash, FlushPolicy};
 
+use crate::applications::Applications;
 use crate::check::{Checkers, Checking};
 use crate::clients::Open;
 use crate::clock::Clock;
@@ -64,6 +65,7 @@ pub(crate) struct World<'a> {
     pub(crate) trace: Trace<'a>,
     pub(crate) believed: Believed,
     pub(crate) sessions: Sessions,
+    pub(crate) applications: Applications,
     pub(crate) event_count: u64,
     /// What is measured, if anything is.
     pub(crate) meter: Option<Meter>,
@@ -107,6 +109,7 @@ impl<'a> World<'a> {
             trace,
             believed: Believed::new(),
             sessions: Sessions::default(),
+            applications: Applications::default(),
             event_count: 0,
             meter: None,
             violation: None,
@@ -411,6 +414,7 @@ impl<'a> World<'a> {
         self.trace.tell(self.now, &who, || format!("is gone: {crash:?}"));
         self.wake_again(at);
         self.network.forget(self.machines[at].id);
+        self.applications.disconnect(at);
         let gone = self.open.iter().filter(|(_, open)| open.at == at);
         let gone: Vec<RequestId> = gone.map(|(request, _)| *request).collect();
         for request in gone {

@@ -68,13 +68,23 @@ impl Job {
             Self::Pop => "BLPOP queue 0".to_owned(),
             Self::Move => "BLMOVE queue taken LEFT RIGHT 0".to_owned(),
             Self::Watch => "WATCH version\nGET version\nMULTI\nINCR version\nEXEC".to_owned(),
-            Self::Transfer(from, to) => format!("MULTI\nDECR account{from}\nINCR account{to}\nEXEC"),
-            Self::ScriptedTransfer(from, to) => format!("EVAL {TRANSFER} 2 account{from} account{to}"),
+            Self::Transfer(from, to) => {
+                format!("MULTI\nDECR account{from}\nINCR account{to}\nEXEC")
+            }
+            Self::ScriptedTransfer(from, to) => {
+                format!("EVAL {TRANSFER} 2 account{from} account{to}")
+            }
             Self::Audit => "MGET account0 account1 account2 account3".to_owned(),
             Self::Append(number) => format!("XADD log * n {number}"),
-            Self::Read(count) => format!("XREAD COUNT {count} STREAMS log {}", promises.last_read(client)),
+            Self::Read(count) => {
+                format!("XREAD COUNT {count} STREAMS log {}", promises.last_read(client))
+            }
             Self::Consume(count) => {
-                format!("{create}\nXACK log g {}\n{}", promises.last_consumed(client), consume(count))
+                format!(
+                    "{create}\nXACK log g {}\n{}",
+                    promises.last_consumed(client),
+                    consume(count)
+                )
             }
             Self::Recover => format!("{create}\n{}\nXAUTOCLAIM log g c 0 0 COUNT 9999", consume(0)),
         };

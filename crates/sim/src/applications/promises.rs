@@ -54,7 +54,12 @@ fn sum(words: &[String]) -> i64 {
 
 impl Promises {
     /// Takes the replies to a job that had no error.
-    pub(super) fn check(&mut self, (client, job): (u32, Job), replies: &[Vec<String>], setup: &Setup) -> Result<(), String> {
+    pub(super) fn check(
+        &mut self,
+        (client, job): (u32, Job),
+        replies: &[Vec<String>],
+        setup: &Setup,
+    ) -> Result<(), String> {
         self.done_count += 1;
         let is_ordered = setup.datacenters.len() == 1;
         let is_calm = is_ordered && setup.fault_every_ms.is_none();
@@ -99,8 +104,10 @@ impl Promises {
         let readers = self.read.iter().filter_map(|(client, (_, seen))| {
             Some((*client, Job::Read(0), format!("client {client} missed entry {}", missed(seen)?)))
         });
-        let group = missed(&self.consumed).map(|value| (u32::MAX, Job::Recover, format!("the group lost entry {value}")));
-        let audit = (!self.is_audited && setup.has_one_primary()).then(|| (u32::MAX - 1, Job::Audit, "no audit was answered".to_owned()));
+        let group = missed(&self.consumed)
+            .map(|value| (u32::MAX, Job::Recover, format!("the group lost entry {value}")));
+        let audit = (!self.is_audited && setup.has_one_primary())
+            .then(|| (u32::MAX - 1, Job::Audit, "no audit was answered".to_owned()));
         readers.chain(group).chain(audit).collect()
     }
 

@@ -96,6 +96,14 @@ fn wrong_rules_of_primaries_are_caught() {
 }
 
 #[test]
+fn wrong_rules_that_break_applications_are_caught() {
+    use node::Mutation::{FencedLocally, PrimaryPassedOver, WatermarkIgnored};
+    for mutation in [PrimaryPassedOver, WatermarkIgnored, FencedLocally] {
+        check_caught_in("applications", Mutation::Node(mutation), 0..100);
+    }
+}
+
+#[test]
 fn wrong_rules_of_time_are_caught() {
     for mutation in node::Mutation::OF_TIME {
         check_caught_in("clocks", Mutation::Node(mutation), 0..400);

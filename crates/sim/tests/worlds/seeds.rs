@@ -78,6 +78,11 @@ fn mixed() {
 }
 
 #[test]
+fn applications() {
+    check("applications", 40, 40);
+}
+
+#[test]
 fn narrow() {
     check("narrow", 20, 40);
 }
