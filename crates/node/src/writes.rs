@@ -281,6 +281,21 @@ impl Node<dyn Store> {
         self.wait(request, waiting, now, out);
     }
 
+    /// Says whether a message holds only what this node has written as primary. It need not wait
+    /// for the disk: no later process uses these names, and no reply leaves before the flush.
+    #[must_use]
+    pub fn is_written_as_primary(&self, now: Instant, message: &Message) -> bool {
+        let is_own = |ShardId(shard), ops: &Ops| {
+            let actor = self.replicas.get(shard).map(replica::Replica::actor);
+            self.primaries.leads(now, shard) && ops.iter().all(|op| Some(op.dot.actor) == actor)
+        };
+        match message {
+            Message::Replicate { shard, ops, .. } => is_own(*shard, ops),
+            Message::Transaction { parts } => parts.iter().all(|one| is_own(one.shard, &one.ops)),
+            _ => false,
+        }
+    }
+
     pub(crate) fn deadline(&self, now: Instant) -> Instant {
         now.plus(self.config.request_timeout_ms)
     }

@@ -5,7 +5,7 @@
 //!                                                     flush elsewhere -^
 //! ```
 //!
-//! Invariants: nothing leaves the node before the store has what it rests on, as durably as the
+//! Invariants: nothing is promised before the store has what it rests on, as durably as the
 //! flush policy says; when the store fails, nothing of what is held is promised to anyone and the
 //! node stops. A disk without space holds the node up, it does not stop it. No turn waits for a
 //! flush of the log: that runs on another thread, one at a time, and serves all turns before it.
@@ -257,6 +257,7 @@ impl Turns {
         }
         self.owes_checkpoint.set(self.owes_checkpoint.get() || out.is_checkpoint_due);
         let words_count = out.sends.len() + out.replies.len() + served.replies_count();
+        self.send_ahead(&node, now, &mut out);
         self.write(&mut node, now, words_count)?;
         self.profile.pass(Part::Writing);
         let flushed = self.hold(node.store_mut(), words_count, (out, served));
@@ -321,6 +322,15 @@ impl Turns {
         let answered = out.replies[replies_before..].iter();
         self.clients.note_done(answered.map(|(request, _)| *request), at);
         at
+    }
+
+    /// Sends what a primary has written before it is logged. A process that is killed then leaves
+    /// nothing on its disk that the next primary does not know, and all owners flush at once.
+    fn send_ahead(&self, node: &Node<Body>, now: Instant, out: &mut Outbox) {
+        if !out.sends.is_empty() && !self.owes_checkpoint.get() {
+            self.peers
+                .send(out.sends.extract_if(.., |(_, one)| node.is_written_as_primary(now, one)));
+        }
     }
 
     /// Hands what the turn wrote to the system, and has it flushed if that is due: so many words

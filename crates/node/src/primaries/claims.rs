@@ -96,7 +96,6 @@ impl Node<dyn Store> {
                 let was_released = matches!(post.vacancy, Vacancy::Released(..));
                 (post.heard, post.vacancy) = (now, Vacancy::No);
                 self.leave(now, shard, out);
-                self.primaries.version += 1;
                 // Who hands a shard over has answered everything; who was voted out may never.
                 if before.count > 0 && before.node != from && !was_released {
                     self.lose_forwards_of(now, (before.node, shard), out);
@@ -179,7 +178,6 @@ impl Node<dyn Store> {
                 post.term = *term;
                 (post.heard, post.vacancy) = (now, Vacancy::No);
                 self.leave(now, *shard, out);
-                self.primaries.version += 1;
             }
         }
         let claim = self.primaries.claims.iter().find(|(claim, _)| *claim == number);
@@ -278,6 +276,7 @@ impl Node<dyn Store> {
         let Some(post) = self.primaries.post_mut(shard) else { return };
         let was_primary = post.is_primary();
         post.role = Role::Owner;
+        self.primaries.version += 1;
         if was_primary {
             self.primaries.counts.lost += 1;
             self.primaries.in_step.retain(|(_, held)| *held != shard);
