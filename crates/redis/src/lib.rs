@@ -211,6 +211,15 @@ impl Pending {
         self.then.is_last()
     }
 
+    /// Says whether the connection is to be closed in place of a reply: a command that takes or
+    /// waits has lost its primary. Many workers end at an error there, and all know a broken
+    /// connection, which says the same: it may have been done.
+    #[must_use]
+    pub fn is_lost(&self, outcomes: &[Outcome]) -> bool {
+        matches!(outcomes, [Outcome::Failed(api::CallError::Unanswered)])
+            && [Flag::Blocking, Flag::Write].iter().all(|flag| self.command.flags.contains(flag))
+    }
+
     /// Returns which command it is.
     #[must_use]
     pub const fn command(&self) -> Named {

@@ -27,7 +27,10 @@ impl Planned {
             Self::Asks(calls, pending) => {
                 // A batch cannot be a part of another one, nor can a question about a shard.
                 let is_alone = |call: &Call| {
-                    matches!(call.operation, Operation::Batch(_) | Operation::OnShard { .. })
+                    matches!(
+                        call.operation,
+                        Operation::Batch(_) | Operation::OnShard { .. } | Operation::Whole { .. }
+                    )
                 };
                 pending.is_last_round() && !calls.iter().any(is_alone)
             }

@@ -194,6 +194,8 @@ fn exec(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         plan(turn, command)
     });
     let planned = planned.collect();
+    // The calls of each command are checked as that command's.
+    turn.rights = None;
     let shard_count = turn.view.shard_count;
     let run = Run::new(planned, watched.take(), shard_count, turn.asker());
     let next = run.start(turn.writer)?;

@@ -14,6 +14,7 @@ use crate::command::{Command, Flag};
 use crate::refusal::Refusal;
 use crate::session::{Database, Session};
 use crate::slot::shard_of;
+use crate::turn::is_word;
 use crate::users::{Denial, Rights};
 use crate::{ClusterView, Now, table};
 
@@ -179,6 +180,11 @@ impl RunningScript {
         }
         if has(Flag::NoScript) {
             return Err(Refusal::text(NOT_ALLOWED));
+        }
+        let mut options = args.iter().take_while(|word| !is_word(word, "streams"));
+        if command.name.starts_with("xread") && options.any(|word| is_word(word, "block")) {
+            let after = " command is not allowed with BLOCK option from scripts";
+            return Err(Refusal::quoting("ERR ", args[0], after));
         }
         if let Some(denial) = denial(session, command, args) {
             let rights = session.user().and_then(|name| session.guard.active(name));

@@ -140,7 +140,10 @@ impl Client {
         call: usize,
         outcome: (Outcome, Work),
     ) -> Option<(Ticket, Vec<Call>)> {
-        self.state.borrow_mut().replies.close(ticket, call, outcome)
+        let state = &mut *self.state.borrow_mut();
+        let next = state.replies.close(ticket, call, outcome);
+        state.is_closing |= state.replies.is_lost;
+        next
     }
 
     /// Lets go what was held for a turn; [`Self::flush`] sends it.

@@ -41,6 +41,8 @@ pub(crate) struct Ticket(u64);
 /// Replies that wait for outcomes, and bytes that are ready.
 #[derive(Debug)]
 pub(crate) struct Replies {
+    /// A reply was left out, so the connection has to end.
+    pub(super) is_lost: bool,
     output: Vec<u8>,
     /// Where in the output begins what is held until the end of a turn, and of which.
     held: VecDeque<(u64, usize)>,
@@ -118,6 +120,7 @@ impl Outcomes {
 impl Default for Replies {
     fn default() -> Self {
         Self {
+            is_lost: false,
             output: Vec::new(),
             held: VecDeque::new(),
             asked: VecDeque::new(),
@@ -326,7 +329,13 @@ impl Replies {
             self.front += 1;
             let before = self.output.len();
             let mut writer = Writer::new(&mut self.output, Protocol::Resp2);
-            match redis::finish(pending, &outcomes.all, &mut writer) {
+            self.is_lost |= pending.is_lost(&outcomes.all) && !pending.is_last_round();
+            let step = if self.is_lost {
+                Step::Close
+            } else {
+                redis::finish(pending, &outcomes.all, &mut writer)
+            };
+            match step {
                 Step::Calls { calls, pending } => {
                     assert!(self.asked.is_empty(), "nothing began behind it");
                     let ticket = self.open_again(pending, calls.len(), taken);
