@@ -28,8 +28,8 @@ const INSTRUCTIONS_COUNT: u32 = 1_000;
 const LARGE_INSTRUCTIONS_COUNT: u32 = 50;
 const LARGE_SIZE: usize = 2 * 1024 * 1024;
 
-/// Memory of all scripts together, while one runs: what is done for it between has no bound, so that
-/// it takes less care.
+/// Memory of all scripts together. The reply to a command is taken in first and checked afterwards,
+/// which is faster.
 const MEMORY_MAX: usize = 256 * 1024 * 1024;
 
 /// The version of Redis whose interface this is.

@@ -245,17 +245,7 @@ impl Turns {
         self.clients.tell_changes(&mut node, now, None);
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().0 = arrivals;
-        std::mem::take(&mut out.notices).into_iter().for_each(|notice| self.log.warn(notice));
-        if let Some(incarnation) = out.incarnation {
-            self.identity.borrow_mut().live(incarnation)?;
-            self.peers.introduce_as(incarnation);
-        }
-        if let Some(kept) = out.kept_time
-            && let Err(error) = kept_time::write(&self.config.data, kept)
-        {
-            self.log.debug(format_args!("cluster time was not kept for the next start: {error}"));
-        }
-        self.owes_checkpoint.set(self.owes_checkpoint.get() || out.is_checkpoint_due);
+        self.keep_notes(&mut out)?;
         let words_count = out.sends.len() + out.replies.len() + served.replies_count();
         self.send_ahead(&node, now, &mut out);
         self.write(&mut node, now, words_count)?;
@@ -268,6 +258,22 @@ impl Turns {
         self.say(flushed);
         described.into_iter().for_each(|(from, message)| self.neighbours.take(from, message));
         self.profile.pass(Part::Sending);
+        Ok(())
+    }
+
+    /// Keeps what a turn has for the log, for the next process and for the next checkpoint.
+    fn keep_notes(&self, out: &mut Outbox) -> Result<(), ServeError> {
+        std::mem::take(&mut out.notices).into_iter().for_each(|notice| self.log.warn(notice));
+        if let Some(incarnation) = out.incarnation {
+            self.identity.borrow_mut().live(incarnation)?;
+            self.peers.introduce_as(incarnation);
+        }
+        if let Some(kept) = out.kept_time
+            && let Err(error) = kept_time::write(&self.config.data, kept)
+        {
+            self.log.debug(format_args!("cluster time was not kept for the next start: {error}"));
+        }
+        self.owes_checkpoint.set(self.owes_checkpoint.get() || out.is_checkpoint_due);
         Ok(())
     }
 

@@ -81,17 +81,11 @@ pub(super) fn put_operation(out: &mut Vec<u8>, operation: &Operation) {
             lifetime.put(out);
             condition.put(out);
         }
-        Operation::Increment { by } => {
-            out.push(2);
-            out.extend_from_slice(&by.to_le_bytes());
-        }
+        Operation::Increment { by } => put_coded(out, 2, by),
         Operation::Delete => out.push(3),
         Operation::Exists => out.push(4),
         Operation::Type => out.push(5),
-        Operation::ExpireAt { at } => {
-            out.push(6);
-            put_varint(out, at.0);
-        }
+        Operation::ExpireAt { at } => put_coded(out, 6, at),
         Operation::Persist => out.push(7),
         Operation::ExpiryOf => out.push(8),
         Operation::Siblings => out.push(20),

@@ -161,19 +161,14 @@ impl Section {
                 ("uptime_in_days", (uptime_seconds / 86_400).to_string()),
             ],
             Self::Clients => {
-                let (clients, blocked) = {
-                    let hub = &turn.session.hub;
-                    (hub.clients.borrow().len(), hub.blocked_count())
-                };
-                let maximum = turn.session.hub.settings.borrow().number("maxclients");
+                let hub = &turn.session.hub;
+                let (clients, blocked) = (hub.clients.borrow().len(), hub.blocked_count());
+                let maximum = hub.settings.borrow().number("maxclients");
                 vec![
                     ("connected_clients", clients.to_string()),
                     ("maxclients", maximum.to_string()),
                     ("blocked_clients", blocked.to_string()),
-                    (
-                        "tracking_clients",
-                        turn.session.hub.tracking.borrow().trackers.len().to_string(),
-                    ),
+                    ("tracking_clients", hub.tracking.borrow().trackers.len().to_string()),
                 ]
             }
             Self::Memory => {

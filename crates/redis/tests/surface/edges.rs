@@ -9,7 +9,7 @@ use crate::generated::{SHAPES, fill};
 use crate::lone::Lone;
 
 /// More shapes with numbers in them; `#` stands for one.
-const MORE: [&str; 38] = [
+const MORE: [&str; 44] = [
     "SETRANGE K # V",
     "GETRANGE K # #",
     "SETBIT K # 1",
@@ -48,6 +48,12 @@ const MORE: [&str; 38] = [
     "GEOSEARCH K FROMLONLAT 1 1 BYRADIUS # km COUNT #",
     "GEOADD K # # V",
     "LCS K K MINMATCHLEN #",
+    "XADD K MAXLEN ~ # LIMIT # # V V",
+    "XSETID K # ENTRIESADDED #",
+    "XREAD COUNT # BLOCK # STREAMS K #",
+    "XAUTOCLAIM K g V # # COUNT #",
+    "XCLAIM K g V # E IDLE # RETRYCOUNT # FORCE",
+    "HPEXPIRE K # FIELDS # V",
 ];
 
 const EDGES: [&str; 18] = [

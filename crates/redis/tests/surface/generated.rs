@@ -20,10 +20,35 @@ const SCORES: [&str; 9] = ["0", "1", "-1", "2.5", "7", "1.5", "inf", "-inf", "10
 const BOUNDS: [&str; 8] = ["-inf", "+inf", "0", "(1", "2.5", "(2.5", "7", "-1"];
 const LEX_BOUNDS: [&str; 6] = ["-", "+", "[m", "(m", "[o", "(1"];
 const NUMBERS: [&str; 6] = ["1", "-1", "10", "0", "-7", "9223372036854775807"];
+const IDS: [&str; 7] = ["1", "2-1", "5", "9-0", "9-1", "9-2", "9-4"];
 const DECIMALS: [&str; 5] = ["0.5", "-1.5", "2", "1e2", "2.5"];
 
 /// Commands with places to be filled in, by what they are about.
-pub(crate) const SHAPES: [&[&str]; 6] = [
+pub(crate) const SHAPES: [&[&str]; 7] = [
+    &[
+        "XADD K E V V",
+        "XADD K 9-* V V V V",
+        "XADD K 9-* V V",
+        "XADD K MAXLEN 3 9-* V V",
+        "XADD K MINID E E V V",
+        "XDEL K E E",
+        "XTRIM K MINID E",
+        "XLEN K",
+        "XRANGE K E +",
+        "XREVRANGE K E - COUNT 2",
+        "XREAD COUNT 2 STREAMS K K E E",
+        "XGROUP CREATE K g 0 MKSTREAM",
+        "XGROUP CREATE K g $",
+        "XGROUP SETID K g E",
+        "XGROUP DELCONSUMER K g V",
+        "XREADGROUP GROUP g V COUNT 2 STREAMS K >",
+        "XREADGROUP GROUP g V STREAMS K 0",
+        "XACK K g E E",
+        "XPENDING K g",
+        "XCLAIM K g V 0 E FORCE",
+        "XAUTOCLAIM K g V 0 E COUNT 1",
+        "COPY K K REPLACE",
+    ],
     &[
         "SET K V",
         "SET K N",
@@ -197,6 +222,7 @@ pub(crate) fn fill(word: &str, rng: &mut Rng) -> String {
         "L" => &LEX_BOUNDS,
         "N" => &NUMBERS,
         "D" => &DECIMALS,
+        "E" => &IDS,
         other => return other.to_owned(),
     };
     choices[rng.usize(..choices.len())].to_owned()

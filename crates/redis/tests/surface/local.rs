@@ -113,15 +113,12 @@ fn handshakes_survive_what_is_not_there() {
         "CLIENT MAINT_NOTIFICATIONS ON",
         "-ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.\\r\\n",
     );
-    check_same(
-        "CLIENT TRACKING ON",
-        "-ERR this release of Starling has no client side caching\\r\\n",
-    );
+    check_same("CLIENT TRACKING ON", "+OK\\r\\n");
 }
 
 #[test]
 fn what_redis_has_and_this_release_has_not_is_no_typo() {
-    for name in ["XADD", "xack", "Lolwut", "xread", "XADD"] {
+    for name in ["MIGRATE", "psync", "Lolwut"] {
         let expected = format!(
             "-ERR unknown command '{name}': Redis has it, this release of Starling does not"
         );
@@ -303,7 +300,7 @@ fn info_tells_sections_as_asked() {
         usize::BITS
     );
     let rest = "\r\n# Clients\r\nconnected_clients:0\r\nmaxclients:10000\r\n\
-                blocked_clients:0\r\n\r\n# Persistence\r\nloading:0\r\n\r\n\
+                blocked_clients:0\r\ntracking_clients:0\r\n\r\n# Persistence\r\nloading:0\r\n\r\n\
                 # Replication\r\nrole:master\r\n\
                 connected_slaves:0\r\n\r\n# Cluster\r\ncluster_enabled:1\r\n";
     let most = "INFO server clients persistence replication cluster";

@@ -126,5 +126,5 @@ fn every_command_of_redis_is_known() {
         count += 1;
     }
     assert!(count > 200, "COMMAND LIST was read wrongly");
-    assert!(absent > 20, "COMMAND INFO was read wrongly");
+    assert!(absent > 10, "COMMAND INFO was read wrongly");
 }

@@ -44,7 +44,11 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     ("watching", include_str!("transcripts/watching.txt")),
     ("documents", include_str!("transcripts/documents.txt")),
     ("scripts", include_str!("transcripts/scripts.txt")),
+    ("streams", include_str!("transcripts/streams.txt")),
 ];
+
+/// Recorded with a later release than the one that the others are checked against.
+const LATER: (&str, &str) = ("later", include_str!("transcripts/later.txt"));
 
 /// A command and what it is answered.
 pub(crate) struct Exchange<'a> {
@@ -96,7 +100,7 @@ pub(crate) fn differences(
 /// With one primary, commands about several keys and transactions are sent whole.
 fn check(protocol: Protocol, greeting: &str) {
     let mut found = String::new();
-    let both = ALL.iter().flat_map(|one| [(one, false), (one, true)]);
+    let both = ALL.iter().chain([&LATER]).flat_map(|one| [(one, false), (one, true)]);
     for ((name, text), has_one_primary) in both {
         let (mut client, mut node) = (Client::new(), Lone::start(NOW));
         client.view.has_one_primary = has_one_primary;
@@ -117,6 +121,15 @@ fn replies_are_those_of_redis_in_resp2() {
 #[test]
 fn replies_are_those_of_redis_in_resp3() {
     check(Protocol::Resp3, "HELLO 3");
+}
+
+#[test]
+fn a_key_is_deleted_if_it_is_equal() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    client.carry_out("SET k mine", &mut node);
+    let lines = ["DELIFEQ k other", "DELIFEQ k mine", "DELIFEQ k mine", "EXISTS k"];
+    let replies = lines.map(|line| client.carry_out(line, &mut node));
+    assert_eq!(replies, [0, 1, 0, 0].map(|count| format!(":{count}\\r\\n")));
 }
 
 #[test]

@@ -2,8 +2,8 @@
 //! at the primaries of its datacenter.
 //!
 //! Invariant: when a change may have been missed, clients are told to drop everything. That is so
-//! when primaries or links change, and when the numbers of a node's notices have a gap. Each renewal
-//! of a subscription is answered by a notice, so a gap shows within a second.
+//! when primaries or links change, and when the numbers of a node's notices have a gap. Each
+//! renewal of a subscription is answered by a notice, so a gap shows within a second.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,6 +4,7 @@
 
 mod addresses;
 mod bounds;
+mod caching;
 mod client;
 mod cluster;
 mod command_line;
@@ -17,9 +18,11 @@ mod ordering;
 mod passing;
 mod races;
 mod rolling;
+mod scripts;
 mod seeing;
 mod spreading;
 mod strangers;
+mod streams;
 mod users;
 mod waiting;
 mod web;

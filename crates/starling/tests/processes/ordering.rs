@@ -1,6 +1,9 @@
-//! An application that was written for one Redis is right on three nodes, also while one is killed.
+//! An application that was written for one Redis is right on three nodes, also while the primary
+//! fails.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,7 +11,10 @@ use std::time::{Duration, Instant};
 use resp::Reply;
 
 use crate::client::Client;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, PATIENCE};
+use crate::local_cluster::Up;
+use crate::races::ask;
+use crate::waiting::until;
 
 const ACCOUNTS: usize = 8;
 const BALANCE: i64 = 100;
@@ -27,13 +33,7 @@ struct Given {
 /// Asks one node for ids, locks and elements, moves money and counts it, until told to stop; a
 /// connection that breaks is made again.
 #[expect(clippy::disallowed_methods, reason = "real processes take real time")]
-fn use_as_one_redis(
-    cluster: &Cluster,
-    node: usize,
-    round: &AtomicUsize,
-    ends: &AtomicBool,
-) -> Given {
-    let address = cluster.addresses()[node];
+fn use_as_one_redis(address: SocketAddr, round: &AtomicUsize, ends: &AtomicBool) -> Given {
     let (mut client, mut given) = (None, Given::default());
     let accounts: Vec<String> = (0..ACCOUNTS).map(|number| format!("account{number}")).collect();
     while !ends.load(Ordering::Relaxed) {
@@ -83,11 +83,10 @@ fn assert_no_two<T: Ord + std::fmt::Debug>(what: &str, given: impl Iterator<Item
     assert!(seen.len() > 50, "{} {what}", seen.len());
 }
 
-#[test]
-#[expect(clippy::disallowed_methods, reason = "clients ask for a while")]
-fn an_application_for_one_redis_is_right_on_three_nodes_of_which_one_is_killed() {
-    let mut cluster = Cluster::start();
-    let mut first = cluster.client(1);
+/// Runs two clients at each of three nodes while something happens to the cluster, and checks what
+/// they were given. The first node is the primary at the start; its clients may wait with it.
+fn race(addresses: &[SocketAddr], happen: impl FnOnce()) {
+    let mut first = Client::connect(addresses[0]).unwrap();
     let elements: Vec<String> = (0..20_000).map(|number| number.to_string()).collect();
     for part in elements.chunks(1_000) {
         let words = ["RPUSH", "queue"].into_iter().chain(part.iter().map(String::as_str));
@@ -97,31 +96,75 @@ fn an_application_for_one_redis_is_right_on_three_nodes_of_which_one_is_killed()
         assert!(first.set(&format!("account{number}"), &BALANCE.to_string()));
     }
     let (round, ends) = (AtomicUsize::new(0), AtomicBool::new(false));
-    let asked = |cluster: &Cluster, span: Duration| -> Vec<Given> {
-        thread::scope(|scope| {
-            let asks = |client: usize| {
-                let (round, ends) = (&round, &ends);
-                scope.spawn(move || use_as_one_redis(cluster, client % 3, round, ends))
-            };
-            let asking: Vec<_> = (0..6).map(asks).collect();
-            thread::sleep(span);
-            ends.store(true, Ordering::Relaxed);
-            let given = asking.into_iter().map(|one| one.join().unwrap()).collect();
-            ends.store(false, Ordering::Relaxed);
-            given
-        })
-    };
-    let mut given = asked(&cluster, Duration::from_millis(700));
-    // The first node is the primary of everything.
-    cluster.kill(1);
-    given.extend(asked(&cluster, Duration::from_millis(700)));
-    cluster.start_node(1);
-    given.extend(asked(&cluster, Duration::from_millis(700)));
+    let given: Vec<Given> = thread::scope(|scope| {
+        let (round, ends) = (&round, &ends);
+        let asks =
+            |at: usize| scope.spawn(move || use_as_one_redis(addresses[at / 2], round, ends));
+        let asking: Vec<_> = (0..6).map(asks).collect();
+        let go_on = || {
+            let enough = round.load(Ordering::Relaxed) + 400;
+            until("clients go on", PATIENCE, || {
+                (round.load(Ordering::Relaxed) > enough).then_some(())
+            });
+        };
+        let happened = catch_unwind(AssertUnwindSafe(|| {
+            go_on();
+            happen();
+            go_on();
+        }));
+        ends.store(true, Ordering::Relaxed);
+        happened.unwrap();
+        asking.into_iter().map(|one| one.join().unwrap()).collect()
+    });
     assert_no_two("ids", given.iter().flat_map(|one| one.ids.iter().copied()));
     assert_no_two("locks", given.iter().flat_map(|one| one.locks.iter().copied()));
     assert_no_two("elements", given.iter().flat_map(|one| one.elements.iter().cloned()));
     let sums: BTreeSet<i64> = given.iter().flat_map(|one| one.sums.iter().copied()).collect();
     assert_eq!(sums, BTreeSet::from([BALANCE * i64::try_from(ACCOUNTS).unwrap()]));
-    let longest = given.iter().map(|one| one.longest).max().unwrap();
+    let longest = given[2..].iter().map(|one| one.longest).max().unwrap();
     assert!(longest < Duration::from_millis(1_500), "{longest:?}");
+}
+
+/// Gives the primary a fault for three seconds.
+#[expect(clippy::disallowed_methods, reason = "the fault lasts for a while")]
+fn race_through(faults: &[&[&str]], end: &[&str]) {
+    let up = Up::start(&[]);
+    race(&up.redis, || {
+        faults.iter().for_each(|fault| up.order(fault));
+        thread::sleep(Duration::from_secs(3));
+        up.order(end);
+    });
+}
+
+#[test]
+fn an_application_is_right_while_the_primary_is_killed() {
+    race_through(&[&["kill", "1"]], &["start", "1"]);
+}
+
+#[test]
+fn an_application_is_right_while_the_primary_is_frozen() {
+    race_through(&[&["pause", "1"]], &["resume", "1"]);
+}
+
+#[test]
+fn an_application_is_right_while_the_primary_is_cut_off() {
+    race_through(&[&["cut", "1", "2"], &["cut", "1", "3"]], &["heal"]);
+}
+
+#[test]
+fn an_application_is_right_while_the_primary_is_cut_off_from_one_node() {
+    race_through(&[&["cut", "1", "2"]], &["heal"]);
+}
+
+#[test]
+fn every_node_names_the_primary_that_it_has_voted_for() {
+    let mut cluster = Cluster::start();
+    assert!(cluster.client(3).set("k", "v"));
+    cluster.kill(1);
+    let master =
+        |node| ask(&mut cluster.client(node), "CLUSTER SLOTS").split(' ').nth(3).map(str::to_owned);
+    let lost = Some(cluster.addresses()[0].port().to_string());
+    until("both name another", PATIENCE, || {
+        (master(2) == master(3) && master(2) != lost).then_some(())
+    });
 }

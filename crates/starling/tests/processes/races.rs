@@ -11,9 +11,10 @@ use crate::client::Client;
 use crate::cluster::PATIENCE;
 use crate::local_cluster::Up;
 use crate::waiting::until;
-use table::{races, show};
+use table::races;
+pub(crate) use table::show;
 
-fn ask(client: &mut Client, line: &str) -> String {
+pub(crate) fn ask(client: &mut Client, line: &str) -> String {
     let args: Vec<&str> = line.split(' ').collect();
     show(&client.call(&args).unwrap())
 }
@@ -24,11 +25,23 @@ fn status(up: &Up, node: usize) -> Value {
 }
 
 /// The numbers of the nodes, by datacenter.
-fn sides(up: &Up) -> [Vec<usize>; 2] {
+pub(crate) fn sides(up: &Up) -> [Vec<usize>; 2] {
     let datacenter = |node: &usize| status(up, *node)["datacenter"].as_str().unwrap().to_owned();
     let first = datacenter(&1);
     let (left, right) = (1..=4).partition(|node| datacenter(node) == first);
     [left, right]
+}
+
+pub(crate) fn cut_between(up: &Up, left: &[usize], right: &[usize]) {
+    for (one, other) in left.iter().flat_map(|one| right.iter().map(move |other| (one, other))) {
+        up.order(&["cut", &one.to_string(), &other.to_string()]);
+    }
+    // Nodes look a few times a second whom they are cut off from.
+    until("each node is linked to its neighbour only", PATIENCE, || {
+        let links = |node| status(up, node)["peers"].as_array().unwrap().clone();
+        let is_apart = |node| links(node).iter().filter(|peer| peer["link"] == "up").count() == 1;
+        (1..=4).all(is_apart).then_some(())
+    });
 }
 
 #[test]
@@ -49,15 +62,7 @@ fn both_sides_agree_on_what_is_documented() {
     }
     let spread = ask(&mut clients[left[0] - 1], "WAIT 3 10000");
     assert_eq!(spread, "3", "everybody has what stands before the cut");
-    for (one, other) in left.iter().flat_map(|one| right.iter().map(move |other| (one, other))) {
-        up.order(&["cut", &one.to_string(), &other.to_string()]);
-    }
-    // Nodes look a few times a second whom they are cut off from.
-    until("each node is linked to its neighbour only", PATIENCE, || {
-        let links = |node| status(&up, node)["peers"].as_array().unwrap().clone();
-        let is_apart = |node| links(node).iter().filter(|peer| peer["link"] == "up").count() == 1;
-        (1..=4).all(is_apart).then_some(())
-    });
+    cut_between(&up, &left, &right);
     for race in &all {
         play(&mut clients[left[1] - 1], &race.left);
     }

@@ -35,7 +35,7 @@ coded_enum!(Keep { 0 => Last(count), 1 => From(id) });
 pub struct Trim {
     /// Which entries stay at least.
     pub keep: Keep,
-    /// Entries go in multiples of this, unless all go.
+    /// Entries go in blocks of so many, counted from the first one ever added, unless all go.
     pub step: u64,
     /// How many go at most.
     pub limit: u64,
@@ -90,7 +90,8 @@ impl<R: ReadCells> Stream<'_, '_, R> {
             Keep::From(id) => self.count_below(id, (stored, limit))?,
         };
         let count = excess.min(limit);
-        let count = if count == length { count } else { count - count % step.max(1) };
+        let beyond_step = self.header.removed_count.wrapping_add(count) % step.max(1);
+        let count = if count == length { count } else { count.saturating_sub(beyond_step) };
         match count.min(stored) {
             0 => {}
             few @ ..=REMOVED_COUNT_MAX => self.remove_first(few, draft)?,

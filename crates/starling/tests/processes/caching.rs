@@ -1,0 +1,52 @@
+//! Client-side caching on real nodes: a client is told whichever node took the write.
+
+use crate::client::Client;
+use crate::cluster::Cluster;
+use crate::races::{ask, show};
+
+/// A client that caches at a node, and the connection on which it is told.
+fn caching(
+    cluster: &Cluster,
+    node: usize,
+    options: &str,
+) -> (Client, impl FnMut() -> String + use<>) {
+    let (mut client, mut listener) = (cluster.client(node), cluster.client(node));
+    let id = ask(&mut listener, "CLIENT ID");
+    ask(&mut listener, "SUBSCRIBE __redis__:invalidate");
+    assert_eq!(ask(&mut client, &format!("CLIENT TRACKING ON REDIRECT {id} {options}")), "OK");
+    (client, move || {
+        show(&listener.receive().unwrap()).replace("message __redis__:invalidate ", "")
+    })
+}
+
+#[test]
+fn what_was_read_is_invalidated_by_writes_expiry_and_a_lost_primary() {
+    let mut cluster = Cluster::start();
+    let mut writer = cluster.client(3);
+    assert_eq!(ask(&mut cluster.client(2), "MSET own 0 other 0"), "OK");
+    let (mut client, mut told) = caching(&cluster, 2, "NOLOOP");
+    ask(&mut client, "MGET own other");
+    assert!(client.set("own", "1") && writer.set("unread", "1") && writer.set("other", "1"));
+    assert_eq!(told(), "other");
+    ask(&mut client, "EVAL redis.call('GET','undeclared') 0");
+    assert!(writer.set("undeclared", "1"));
+    assert_eq!(told(), "undeclared");
+    ask(&mut client, "HSETEX h PX 1500 FIELDS 1 f v");
+    assert_eq!(ask(&mut client, "HGET h f"), "v");
+    assert_eq!(told(), "h");
+    ask(&mut client, "GET other");
+    cluster.kill(1);
+    assert_eq!(told(), "nothing");
+}
+
+#[test]
+fn a_broadcast_names_only_keys_that_its_user_may_read() {
+    let cluster = Cluster::start();
+    let mut writer = cluster.client(2);
+    assert_eq!(ask(&mut writer, "ACL SETUSER ann on nopass ~shop:* +@all"), "OK");
+    assert_eq!(ask(&mut writer, "MSET a 0 b 0"), "OK");
+    let (mut client, mut told) = caching(&cluster, 2, "BCAST");
+    assert_eq!(ask(&mut client, "AUTH ann any"), "OK");
+    assert_eq!(ask(&mut writer, "MSET secret 1 shop:1 1"), "OK");
+    assert_eq!(told(), "shop:1");
+}

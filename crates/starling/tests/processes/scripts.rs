@@ -1,0 +1,56 @@
+//! Scripts on real nodes: they are the cluster's, and one that loops stops no node.
+
+use crate::cluster::{Cluster, PATIENCE};
+use crate::races::{ask, show};
+use crate::waiting::until;
+
+#[test]
+fn scripts_and_functions_reach_a_node_that_was_away_and_deleted_ones_stay_deleted() {
+    let mut cluster = Cluster::start();
+    let mut client = cluster.client(2);
+    let mut load = |name: &str| {
+        let code = format!(
+            "#!lua name={name}\nredis.register_function('{name}', function() return 7 end)"
+        );
+        assert_eq!(show(&client.call(&["FUNCTION", "LOAD", &code]).unwrap()), name);
+    };
+    load("old");
+    cluster.stop(1);
+    load("new");
+    let sha = ask(&mut client, "SCRIPT LOAD return(8)");
+    assert_eq!(ask(&mut client, "FUNCTION DELETE old"), "OK");
+    cluster.start_node(1);
+    cluster.wait_for_links();
+    cluster.stop_all();
+    cluster.start_all();
+    for mut client in [1, 2, 3].map(|node| cluster.client(node)) {
+        assert_eq!(ask(&mut client, &format!("EVALSHA {sha} 0")), "8");
+        assert_eq!(ask(&mut client, "FCALL new 0"), "7");
+        assert_eq!(ask(&mut client, "FCALL old 0"), "-ERR Function not found");
+    }
+}
+
+#[test]
+fn a_script_that_loops_is_killed_from_any_node_or_ended_at_its_limit() {
+    let cluster = Cluster::start();
+    for node in 1..=3 {
+        assert_eq!(ask(&mut cluster.client(node), "CONFIG SET lua-time-limit 100"), "OK");
+    }
+    let (mut looping, mut other) = (cluster.client(2), cluster.client(3));
+    for (script, killed, ended) in [
+        ("while true do end", "OK", "Script killed by user"),
+        ("redis.call('SET', 'k', 1) while true do end", "-UNKILLABLE", "time limit"),
+    ] {
+        looping.send(&["EVAL", script, "0"]).unwrap();
+        until("it is busy", PATIENCE, || {
+            ask(&mut other, "GET k").starts_with("-BUSY").then_some(())
+        });
+        assert!(ask(&mut other, "SCRIPT KILL").starts_with(killed));
+        until("it has ended", 2 * PATIENCE, || {
+            (!ask(&mut other, "GET k").starts_with('-')).then_some(())
+        });
+        let reply = show(&looping.receive().unwrap());
+        assert!(reply.contains(ended), "{reply}");
+    }
+    assert_eq!(ask(&mut other, "GET k"), "1");
+}

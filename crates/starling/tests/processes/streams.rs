@@ -1,0 +1,46 @@
+//! Streams on real nodes: readers through a cut between datacenters, and a long trim.
+
+use resp::Reply;
+
+use crate::cluster::{Cluster, PATIENCE};
+use crate::local_cluster::Up;
+use crate::races::{ask, cut_between, sides};
+use crate::waiting::until;
+
+#[test]
+fn readers_and_groups_miss_no_entry_that_comes_late_with_a_lower_id() {
+    let up = Up::start(&["--nodes", "4", "--dcs", "2"]);
+    let sides = sides(&up);
+    let [mut left, mut right] = sides.each_ref().map(|nodes| up.client(nodes[1]));
+    assert_eq!(ask(&mut left, "XGROUP CREATE s g 0 MKSTREAM"), "OK");
+    assert_eq!(ask(&mut left, "XADD s 1 at first"), "1-0");
+    assert_eq!(ask(&mut left, "XREAD BLOCK 0 STREAMS s 0"), "s 1-0 at first");
+    cut_between(&up, &sides[0], &sides[1]);
+    assert_eq!(ask(&mut left, "XADD s 3 at left"), "3-0");
+    assert_eq!(ask(&mut right, "XADD s 2 at right"), "2-0");
+    assert_eq!(ask(&mut left, "XREAD STREAMS s 0"), "s 1-0 at first");
+    let consume = "XREADGROUP GROUP g ann BLOCK 0 STREAMS s >";
+    assert_eq!(ask(&mut left, consume), "s 1-0 at first 3-0 at left");
+    assert_eq!(ask(&mut right, "STARLING STREAMS fast"), "OK");
+    assert_eq!(ask(&mut right, "XREAD STREAMS s 1"), "s 2-0 at right");
+    up.order(&["heal"]);
+    assert_eq!(ask(&mut left, "XREAD BLOCK 0 STREAMS s 1"), "s 2-0 at right 3-0 at left");
+    assert_eq!(ask(&mut left, consume), "s 2-0 at right");
+}
+
+#[test]
+fn the_rows_of_a_long_trim_are_reclaimed_at_every_owner() {
+    let cluster = Cluster::start();
+    let mut client = cluster.client(2);
+    let fill = "for i = 1, 500 do redis.call('XADD', 's', ARGV[1] + i, 'n', i) end";
+    for first in (0..5_000).step_by(500) {
+        assert_eq!(client.call(&["EVAL", fill, "0", &first.to_string()]).unwrap(), Reply::Null);
+    }
+    assert_eq!(ask(&mut client, "XTRIM s MAXLEN 1"), "4999");
+    until("no owner stores them", PATIENCE, || {
+        assert_eq!(ask(&mut client, "XLEN s"), "1");
+        assert_eq!(ask(&mut client, "XRANGE s - +"), "5000-0 n 500");
+        let trace = ask(&mut client, "STARLING TRACE s");
+        (trace.matches("\"entry ").count() == 1 && !trace.contains("trimmed")).then_some(())
+    });
+}
