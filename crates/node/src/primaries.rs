@@ -153,6 +153,8 @@ pub(crate) struct Primaries {
     told_by: BTreeSet<NodeId>,
     /// The highest count of a term that was heard of.
     highest: u64,
+    /// How often votes have come after their election was given up, since one was won.
+    late_votes_count: u32,
     /// The last claims, and when they were made.
     claims: VecDeque<(RequestId, Instant)>,
     /// When the last claim was made that a node has confirmed.
@@ -396,11 +398,8 @@ impl Node<dyn Store> {
         for (term, shards) in terms {
             self.primaries.highest = self.primaries.highest.max(term.count);
             for shard in shards {
-                let post = self.primaries.post_mut(shard).filter(|post| term > post.term);
-                if let Some(post) = post {
-                    post.term = term;
-                    (post.heard, post.vacancy) = (now, Vacancy::No);
-                    self.leave(now, shard, out);
+                if self.primaries.post(shard).is_some_and(|post| term > post.term) {
+                    self.follow(now, shard, term, out);
                 }
             }
         }

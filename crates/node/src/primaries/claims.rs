@@ -92,15 +92,7 @@ impl Node<dyn Store> {
                 continue;
             }
             if term > post.term {
-                let before = std::mem::replace(&mut post.term, term);
-                let was_released = matches!(post.vacancy, Vacancy::Released(..));
-                (post.heard, post.vacancy) = (now, Vacancy::No);
-                self.leave(now, shard, out);
-                // Who hands a shard over has answered everything; who was voted out may never.
-                if before.count > 0 && before.node != from && !was_released {
-                    self.lose_forwards_of(now, (before.node, shard), out);
-                }
-                self.primaries.hurry();
+                self.follow(now, shard, term, out);
             } else if !matches!(post.vacancy, Vacancy::Released(..)) {
                 (post.heard, post.vacancy) = (now, Vacancy::No);
             }
@@ -175,9 +167,7 @@ impl Node<dyn Store> {
             self.primaries.highest = self.primaries.highest.max(term.count);
             let Some(post) = self.primaries.post_mut(*shard) else { continue };
             if *term > post.term {
-                post.term = *term;
-                (post.heard, post.vacancy) = (now, Vacancy::No);
-                self.leave(now, *shard, out);
+                self.follow(now, *shard, *term, out);
             }
         }
         let claim = self.primaries.claims.iter().find(|(claim, _)| *claim == number);
@@ -285,6 +275,20 @@ impl Node<dyn Store> {
             self.fit_tenure_end();
             self.abandon_led_calls(now, shard, out);
         }
+    }
+
+    /// Follows the holder of a term in a shard from now on.
+    pub(super) fn follow(&mut self, now: Instant, shard: u16, term: Term, out: &mut Outbox) {
+        let Some(post) = self.primaries.post_mut(shard) else { return };
+        let before = std::mem::replace(&mut post.term, term);
+        let was_released = matches!(post.vacancy, Vacancy::Released(..));
+        (post.heard, post.vacancy) = (now, Vacancy::No);
+        self.leave(now, shard, out);
+        // A primary that hands a shard over has answered everything; one voted out may never.
+        if before.count > 0 && before.node != term.node && !was_released {
+            self.lose_forwards_of(now, (before.node, shard), out);
+        }
+        self.primaries.hurry();
     }
 
     /// An owner has everything that this node had when it made a claim.

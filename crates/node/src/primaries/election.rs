@@ -84,10 +84,14 @@ impl Node<dyn Store> {
 
     /// Lets elections end that came to nothing.
     fn give_up_elections(&mut self, now: Instant) {
+        // Where the network or the disks are slow, no election would end otherwise.
+        let patience_ms = VOTES_PATIENCE_MS << self.primaries.late_votes_count.min(3);
         for post in &mut self.primaries.posts {
             let is_over = match &post.role {
-                Role::Candidate { since, .. } => since.plus(VOTES_PATIENCE_MS) <= now,
-                Role::CatchingUp { since, .. } => since.plus(ANSWERS_PATIENCE_MS) <= now,
+                Role::Candidate { since, .. } => since.plus(patience_ms) <= now,
+                Role::CatchingUp { since, .. } => {
+                    since.plus(ANSWERS_PATIENCE_MS.max(2 * patience_ms)) <= now
+                }
                 Role::Owner | Role::Primary { .. } => false,
             };
             if is_over {
@@ -135,10 +139,8 @@ impl Node<dyn Store> {
                 if let Role::Candidate { count, .. } = &post.role {
                     given_up.entry(*count).or_default().push(shard);
                 }
-                post.term = term;
-                (post.heard, post.vacancy) = (now, Vacancy::No);
                 granted.push(shard);
-                self.leave(now, shard, out);
+                self.follow(now, shard, term, out);
             } else {
                 highest = highest.max(post.term.count);
             }
@@ -163,6 +165,11 @@ impl Node<dyn Store> {
         out: &mut Outbox,
     ) {
         self.primaries.highest = self.primaries.highest.max(highest);
+        let role =
+            shards.first().and_then(|shard| self.primaries.post(*shard)).map(|post| &post.role);
+        if matches!(role, Some(Role::Candidate { count: asked, .. }) if *asked > count) {
+            self.primaries.late_votes_count = self.primaries.late_votes_count.saturating_add(1);
+        }
         for shard in shards {
             if let Some(Role::Candidate { count: asked, votes, .. }) =
                 self.primaries.post_mut(*shard).map(|post| &mut post.role)
@@ -193,12 +200,10 @@ impl Node<dyn Store> {
                 continue;
             }
             let answered = smallvec![self.config.me];
+            self.follow(now, *shard, term, out);
             if let Some(post) = self.primaries.post_mut(*shard) {
-                post.term = term;
-                (post.heard, post.vacancy) = (now, Vacancy::No);
                 post.role = Role::CatchingUp { since, answered };
             }
-            self.primaries.hurry();
             if self.is_caught_up(*shard) || self.is_mutated(Mutation::PrimaryNotCaughtUp) {
                 self.lead(now, *shard, since);
                 continue;
@@ -270,6 +275,7 @@ impl Node<dyn Store> {
         primaries.next_claim = now;
         primaries.version += 1;
         primaries.counts.won += 1;
+        primaries.late_votes_count = 0;
         primaries.hurry();
         self.fit_lease(shard);
         self.fit_tenure_end();

@@ -395,3 +395,11 @@ fn a_node_comes_back_after_thirty_days() {
         }
     }
 }
+
+/// Votes took longer to come than a candidate waited, so that no primary was ever elected.
+#[test]
+fn a_primary_is_elected_where_messages_are_slow() {
+    for seed in [1, 30] {
+        run(seed, profile("applications")).unwrap_or_else(|failure| fail(&failure));
+    }
+}
