@@ -12,6 +12,8 @@ pub struct Batch {
     pub checks: Vec<Check>,
     /// What to do, in order.
     pub parts: Vec<Part>,
+    /// Names the batch among those on its call's key: repeated, it is answered and not carried out.
+    pub idempotency_key: Option<Vec<u8>>,
 }
 
 /// A key that must be as it was.
@@ -38,6 +40,12 @@ pub struct Part {
 }
 
 impl Batch {
+    /// Makes a batch without conditions.
+    #[must_use]
+    pub fn of(parts: Vec<Part>) -> Self {
+        Self { parts, ..Self::default() }
+    }
+
     /// Says whether the batch may change anything.
     #[must_use]
     pub fn is_write(&self) -> bool {

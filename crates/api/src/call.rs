@@ -266,7 +266,9 @@ impl Operation {
             Self::List(operation) => operation.is_blind(),
             Self::Zset(operation) => operation.is_blind(),
             Self::Batch(batch) => {
-                batch.checks.is_empty() && batch.parts.iter().all(|part| part.operation.is_blind())
+                batch.checks.is_empty()
+                    && batch.idempotency_key.is_none()
+                    && batch.parts.iter().all(|part| part.operation.is_blind())
             }
             _ => false,
         }

@@ -57,6 +57,12 @@ pub enum CallError {
     /// written.
     #[error("this context was not issued for this key by this cluster: read the key again")]
     BadContext,
+    /// Another request on the key had this idempotency key. Nothing was written.
+    #[error("the idempotency key was used for another request")]
+    IdempotencyKeyReused,
+    /// A repeated request was done before. Nothing was written again.
+    #[error("the request was done before, and its answer was too large to keep")]
+    AnswerNotKept,
     /// Too few owners answered in time. A write may still spread: the state is unknown, not
     /// unchanged.
     #[error(
@@ -85,7 +91,7 @@ pub enum CallError {
     #[error("{what} exceeds the maximum allowed size")]
     TooLarge {
         /// Key or value.
-        what: &'static str,
+        what: String,
     },
     /// No owner of the key can be reached, and this node is none. Nothing was written.
     #[error("no owner of the key can be reached")]

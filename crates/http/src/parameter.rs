@@ -7,9 +7,9 @@ use causality::Millis;
 use cells::Keyspace;
 use serde_json::{Value, json};
 
-use crate::Session;
 use crate::problem::{BAD_CONTEXT, BAD_PARAMETER, NO_PRECONDITIONS, NO_SUCH_KEYSPACE, Problem};
 use crate::route::Asked;
+use crate::{Method, Session};
 
 /// Where a parameter stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +88,27 @@ pub(crate) const CONTEXT: Parameter = Parameter {
             what came since stays",
     schema: || json!({ "type": "string", "pattern": "^([0-9a-fA-F]{2})+$" }),
 };
+
+pub(crate) const IDEMPOTENCY_KEY: Parameter = Parameter {
+    name: "Idempotency-Key",
+    place: Place::Header,
+    about: "Names the request: repeated within an hour, it is answered alike and not done again",
+    schema: || json!({ "type": "string", "minLength": 1, "maxLength": IDEMPOTENCY_KEY_SIZE_MAX }),
+};
+
+const IDEMPOTENCY_KEY_SIZE_MAX: usize = 255;
+
+/// Reads the name by which repeats of a POST are known; other methods are idempotent without one.
+pub(crate) fn idempotency_key(asked: &Asked<'_>) -> Result<Option<Vec<u8>>, Problem> {
+    let said = asked.request.headers.iter().find(|(name, _)| name == "idempotency-key");
+    let Some((_, said)) = said.filter(|_| asked.request.method == Method::Post) else {
+        return Ok(None);
+    };
+    if !(1..=IDEMPOTENCY_KEY_SIZE_MAX).contains(&said.len()) {
+        return Err(wrong(&IDEMPOTENCY_KEY, said, "expected 1 to 255 bytes"));
+    }
+    Ok(Some(said.clone()))
+}
 
 /// Reads which versions a write supersedes: those that are named, or all that are seen.
 pub(crate) fn context(asked: &Asked<'_>) -> Result<Option<SealedContext>, Problem> {

@@ -79,6 +79,10 @@ problems! {
         "Nothing was written. Read the key as JSON, and write with the context of the document.";
     NOT_DAMAGED = "not-damaged", 409, "Nothing of the shard is in doubt",
         "Nothing was changed. Only what is left of a damaged shard can be taken for the truth.";
+    ANSWER_NOT_KEPT = "answer-not-kept", 409, "The request was done before",
+        "Nothing was written again. Answers of more than 1 MiB are not kept for repeats.";
+    IDEMPOTENCY_KEY_REUSED = "idempotency-key-reused", 422, "Another request had this name",
+        "Nothing was written. Give each request an Idempotency-Key of its own.";
     TOO_LARGE = "too-large", 413, "Something is larger than it may be",
         "Nothing was written.";
     HEAD_TOO_LARGE = "head-too-large", 431, "The request line and headers are too long",
@@ -93,8 +97,8 @@ problems! {
     BUSY = "busy", 503, "The node has as much to do as it may take on",
         "Nothing was written. Try again after the time in Retry-After.";
     NOT_ENOUGH_REPLICAS = "not-enough-replicas", 503, "Too few owners answered in time",
-        "A write may still spread: sent again, an addition, push or pop counts twice, and other \
-         writes do no harm. Ask for a lower level, or try again when more owners answer.";
+        "A write may still spread: sent again, an addition, push or pop counts twice unless it has \
+         an Idempotency-Key. Ask for a lower level, or try again when more owners answer.";
     SESSION_AHEAD = "session-ahead", 503, "The session has seen what no owner in reach holds",
         "Nothing was written. Try again, or ask without the session.";
     TOO_STALE = "too-stale", 503, "No answer can be shown to be as fresh as was asked",
@@ -104,8 +108,8 @@ problems! {
     NOT_READY = "not-ready", 503, "The node should not be asked yet, or no more",
         "Ask another node.";
     UNANSWERED = "unanswered", 504, "The owner that was asked did not answer",
-        "A write may have been done: sent again, an addition, push or pop counts twice, and other \
-         writes do no harm.";
+        "A write may have been done: sent again, an addition, push or pop counts twice unless it \
+         has an Idempotency-Key.";
     VERSION = "version", 505, "The version of HTTP is unknown",
         "Speak HTTP/1.1.";
 }
@@ -220,6 +224,8 @@ impl From<CallError> for Problem {
         let detail = error.to_string();
         match error {
             CallError::BadContext => Self::new(BAD_CONTEXT, detail),
+            CallError::IdempotencyKeyReused => Self::new(IDEMPOTENCY_KEY_REUSED, detail),
+            CallError::AnswerNotKept => Self::new(ANSWER_NOT_KEPT, detail),
             CallError::WrongType => Self::new(WRONG_TYPE, "the key holds another type"),
             CallError::NotAnInteger
             | CallError::Overflow

@@ -43,10 +43,10 @@ impl Node<dyn Store> {
                 _ if part.key.is_empty() => Err(CallError::EmptyKey),
                 // Each change of a long string is all of it, and they travel in one message.
                 operation if written > WRITTEN_SIZE_MAX && operation.needs_room() => {
-                    Err(CallError::TooLarge { what: "what a transaction writes" })
+                    Err(CallError::TooLarge { what: "what a transaction writes".into() })
                 }
                 operation if size > ANSWER_SIZE_MAX && !operation.is_write() => {
-                    Err(CallError::TooLarge { what: "the answer" })
+                    Err(CallError::TooLarge { what: "the answer".into() })
                 }
                 _ if self.topology.shard_of(&part.key) != shard => Err(CallError::NoOwner),
                 operation => {

@@ -59,7 +59,12 @@ impl Node<dyn Store> {
             Operation::OnShard { operation, .. } => {
                 return self.execute_on_shard(now, shard, call.keyspace, operation);
             }
-            Operation::Batch(batch) => return self.execute_batch(now, (shard, place), call, batch),
+            Operation::Batch(batch) => {
+                return match &batch.idempotency_key {
+                    Some(name) => self.execute_once(now, (shard, place), call, (batch, name)),
+                    None => self.execute_batch(now, (shard, place), call, batch),
+                };
+            }
             Operation::Version => {
                 let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
                 let version = self.version(now, (shard, place), key)?;
@@ -102,7 +107,8 @@ impl Node<dyn Store> {
             self.housekeeping.trimmed.insert(key);
         }
         let ops = mint(replica, &mut self.store, time, key, draft);
-        Ok((outcome, ops.map_err(|error| replica_error(&error))?))
+        let ops = ops.map_err(|error| replica_error(&error))?;
+        Ok((strings::next_context(&call.operation, &ops, contexts).unwrap_or(outcome), ops))
     }
 }
 
@@ -259,7 +265,7 @@ fn call_error(stop: Stop) -> CallError {
 pub(crate) fn replica_error(error: &ReplicaError) -> CallError {
     match error {
         ReplicaError::Fetching | ReplicaError::Frozen { .. } => CallError::Busy,
-        ReplicaError::TooLarge { what, .. } => CallError::TooLarge { what },
+        ReplicaError::TooLarge { what, .. } => CallError::TooLarge { what: (*what).into() },
         other => CallError::Storage(other.to_string()),
     }
 }

@@ -5,11 +5,11 @@
 //! one besides, a few in a hundred at most; the first answer counts. Invariant: a write is carried
 //! out by one owner at most, and by none that takes it when nobody waits any more.
 
-mod batch_format;
+pub(crate) mod batch_format;
 mod call_format;
 mod envelope;
 mod keepalive;
-mod outcome_format;
+pub(crate) mod outcome_format;
 mod routing;
 mod shard_format;
 

@@ -38,6 +38,7 @@ mod prefetch;
 mod primaries;
 mod questions;
 mod readiness;
+mod receipts;
 mod relays;
 mod repairs;
 mod requests;

@@ -53,6 +53,12 @@ impl Node<dyn Store> {
         })
     }
 
+    /// Returns how many keys of a keyspace this node's shards hold, counted as in [`Holding`].
+    #[must_use]
+    pub fn key_count_of(&self, keyspace: Keyspace) -> u64 {
+        self.replicas.values().map(|replica| replica.key_count_of(keyspace)).sum()
+    }
+
     /// Chooses about so many keys to go, out of the shards that this node speaks for; nothing when
     /// none may.
     pub fn choose_leaving(

@@ -70,6 +70,8 @@ pub(crate) struct CatchingUp<'a> {
 pub(crate) fn keys_of(call: &Call) -> Option<SmallVec<[KeyAddress<'_>; 1]>> {
     match &call.operation {
         Operation::OnShard { .. } => None,
+        // Its receipt is another key of the shard.
+        Operation::Batch(batch) if batch.idempotency_key.is_some() => None,
         Operation::Batch(batch) => {
             let checks = batch.checks.iter().map(|of| (of.keyspace, &of.key));
             let parts = batch.parts.iter().map(|of| (of.keyspace, &of.key));

@@ -98,7 +98,9 @@ impl Node<dyn Store> {
         }
         let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
         if self.whole_commands.written_size > size_max && call.operation.is_write() {
-            return Outcome::Failed(CallError::TooLarge { what: "what a transaction writes" });
+            return Outcome::Failed(CallError::TooLarge {
+                what: "what a transaction writes".into(),
+            });
         }
         let fallback_nodes =
             if call.operation.is_write() { self.fallback_nodes(shard) } else { Vec::new() };

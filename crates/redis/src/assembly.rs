@@ -16,6 +16,8 @@ use crate::now::Now;
 pub(crate) enum Assembly {
     /// `OK` once all are done.
     Ok,
+    /// `OK` whatever context is answered.
+    Resolved,
     /// `OK` whatever was counted.
     OkCounted,
     /// `OK`, or null when the condition failed.
@@ -118,7 +120,9 @@ impl Assembly {
     /// Writes the reply of a command with one call, unless the outcome does not fit it.
     fn write_one(self, outcome: &Outcome, writer: &mut Writer<'_>) -> bool {
         match (self, outcome) {
-            (Self::OkOrNull, Outcome::Done) | (Self::OkCounted, Outcome::Integer(_)) => writer.ok(),
+            (Self::OkOrNull | Self::Resolved, Outcome::Done)
+            | (Self::Resolved, Outcome::Value(_))
+            | (Self::OkCounted, Outcome::Integer(_)) => writer.ok(),
             (Self::OkOrNull | Self::Value, Outcome::Nothing) => writer.null(),
             (Self::DoneOrNot, Outcome::Done) => writer.integer(1),
             (Self::DoneOrNot | Self::Size, Outcome::Nothing) => writer.integer(0),

@@ -69,7 +69,7 @@ impl Spot {
             FieldAction::AllExpiries.on(Vec::new()),
         ];
         let parts = parts.into_iter().map(|operation| self.part(operation)).collect();
-        Operation::Batch(Batch { checks: Vec::new(), parts })
+        Operation::Batch(Batch::of(parts))
     }
 
     /// Says what to write so that the key holds just this.

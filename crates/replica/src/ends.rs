@@ -50,7 +50,7 @@ impl Replica {
         Ok(ended)
     }
 
-    /// Returns what ends after one moment and until another, in order.
+    /// Returns what ends in clients' keyspaces after one moment and until another, in order.
     pub(crate) fn endings(
         &self,
         store: &mut dyn Store,
@@ -68,11 +68,11 @@ impl Replica {
             store.scan_group(at, &mut |column, _| {
                 match read(column) {
                     Ok(Some((at, _))) if at > until || left == 0 => return ScanControl::Stop,
-                    Ok(Some((at, KeyAddress { keyspace, key }))) => {
+                    Ok(Some((at, KeyAddress { keyspace, key }))) if keyspace != Keyspace::OWN => {
                         endings.push(Ending { at, keyspace, key: key.to_vec() });
                         left -= 1;
                     }
-                    Ok(None) => {}
+                    Ok(_) => {}
                     Err(source) => {
                         failed = Err(self.damaged("index of ends", source));
                         return ScanControl::Stop;

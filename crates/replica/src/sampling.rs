@@ -55,9 +55,9 @@ impl Replica {
         let mut reader = self.reader(store, now);
         let shown = endings.into_iter().take(count_max).filter(|ending| {
             let key = KeyAddress { keyspace: ending.keyspace, key: &ending.key };
+            // A key does not end with one of its fields.
             key::exists(&mut reader, key).unwrap_or(false)
-// A key does not end with one of its fields.
-&& key::expiry(&mut reader, key).is_ok_and(|expiry| expiry.is_some())
+                && key::expiry(&mut reader, key).is_ok_and(|expiry| expiry.is_some())
         });
         Ok(shown.map(|ending| (ending.at, ending.keyspace, ending.key)).collect())
     }

@@ -175,7 +175,7 @@ impl Replica {
         keyspace: Keyspace,
         now: Millis,
     ) -> Result<u64, ReplicaError> {
-        let stored = self.totals.keys.get(&keyspace).copied().unwrap_or_default();
+        let stored = self.key_count_of(keyspace);
         let ending = self.endings(store, (None, now), ENDED_MAX)?.into_iter();
         let ending: BTreeSet<_> = ending.map(|ending| (ending.keyspace, ending.key)).collect();
         let mut reader = self.reader(store, now);
@@ -192,6 +192,12 @@ impl Replica {
     #[must_use]
     pub fn key_count(&self) -> u64 {
         self.totals.keys.values().sum()
+    }
+
+    /// Returns the same for one keyspace.
+    #[must_use]
+    pub fn key_count_of(&self, keyspace: Keyspace) -> u64 {
+        self.totals.keys.get(&keyspace).copied().unwrap_or_default()
     }
 
     /// Returns how many bytes of names and values are stored.

@@ -38,8 +38,10 @@ pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
         }
         clients.keep_subscriptions(&mut node.borrow_mut(), clock::now(), (from, until));
         from = until.max(from);
-        let holding = node.borrow().holding();
-        hub.set_held(holding.key_count, holding.bytes);
+        hub.set_held(
+            |keyspace| node.borrow().key_count_of(keyspace),
+            node.borrow().holding().bytes,
+        );
         while let Some(eviction) = hub.eviction() {
             let leaving = choose(&clients, eviction);
             if leaving.is_empty() || remove(&hub, &caller, leaving).await == 0 {

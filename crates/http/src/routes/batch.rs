@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::body::{body, wrong};
 use super::collections::document;
 use super::data::{Answering, Part};
-use crate::parameter::{SESSION, session};
+use crate::parameter::{self, CONTEXT, SESSION, session};
 use crate::problem::{
     BAD_BODY, BAD_PARAMETER, BAD_REQUEST, BAD_SESSION, NOT_READY, Problem, TOO_LARGE,
 };
@@ -39,6 +39,9 @@ pub(crate) const ROUTES: &[Route] = &[Route {
 }];
 
 fn batch(asked: &Asked<'_>) -> Result<Step, Problem> {
+    if parameter::idempotency_key(asked)?.is_some() {
+        return Err(wrong("a batch takes no Idempotency-Key: give each request `idempotency_key`"));
+    }
     let body = body(asked)?;
     let expected = || {
         wrong(
@@ -78,8 +81,11 @@ fn request_of(value: &Value) -> Option<Option<Request>> {
     let method = Method::parse(value.get("method")?.as_str()?);
     let header = |name: &str, value: &str| (name.to_owned(), value.as_bytes().to_vec());
     let mut headers = vec![header("accept", "application/json")];
-    if let Some(context) = value.get("context") {
-        headers.push(header("starling-context", context.as_str()?));
+    for (member, name) in [("context", "starling-context"), ("idempotency_key", "idempotency-key")]
+    {
+        if let Some(said) = value.get(member) {
+            headers.push(header(name, said.as_str()?));
+        }
     }
     // A value is bytes; what other resources take is an object.
     let body = match (method, value.get("body")) {
@@ -123,6 +129,9 @@ pub(super) fn responses(parts: Vec<Part>, outcomes: Vec<Outcome>) -> Response {
 
 fn show(response: &Response) -> Value {
     let mut shown = json!({ "status": response.status });
+    if let Some((_, context)) = response.headers.iter().find(|(name, _)| *name == CONTEXT.name) {
+        shown["context"] = json!(context);
+    }
     if !response.body.is_empty() {
         let document = serde_json::from_slice(&response.body);
         shown["body"] = document.unwrap_or_else(|_| text::show(&response.body));

@@ -29,7 +29,7 @@ pub(super) fn changes(
             let keyspace = parameter::keyspace(asked)?;
             let part = |operation| Part { keyspace, key: asked.value(1).to_vec(), operation };
             let parts = operations.into_iter().map(part).collect();
-            Operation::Batch(Batch { checks: Vec::new(), parts })
+            Operation::Batch(Batch::of(parts))
         }
     };
     let calls = vec![call(asked, operation)?];
@@ -51,10 +51,35 @@ pub(super) fn body(asked: &Asked<'_>) -> Result<Value, Problem> {
     if !body.is_object() {
         return Err(wrong("it is no JSON object"));
     }
+    if written_members_count(&asked.request.body) != members_count(&body) {
+        return Err(wrong("an object has a member twice"));
+    }
     let schema = asked.route.body.and_then(|media| media.schema);
     match schema.and_then(|schema| openapi::unknown_member(schema, &body)) {
         Some(name) => Err(wrong(&format!("nothing here has a member `{name}`"))),
         None => Ok(body),
+    }
+}
+
+/// Counts the members in a valid JSON text. Of those with one name, parsing keeps only the last.
+fn written_members_count(text: &[u8]) -> usize {
+    let (mut count, mut is_in_string, mut bytes) = (0, false, text.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b':' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
+fn members_count(value: &Value) -> usize {
+    match value {
+        Value::Object(members) => members.values().map(|member| 1 + members_count(member)).sum(),
+        Value::Array(items) => items.iter().map(members_count).sum(),
+        _ => 0,
     }
 }
 

@@ -5,11 +5,13 @@ use serde_json::{Value, json};
 
 use super::body::{body, changes, check_size, elements, wrong};
 use super::data::{Answering, one};
-use crate::parameter::{KEY, KEYSPACE, MAX_STALENESS, Parameter, READ_LEVEL, SESSION, WRITE_LEVEL};
+use crate::parameter::{
+    IDEMPOTENCY_KEY, KEY, KEYSPACE, MAX_STALENESS, Parameter, READ_LEVEL, SESSION, WRITE_LEVEL,
+};
 use crate::problem::{
-    BAD_BODY, BAD_PARAMETER, BAD_SESSION, BUSY, INTERNAL, NO_OWNER, NO_SUCH_KEYSPACE, NOT_A_NUMBER,
-    NOT_ENOUGH_REPLICAS, Problem, ProblemKind, SESSION_AHEAD, TOO_LARGE, TOO_STALE, UNANSWERED,
-    WRONG_TYPE,
+    ANSWER_NOT_KEPT, BAD_BODY, BAD_PARAMETER, BAD_SESSION, BUSY, IDEMPOTENCY_KEY_REUSED, INTERNAL,
+    NO_OWNER, NO_SUCH_KEYSPACE, NOT_A_NUMBER, NOT_ENOUGH_REPLICAS, Problem, ProblemKind,
+    SESSION_AHEAD, TOO_LARGE, TOO_STALE, UNANSWERED, WRONG_TYPE,
 };
 use crate::request::Method;
 use crate::response::Response;
@@ -17,7 +19,7 @@ use crate::route::{Answer, Asked, Media, Route};
 use crate::{Step, text};
 
 const READ: &[Parameter] = &[KEYSPACE, KEY, READ_LEVEL, MAX_STALENESS, SESSION];
-pub(super) const WRITE: &[Parameter] = &[KEYSPACE, KEY, WRITE_LEVEL, SESSION];
+pub(super) const WRITE: &[Parameter] = &[KEYSPACE, KEY, WRITE_LEVEL, SESSION, IDEMPOTENCY_KEY];
 
 /// What a call on a key of some type may come to.
 const TYPED: &[&ProblemKind] = &[
@@ -26,6 +28,8 @@ const TYPED: &[&ProblemKind] = &[
     BAD_SESSION,
     NO_SUCH_KEYSPACE,
     WRONG_TYPE,
+    ANSWER_NOT_KEPT,
+    IDEMPOTENCY_KEY_REUSED,
     NOT_A_NUMBER,
     TOO_LARGE,
     TOO_STALE,

@@ -1,8 +1,8 @@
 //! Keys and their values: bytes as they are, or a document with every live version.
 
 use api::{
-    Call, CallError, Lifetime, Operation, Outcome, SealedContext, SetCondition, Sibling, Siblings,
-    StringOperation,
+    Batch, Call, CallError, Lifetime, Operation, Outcome, SealedContext, SetCondition, Sibling,
+    Siblings, StringOperation,
 };
 use serde_json::{Value, json};
 
@@ -24,30 +24,41 @@ const BYTES: Media = Media { name: "application/octet-stream", schema: None };
 const DOCUMENT: Media = Media { name: "application/json", schema: Some("Value") };
 const PATH: &str = "/v1/keyspaces/{keyspace}/keys/{key}";
 
+// Generated clients send no `Accept`, so each operation is described with one media type.
+const GET_VALUE: Route = Route {
+    method: Method::Get,
+    path: PATH,
+    id: "getValue",
+    tag: "Data",
+    summary: "Read the bytes of a string; with `Accept: application/json`, its versions",
+    parameters: &[KEYSPACE, KEY, READ_LEVEL, MAX_STALENESS, SESSION],
+    body: None,
+    answers: &[Answer { status: 200, about: "The value", media: &[BYTES] }],
+    problems: &[
+        NO_SUCH_KEY,
+        WRONG_TYPE,
+        BAD_PARAMETER,
+        BAD_SESSION,
+        SESSION_AHEAD,
+        TOO_STALE,
+        BUSY,
+        NOT_ENOUGH_REPLICAS,
+        NO_OWNER,
+        UNANSWERED,
+        INTERNAL,
+    ],
+    run: get,
+};
+
 pub(crate) const ROUTES: &[Route] = &[
+    GET_VALUE,
     Route {
-        method: Method::Get,
-        path: PATH,
-        id: "getValue",
-        tag: "Data",
-        summary: "Read a string: its bytes, or as JSON with every live version",
-        parameters: &[KEYSPACE, KEY, READ_LEVEL, MAX_STALENESS, SESSION],
-        body: None,
-        answers: &[Answer { status: 200, about: "The value", media: &[BYTES, DOCUMENT] }],
-        problems: &[
-            NO_SUCH_KEY,
-            WRONG_TYPE,
-            BAD_PARAMETER,
-            BAD_SESSION,
-            SESSION_AHEAD,
-            TOO_STALE,
-            BUSY,
-            NOT_ENOUGH_REPLICAS,
-            NO_OWNER,
-            UNANSWERED,
-            INTERNAL,
-        ],
-        run: get,
+        path: "/v1/keyspaces/{keyspace}/keys/{key}/versions",
+        id: "getVersions",
+        summary: "Read a string with every live version, and the context that names them",
+        answers: &[Answer { status: 200, about: "The value and its versions", media: &[DOCUMENT] }],
+        run: versions,
+        ..GET_VALUE
     },
     Route {
         method: Method::Put,
@@ -58,7 +69,11 @@ pub(crate) const ROUTES: &[Route] = &[
                   the versions that a context names",
         parameters: &[KEYSPACE, KEY, WRITE_LEVEL, TTL, CONTEXT, SESSION],
         body: Some(BYTES),
-        answers: &[Answer { status: 204, about: "Written", media: &[] }],
+        answers: &[Answer {
+            status: 204,
+            about: "Written; a write with a context is told the next one in Starling-Context",
+            media: &[],
+        }],
         problems: &[
             NO_SUCH_KEYSPACE,
             BAD_PARAMETER,
@@ -143,6 +158,10 @@ fn get(asked: &Asked<'_>) -> Result<Step, Problem> {
     if !asked.request.prefers("application/json") {
         return one(asked, Operation::Get, Answering::Bytes);
     }
+    versions(asked)
+}
+
+fn versions(asked: &Asked<'_>) -> Result<Step, Problem> {
     one(asked, Operation::Siblings, Answering::Document { key: asked.value(1).to_vec() })
 }
 
@@ -190,9 +209,20 @@ pub(crate) fn call(asked: &Asked<'_>, operation: Operation) -> Result<Call, Prob
         true => (api::Level::LocalOne, parameter::write_level(asked, usual)?),
         false => (parameter::read_level(asked, usual)?, api::Level::One),
     };
+    let key = asked.value(1).to_vec();
+    let operation = match (parameter::idempotency_key(asked)?, operation) {
+        (None, operation) => operation,
+        (idempotency_key, Operation::Batch(batch)) => {
+            Operation::Batch(Batch { idempotency_key, ..batch })
+        }
+        (idempotency_key, operation) => {
+            let part = api::Part { keyspace, key: key.clone(), operation };
+            Operation::Batch(Batch { idempotency_key, ..Batch::of(vec![part]) })
+        }
+    };
     Ok(Call {
         keyspace,
-        key: asked.value(1).to_vec(),
+        key,
         read,
         write,
         session: None,
@@ -207,7 +237,7 @@ impl Answering {
     pub(crate) fn finish(self, outcomes: Vec<Outcome>) -> Result<Response, Problem> {
         // What changes one key in several ways is one call.
         let outcomes = match (&self, outcomes.as_slice()) {
-            (Self::Numbers(_), [Outcome::Batch(parts)]) => parts.clone(),
+            (Self::Numbers(_) | Self::Elements, [Outcome::Batch(parts)]) => parts.clone(),
             _ => outcomes,
         };
         // Of requests that came together, each fails by itself.
@@ -216,7 +246,12 @@ impl Answering {
             return Err(error.clone().into());
         }
         match self {
-            Self::Done => Ok(Response::empty(204)),
+            Self::Done => Ok(match outcomes.into_iter().next() {
+                Some(Outcome::Value(context)) => {
+                    Response::empty(204).with(CONTEXT.name, SealedContext(context).to_string())
+                }
+                _ => Response::empty(204),
+            }),
             Self::Bytes => match outcomes.into_iter().next() {
                 Some(Outcome::Value(bytes)) => {
                     Ok(Response::new(200, BYTES.name, bytes).with("Vary", "Accept"))

@@ -50,7 +50,7 @@ pub(super) fn run<R: ReadCells>(
             values.push(value);
         }
         if size > ANSWER_SIZE_MAX {
-            return Ok(Outcome::Failed(CallError::TooLarge { what: "the answer" }));
+            return Ok(Outcome::Failed(CallError::TooLarge { what: "the answer".into() }));
         }
     }
     for (field, expiry) in changed {

@@ -4,7 +4,7 @@ use api::{Lifetime, Operation, Outcome, SetCondition, Sibling, Siblings, StringO
 use causality::Millis;
 use cells::types::key::{self, Kind};
 use cells::types::{Draft, string};
-use cells::{KeyAddress, ReadCells};
+use cells::{Family, KeyAddress, OwnedBody, OwnedOp, ReadCells};
 
 use super::{Ran, Stop, bits, count, expect_kind};
 use crate::contexts::Contexts;
@@ -61,6 +61,20 @@ pub(super) fn resolve<R: ReadCells>(
         None => string::remove_shown(cells, key, shown, draft)?,
     }
     Ok(Outcome::Done)
+}
+
+/// Returns the context for the next write of a client that has written with one. It names the new
+/// version alone: the client has not seen those that stayed beside it.
+pub(super) fn next_context(
+    operation: &Operation,
+    minted: &[OwnedOp],
+    contexts: Contexts<'_>,
+) -> Option<Outcome> {
+    let Operation::String(StringOperation::Resolve { .. }) = operation else { return None };
+    let is_value = |op: &&OwnedOp| {
+        *op.cell.column == [Family::Register as u8] && matches!(op.body, OwnedBody::Insert { .. })
+    };
+    Some(Outcome::Value(contexts.seal([minted.iter().find(is_value)?.dot], None).0))
 }
 
 fn expiry_after<R: ReadCells>(

@@ -2,19 +2,19 @@
 //!
 //! ```text
 //! count varint, checks (keyspace varint, key, version 8 B) | count varint, parts (keyspace varint,
-//! key, operation)
+//! key, operation) | 0, or 1 and the idempotency key
 //! ```
 
 use api::{Batch, Check, Part};
 use cells::Keyspace;
-use codec::{DecodeError, Reader, put_slice, put_varint};
+use codec::{Coded, DecodeError, Reader, put_slice, put_varint};
 
 use super::call_format::{BATCH, put_operation, read_operation};
 
 /// The most checks and the most parts of one batch.
 const ITEMS_MAX: usize = 1 << 20;
 
-pub(super) fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
+pub(crate) fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
     put_varint(out, batch.checks.len() as u64);
     for check in &batch.checks {
         put_varint(out, u64::from(check.keyspace.0));
@@ -27,6 +27,7 @@ pub(super) fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
         put_slice(out, &part.key);
         put_operation(out, &part.operation);
     }
+    batch.idempotency_key.put(out);
 }
 
 pub(super) fn read_batch(reader: &mut Reader<'_>) -> Result<Batch, DecodeError> {
@@ -34,7 +35,7 @@ pub(super) fn read_batch(reader: &mut Reader<'_>) -> Result<Batch, DecodeError> 
     let checks = (0..count).map(|_| read_check(reader)).collect::<Result<_, _>>()?;
     let count = reader.count("parts", ITEMS_MAX)?;
     let parts = (0..count).map(|_| read_part(reader)).collect::<Result<_, _>>()?;
-    Ok(Batch { checks, parts })
+    Ok(Batch { checks, parts, idempotency_key: Coded::read(reader)? })
 }
 
 fn read_check(reader: &mut Reader<'_>) -> Result<Check, DecodeError> {

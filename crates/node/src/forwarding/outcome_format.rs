@@ -21,7 +21,7 @@ const BATCH: u8 = 42;
 const WORDS: [&str; 9] =
     ["none", "string", "set", "hash", "zset", "list", "flag", "sketch", "stream"];
 
-pub(super) fn encode(outcome: &Outcome) -> Vec<u8> {
+pub(crate) fn encode(outcome: &Outcome) -> Vec<u8> {
     let mut out = Vec::new();
     match outcome {
         Outcome::Done => out.push(0),
@@ -131,7 +131,7 @@ fn put_collection(out: &mut Vec<u8>, outcome: &Outcome) {
     }
 }
 
-pub(super) fn decode(bytes: &[u8]) -> Result<Outcome, DecodeError> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Outcome, DecodeError> {
     let mut reader = Reader::new(bytes);
     let outcome = match reader.byte()? {
         0 => Outcome::Done,
@@ -297,13 +297,24 @@ fn put_error(out: &mut Vec<u8>, error: &CallError) {
         CallError::BadContext => 31,
         CallError::HeldUp => 32,
         CallError::Stream(error) => return put_coded(out, 33, error),
+        CallError::IdempotencyKeyReused => 34,
+        CallError::AnswerNotKept => 35,
+        CallError::NotAScore => 36,
+        CallError::NoSuchKey => 37,
+        CallError::StringTooLong => 38,
+        CallError::EmptyKey => 39,
+        CallError::TooLarge { .. } => 40,
+        CallError::Storage(_) => 41,
         _ => 7,
     };
     out.push(kind);
     if let CallError::NotEnoughReplicas { level, needed, owners, answered } = error {
         put_slice(out, level.name().as_bytes());
         [needed, owners, answered].iter().for_each(|count| put_varint(out, **count as u64));
-    } else if let CallError::Full { what } = error {
+    } else if let CallError::Full { what }
+    | CallError::TooLarge { what }
+    | CallError::Storage(what) = error
+    {
         put_slice(out, what.as_bytes());
     } else if let CallError::TooStale { bound_ms } = error {
         put_varint(out, *bound_ms);
@@ -312,6 +323,10 @@ fn put_error(out: &mut Vec<u8>, error: &CallError) {
     } else if kind == 7 {
         put_slice(out, error.to_string().as_bytes());
     }
+}
+
+fn read_text(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
+    Ok(String::from_utf8_lossy(&read_bytes(reader)?).into_owned())
 }
 
 fn read_error(reader: &mut Reader<'_>) -> Result<CallError, DecodeError> {
@@ -334,12 +349,17 @@ fn read_error(reader: &mut Reader<'_>) -> Result<CallError, DecodeError> {
         31 => CallError::BadContext,
         32 => CallError::HeldUp,
         33 => CallError::Stream(Coded::read(reader)?),
-        7 => CallError::Elsewhere(String::from_utf8_lossy(&read_bytes(reader)?).into_owned()),
+        34 => CallError::IdempotencyKeyReused,
+        35 => CallError::AnswerNotKept,
+        36 => CallError::NotAScore,
+        37 => CallError::NoSuchKey,
+        38 => CallError::StringTooLong,
+        39 => CallError::EmptyKey,
+        40 => CallError::TooLarge { what: read_text(reader)? },
+        41 => CallError::Storage(read_text(reader)?),
+        7 => CallError::Elsewhere(read_text(reader)?),
         8 => CallError::SessionAhead,
-        21 => {
-            let what = reader.slice("what is short", 32)?;
-            CallError::Full { what: String::from_utf8_lossy(what).into_owned() }
-        }
+        21 => CallError::Full { what: read_text(reader)? },
         20 => CallError::TooStale { bound_ms: reader.varint()? },
         9 => CallError::NotANumber,
         10 => CallError::NotFinite,
@@ -416,6 +436,10 @@ mod tests {
             Outcome::Failed(CallError::NotASketch),
             Outcome::Failed(missed),
             Outcome::Failed(CallError::HeldUp),
+            Outcome::Failed(CallError::IdempotencyKeyReused),
+            Outcome::Failed(CallError::NotAScore),
+            Outcome::Failed(CallError::TooLarge { what: "key".into() }),
+            Outcome::Failed(CallError::Storage("why".into())),
             Outcome::Failed(CallError::Stream(api::streams::StreamError::NoGroup)),
             Outcome::Failed(CallError::Elsewhere("why".into())),
         ];

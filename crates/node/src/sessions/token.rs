@@ -7,6 +7,9 @@
 //! The hash is keyed with the cluster's secret, because a token that names operations of the
 //! future would keep its bearer waiting for them. Decoders are total.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use api::{SessionId, Token, TokenError};
 use causality::format::{put_clock, read_clock};
 use causality::{Clock, ContextKey};
@@ -91,25 +94,32 @@ impl Node<dyn Store> {
     /// what the session saw.
     #[must_use]
     pub fn session_token(&self, session: SessionId) -> Token {
+        self.session_token_within(session, usize::MAX)
+    }
+
+    /// Returns a token whose clocks take at most so many bytes. Shards that the session has used at
+    /// this node, and then those it has used last, are the last to be left out.
+    #[must_use]
+    pub fn session_token_within(&self, session: SessionId, size_max: usize) -> Token {
         let mut token = Contents { shards: Vec::new(), has_forgotten: false };
         if let Some(session) = self.sessions.open.get(&session) {
-            token.has_forgotten = session.has_forgotten;
-            let here = |shard: u16| Some((shard, self.replicas.get(shard)?.whole_clock()));
-            token.shards.extend(session.touched.iter().filter_map(here));
-            let elsewhere = session.seen.iter().map(|(shard, seen)| (*shard, seen.clock.clone()));
-            token.shards.extend(elsewhere);
-        }
-        token.shards.sort_by_key(|(shard, _)| *shard);
-        token.shards.dedup_by(|later, first| {
-            let is_same = later.0 == first.0;
-            if is_same {
-                first.1.union(&later.1);
+            let here =
+                |shard: u16| Some((shard, (u64::MAX, self.replicas.get(shard)?.whole_clock())));
+            let mut shards: BTreeMap<_, _> = session.touched.iter().filter_map(here).collect();
+            for (shard, seen) in &session.seen {
+                shards.entry(*shard).or_insert((seen.last_use, Clock::new())).1.union(&seen.clock);
             }
-            is_same
-        });
-        if token.shards.len() > SHARDS_MAX {
-            token.shards.truncate(SHARDS_MAX);
-            token.has_forgotten = true;
+            let mut shards: Vec<_> = shards.into_iter().collect();
+            shards.sort_by_key(|(_, (last_use, _))| Reverse(*last_use));
+            let (count, mut bytes) = (shards.len(), Vec::new());
+            let fits = |(_, clock): &(u16, Clock)| {
+                put_clock(&mut bytes, clock);
+                bytes.len() <= size_max
+            };
+            let clocks = shards.into_iter().map(|(shard, (_, clock))| (shard, clock));
+            token.shards.extend(clocks.take(SHARDS_MAX).take_while(fits));
+            token.shards.sort_by_key(|(shard, _)| *shard);
+            token.has_forgotten = session.has_forgotten || token.shards.len() < count;
         }
         Token(token.seal(&self.config.secret, self.config.cluster))
     }

@@ -17,7 +17,7 @@ fn part(key: &str, operation: Operation) -> Part {
 }
 
 fn batch(net: &mut Net, node: u32, checks: Vec<Check>, parts: Vec<Part>) -> Outcome {
-    net.ask(id(node), call("{a}", Operation::Batch(Batch { checks, parts })))
+    net.ask(id(node), call("{a}", Operation::Batch(Batch { checks, parts, idempotency_key: None })))
 }
 
 fn version(net: &mut Net, node: u32, key: &str) -> i64 {
@@ -103,7 +103,7 @@ fn of_two_that_checked_the_same_one_writes() {
         let before = version(&mut net, 1, "{a}");
         let check = Check { keyspace: KEYSPACE, key: b"{a}".to_vec(), version: before };
         let increment = part("{a}", Operation::Increment { by: 1 });
-        let both = Batch { checks: vec![check], parts: vec![increment] };
+        let both = Batch { checks: vec![check], parts: vec![increment], idempotency_key: None };
         let first = net.ask_later(id(1), call("{a}", Operation::Batch(both.clone())));
         let second = net.ask(id(1), call("{a}", Operation::Batch(both)));
         net.run(500);

@@ -71,7 +71,7 @@ pub fn what_was_not_shown_stays(seed: u64, mutation: Option<Mutation>) -> Result
     assert_eq!(shown.versions.len(), 2, "seed {seed}");
     together(&mut net);
     let done = net.ask(id(2), at_one(resolve(Some("merged"), &shown.context)));
-    assert_eq!(done, Outcome::Done);
+    assert!(matches!(done, Outcome::Value(_)), "{done:?}");
     together(&mut net);
     for node in 1..=3 {
         let values = values(&mut net, node);
@@ -88,7 +88,7 @@ fn what_was_shown_is_superseded_where_it_has_not_arrived_yet() {
         let mut net = apart(seed);
         let first = siblings(&mut net, 1);
         let done = net.ask(id(2), at_one(resolve(Some("over v1"), &first.context)));
-        assert_eq!(done, Outcome::Done);
+        assert!(matches!(done, Outcome::Value(_)), "{done:?}");
         together(&mut net);
         for node in 1..=3 {
             let expected = [b"over v1".to_vec(), b"v2".to_vec(), b"v3".to_vec()];

@@ -192,7 +192,8 @@ impl Way {
             checks.push(self.from.check(held.version));
             parts.push(self.from.part(Operation::Delete));
         }
-        let asked = (self.to.key.clone(), Operation::Batch(Batch { checks, parts }));
+        let asked =
+            (self.to.key.clone(), Operation::Batch(Batch { checks, parts, idempotency_key: None }));
         let then = Then::go(move |outcomes, writer| match outcomes {
             [Outcome::Nothing] if is_kept && is_together => self.look_at_target(),
             [Outcome::Nothing] if is_kept => {
@@ -217,7 +218,7 @@ impl Way {
 
     /// Finds out which of two keys was not as expected.
     fn look_at_target(self) -> Result<Next, Refusal> {
-        let asked = Batch { checks: Vec::new(), parts: vec![self.to.part(Operation::Exists)] };
+        let asked = Batch::of(vec![self.to.part(Operation::Exists)]);
         let asked = vec![(self.to.key.clone(), Operation::Batch(asked))];
         let then = Then::go(move |outcomes, writer| match outcomes {
             [Outcome::Batch(found)] if found.as_slice() == [Outcome::Integer(0)] => self.look(),
@@ -233,7 +234,10 @@ impl Way {
     fn remove(self, version: i64) -> Next {
         let (checks, parts) =
             (vec![self.from.check(version)], vec![self.from.part(Operation::Delete)]);
-        let asked = (self.from.key.clone(), Operation::Batch(Batch { checks, parts }));
+        let asked = (
+            self.from.key.clone(),
+            Operation::Batch(Batch { checks, parts, idempotency_key: None }),
+        );
         let then = Then::go(move |outcomes, writer| match outcomes {
             // The target is this command's own by now.
             [Outcome::Nothing] => Self { target: Target::Replaced, ..self }.look(),

@@ -125,7 +125,7 @@ fn write(
     replaces: bool,
 ) -> Result<Step, Refusal> {
     let checks = if replaces { Vec::new() } else { vec![spot.check(0)] };
-    let batch = Batch { checks, parts: spot.write(content, expiry) };
+    let batch = Batch { checks, parts: spot.write(content, expiry), idempotency_key: None };
     let then = Then::go(|outcomes, writer| {
         match outcomes {
             [Outcome::Nothing] => writer.error("BUSYKEY Target key name already exists."),

@@ -121,7 +121,7 @@ fn look(
         Operation::Zset(ZsetOperation::Count),
     ];
     let parts = parts.into_iter().map(|operation| spot.part(operation)).collect();
-    let batch = Batch { checks: Vec::new(), parts };
+    let batch = Batch::of(parts);
     let then = Then::go(move |outcomes, writer| {
         let [outcome] = outcomes else { return Err(misfit()) };
         let found = Sketchy::read(outcome).ok_or_else(misfit)?;
@@ -249,7 +249,8 @@ fn reference_count(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 /// Tells what the node holds, in the words of Redis that fit.
 fn statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let room = &turn.session.hub.room;
-    let (count, bytes) = (room.key_count.get(), room.bytes.get());
+    let (count, bytes) =
+        (room.key_counts.iter().map(std::cell::Cell::get).sum::<u64>(), room.bytes.get());
     let facts = [
         ("keys.count", count),
         ("keys.bytes-per-key", bytes / count.max(1)),

@@ -74,7 +74,7 @@ fn last_save(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// Sections of `INFO` that have something to tell, in order.
-const SECTIONS: [Section; 9] = [
+const SECTIONS: [Section; 10] = [
     Section::Server,
     Section::Clients,
     Section::Memory,
@@ -84,6 +84,7 @@ const SECTIONS: [Section; 9] = [
     Section::Commandstats,
     Section::Errorstats,
     Section::Cluster,
+    Section::Keyspace,
 ];
 
 #[derive(Clone, Copy)]
@@ -97,6 +98,7 @@ enum Section {
     Commandstats,
     Errorstats,
     Cluster,
+    Keyspace,
 }
 
 impl Section {
@@ -111,12 +113,20 @@ impl Section {
             Self::Commandstats => "Commandstats",
             Self::Errorstats => "Errorstats",
             Self::Cluster => "Cluster",
+            Self::Keyspace => "Keyspace",
         }
     }
 
     fn lines(self, turn: &Turn<'_, '_>) -> Vec<(String, String)> {
         if let Self::Commandstats | Self::Errorstats = self {
             return self.counts(turn);
+        }
+        if let Self::Keyspace = self {
+            let counts = api::keyspaces().zip(&turn.session.hub.room.key_counts);
+            let used = counts.filter(|(_, count)| count.get() > 0);
+            return used
+                .map(|((_, name), count)| (name, format!("keys={}", count.get())))
+                .collect();
         }
         let own = |(name, value): (&str, String)| (name.to_owned(), value);
         self.facts(turn).into_iter().map(own).collect()
@@ -206,7 +216,7 @@ impl Section {
             Self::Replication => {
                 vec![("role", "master".to_owned()), ("connected_slaves", "0".to_owned())]
             }
-            Self::Commandstats | Self::Errorstats => Vec::new(),
+            Self::Commandstats | Self::Errorstats | Self::Keyspace => Vec::new(),
             Self::Cluster => vec![("cluster_enabled", "1".to_owned())],
         }
     }

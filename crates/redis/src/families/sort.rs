@@ -163,7 +163,7 @@ fn start(turn: &Turn<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
         Operation::Zset(ZsetOperation::All),
     ];
     let parts = parts.into_iter().map(|operation| spot.part(operation)).collect();
-    let batch = Operation::Batch(Batch { checks: Vec::new(), parts });
+    let batch = Operation::Batch(Batch::of(parts));
     let then = Then::go(move |outcomes, writer| {
         let elements = elements(outcomes)?;
         match wish.by.clone() {

@@ -224,5 +224,5 @@ fn resolve(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let context = context.map_err(|error| Refusal::owned(format!("ERR {error}")))?;
     let lifetime = Lifetime::Forever;
     let resolve = StringOperation::Resolve { value, lifetime, context };
-    turn.call(key, Operation::String(resolve), Assembly::Ok)
+    turn.call(key, Operation::String(resolve), Assembly::Resolved)
 }

@@ -20,7 +20,8 @@ pub struct Eviction {
 /// What the driver has found.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
-    pub(crate) key_count: Cell<u64>,
+    /// For each database.
+    pub(crate) key_counts: [Cell<u64>; api::KEYSPACE_COUNT as usize],
     pub(crate) bytes: Cell<u64>,
     pub(crate) evicted_count: Cell<u64>,
 }
@@ -42,8 +43,10 @@ impl ClientHub {
     }
 
     /// Notes how many keys the node holds, and how many bytes of names and values.
-    pub fn set_held(&self, key_count: u64, bytes: u64) {
-        self.room.key_count.set(key_count);
+    pub fn set_held(&self, key_count: impl Fn(cells::Keyspace) -> u64, bytes: u64) {
+        for (count, (keyspace, _)) in self.room.key_counts.iter().zip(api::keyspaces()) {
+            count.set(key_count(keyspace));
+        }
         self.room.bytes.set(bytes);
     }
 

@@ -109,7 +109,7 @@ impl CarriedCommand {
             let mut writer = Writer::new(&mut self.reply, self.session.protocol);
             // Writes are still carried out: a transaction is not left half done.
             if is_full && table::find(&args).is_ok_and(|one| one.flags.contains(&Flag::Readonly)) {
-                write_failure(&CallError::TooLarge { what: "the answer" }, &mut writer);
+                write_failure(&CallError::TooLarge { what: "the answer".into() }, &mut writer);
                 continue;
             }
             carry_out(&mut self.session, &args, (now, view), world, &mut writer);
@@ -124,7 +124,7 @@ impl CarriedCommand {
     fn check(&mut self, world: &mut dyn World) -> Option<Vec<u8>> {
         for check in std::mem::take(&mut self.checks) {
             let key = check.key.clone();
-            let batch = Batch { checks: vec![check], parts: Vec::new() };
+            let batch = Batch { checks: vec![check], parts: Vec::new(), idempotency_key: None };
             let Consistency { read, write, staleness, order, .. } = self.session.consistency();
             let operation = Operation::Batch(batch);
             let keyspace = self.session.keyspace();
@@ -204,7 +204,7 @@ pub(super) fn carry_out(
                 let mut size = 0;
                 let make = |call: Call| {
                     if size > ANSWER_SIZE_MAX && !call.operation.is_write() {
-                        return Outcome::Failed(CallError::TooLarge { what: "the answer" });
+                        return Outcome::Failed(CallError::TooLarge { what: "the answer".into() });
                     }
                     let outcome = world.call(call);
                     size += outcome.size();

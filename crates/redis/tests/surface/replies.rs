@@ -131,7 +131,7 @@ fn errors_have_the_codes_that_clients_know() {
         ("GET k", CallError::Busy, "BUSY the node is busy; try again"),
         (
             "SET k v",
-            CallError::TooLarge { what: "value" },
+            CallError::TooLarge { what: "value".into() },
             "ERR value exceeds the maximum allowed size",
         ),
         ("GET k", CallError::Storage("a\r\nb".to_owned()), "ERR storage failed: a  b"),

@@ -107,7 +107,7 @@ impl Outcomes {
                 self.size += outcome.size();
             }
             *place = match self.size > ANSWER_SIZE_MAX {
-                true => Outcome::Failed(CallError::TooLarge { what: "the answer" }),
+                true => Outcome::Failed(CallError::TooLarge { what: "the answer".into() }),
                 false => outcome,
             };
             self.missing -= 1;

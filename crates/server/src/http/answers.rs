@@ -27,6 +27,8 @@ fn marked(response: Response, is_sloppy: bool) -> Response {
 const ANSWER_SIZE_MAX: usize = 16 << 20;
 /// How long they may take; those that have not begun by then are refused.
 const CALLS_PATIENCE: Duration = Duration::from_secs(30);
+/// With it a token has less than 3,000 digits: nginx takes heads of 4 KB by default.
+const TOKEN_CLOCKS_SIZE_MAX: usize = 1_300;
 
 impl Http {
     /// Answers one request; nothing when a stream of events is wanted.
@@ -75,7 +77,7 @@ impl Http {
         let Some((outcomes, is_sloppy)) = self.call_all(calls).await else {
             return Problem::not_ready("the node stops").response();
         };
-        let token = node.borrow().session_token(id);
+        let token = node.borrow().session_token_within(id, TOKEN_CLOCKS_SIZE_MAX);
         node.borrow_mut().end_session(id);
         marked(finish(pending, outcomes), is_sloppy).with(SESSION_HEADER, token.to_string())
     }
@@ -89,7 +91,7 @@ impl Http {
         let (mut size, deadline) = (0, Instant::now() + CALLS_PATIENCE);
         for call in calls {
             if size > ANSWER_SIZE_MAX && call.operation.reads_content() {
-                outcomes.push(Outcome::Failed(CallError::TooLarge { what: "the answer" }));
+                outcomes.push(Outcome::Failed(CallError::TooLarge { what: "the answer".into() }));
                 continue;
             }
             if Instant::now() > deadline {
@@ -141,7 +143,7 @@ impl Http {
     /// How calls on each keyspace are made by those who do not say.
     fn keyspaces(&self) -> Value {
         let describe = |(keyspace, name): (Keyspace, String)| {
-            let Consistency { read, write, staleness, order, .. } =
+            let Consistency { read, write, staleness, order, streams } =
                 self.usual_consistency.of(keyspace);
             let staleness = staleness.map(|Staleness(ms)| ms);
             json!({
@@ -150,6 +152,7 @@ impl Http {
                 "write": write.name(),
                 "max_staleness_ms": staleness,
                 "order": order.name(),
+                "streams": streams.name(),
             })
         };
         json!({ "keyspaces": keyspaces().map(describe).collect::<Vec<_>>() })

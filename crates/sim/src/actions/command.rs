@@ -78,7 +78,7 @@ fn in_key(kind: Kind, action: &Action, key: &[u8]) -> Operation {
         Action::Put { until: Some(at), .. } => {
             let parts = [put, Operation::ExpireAt { at: *at }];
             let part = |operation| Part { keyspace: KEYSPACE, key: key.to_vec(), operation };
-            Operation::Batch(Batch { checks: Vec::new(), parts: parts.map(part).into() })
+            Operation::Batch(Batch::of(parts.map(part).into()))
         }
         _ => put,
     }
@@ -167,7 +167,7 @@ fn in_list(action: &Action) -> Operation {
 fn both(action: &Action, key: &[u8]) -> Batch {
     let part =
         |which| Part { keyspace: KEYSPACE, key: half(key, which), operation: operation(action) };
-    Batch { checks: Vec::new(), parts: vec![part(b'a'), part(b'b')] }
+    Batch::of(vec![part(b'a'), part(b'b')])
 }
 
 /// The key of one set of a pair: what is in braces says which shard.

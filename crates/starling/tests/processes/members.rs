@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use crate::client::Client;
 use crate::cluster::{Cluster, starling};
+use crate::ordering::race;
 use crate::waiting::until;
 
 /// Rounds of gossip ten times as fast as usual: what takes half a minute takes three seconds.
@@ -180,4 +181,17 @@ fn members_come_and_go_and_nothing_acknowledged_is_lost() {
     let members: usize = written.iter().map(|one| one.members.len()).sum();
     assert!(members > 100, "only {members} were acknowledged");
     check(&cluster, &[1, 4, 5], &written);
+}
+
+#[test]
+fn an_application_is_right_while_a_member_joins_and_leaves() {
+    let mut cluster = Cluster::start_with(LINES);
+    let addresses = cluster.addresses();
+    // With more nodes than copies, only keys of one shard are one moment.
+    race(&addresses, "{bank}", || {
+        let joined = cluster.join(LINES, &[]);
+        wait_for(addresses[0], joined, "active");
+        let (is_done, text) = node_command(addresses[0], &["leave", "4", "--yes", "--wait"]);
+        assert!(is_done, "{text}");
+    });
 }

@@ -33,9 +33,14 @@ struct Given {
 /// Asks one node for ids, locks and elements, moves money and counts it, until told to stop; a
 /// connection that breaks is made again.
 #[expect(clippy::disallowed_methods, reason = "real processes take real time")]
-fn use_as_one_redis(address: SocketAddr, round: &AtomicUsize, ends: &AtomicBool) -> Given {
+fn use_as_one_redis(
+    address: SocketAddr,
+    accounts: &[String],
+    round: &AtomicUsize,
+    ends: &AtomicBool,
+) -> Given {
     let (mut client, mut given) = (None, Given::default());
-    let accounts: Vec<String> = (0..ACCOUNTS).map(|number| format!("account{number}")).collect();
+
     while !ends.load(Ordering::Relaxed) {
         let turn = round.fetch_add(1, Ordering::Relaxed);
         let Some(mut connected) = client.take().or_else(|| Client::connect(address).ok()) else {
@@ -85,21 +90,23 @@ fn assert_no_two<T: Ord + std::fmt::Debug>(what: &str, given: impl Iterator<Item
 
 /// Runs two clients at each of three nodes while something happens to the cluster, and checks what
 /// they were given. The first node is the primary at the start; its clients may wait with it.
-fn race(addresses: &[SocketAddr], happen: impl FnOnce()) {
+pub(crate) fn race(addresses: &[SocketAddr], account_prefix: &str, happen: impl FnOnce()) {
     let mut first = Client::connect(addresses[0]).unwrap();
     let elements: Vec<String> = (0..20_000).map(|number| number.to_string()).collect();
     for part in elements.chunks(1_000) {
         let words = ["RPUSH", "queue"].into_iter().chain(part.iter().map(String::as_str));
         first.call(&words.collect::<Vec<_>>()).unwrap();
     }
-    for number in 0..ACCOUNTS {
-        assert!(first.set(&format!("account{number}"), &BALANCE.to_string()));
+    let accounts: &Vec<_> = &(0..ACCOUNTS).map(|at| format!("{account_prefix}{at}")).collect();
+    for account in accounts {
+        assert!(first.set(account, &BALANCE.to_string()));
     }
     let (round, ends) = (AtomicUsize::new(0), AtomicBool::new(false));
     let given: Vec<Given> = thread::scope(|scope| {
         let (round, ends) = (&round, &ends);
-        let asks =
-            |at: usize| scope.spawn(move || use_as_one_redis(addresses[at / 2], round, ends));
+        let asks = |at: usize| {
+            scope.spawn(move || use_as_one_redis(addresses[at / 2], accounts, round, ends))
+        };
         let asking: Vec<_> = (0..6).map(asks).collect();
         let go_on = || {
             let enough = round.load(Ordering::Relaxed) + 400;
@@ -129,7 +136,7 @@ fn race(addresses: &[SocketAddr], happen: impl FnOnce()) {
 #[expect(clippy::disallowed_methods, reason = "the fault lasts for a while")]
 fn race_through(faults: &[&[&str]], end: &[&str]) {
     let up = Up::start(&[]);
-    race(&up.redis, || {
+    race(&up.redis, "account", || {
         faults.iter().for_each(|fault| up.order(fault));
         thread::sleep(Duration::from_secs(3));
         up.order(end);

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, PATIENCE};
+use crate::waiting::until;
 use crate::web::{ask, get};
 
 const KEY: &str = "/v1/keyspaces/db0/keys/draft";
@@ -84,4 +85,70 @@ fn requests_come_together_and_a_walk_meets_every_key() {
     let met: BTreeSet<&str> = found.iter().map(String::as_str).collect();
     assert_eq!((met.len(), found.len()), (62, 62), "each once: {found:?}");
     assert!(met.contains("board") && met.contains("queue") && met.contains("k59"));
+}
+
+#[test]
+fn who_saves_twice_supersedes_the_own_version_and_no_other() {
+    let cluster = Cluster::start();
+    let (node, put) = (cluster.http(2), format!("PUT {KEY}"));
+    let versions = || get(node, &format!("{KEY}/versions")).json();
+    let mut context = versions()["context"].as_str().unwrap().to_owned();
+    ask(node, &put, "", b"theirs");
+    for value in [b"1", b"2", b"3"] {
+        let answer = ask(node, &put, &format!("Starling-Context: {context}\r\n"), value);
+        answer.header("Starling-Context").clone_into(&mut context);
+    }
+    let shown = versions();
+    let values: Vec<_> =
+        shown["versions"].as_array().unwrap().iter().map(|one| &one["value"]).collect();
+    assert_eq!(values, ["3", "theirs"]);
+}
+
+#[test]
+fn a_request_with_an_idempotency_key_is_done_once_though_the_primary_dies() {
+    let mut cluster = Cluster::start();
+    let [second, third] = [2, 3].map(|id| cluster.http(id));
+    let post = |node, path: &str, name: &str, body: &str| {
+        let line = format!("POST /v1/keyspaces/db0/keys/{path}");
+        ask(node, &line, &format!("Idempotency-Key: {name}\r\n"), body.as_bytes())
+    };
+    let requests = [
+        ("n/counter", "a", r#"{"by":5}"#, json!({ "value": 5 })),
+        ("n/counter", "b", r#"{"by":5}"#, json!({ "value": 10 })),
+        ("q%7D/list", "a", r#"{"push_back":["x","y"]}"#, json!({ "length": 2 })),
+        ("q%7D/list/pop", "b", r#"{"end":"front"}"#, json!({ "elements": ["x"] })),
+    ];
+    let send_all = |node| {
+        for (path, name, body, expected) in &requests {
+            let answer = until("an answer", PATIENCE, || {
+                Some(post(node, path, name, body)).filter(|answer| answer.status < 500)
+            });
+            assert_eq!(&answer.json(), expected, "{path}");
+        }
+    };
+    send_all(second);
+    cluster.kill(1);
+    send_all(third);
+    assert_eq!(post(third, "n/counter", "a", r#"{"by":6}"#).status, 422);
+    assert_eq!(cluster.client(2).get("n").as_deref(), Some("10"));
+    until("receipts are no keys", PATIENCE, || {
+        let info = cluster.client(2).call(&["INFO", "keyspace"]).unwrap();
+        (info.as_bytes()? == b"# Keyspace\r\ndb0:keys=2\r\n").then_some(())
+    });
+}
+
+#[test]
+fn a_token_fits_through_a_proxy_and_a_repeated_member_is_refused() {
+    let cluster = Cluster::start();
+    let put = |number| json!({ "method": "PUT", "path": format!("{KEY}{number}"), "body": "\":" });
+    let body = json!({ "requests": (0..200).map(put).collect::<Vec<_>>() }).to_string();
+    // Each node writes to each shard, which makes clocks long.
+    for node in 1..=3 {
+        cluster.client(node).call(&["STARLING", "KEYSPACE", "db0", "ORDER", "near"]).unwrap();
+        let answer =
+            ask(cluster.http(node), "POST /v1/batch", "Starling-Session: new\r\n", body.as_bytes());
+        assert!(answer.header("Starling-Session").len() < 3_000);
+    }
+    let twice = br#"{"add":["a"],"add":["b"]}"#;
+    assert_eq!(ask(cluster.http(1), &format!("POST {KEY}/set"), "", twice).status, 400);
 }

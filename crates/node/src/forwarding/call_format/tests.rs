@@ -43,6 +43,7 @@ fn operations() -> Vec<Operation> {
         Operation::Siblings,
         Operation::Version,
         Operation::Batch(Batch {
+            idempotency_key: Some(bytes("once")),
             checks: vec![Check { keyspace: Keyspace(2), key: bytes("c"), version: -7 }],
             parts: vec![
                 Part { keyspace: Keyspace(1), key: bytes("k"), operation: Operation::Delete },
