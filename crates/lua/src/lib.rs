@@ -13,6 +13,7 @@
 //! bytecode; what it does wrong is its own error, and the interpreter goes on with the next one.
 //! Nothing here knows a command or a clock.
 
+mod budget;
 mod header;
 mod interpreter;
 mod libraries;

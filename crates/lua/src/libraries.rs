@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use mlua::{BString, FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue, Table};
 
+use crate::budget::check_arguments;
 pub(crate) use json::Settings as JsonSettings;
 
 /// How deep tables and texts may be nested that a library walks through.
@@ -75,6 +76,7 @@ pub(crate) fn offer<A: FromLuaMulti, R: IntoLuaMulti>(
     function: impl Fn(&Lua, A) -> Result<R, Refused> + 'static,
 ) -> mlua::Result<Function> {
     lua.create_function(move |lua, args: MultiValue| {
+        check_arguments(&args)?;
         let done = match A::from_lua_multi(args, lua) {
             Ok(args) => function(lua, args),
             Err(error) => Err(Refused::Text(format!("bad argument ({error})"))),
@@ -85,6 +87,12 @@ pub(crate) fn offer<A: FromLuaMulti, R: IntoLuaMulti>(
             Refused::Lua(error) => error,
         })
     })
+}
+
+/// Refuses more results than Lua's stack takes.
+fn check_results(values: &[mlua::Value]) -> Result<(), Refused> {
+    const COUNT_MAX: usize = 7_000;
+    if values.len() < COUNT_MAX { Ok(()) } else { Err("too many results to unpack".into()) }
 }
 
 /// Where the function is kept that asks whether a script may go on.

@@ -15,6 +15,9 @@ local place, random, raised = host.place, host.random, host.raised
 -- Positions and captures of a match.
 local CAPTURES_MAX = 34
 
+-- The longest text that a library registers: it is copied out of Lua's memory.
+local TEXT_MAX = 4096
+
 local READONLY = "Attempt to modify a readonly table"
 
 local function refuse_write()
@@ -25,7 +28,15 @@ end
 local lock = {}
 setmetatable(lock, {__newindex = refuse_write, __metatable = lock})
 
-local is_shown = setmetatable({}, {__mode = "k"})
+local is_shown = setmetatable({[lock] = true}, {__mode = "k"})
+
+local function check_writable(changed)
+  if is_shown[changed] then
+    error(READONLY, 3)
+  end
+end
+
+host.guard(host, check_writable)
 
 local function showing(contents)
   local shown = {}
@@ -45,9 +56,11 @@ end
 local globals = {}
 local scripts = showing(strict(globals))
 
+-- Not `getfenv` and `setfenv`, which reach the environments of shared functions, nor `newproxy`,
+-- whose finalizers would run within the scripts of other users.
 for _, name in ipairs {
-  "_VERSION", "assert", "error", "gcinfo", "getfenv", "getmetatable", "ipairs", "newproxy", "next",
-  "pairs", "rawequal", "rawget", "select", "tonumber", "tostring", "type", "unpack",
+  "_VERSION", "assert", "error", "gcinfo", "getmetatable", "ipairs", "next", "pairs", "rawequal",
+  "rawget", "select", "tonumber", "tostring", "type", "unpack",
 } do
   globals[name] = _G[name]
 end
@@ -170,7 +183,7 @@ end
 local collect = collectgarbage
 local strings = getmetatable("")
 
--- Functions that are made from here on have this environment, which `getfenv` tells.
+-- Functions that are made from here on have this environment.
 setfenv(1, scripts)
 
 for library, functions in pairs(host.libraries) do
@@ -211,25 +224,13 @@ function globals.load(piece, name)
 end
 
 function globals.rawset(changed, key, value)
-  if is_shown[changed] then
-    error(READONLY, 2)
-  end
+  check_writable(changed)
   return rawset(changed, key, value)
 end
 
 function globals.setmetatable(changed, metatable)
-  if is_shown[changed] then
-    error(READONLY, 2)
-  end
+  check_writable(changed)
   return setmetatable(changed, metatable)
-end
-
-function globals.setfenv(of, environment)
-  if of == 0 then
-    error("'setfenv' cannot change environment of given object", 2)
-  end
-  local changed = setfenv(type(of) == "number" and of + 1 or of, environment)
-  return changed
 end
 
 -- What a function of the host has raised is an object of the host's, and is made a plain error here:
@@ -263,10 +264,17 @@ function globals.pcall(called, ...)
   return caught(pcall(called, ...))
 end
 
+local function handled(handler, is_done, ...)
+  if is_done then
+    return true, ...
+  end
+  local _, result = caught(pcall(handler, plain((...))))
+  return false, result
+end
+
+-- Lua's own calls the handler within the hook that ends a script, where no hook can end it.
 function globals.xpcall(called, handler)
-  return xpcall(called, function(problem)
-    return handler(plain(problem))
-  end)
+  return handled(handler, pcall(called))
 end
 
 local math = libraries.math
@@ -386,7 +394,7 @@ local function named_arguments(given)
       end
       flags = {}
       for _, flag in ipairs(value) do
-        if type(flag) ~= "string" then
+        if type(flag) ~= "string" or #flag > TEXT_MAX then
           return "unknown flag given"
         end
         flags[#flags + 1] = flag
@@ -417,6 +425,9 @@ function registering.register_function(...)
     problem = "first argument to redis.register_function must be a string"
   elseif type(callback) ~= "function" then
     problem = "second argument to redis.register_function must be a function"
+  end
+  if not problem and #tostring(name) + #(description or "") > TEXT_MAX then
+    problem = "the name and description of a function are too long"
   end
   problem = problem or host.register(tostring(name), callback, description, flags or {})
   if problem then

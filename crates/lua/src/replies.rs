@@ -3,6 +3,7 @@
 use mlua::{BString, Lua, Table, Value};
 use resp::{ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer, parse_integer};
 
+use crate::budget::Budget;
 use crate::number::{general, whole};
 
 /// How deep a reply may be nested.
@@ -93,16 +94,19 @@ pub(crate) fn write(
     value: &Value,
     protocol: Protocol,
     writer: &mut Writer<'_>,
+    budget: &Budget<'_>,
 ) -> mlua::Result<()> {
-    write_nested(value, protocol, writer, 0)
+    write_nested(value, protocol, writer, budget, 0)
 }
 
 fn write_nested(
     value: &Value,
     protocol: Protocol,
     writer: &mut Writer<'_>,
+    budget: &Budget<'_>,
     depth: usize,
 ) -> mlua::Result<()> {
+    budget.step(writer.size())?;
     match value {
         Value::String(text) => writer.bulk(&text.as_bytes()),
         Value::Integer(value) => writer.integer(*value),
@@ -110,7 +114,7 @@ fn write_nested(
         Value::Boolean(value) if protocol == Protocol::Resp3 => writer.boolean(*value),
         Value::Boolean(true) => writer.integer(1),
         Value::Table(_) if depth >= DEPTH_MAX => writer.error("ERR reached lua stack limit"),
-        Value::Table(table) => write_table(table, protocol, writer, depth + 1)?,
+        Value::Table(table) => write_table(table, protocol, writer, budget, depth + 1)?,
         _ => writer.null(),
     }
     Ok(())
@@ -120,6 +124,7 @@ fn write_table(
     table: &Table,
     protocol: Protocol,
     writer: &mut Writer<'_>,
+    budget: &Budget<'_>,
     depth: usize,
 ) -> mlua::Result<()> {
     let text = |name: &str| match table.raw_get::<Value>(name) {
@@ -136,7 +141,7 @@ fn write_table(
             writer.simple(on_one_line(&status.as_bytes()));
             return Ok(());
         }
-        if write_typed(table, protocol, writer, depth)? {
+        if write_typed(table, protocol, writer, budget, depth)? {
             return Ok(());
         }
     }
@@ -148,7 +153,7 @@ fn write_table(
             writer.finish(deferred, count);
             return Ok(());
         }
-        write_nested(&element, protocol, writer, depth)?;
+        write_nested(&element, protocol, writer, budget, depth)?;
         count += 1;
     }
 }
@@ -158,6 +163,7 @@ fn write_typed(
     table: &Table,
     protocol: Protocol,
     writer: &mut Writer<'_>,
+    budget: &Budget<'_>,
     depth: usize,
 ) -> mlua::Result<bool> {
     match table.raw_get::<Value>("double")? {
@@ -178,8 +184,8 @@ fn write_typed(
                 let mut count = 0;
                 for pair in map.pairs::<Value, Value>() {
                     let (key, value) = pair?;
-                    write_nested(&key, protocol, writer, depth)?;
-                    write_nested(&value, protocol, writer, depth)?;
+                    write_nested(&key, protocol, writer, budget, depth)?;
+                    write_nested(&value, protocol, writer, budget, depth)?;
                     count += 1;
                 }
                 writer.finish(deferred, count);
@@ -187,7 +193,7 @@ fn write_typed(
                 let deferred = writer.defer(resp::Aggregate::Set);
                 let mut count = 0;
                 for pair in set.pairs::<Value, Value>() {
-                    write_nested(&pair?.0, protocol, writer, depth)?;
+                    write_nested(&pair?.0, protocol, writer, budget, depth)?;
                     count += 1;
                 }
                 writer.finish(deferred, count);

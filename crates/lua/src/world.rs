@@ -13,6 +13,7 @@ use mlua::{
 };
 use resp::{Protocol, Writer};
 
+use crate::budget::{Budget, MEMORY_MAX, check_arguments, check_size};
 use crate::header::check_name;
 use crate::interpreter::{Input, Output, Step};
 use crate::libraries::{self, JsonSettings, PAUSE, Raised, Refused, Shape, offer, raise};
@@ -27,10 +28,6 @@ const INSTRUCTIONS_COUNT: u32 = 1_000;
 /// The same while scripts hold more memory than [`LARGE_SIZE`].
 const LARGE_INSTRUCTIONS_COUNT: u32 = 50;
 const LARGE_SIZE: usize = 2 * 1024 * 1024;
-
-/// Memory of all scripts together. The reply to a command is taken in first and checked afterwards,
-/// which is faster.
-const MEMORY_MAX: usize = 256 * 1024 * 1024;
 
 /// The version of Redis whose interface this is.
 const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
@@ -92,6 +89,7 @@ fn try_live(door: Door<'_>, first: Input) -> mlua::Result<()> {
             }
             Ok(shared.killed.get().is_none())
         })?;
+        host.set("pause", &pause)?;
         lua.set_named_registry_value(PAUSE, pause)?;
         let world = World::new(&lua, Rc::clone(&shared), &host)?;
         world.live(door, first)
@@ -139,10 +137,7 @@ fn call(door: Door<'_>, lua: &Lua, shared: &Rc<Shared>, args: &MultiValue) -> ml
             lua.set_memory_limit(0)?;
             let answer = replies::read(lua, &reply, protocol);
             lua.set_memory_limit(MEMORY_MAX)?;
-            if lua.used_memory() > MEMORY_MAX {
-                return Err(mlua::Error::MemoryError("not enough memory".into()));
-            }
-            answer
+            check_size(lua.used_memory()).and(answer)
         }
         Input::Kill(why) => {
             kill(lua, shared, why)?;
@@ -156,6 +151,7 @@ fn words(args: &MultiValue) -> Result<Vec<Vec<u8>>, &'static str> {
     if args.is_empty() {
         return Err("ERR Please specify at least one argument for this redis lib call");
     }
+    check_arguments(args).map_err(|_| "ERR not enough memory for these arguments")?;
     let words = args.iter().map(replies::argument).collect::<Option<_>>();
     words.ok_or("ERR Lua redis lib command arguments must be strings or integers")
 }
@@ -186,6 +182,7 @@ fn log(door: Door<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<()> {
     let Some(level) = u8::try_from(level).ok().filter(|level| *level <= 3) else {
         return refused("ERR Invalid debug level.");
     };
+    check_arguments(args)?;
     let words: Vec<Vec<u8>> = args.iter().skip(1).filter_map(replies::argument).collect();
     door.suspend(Output::Step(Step::Logged { level, text: words.join(&b' ') }));
     Ok(())
@@ -196,6 +193,8 @@ fn host(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     let host = lua.create_table()?;
     host.set("libraries", libraries::all(lua, &shared.json)?)?;
     host.set("patterns", libraries::patterns(lua)?)?;
+    host.set("guard", lua.load(include_str!("guards.lua")).set_name("=prelude").into_function()?)?;
+    host.set("memory_max", MEMORY_MAX)?;
     host.set("null", Value::NULL)?;
     host.set("version", VERSION.0)?;
     host.set("version_number", VERSION.1)?;
@@ -445,23 +444,21 @@ impl<'a> World<'a> {
         self.lua.set_memory_limit(MEMORY_MAX)?;
         let done = runner.call::<(bool, Value)>((found, keys, arguments));
         self.lua.set_memory_limit(0)?;
-        match (self.revive()?, done) {
-            (Some(why), _) => writer.error(format!("ERR {why}")),
-            (None, Ok((true, value))) => {
-                let size = replies::write(&value, self.shared.protocol.get(), &mut writer);
-                if let Err(error) = size {
-                    reply.clear();
-                    Writer::new(&mut reply, protocol).error(format!("ERR {}", one_line(&error)));
-                }
+        let written = match done {
+            Ok((true, value)) => {
+                let budget = Budget::new(self.lua);
+                replies::write(&value, self.shared.protocol.get(), &mut writer, &budget)
             }
-            (None, Ok((false, problem))) => write_problem(&problem, name, &mut writer),
-            (None, Err(error)) => {
-                writer.error(format!("ERR Error running script {name}: {}", one_line(&error)));
-                // The usual reason is that there was no memory.
-                self.lua.gc_collect()?;
-            }
-        }
-        Ok(reply)
+            failed => failed.map(|(_, problem)| write_problem(&problem, name, &mut writer)),
+        };
+        let why = match (self.revive()?, written) {
+            (None, Ok(())) => return Ok(reply),
+            (Some(why), _) => why.to_owned(),
+            (None, Err(error)) => format!("Error running script {name}: {}", one_line(&error)),
+        };
+        // The usual reason is that there was no memory.
+        self.lua.gc_collect()?;
+        Ok(format!("-ERR {why}\r\n").into_bytes())
     }
 
     fn tables(&self, keys: Vec<Vec<u8>>, arguments: Vec<Vec<u8>>) -> mlua::Result<(Table, Table)> {

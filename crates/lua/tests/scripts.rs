@@ -83,7 +83,16 @@ fn errors_say_where_they_come_from() {
         ("redis.call({})", "Lua redis lib command arguments must be strings or integers"),
         ("redis.call()", "Please specify at least one argument"),
         ("return getmetatable('').__index.x.y", "attempt to index field 'x'"),
-        ("setfenv(0, {})", "cannot change environment"),
+        ("setfenv(0, {})", "nonexistent global variable 'setfenv'"),
+        ("return getfenv(string.gsub)", "nonexistent global variable 'getfenv'"),
+        ("return newproxy(true)", "nonexistent global variable 'newproxy'"),
+        ("table.insert(string, 'leak')", "readonly table"),
+        ("rawset(getmetatable(_G), 1, 'leak')", "readonly table"),
+        ("return unpack({1}, 0, 2147483647)", "too many results"),
+        ("return unpack({1}, -2147483648, 2147483647)", "too many results"),
+        ("table.insert({}, -2147483647, 1)", "out of bounds"),
+        ("return cmsgpack.unpack(('a'):rep(1e5))", "too many results"),
+        ("return struct.unpack(('b'):rep(1e5), ('a'):rep(1e5))", "too many results"),
         ("return string.rep('x', 1e9)", "not enough memory"),
         ("return dofile('x')", "nonexistent global variable 'dofile'"),
         ("return math.random(3, 1)", "interval is empty"),
@@ -170,6 +179,11 @@ fn no_script_runs_for_ever_or_breaks_the_stack() {
         "local function f() return pcall(f) end while true do f() end",
         "coroutine.wrap(function() while true do end end)()",
         "while true do redis.call('ping') end",
+        "local function f() while true do end end xpcall(f, f)",
+        "local t = {} t[1] = t t[2] = t return t",
+        "local t = {} for i = 1, 9 do t[i] = t end return cmsgpack.pack(t)",
+        "cjson.encode_sparse_array(false, 0) return cjson.encode({[1e15] = 1})",
+        "while true do string.rep('', 2^31 - 1) end",
         "return ('a'):rep(80):match(('a?'):rep(80) .. 'b')",
     ];
     for body in endless {
@@ -217,4 +231,31 @@ fn no_script_runs_for_ever_or_breaks_the_stack() {
         println!("{} -> {}", &body[..body.len().min(60)], &reply[..reply.len().min(100)]);
     }
     assert_eq!(run_with(&mut interpreter, "return 1", |_| Vec::new()), ":1\r\n");
+}
+
+#[test]
+fn one_string_that_is_named_many_times_is_not_copied_without_bound() {
+    let many = "local s = ('a'):rep(1e3):rep(1e4) local t = {} for i = 1, 1000 do t[i] = s end";
+    let copies = [
+        "return t",
+        "cjson.encode(t)",
+        "cjson.decode(unpack(t))",
+        "cmsgpack.pack(t)",
+        "struct.pack(('s'):rep(1000), unpack(t))",
+        "redis.call('exists', unpack(t))",
+        "redis.log(0, unpack(t))",
+        "s:gsub('.+', ('%0'):rep(1000))",
+    ];
+    for copy in copies {
+        assert!(run(&format!("{many} {copy}")).contains("not enough memory"), "{copy}");
+    }
+}
+
+#[test]
+fn guarded_functions_do_what_those_of_lua_do() {
+    let body = "local t = {3, 1} table.insert(t, 2) table.insert(t, 1, 9) table.sort(t) \
+                table.remove(t, 1) table.sort(t, function(a, b) return a > b end) table.remove(t) \
+                local _, why = xpcall(function() error('x', 0) end, string.upper) \
+                return table.concat({why:rep(2), select('#', unpack({})), unpack(t)})";
+    assert_eq!(run(body), "$5\r\nXX093\r\n");
 }

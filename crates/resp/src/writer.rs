@@ -89,6 +89,12 @@ impl<'a> Writer<'a> {
         self.protocol
     }
 
+    /// Returns the size of the buffer, with all that is written.
+    #[must_use]
+    pub const fn size(&self) -> usize {
+        self.out.len()
+    }
+
     /// Appends replies that are bytes already.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {

@@ -177,6 +177,7 @@ fn unpack(lua: &Lua, format: &[u8], data: &[u8], start: i64) -> Result<MultiValu
     let mut position = start.ok_or_else(|| bad(3, "unpack", "offset must be 1 or greater"))?;
     let (mut format, mut values) = (Format::new("unpack", format), Vec::new());
     while let Some(Item { letter, mut size, padding, is_big }) = format.next(position)? {
+        super::check_results(&values)?;
         position += padding;
         if letter == b'c' && size == 0 {
             let previous = values.pop().and_then(|value: Value| value.as_number());

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use mlua::{BString, Function, Lua, Table, Value, Variadic};
 
 use super::{DEPTH_MAX, Refused, offer};
+use crate::budget::Budget;
 
 /// How texts are written and read; a script may change that for itself.
 #[derive(Clone, Copy, Debug)]
@@ -56,9 +57,9 @@ pub(super) fn library(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<
     library.set("_NAME", "cjson")?;
     library.set("_VERSION", "2.1.0")?;
     let shared = Rc::clone(settings);
-    let encode = offer(lua, move |_, values: Variadic<Value>| {
+    let encode = offer(lua, move |lua, values: Variadic<Value>| {
         let [value] = values.as_slice() else { return Err("expected 1 argument".into()) };
-        Ok(BString::from(encoder::encode(value, &shared.get())?))
+        Ok(BString::from(encoder::encode(value, &shared.get(), &Budget::new(lua))?))
     })?;
     library.set("encode", encode)?;
     let shared = Rc::clone(settings);

@@ -2,7 +2,8 @@
 
 use mlua::{BString, Lua, MultiValue, Table, Value, Variadic};
 
-use super::{DEPTH_MAX, Refused, offer};
+use super::{DEPTH_MAX, Refused, check_results, offer};
+use crate::budget::Budget;
 
 /// Tables below this depth are written as nothing, so that one may hold itself.
 const WRITTEN_DEPTH_MAX: usize = 16;
@@ -11,7 +12,10 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     library.set("_NAME", "cmsgpack")?;
     library.set("_VERSION", "lua-cmsgpack 0.4.0")?;
-    library.set("pack", offer(lua, |_, values: Variadic<Value>| pack(&values))?)?;
+    library.set(
+        "pack",
+        offer(lua, |lua, values: Variadic<Value>| pack(&values, &Budget::new(lua)))?,
+    )?;
     library.set("unpack", offer(lua, |lua, text: BString| unpack(lua, &text, None))?)?;
     let one = offer(lua, |lua, (text, offset): (BString, Option<i64>)| {
         unpack(lua, &text, Some((1, offset.unwrap_or(0))))
@@ -24,28 +28,34 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     Ok(library)
 }
 
-fn pack(values: &[Value]) -> Result<BString, Refused> {
+fn pack(values: &[Value], budget: &Budget<'_>) -> Result<BString, Refused> {
     if values.is_empty() {
         return Err("bad argument #0 to 'pack' (MessagePack pack needs input.)".into());
     }
     let mut out = Vec::new();
-    values.iter().try_for_each(|value| put(&mut out, value, 0))?;
+    values.iter().try_for_each(|value| put(&mut out, value, budget, 0))?;
     Ok(out.into())
 }
 
-fn put(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<(), Refused> {
+fn put(out: &mut Vec<u8>, value: &Value, budget: &Budget<'_>, depth: usize) -> Result<(), Refused> {
+    budget.step(out.len())?;
     match value {
         Value::Boolean(value) => out.push(if *value { 0xc3 } else { 0xc2 }),
         Value::Integer(value) => put_integer(out, *value),
         Value::Number(value) => put_number(out, *value),
         Value::String(text) => put_text(out, &text.as_bytes()),
-        Value::Table(table) if depth < WRITTEN_DEPTH_MAX => put_table(out, table, depth)?,
+        Value::Table(table) if depth < WRITTEN_DEPTH_MAX => put_table(out, table, budget, depth)?,
         _ => out.push(0xc0),
     }
     Ok(())
 }
 
-fn put_table(out: &mut Vec<u8>, table: &Table, depth: usize) -> Result<(), Refused> {
+fn put_table(
+    out: &mut Vec<u8>,
+    table: &Table,
+    budget: &Budget<'_>,
+    depth: usize,
+) -> Result<(), Refused> {
     let (mut last, mut count, mut is_array) = (0.0_f64, 0_u32, true);
     table.for_each(|key: Value, _: Value| {
         let index = key.as_number().or(key.as_integer().map(|key| key as f64));
@@ -59,15 +69,15 @@ fn put_table(out: &mut Vec<u8>, table: &Table, depth: usize) -> Result<(), Refus
     if is_array && last.total_cmp(&f64::from(count)).is_eq() {
         put_header(out, (0x90, 0xdc), count);
         for index in 1..=count {
-            put(out, &table.raw_get::<Value>(index)?, depth + 1)?;
+            put(out, &table.raw_get::<Value>(index)?, budget, depth + 1)?;
         }
         return Ok(());
     }
     put_header(out, (0x80, 0xde), count);
     for pair in table.pairs::<Value, Value>() {
         let (key, value) = pair?;
-        put(out, &key, depth + 1)?;
-        put(out, &value, depth + 1)?;
+        put(out, &key, budget, depth + 1)?;
+        put(out, &value, budget, depth + 1)?;
     }
     Ok(())
 }
@@ -155,6 +165,7 @@ fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue
     let mut reader = Reader { lua, rest };
     let (mut values, mut count) = (Vec::new(), 0);
     while !reader.rest.is_empty() && count < limit {
+        check_results(&values)?;
         values.push(reader.value(0)?);
         count += 1;
     }

@@ -8,6 +8,7 @@ mod matcher;
 use mlua::{IntoLua, Lua, LuaString, MultiValue, Table, Value};
 
 use super::{Refused, offer};
+use crate::budget::Budget;
 use matcher::{Capture, Matched, Matcher};
 
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
@@ -128,11 +129,12 @@ fn replace(
     let anchored = pattern.strip_prefix(b"^");
     let mut matcher = Matcher::new(lua, &text, anchored.unwrap_or(&pattern));
     let (mut out, mut at, mut count) = (Vec::with_capacity(text.len()), 0, 0.0);
+    let budget = Budget::new(lua);
     while limit.is_none_or(|limit| count < limit) {
         let found = matcher.matches(at)?;
         if let Some(found) = &found {
             count += 1.0;
-            put_replacement(&mut out, &text, &by, found)?;
+            put_replacement(&mut out, &text, &by, found, &budget)?;
         }
         match found.filter(|found| found.end > at) {
             Some(found) => at = found.end,
@@ -155,9 +157,11 @@ fn put_replacement(
     text: &[u8],
     by: &[u8],
     found: &Matched,
+    budget: &Budget<'_>,
 ) -> Result<(), Refused> {
     let mut bytes = by.iter();
     while let Some(byte) = bytes.next() {
+        budget.step(out.len())?;
         if *byte != b'%' {
             out.push(*byte);
             continue;

@@ -3,16 +3,28 @@
 use mlua::{Table, Value};
 
 use super::{OddNumbers, Settings, depth_max};
+use crate::budget::Budget;
 use crate::libraries::Refused;
 use crate::number::{general, whole};
 
-pub(super) fn encode(value: &Value, settings: &Settings) -> Result<Vec<u8>, Refused> {
+pub(super) fn encode(
+    value: &Value,
+    settings: &Settings,
+    budget: &Budget<'_>,
+) -> Result<Vec<u8>, Refused> {
     let mut out = Vec::new();
-    put(&mut out, value, settings, 0)?;
+    put(&mut out, value, settings, budget, 0)?;
     Ok(out)
 }
 
-fn put(out: &mut Vec<u8>, value: &Value, settings: &Settings, depth: usize) -> Result<(), Refused> {
+fn put(
+    out: &mut Vec<u8>,
+    value: &Value,
+    settings: &Settings,
+    budget: &Budget<'_>,
+    depth: usize,
+) -> Result<(), Refused> {
+    budget.step(out.len())?;
     match value {
         Value::Nil => out.extend_from_slice(b"null"),
         Value::LightUserData(pointer) if pointer.0.is_null() => out.extend_from_slice(b"null"),
@@ -20,7 +32,7 @@ fn put(out: &mut Vec<u8>, value: &Value, settings: &Settings, depth: usize) -> R
         Value::Integer(value) => put_number(out, *value as f64, settings)?,
         Value::Number(value) => put_number(out, *value, settings)?,
         Value::String(text) => put_text(out, &text.as_bytes()),
-        Value::Table(table) => put_table(out, table, settings, depth + 1)?,
+        Value::Table(table) => put_table(out, table, settings, budget, depth + 1)?,
         other => return Err(unfit(other, "type not supported")),
     }
     Ok(())
@@ -30,6 +42,7 @@ fn put_table(
     out: &mut Vec<u8>,
     table: &Table,
     settings: &Settings,
+    budget: &Budget<'_>,
     depth: usize,
 ) -> Result<(), Refused> {
     if depth > depth_max(settings.encode_depth_max) {
@@ -39,7 +52,7 @@ fn put_table(
     if count > 0 {
         for index in 1..=count {
             out.push(if index == 1 { b'[' } else { b',' });
-            put(out, &table.raw_get::<Value>(index)?, settings, depth)?;
+            put(out, &table.raw_get::<Value>(index)?, settings, budget, depth)?;
         }
         out.push(b']');
         return Ok(());
@@ -54,13 +67,13 @@ fn put_table(
             Value::String(text) => put_text(out, &text.as_bytes()),
             Value::Integer(_) | Value::Number(_) => {
                 out.push(b'"');
-                put(out, &key, settings, depth)?;
+                put(out, &key, settings, budget, depth)?;
                 out.push(b'"');
             }
             other => return Err(unfit(other, "table key must be a number or string")),
         }
         out.push(b':');
-        put(out, &value, settings, depth)?;
+        put(out, &value, settings, budget, depth)?;
     }
     out.push(b'}');
     Ok(())
