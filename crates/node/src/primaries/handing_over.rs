@@ -10,7 +10,7 @@ use causality::{Instant, NodeId};
 use storage::Store;
 
 use super::messages::{Shards, Told};
-use super::{Role, Term, Vacancy};
+use super::{Post, Role, Term, Vacancy};
 use crate::event::Outbox;
 use crate::node::Node;
 
@@ -49,7 +49,12 @@ impl Node<dyn Store> {
     pub(super) fn hand_over(&mut self, now: Instant, out: &mut Outbox) {
         let led = self.primaries.numbered().filter(|(_, post)| post.is_primary());
         let led: Shards = led.map(|(shard, _)| shard).collect();
-        let at = if self.primaries.is_leaving { Instant(u64::MAX) } else { now };
+        // Commands about several shards wait while those that belong together have two primaries.
+        let is_of_other = |post: &Post| post.holder(now).is_some_and(|node| node != self.config.me);
+        let is_split = !led.is_empty()
+            && self.primaries.posts.iter().any(is_of_other)
+            && self.has_one_primary();
+        let at = if self.primaries.is_leaving || is_split { Instant(u64::MAX) } else { now };
         let mut released: BTreeMap<(u64, NodeId), Shards> = BTreeMap::new();
         for shard in led {
             let successor = self.successor(shard, at);
