@@ -1,0 +1,272 @@
+"""Takes each program through the death and return of the primary, and judges its journal.
+
+Usage: check.py PORT STARLING [NAME...], where the nodes listen on PORT and the two ports after it.
+
+Each program has a new cluster. At each of the two nodes that are not the primary it has a client,
+which is fed numbers and makes a job or a request of each, and a worker if it is a queue. Nothing is
+tried again here and no process is started again: one that ends early is a failure.
+"""
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections import Counter
+from pathlib import Path
+
+import redis
+
+PORT = int(sys.argv[1])
+PORTS = [PORT, PORT + 1, PORT + 2]
+STARLING = os.path.abspath(sys.argv[2])
+SOURCES = Path(__file__).resolve().parent
+PATIENCE_SECONDS = 40
+# Of 300 requests. It is reached after the last change of primary, so any lost count shows.
+LIMIT = 275
+
+
+class Failure(Exception):
+    """A program did not do what it does with Redis."""
+
+
+def require(is_true, complaint):
+    if not is_true:
+        raise Failure(complaint)
+
+
+def primaries():
+    """The nodes that hold the role by their own word; one node has it for all keys."""
+    with redis.Redis("127.0.0.1", PORTS[1], protocol=2) as client:
+        owners = json.loads(client.execute_command("STARLING", "TRACE", "any"))["owners"]
+    return {owner["node"] for owner in owners if owner["is_primary"]}
+
+
+class Run:
+    """A cluster, the processes of one program, and the folder that they all write in."""
+
+    def __init__(self, name):
+        self.folder = Path(tempfile.mkdtemp(prefix=f"{name}-"))
+        (self.folder / "journal").touch()
+        self.processes = {}
+        self.clients = []
+        self.fed_count = 0
+
+    def spawn(self, name, command, port):
+        environment = dict(os.environ, PORT=str(port), RQ_REDIS_URL=f"redis://127.0.0.1:{port}")
+        with open(self.folder / f"{name}.log", "w") as log:
+            self.processes[name] = subprocess.Popen(
+                command, cwd=self.folder, env=environment, stdin=subprocess.PIPE, bufsize=0,
+                stdout=log, stderr=log, start_new_session=True)
+        return self.processes[name]
+
+    def begin(self, client, worker=None):
+        self.spawn("up", [STARLING, "up", "--data", "data", "--port", str(PORT)], PORT)
+        self.wait("the cluster starts", lambda: "ready:" in (self.folder / "up.log").read_text())
+        self.wait_for_first_node()
+        for port in PORTS[1:]:
+            self.clients.append(self.spawn(f"client-{port}", client, port))
+            if worker:
+                self.spawn(f"worker-{port}", worker, port)
+        self.wait("the clients start", lambda: len(self.noted("ready")) == 2)
+        self.feed(80)
+        self.wait_for_answers()
+        if worker:
+            self.wait_for_jobs()
+
+    @contextlib.contextmanager
+    def workers_held(self):
+        """Both workers are in the middle of a job meanwhile, so neither has a write under way."""
+        (self.folder / "hold").touch()
+        self.feed(4)
+        self.wait("both workers are in a job", lambda: len(self.noted("held")) == 2)
+        yield
+        (self.folder / "hold").unlink()
+
+    def kill_primary(self):
+        """It is frozen for a moment first, so that writes are under way in every run."""
+        self.wait_for_first_node()
+        self.feed(60)
+        self.wait("work is under way", lambda: self.answered_count() >= self.fed_count - 45)
+        self.control("pause")
+        self.feed(180 - self.fed_count)
+        time.sleep(0.2)
+        self.control("kill")
+        self.wait_for_answers()
+
+    def bring_back_and_finish(self):
+        """Work goes on while the node catches up and takes its role back, and after that."""
+        unanswered = self.noted("unanswered")
+        require(len(unanswered) <= 2, f"more failed than was under way: {unanswered}")
+        self.control("start")
+        while self.fed_count < 260 and primaries() != {1}:
+            self.feed(1)
+            time.sleep(0.15)
+        self.wait_for_first_node()
+        self.feed(300 - self.fed_count)
+        self.wait_for_answers()
+        require(self.noted("unanswered") == unanswered, "a write failed when the node came back")
+        if self.noted("ran"):
+            self.wait_for_jobs()
+        for client in self.clients:
+            client.stdin.close()
+        self.wait("the clients have all results",
+                  lambda: all(client.poll() == 0 for client in self.clients))
+
+    def stop(self):
+        (self.folder / "hold").unlink(missing_ok=True)
+        for name, process in reversed(self.processes.items()):
+            if name == "up":
+                process.terminate()
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.wait(PATIENCE_SECONDS)
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+
+    def control(self, verb):
+        subprocess.run([STARLING, "up", verb, "1", "--data", self.folder / "data"], check=True)
+
+    def feed(self, count):
+        for number in range(self.fed_count, self.fed_count + count):
+            self.clients[number % 2].stdin.write(b"%d\n" % number)
+        self.fed_count += count
+
+    def wait(self, what, is_done):
+        end = time.monotonic() + PATIENCE_SECONDS
+        while True:
+            for name, process in self.processes.items():
+                status = process.poll()
+                is_well = status is None or (status == 0 and process.stdin.closed)
+                require(is_well, f"{name} ended with status {status}")
+            if is_done():
+                return
+            require(time.monotonic() < end, f"not within {PATIENCE_SECONDS} s: {what}")
+            time.sleep(0.01)
+
+    def wait_for_first_node(self):
+        self.wait("node 1 is the primary", lambda: primaries() == {1})
+
+    def wait_for_answers(self):
+        self.wait("the clients are answered", lambda: self.answered_count() == self.fed_count)
+
+    def wait_for_jobs(self):
+        missing = lambda: sorted(set(self.noted("acknowledged")) - set(self.noted("ran")), key=int)
+        try:
+            self.wait("every acknowledged job runs", lambda: not missing())
+        except Failure as failure:
+            raise Failure(f"{failure}; the first that did not run: {missing()[:10]}") from None
+
+    def answered_count(self):
+        return len(self.noted("acknowledged", "unanswered"))
+
+    def noted(self, *events):
+        return [value for event, value in self.journal() if event in events]
+
+    def journal(self):
+        return [line.split(" ") for line in (self.folder / "journal").read_text().split("\n")[:-1]]
+
+
+def judge_jobs(run):
+    runs = Counter(run.noted("ran"))
+    twice = [job for job, count in runs.items() if count > 1]
+    require(not twice, f"jobs ran twice: {twice}")
+    return f"{len(runs)} jobs ran, each once"
+
+
+def python_queue(run, source, worker):
+    """The primary dies while jobs run and are enqueued, but not while one is taken or finished.
+
+    When the reply to a pop is lost, also with Redis, Celery loses the job, and RQ calls it failed
+    minutes later without having run it. So what their workers make of an error is not checked.
+    """
+    run.begin(["python", SOURCES / source], worker)
+    with run.workers_held():
+        run.kill_primary()
+    run.wait_for_jobs()
+    run.bring_back_and_finish()
+    return judge_jobs(run)
+
+
+def node_queue(run, source):
+    """The primary dies whatever the workers do: these queues promise to lose nothing."""
+    run.begin(["node", SOURCES / source], ["node", SOURCES / source, "worker"])
+    run.kill_primary()
+    run.bring_back_and_finish()
+    return judge_jobs(run)
+
+
+def lock(run):
+    run.begin(["python", SOURCES / "with_lock.py"])
+    run.kill_primary()
+    run.bring_back_and_finish()
+    holders_count, possible = 0, {0}
+    for event, value in run.journal():
+        holders_count += (event == "entered") - (event == "left")
+        require(holders_count <= 1, "two held the lock at once")
+        if event == "read":
+            require(int(value) in possible, f"the counter was {value}, not one of {possible}")
+            # Until the SET is answered, it may or may not have been done.
+            possible = {int(value), int(value) + 1}
+        elif event == "wrote":
+            possible = {int(value)}
+    return f"counted to {max(possible)}"
+
+
+def limiter(run):
+    run.begin(["python", SOURCES / "with_limiter.py", str(LIMIT)])
+    run.kill_primary()
+    run.bring_back_and_finish()
+    # A request that ended in an error was not admitted, but may have been counted.
+    least = LIMIT - len(run.noted("unanswered"))
+    for strategy in ("fixed-window", "moving-window"):
+        statuses = Counter(run.noted(strategy))
+        is_right = set(statuses) == {"200", "429"} and least <= statuses["200"] <= LIMIT
+        require(is_right, f"{strategy} with a limit of {LIMIT} answered {dict(statuses)}")
+    return f"no more than {LIMIT} admitted"
+
+
+CELERY_WORKER = ["sh", "-c", 'exec celery -A with_celery worker --concurrency 1 -n "at$PORT"']
+PROGRAMS = {
+    "celery": lambda run: python_queue(run, "with_celery.py", CELERY_WORKER),
+    "bull": lambda run: node_queue(run, "with_bull.cjs"),
+    "lock": lock,
+    "limiter": limiter,
+    "rq": lambda run: python_queue(run, "with_rq.py", ["rq", "worker"]),
+    "bullmq": lambda run: node_queue(run, "with_bullmq.cjs"),
+}
+
+
+def passes(name):
+    run, began = Run(name), time.monotonic()
+    try:
+        outcome = PROGRAMS[name](run)
+    except (Failure, OSError, redis.RedisError, subprocess.CalledProcessError) as failure:
+        for log in sorted(run.folder.glob("*.log")):
+            print(f"{log.name}:", *log.read_text().splitlines()[-30:], sep="\n    ")
+        print(f"FAILED: {name}: {failure}; journal, logs and data stay in {run.folder}")
+        return False
+    finally:
+        run.stop()
+    print(f"-- {name}: {outcome}; {len(run.noted('unanswered'))} of {run.fed_count} calls"
+          f" unanswered; {time.monotonic() - began:.0f} s")
+    shutil.rmtree(run.folder)
+    return True
+
+
+def main():
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: told to stop"))
+    names = sys.argv[3:] or list(PROGRAMS)
+    if not set(names) <= set(PROGRAMS):
+        sys.exit(f"FAILED: the programs are {', '.join(PROGRAMS)}")
+    failed = [name for name in names if not passes(name)]
+    if failed:
+        sys.exit(f"FAILED: {', '.join(failed)}")
+
+
+if __name__ == "__main__":
+    main()

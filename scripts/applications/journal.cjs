@@ -1,0 +1,40 @@
+// How a Node program is told what to do and tells what it did: the same as in journal.py.
+const fs = require('node:fs');
+const readline = require('node:readline');
+
+const address = { host: '127.0.0.1', port: Number(process.env.PORT) };
+
+const note = (event, value = '') => fs.appendFileSync('journal', `${event} ${value}\n`);
+
+// Any error but that of a lost primary is the end.
+function survive(error) {
+  console.error(error.command?.name ?? '', error.stack);
+  if (!error.message.includes('the owner that was asked did not answer')) process.exit(1);
+}
+
+async function serve(act) {
+  note('ready');
+  for await (const line of readline.createInterface({ input: process.stdin })) {
+    try {
+      await act(Number(line));
+      note('acknowledged', line);
+    } catch (error) {
+      survive(error);
+      note('unanswered', line);
+    }
+  }
+}
+
+async function double(job) {
+  note('ran', job.data.number);
+  return 2 * job.data.number;
+}
+
+// Waits until nothing is left that could still run; check.py bounds the time.
+async function drain(queue) {
+  while (await queue.getJobCountByTypes('waiting', 'active', 'delayed')) {
+    await new Promise((resolve) => setTimeout(resolve, 100));
+  }
+}
+
+module.exports = { address, note, survive, serve, double, drain };

@@ -1,0 +1,37 @@
+"""How a Python program is told what to do and tells what it did: never through the database."""
+
+import os
+import sys
+import time
+
+URL = f"redis://127.0.0.1:{os.environ['PORT']}/0"
+UNANSWERED = "the owner that was asked did not answer"
+
+
+def note(event, value=""):
+    """One short write to a file opened for appending: all processes share one order of lines."""
+    with open("journal", "a") as file:
+        file.write(f"{event} {value}\n")
+
+
+def serve(act):
+    """Acts once on each number of the input. Any error but that of a lost primary is the end."""
+    note("ready")
+    for number in map(int, sys.stdin):
+        try:
+            act(number)
+            note("acknowledged", number)
+        except Exception as error:
+            if UNANSWERED not in str(error):
+                raise
+            note("unanswered", number)
+
+
+def double(number):
+    """The job of the queues. It lasts for as long as there is a file called `hold`."""
+    note("ran", number)
+    if os.path.exists("hold"):
+        note("held", number)
+    while os.path.exists("hold"):
+        time.sleep(0.01)
+    return 2 * number
