@@ -183,7 +183,9 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
         if last < self.header.max_deleted {
             return Err(StreamError::BelowDeleted.into());
         }
-        if self.last_entry()?.is_some_and(|top| last < top.id) {
+        // Trimmed entries keep their ids until their rows are reclaimed.
+        let is_below_trimmed = self.trimmed.through.values().any(|id| last < *id);
+        if is_below_trimmed || self.last_entry()?.is_some_and(|top| last < top.id) {
             return Err(StreamError::BelowTop.into());
         }
         if let Some(added_count) = added_count {

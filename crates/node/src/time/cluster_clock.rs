@@ -191,7 +191,10 @@ impl ClusterClock {
 
     /// By how much most wall clocks are ahead of cluster time: 0 unless many were set lately.
     pub(crate) const fn calendar_ahead_ms(&self) -> i64 {
-        self.calendar - self.time
+        // Less is noise of the readings, by which a date would not read back as it was set.
+        const NOISE_MS: i64 = 20;
+        let ahead_ms = self.calendar - self.time;
+        if ahead_ms.abs() > NOISE_MS { ahead_ms } else { 0 }
     }
 
     /// Notes what the wall clock shows.

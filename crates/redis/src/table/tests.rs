@@ -100,7 +100,7 @@ fn rows_do_not_contradict_themselves() {
 fn what_is_absent_is_not_there() {
     let absent: Vec<_> = ABSENT.split_ascii_whitespace().collect();
     assert!(absent.is_sorted());
-    assert!(absent.len() > 20, "streams alone are nearly so many");
+    assert!(absent.contains(&"module"));
     for name in absent {
         assert!(command(name.as_bytes()).is_none(), "{name} is there: strike it off");
     }

@@ -38,7 +38,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("xreadgroup", -7, "Get entries of streams as a consumer of a group, or wait for some")
         .flags(&[Flag::Write, Flag::Blocking])
         .categories(&[Category::Blocking])
-        .keys(Keys { first: 4, span: Span::Streams, access: &["RO", "access"] })
+        .keys(Keys { first: 4, span: Span::Streams, access: &["RW", "access", "update"] })
         .run(read),
 ];
 
