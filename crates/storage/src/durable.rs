@@ -14,6 +14,7 @@ mod dead_runs;
 mod dropping;
 mod look;
 mod open;
+mod recent_seeks;
 mod scan;
 
 use std::collections::BTreeMap;
@@ -89,6 +90,7 @@ pub struct DurableStore {
     cache: Cache,
     range_tombstones: RangeTombstones,
     dead_runs: dead_runs::DeadRuns,
+    recent_seeks: recent_seeks::RecentSeeks,
     states: BTreeMap<u16, Arc<[u8]>>,
     /// What the manifest file says.
     manifest: Manifest,

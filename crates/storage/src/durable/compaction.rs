@@ -194,6 +194,7 @@ impl DurableStore {
         outcome?;
         for table in replaced {
             self.cache.remove_table(table.info.number);
+            self.recent_seeks.clear();
             // A file that stays behind is removed at the next opening.
             let _ = self.disk.remove(&file_name(table.info.number));
         }

@@ -131,6 +131,14 @@ mod tests {
                 store.scan_group_back(row(&from), &mut see).unwrap();
                 let expected = live.range(from..).chain(live.range(..=from).rev());
                 assert!(seen.iter().eq(expected), "seed {seed}, step {step}");
+                // The same seek each time, also after the tables have changed.
+                let mut expected = live.iter().rev();
+                let mut check = |column: &[u8], _: &[u8]| {
+                    assert_eq!(column, expected.next().unwrap());
+                    ScanControl::Continue
+                };
+                store.scan_group_back(row(&[0xff]), &mut check).unwrap();
+                assert_eq!(expected.next(), None);
             }
             assert!(store.dead_runs.0.values().any(|held| !held.runs.is_empty()));
         }

@@ -57,16 +57,11 @@ impl DurableStore {
         identity.write(&mut *identity_disk)?;
         begin_manifest(&mut manifest, identity.run, &mut *disk, &report)?;
         let tables = open_tables(&mut *disk, &manifest, &mut report)?;
-        let opened = Log::open(
-            &mut *disk,
-            &options,
-            identity.run,
-            &manifest.log,
-            identity.durable,
-            &mut report,
-        )?;
-        let is_at_end = closed_at == Some(opened.end);
+        let (run, durable) = (identity.run, identity.durable);
+        let opened = Log::open(&mut *disk, &options, run, &manifest.log, durable, &mut report)?;
+
         report.is_tail_lost |= closed_at.is_some_and(|closed| closed > opened.end);
+        let is_at_end = closed_at == Some(opened.end);
         report.is_clean = is_at_end && report.cut.is_none() && report.damage.is_empty();
         (identity.run_in_data, identity.run) = (opened.run, opened.run);
         let is_empty = tables.is_empty() && manifest.tables.is_empty();
@@ -76,6 +71,7 @@ impl DurableStore {
             hash_seed,
             range_tombstones: manifest.range_tombstones.clone(),
             dead_runs: super::dead_runs::DeadRuns::default(),
+            recent_seeks: super::recent_seeks::RecentSeeks::default(),
             states: manifest.states.clone(),
             next_table: manifest.next_table,
             next_age: manifest.next_age,

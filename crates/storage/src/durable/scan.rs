@@ -122,7 +122,15 @@ impl DurableStore {
         let tables = tables.filter(|table| table.may_contain(at.hash));
         let tables: Vec<_> = tables.map(Arc::clone).collect();
         let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
-        Ok(Some(Merge::seek(&mut blocks, tables, from, direction, Extent::Shard)?))
+        let is_down = direction == Direction::Down;
+        if is_down && let Some(merge) = self.recent_seeks.get(from, &tables) {
+            return Ok(Some(merge));
+        }
+        let merge = Merge::seek(&mut blocks, tables, from, direction, Extent::Shard)?;
+        if is_down {
+            self.recent_seeks.insert(from, &merge);
+        }
+        Ok(Some(merge))
     }
 }
 

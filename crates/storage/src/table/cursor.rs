@@ -24,7 +24,7 @@ pub(crate) enum Extent {
 }
 
 /// A place in one table.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Cursor {
     table: Arc<Table>,
     /// Blocks of other shards count as the end.
@@ -37,7 +37,7 @@ struct Cursor {
 }
 
 /// Rows of several tables in one order; of rows with one address the newest.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Merge {
     /// Newest first.
     cursors: Vec<Cursor>,
@@ -63,6 +63,19 @@ impl Merge {
         let mut merge = Self { cursors, direction, front: None };
         merge.front = merge.find_front();
         Ok(merge)
+    }
+
+    /// Whether it walks exactly these tables.
+    pub(crate) fn is_of(&self, tables: &[Arc<Table>]) -> bool {
+        self.cursors
+            .iter()
+            .map(|cursor| Arc::as_ptr(&cursor.table))
+            .eq(tables.iter().map(Arc::as_ptr))
+    }
+
+    /// Returns the memory of the blocks that it is at.
+    pub(crate) fn block_bytes(&self) -> usize {
+        self.cursors.iter().filter_map(|cursor| Some(cursor.block.as_ref()?.memory_bytes())).sum()
     }
 
     /// Returns the next row, or nothing at the end.
