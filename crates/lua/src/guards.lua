@@ -27,14 +27,15 @@ local function length(list)
   return type(list) == "table" and #list or 0
 end
 
-function _G.unpack(list, first, last)
+function _G.unpack(...)
+  local list, first, last = ...
   local from, to = tonumber(first) or 1, tonumber(last) or length(list)
   if from > to and type(list) == "table" then
     return
   elseif not (from >= -INDEX_MAX and to <= INDEX_MAX) then
     error("too many results to unpack", 2)
   end
-  return unpack(list, first, last)
+  return unpack(...)
 end
 
 function string.rep(text, count)

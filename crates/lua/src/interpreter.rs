@@ -16,6 +16,9 @@ const STACK_SIZE: usize = 32 * 1024 * 1024;
 /// How often a library may pause while it is loaded: a million instructions at least.
 const LOADING_PAUSES_MAX: u32 = 20_000;
 
+/// How many slices of time it may take. Other commands may have used up the first.
+const LOADING_SLICES_MAX: u32 = 6;
+
 /// Compiled scripts that are kept.
 const SCRIPTS_COUNT_MAX: usize = 10_000;
 
@@ -112,7 +115,7 @@ impl Interpreter {
     }
 
     /// Loads a library in the place of one with its name, and returns that name; `is_late` says
-    /// when that has taken too long.
+    /// when a slice of time is over.
     ///
     /// # Errors
     /// The library is none, or has a function that another one has. Nothing has changed.
@@ -130,9 +133,9 @@ impl Interpreter {
         let taken = others.flat_map(|(_, library)| &library.functions);
         let taken = taken.map(|function| function.name.to_ascii_lowercase()).collect();
         let mut output = self.resume(Input::Load { name: name.clone(), code: code.into(), taken });
-        let mut pauses = 0..LOADING_PAUSES_MAX;
+        let (mut pauses, mut slices) = (0..LOADING_PAUSES_MAX, 1..LOADING_SLICES_MAX);
         while matches!(output, Output::Step(Step::Paused | Step::Logged { .. })) {
-            output = if pauses.next().is_none() || is_late() {
+            output = if pauses.next().is_none() || is_late() && slices.next().is_none() {
                 self.resume(Input::Kill("FUNCTION LOAD timeout"))
             } else {
                 self.resume(Input::GoOn)

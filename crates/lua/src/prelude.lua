@@ -458,6 +458,8 @@ return {
   end,
   run_function = function(called, keys, arguments)
     depth = 0
+    -- A load that was ended has not set this back.
+    now.__index = at_call
     return xpcall(function()
       return called(keys, arguments)
     end, explained)

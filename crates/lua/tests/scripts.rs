@@ -258,4 +258,25 @@ fn guarded_functions_do_what_those_of_lua_do() {
                 local _, why = xpcall(function() error('x', 0) end, string.upper) \
                 return table.concat({why:rep(2), select('#', unpack({})), unpack(t)})";
     assert_eq!(run(body), "$5\r\nXX093\r\n");
+    let most = "local t = {} for i = 1, 7999 do t[i] = 1 end return select('#', unpack(t))";
+    assert_eq!(run(most), ":7999\r\n");
+}
+
+#[test]
+fn a_late_turn_ends_no_load_and_an_ended_load_harms_no_function() {
+    let mut interpreter = Interpreter::default();
+    let good = "#!lua name=good\nfor i = 1, 5000 do end \
+                redis.register_function('f', function() return tonumber('7') end)";
+    let mut is_late = true;
+    interpreter.load(good.as_bytes(), false, || std::mem::take(&mut is_late)).unwrap();
+    assert!(interpreter.load(b"#!lua name=bad\nwhile true do end", false, || true).is_err());
+    let (keys, arguments) = (Vec::new(), Vec::new());
+    let run = Run {
+        callee: Callee::Function("f".into()),
+        keys,
+        arguments,
+        protocol: Protocol::Resp2,
+        seed: 1,
+    };
+    assert_eq!(interpreter.begin(run), Step::Done(b":7\r\n".to_vec()));
 }

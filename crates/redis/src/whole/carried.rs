@@ -23,7 +23,7 @@ pub trait World {
     /// Makes a call at once.
     fn call(&mut self, call: Call) -> Outcome;
 
-    /// Whether others should have a turn before it goes on.
+    /// Whether others should have a turn before it goes on: true once for each slice of time.
     fn is_late(&mut self) -> bool;
 
     /// Writes a line into the node's log: 0 for debugging to 3 for warnings.

@@ -68,7 +68,12 @@ impl World for Here<'_> {
     }
 
     fn is_late(&mut self) -> bool {
-        clock::steady() >= self.until
+        let now = clock::steady();
+        let is_late = now >= self.until;
+        if is_late {
+            self.until = Micros(now.0 + SLICE_MICROS);
+        }
+        is_late
     }
 
     fn log(&mut self, level: u8, text: &[u8]) {
