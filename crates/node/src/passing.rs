@@ -39,7 +39,7 @@ impl Node<dyn Store> {
             let Some(replica) = self.replicas.get(shard) else { continue };
             // Rows that cannot be read are the business of verification.
             let found = replica.ended(&mut self.store, (from, until), ENDED_MAX);
-            ended.extend(found.into_iter().flatten());
+            ended.extend(found.into_iter().flatten().filter(|(of, _)| *of != Keyspace::OWN));
         }
         ended
     }

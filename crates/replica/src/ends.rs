@@ -50,10 +50,21 @@ impl Replica {
         Ok(ended)
     }
 
-    /// Returns what ends in clients' keyspaces after one moment and until another, in order.
+    /// Returns what ends after one moment and until another, in order.
     pub(crate) fn endings(
         &self,
         store: &mut dyn Store,
+        span: (Option<Millis>, Millis),
+        count_max: usize,
+    ) -> Result<Vec<Ending>, ReplicaError> {
+        self.endings_in(store, |_| true, span, count_max)
+    }
+
+    /// Returns the same of some keyspaces.
+    pub(crate) fn endings_in(
+        &self,
+        store: &mut dyn Store,
+        is_wanted: fn(Keyspace) -> bool,
         (from, until): (Option<Millis>, Millis),
         count_max: usize,
     ) -> Result<Vec<Ending>, ReplicaError> {
@@ -68,7 +79,7 @@ impl Replica {
             store.scan_group(at, &mut |column, _| {
                 match read(column) {
                     Ok(Some((at, _))) if at > until || left == 0 => return ScanControl::Stop,
-                    Ok(Some((at, KeyAddress { keyspace, key }))) if keyspace != Keyspace::OWN => {
+                    Ok(Some((at, KeyAddress { keyspace, key }))) if is_wanted(keyspace) => {
                         endings.push(Ending { at, keyspace, key: key.to_vec() });
                         left -= 1;
                     }

@@ -51,7 +51,9 @@ impl Replica {
         now: Millis,
         count_max: usize,
     ) -> Result<Vec<(Millis, Keyspace, Vec<u8>)>, ReplicaError> {
-        let endings = self.endings(store, (Some(now), Millis(u64::MAX)), count_max)?;
+        let of_clients = |keyspace| keyspace != Keyspace::OWN;
+        let endings =
+            self.endings_in(store, of_clients, (Some(now), Millis(u64::MAX)), count_max)?;
         let mut reader = self.reader(store, now);
         let shown = endings.into_iter().take(count_max).filter(|ending| {
             let key = KeyAddress { keyspace: ending.keyspace, key: &ending.key };

@@ -71,7 +71,8 @@ pub fn what_was_not_shown_stays(seed: u64, mutation: Option<Mutation>) -> Result
     assert_eq!(shown.versions.len(), 2, "seed {seed}");
     together(&mut net);
     let done = net.ask(id(2), at_one(resolve(Some("merged"), &shown.context)));
-    assert!(matches!(done, Outcome::Value(_)), "{done:?}");
+    // Under the wrong rule it is a plain write, which has no context to answer.
+    assert!(matches!(done, Outcome::Value(_) | Outcome::Done), "{done:?}");
     together(&mut net);
     for node in 1..=3 {
         let values = values(&mut net, node);
@@ -163,7 +164,7 @@ fn a_resolution_sets_the_expiry_it_says_and_needs_a_string() {
     let until = Lifetime::Until(net.now.plus(60_000));
     let value = Some(b"w".to_vec());
     let operation = StringOperation::Resolve { value, lifetime: until, context };
-    assert_eq!(net.ask(id(1), at_one(Operation::String(operation))), Outcome::Done);
+    assert!(matches!(net.ask(id(1), at_one(Operation::String(operation))), Outcome::Value(_)));
     let held = siblings(&mut net, 1);
     assert_eq!(Lifetime::Until(held.expiry.expect("it has one")), until);
     net.ask(id(1), at_one(Operation::Delete));

@@ -302,7 +302,7 @@ fn info_tells_sections_as_asked() {
     let rest = "\r\n# Clients\r\nconnected_clients:0\r\nmaxclients:10000\r\n\
                 blocked_clients:0\r\ntracking_clients:0\r\n\r\n# Persistence\r\nloading:0\r\n\r\n\
                 # Replication\r\nrole:master\r\n\
-                connected_slaves:0\r\n\r\n# Cluster\r\ncluster_enabled:1\r\n\r\n# Keyspace\r\n";
+                connected_slaves:0\r\n\r\n# Cluster\r\ncluster_enabled:1\r\n";
     let most = "INFO server clients persistence replication cluster";
     check_text(most, &format!("{server}{rest}"));
     for all in ["INFO", "INFO everything"] {
@@ -318,7 +318,8 @@ fn info_tells_sections_as_asked() {
         "# Persistence\r\nloading:0\r\n\r\n# Cluster\r\n\
         cluster_enabled:1\r\n",
     );
-    assert_eq!(client.local("INFO keyspace"), "$0\\r\\n\\r\\n");
+    check_text("INFO keyspace", "# Keyspace\r\n");
+    assert_eq!(client.local("INFO nothing"), "$0\\r\\n\\r\\n");
 }
 
 #[test]

@@ -32,14 +32,18 @@ fn clients_and_requests_over_the_bounds_are_told_so() {
 
 #[test]
 fn a_value_of_many_megabytes_reaches_every_node() {
-    let cluster = Cluster::start();
+    // Where fresh memory is slow, three nodes take more than a second for this write, and a primary
+    // would lose its term meanwhile. This is about replication, so no primary is asked.
+    let cluster = Cluster::start_with("request_timeout_ms = 10000");
     let mut client = cluster.client(1);
+    client.call(&["STARLING", "ORDER", "near"]).unwrap();
     assert!(client.set("large", &"v".repeat(20 << 20)));
     assert!(client.set("small", "after it"));
     assert_eq!(client.call(&["WAIT", "2", "10000"]).unwrap(), Reply::Integer(2));
     for node in [2, 3] {
         let mut client = cluster.client(node);
         client.call(&["STARLING", "LEVEL", "READ", "ONE"]).unwrap();
+        client.call(&["STARLING", "ORDER", "near"]).unwrap();
         assert_eq!(client.call(&["STRLEN", "large"]).unwrap(), Reply::Integer(20 << 20));
         assert_eq!(client.get("small").as_deref(), Some("after it"));
     }
