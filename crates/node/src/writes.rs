@@ -31,7 +31,12 @@ impl Node<dyn Store> {
         call: &Call,
         out: &mut Outbox,
     ) {
-        if let Operation::Whole { command, .. } = &call.operation {
+        if let Operation::Whole { command, is_write, spans_all } = &call.operation {
+            // Which shards it needs is not known before, and half of it could not be taken back.
+            let mut shards = 0..self.topology.shard_count();
+            if *is_write && *spans_all && !shards.all(|shard| self.serves(shard)) {
+                return out.replies.push((answering.client, Outcome::Failed(CallError::NoOwner)));
+            }
             return out.commands.push(WholeCommand::new(command.clone(), call.session, answering));
         }
         let fallback_nodes =

@@ -190,7 +190,10 @@ impl World<'_> {
         let who = self.name(at);
         let words: Vec<Vec<String>> = replies.iter().map(promises::words).collect();
         self.trace.tell(self.now, &who, || format!("client {client}: {commands:?} -> {words:?}"));
-        if replies.len() == commands.len() && !replies.iter().any(is_error) {
+        // Messages are lost until the end. What is claimed has arrived, whatever failed before.
+        let mut needed =
+            replies.iter().skip(if job == Job::Recover { commands.len() - 1 } else { 0 });
+        if replies.len() == commands.len() && !needed.any(is_error) {
             let checked = self.applications.promises.check((client, job), &words, self.setup);
             let found = checked.err().map(|text| self.violation(CHECKER, text));
             self.violation = self.violation.take().or(found);

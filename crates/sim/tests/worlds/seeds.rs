@@ -403,3 +403,10 @@ fn a_primary_is_elected_where_messages_are_slow() {
         run(seed, profile("applications")).unwrap_or_else(|failure| fail(&failure));
     }
 }
+
+#[test]
+fn a_node_that_does_not_serve_every_shard_begins_no_transaction() {
+    if let Err(failure) = run(170, profile("applications")) {
+        fail(&failure);
+    }
+}
