@@ -6,7 +6,8 @@ use std::cell::Cell;
 
 use mlua::{Function, Lua, MultiValue};
 
-use crate::libraries::PAUSE;
+/// Where the function is kept that [`pause`] calls.
+pub(crate) const PAUSE: &str = "pause";
 
 /// Memory of all scripts together, and the most that is made of their values at once. The reply to
 /// a command is taken in first and checked afterwards, which is faster.
@@ -29,13 +30,16 @@ impl<'a> Budget<'a> {
     /// Fails when the output has grown too large, or the script was ended.
     pub(crate) fn step(&self, output_size: usize) -> mlua::Result<()> {
         self.steps_count.set(self.steps_count.get() + 1);
-        if self.steps_count.get().is_multiple_of(STEPS_COUNT)
-            && !self.lua.named_registry_value::<Function>(PAUSE)?.call::<bool>(())?
-        {
+        if self.steps_count.get().is_multiple_of(STEPS_COUNT) && !pause(self.lua)? {
             return Err(mlua::Error::runtime("the script was ended"));
         }
         check_size(output_size)
     }
+}
+
+/// Yields to the node; says whether the script may go on.
+pub(crate) fn pause(lua: &Lua) -> mlua::Result<bool> {
+    lua.named_registry_value::<Function>(PAUSE)?.call(())
 }
 
 /// Fails when copies of all arguments would be too large.

@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use mlua::{BString, FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue, Table};
 
-use crate::budget::check_arguments;
+use crate::budget::{check_arguments, pause};
 pub(crate) use json::Settings as JsonSettings;
 
 /// How deep tables and texts may be nested that a library walks through.
@@ -95,12 +95,9 @@ fn check_results(values: &[mlua::Value]) -> Result<(), Refused> {
     if values.len() < COUNT_MAX { Ok(()) } else { Err("too many results to unpack".into()) }
 }
 
-/// Where the function is kept that asks whether a script may go on.
-pub(crate) const PAUSE: &str = "pause";
-
 /// Ends what is done when the script is to end.
 pub(crate) fn may_go_on(lua: &Lua) -> Result<(), Refused> {
-    match lua.named_registry_value::<Function>(PAUSE)?.call::<bool>(())? {
+    match pause(lua)? {
         true => Ok(()),
         false => Err("the script was ended".into()),
     }

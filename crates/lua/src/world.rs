@@ -13,10 +13,10 @@ use mlua::{
 };
 use resp::{Protocol, Writer};
 
-use crate::budget::{Budget, MEMORY_MAX, check_arguments, check_size};
+use crate::budget::{Budget, MEMORY_MAX, PAUSE, check_arguments, check_size, pause};
 use crate::header::check_name;
 use crate::interpreter::{Input, Output, Step};
-use crate::libraries::{self, JsonSettings, PAUSE, Raised, Refused, Shape, offer, raise};
+use crate::libraries::{self, JsonSettings, Raised, Refused, Shape, offer, raise};
 use crate::number::whole;
 use crate::replies::{self, Answer};
 use crate::{Callee, Flags, Function, Problem, Run, Sha};
@@ -110,7 +110,7 @@ fn watch(lua: &Lua, shared: &Rc<Shared>, count: u32) -> mlua::Result<()> {
         let is_due = unasked.get() >= INSTRUCTIONS_COUNT || lua.used_memory() > LARGE_SIZE;
         if is_due && shared.killed.get().is_none() {
             unasked.set(0);
-            lua.named_registry_value::<LuaFunction>(PAUSE)?.call::<bool>(())?;
+            pause(lua)?;
         }
         match shared.killed.get() {
             Some(why) => Err(mlua::Error::runtime(why)),
