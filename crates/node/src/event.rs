@@ -1,12 +1,13 @@
 //! What goes into a node and what comes out.
 
-use api::{Call, Outcome};
-use causality::{Incarnation, NodeId};
+use api::{Call, Outcome, SessionId};
+use causality::{Incarnation, Instant, NodeId};
+use cells::Keyspace;
 use wire::Message;
 
-use crate::time::KeptTime;
-use crate::verification::Notice;
-use crate::whole_commands::WholeCommand;
+use crate::cluster::levels::Counting;
+use crate::notice::Notice;
+use crate::time::cluster_clock::KeptTime;
 
 /// Names a client's request until it is answered; chosen by the driver, unique while open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -84,3 +85,37 @@ impl Outbox {
         (*incarnation, *is_checkpoint_due, *kept_time) = (None, false, None);
     }
 }
+
+/// A command that the driver is to carry out now.
+#[derive(Debug)]
+pub struct WholeCommand {
+    /// The command, as the surface that asked wrote it.
+    pub command: Vec<u8>,
+    /// Who asks, if that is a client of this node.
+    pub(crate) session: Option<SessionId>,
+    pub(crate) answering: Answering,
+}
+
+impl WholeCommand {
+    /// A command for the driver.
+    pub(crate) const fn new(
+        command: Vec<u8>,
+        session: Option<SessionId>,
+        answering: Answering,
+    ) -> Self {
+        Self { command, session, answering }
+    }
+}
+
+/// To whom a call is answered, until when, and what its answer promises.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Answering {
+    pub(crate) client: RequestId,
+    pub(crate) deadline: Instant,
+    /// A fallback node has taken part, or too few owners were asked what there is.
+    pub(crate) is_sloppy: bool,
+    pub(crate) counting: Counting,
+}
+
+/// A key of a keyspace.
+pub type KeyOf = (Keyspace, Vec<u8>);

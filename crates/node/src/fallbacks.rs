@@ -11,27 +11,22 @@
 //! and the actor is sealed; an operation that no owner is known to hold is kept for as long as that
 //! takes.
 
-mod closing;
-mod journal;
-mod late;
+pub(crate) mod journal;
+pub(crate) mod late;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use causality::{Actor, Clock, Dot, Incarnation, Instant, Millis, NodeId};
+use causality::{Actor, Clock, Dot, Incarnation, Millis, NodeId};
 use cells::OwnedOp;
-use replica::{Applied, Replica, ReplicaError, Settings};
+use replica::{Replica, ReplicaError, Settings};
 use storage::{Entry, Store};
-use wire::{Batch, Message, Ops, Outcome};
 
-use crate::event::Outbox;
-use crate::hints::{Named, Place};
-use crate::node::{Node, OpenError};
-use journal::Journal;
-pub(crate) use journal::is_fallback;
-pub use journal::is_fallback_actor;
-pub use late::is_late_name;
-pub(crate) use late::{LAST_INCARNATION, is_late, name as late_name};
+use crate::error::OpenError;
+use journal::{Journal, is_fallback};
+
+/// What a hint costs besides its operation.
+const HINT_SIZE: u32 = 64;
 
 /// One fallback replica.
 #[derive(Debug)]
@@ -43,7 +38,7 @@ struct Fallback {
 }
 
 /// An owner, and its incarnation.
-pub(crate) type Holder = (NodeId, Incarnation);
+type Holder = (NodeId, Incarnation);
 
 /// Who has not got an operation yet.
 #[derive(Debug)]
@@ -272,84 +267,77 @@ impl Fallback {
     }
 }
 
-impl Node<dyn Store> {
-    /// Takes operations that were kept for somebody: for this node, or for this node to keep.
-    pub(crate) fn take_keep(
+impl Fallbacks {
+    /// The next own actor that has minted in a fallback replica and is not sealed.
+    pub(crate) fn unsealed(&self, shard: u16) -> Option<Actor> {
+        let Fallback { replica, sealed, .. } = self.open.get(&shard)?;
+        let is_own = |actor: &Actor| actor.node() == self.me && is_fallback(actor.incarnation());
+        replica
+            .clock()
+            .iter()
+            .map(|(actor, _)| actor)
+            .filter(is_own)
+            .find(|actor| !sealed.contains(actor))
+    }
+
+    /// Has a fallback replica mint as another actor from now on, so that this one can be sealed.
+    pub(crate) fn stop_minting(
         &mut self,
-        now: Instant,
-        from: NodeId,
-        batch: Batch,
-        (target, ops): (NodeId, &Ops),
-        out: &mut Outbox,
-    ) {
-        let Batch { shard, request } = batch;
-        let outcome = if target == self.config.me {
-            // Another owner can tell what is missing; a fallback node may know no more than this.
-            let is_of_owner = self.topology.owners(shard.0).iter().any(|owner| owner.node == from);
-            if is_of_owner && self.wait_for_dependencies(now, from, batch, ops, out) {
-                return;
-            }
-            let outcome = self.take_hints(now, shard.0, ops);
-            self.operations_arrived(now, shard.0, out);
-            outcome
-        } else {
-            self.keep_ops(now, shard.0, target, ops)
-        };
-        let message = Message::Acknowledged { shard, request, outcome, clock: None };
-        self.send(from, message, out);
+        store: &mut dyn Store,
+        shard: u16,
+        actor: Actor,
+        now: Millis,
+    ) -> Result<(), ReplicaError> {
+        if self.replica(shard).is_some_and(|replica| replica.actor() == actor) {
+            let next = self.new_actor(store, now)?;
+            self.replica_mut(shard).expect("it is open").reincarnate(now, next);
+        }
+        Ok(())
     }
 
-    /// Applies operations that were kept for this node. One whose actor was retired without it is
-    /// given its late name: no replica has it, or its actor could not have been retired.
-    pub(crate) fn take_hints(&mut self, now: Instant, shard: u16, ops: &[OwnedOp]) -> Outcome {
-        let time = self.time(now);
-        if self.transfers.is_bootstrapping(shard) || !self.has_room_for(ops) {
-            // It does not know yet which actors are retired, nor all that it has minted itself.
-            return Outcome::Busy;
+    /// Deletes a fallback replica. If the store fails, it is delivered again after a restart.
+    pub(crate) fn close(&mut self, store: &mut dyn Store, shard: u16) {
+        if store.drop_shard(self.shard_count + shard).is_ok() {
+            self.open.remove(&shard);
         }
-        let Some(replica) = self.replicas.get_mut(shard) else { return Outcome::Refused };
-        self.unstable.insert(shard);
-        for op in ops {
-            let op = op.borrow();
-            let applied = match replica.apply(&mut self.store, time, &op) {
-                Err(ReplicaError::Sealed { .. }) => {
-                    late::apply(replica, &mut self.store, time, &op)
-                }
-                other => other,
-            };
-            match applied {
-                Ok(Applied::Now) => self.delivered.by_hint += 1,
-                Ok(Applied::Before) => {}
-                Err(_) => return Outcome::Busy,
-            }
-        }
-        Outcome::Applied
     }
 
-    fn keep_ops(&mut self, now: Instant, shard: u16, target: NodeId, ops: &[OwnedOp]) -> Outcome {
-        let time = self.time(now);
-        let owners = self.topology.owners(shard);
-        let is_owner = |node: NodeId| owners.iter().any(|owner| owner.node == node);
-        let is_of_the_past = ops.iter().any(|op| self.is_over(op.dot.actor));
-        if !is_owner(target) || is_owner(self.config.me) || is_of_the_past {
-            return Outcome::Refused;
+    /// The shards whose operations have all reached their owners.
+    pub(crate) fn delivered(&self) -> Vec<u16> {
+        let delivered = self.open.iter().filter(|(_, fallback)| fallback.owed.is_empty());
+        delivered.map(|(shard, _)| *shard).collect()
+    }
+
+    /// Notes that everybody has sealed an actor.
+    pub(crate) fn sealed(&mut self, shard: u16, actor: Actor) {
+        if let Some(fallback) = self.open.get_mut(&shard) {
+            fallback.sealed.insert(actor);
         }
-        let is_full = self.fallbacks.bytes() > self.config.coordination.hint_bytes_max;
-        if is_full || !self.has_room_for(ops) {
-            return Outcome::Busy;
-        }
-        for op in ops {
-            let Ok(replica) = self.fallbacks.fallback(&mut self.store, shard, time) else {
-                return Outcome::Busy;
-            };
-            if replica.apply(&mut self.store, time, &op.borrow()).is_err() {
-                return Outcome::Busy;
-            }
-            let named = Named::of(op, shard, Place::Fallback);
-            let minter = (op.dot.actor.node(), op.dot.actor.incarnation());
-            self.fallbacks.owe(named, vec![target], is_owner(minter.0).then_some(minter));
-            self.hint(now, target, named);
-        }
-        Outcome::Applied
+    }
+}
+
+/// Which replica here has a hint's operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// That of a shard which this node owns.
+    Owned,
+    /// That of a shard of which this node has a fallback replica.
+    Fallback,
+}
+
+/// The name of an operation, and what it takes to keep it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Named {
+    pub(crate) shard: u16,
+    pub(crate) dot: Dot,
+    pub(crate) place: Place,
+    pub(crate) size: u32,
+}
+
+impl Named {
+    pub(crate) fn of(op: &OwnedOp, shard: u16, place: Place) -> Self {
+        let size = op.payload_size() + op.cell.key.len() + op.cell.column.len();
+        let size = u32::try_from(size).unwrap_or(u32::MAX).saturating_add(HINT_SIZE);
+        Self { shard, dot: op.dot, place, size }
     }
 }

@@ -12,41 +12,25 @@
 //! How old writes are when they arrive is measured too, at the receiver; that is closer to the
 //! truth and wrong by the skew of the two clocks. Both are told, and never mixed.
 
-mod histogram;
+pub(crate) mod histogram;
 mod incarnations;
-mod noting;
+mod lag;
 mod open;
-mod report;
+pub(crate) mod report;
+pub(crate) mod tracking;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Actor, Clock, HybridTime, Instant, Millis, NodeId};
+use causality::{Actor, Clock, HybridTime, Millis, NodeId};
 
+use histogram::{Histogram, Micros};
 use incarnations::Incarnations;
-use open::{Closed, OWNERS_MAX, OpenWrites};
-
-pub use histogram::Histogram;
-pub(crate) use open::Minted;
-pub use report::{Arrivals, LedgerReport, PeerLag, Reads};
+use lag::Lag;
+use open::{Closed, Minted, OWNERS_MAX, OpenWrites};
+use report::Reads;
 
 /// The most writes of one node that are watched one by one; beyond, they are watched in ranges.
 const WATCHED_MAX: usize = 262_144;
-
-/// A point in time on the driver's steady clock, in microseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Micros(pub u64);
-
-impl Micros {
-    /// The same moment of a clock that counts milliseconds.
-    #[must_use]
-    pub const fn from_millis(now: Instant) -> Self {
-        Self(now.0.saturating_mul(1_000))
-    }
-
-    pub(crate) const fn since(self, earlier: Self) -> u64 {
-        self.0.saturating_sub(earlier.0)
-    }
-}
 
 /// What is measured of one peer.
 #[derive(Clone, Debug, Default)]
@@ -73,6 +57,7 @@ pub(crate) struct Ledger {
     closed_by_answer: u64,
     closed_by_clock: u64,
     pub(crate) reads: Reads,
+    pub(crate) lag: Lag,
 }
 
 impl Ledger {
@@ -227,6 +212,7 @@ impl Ledger {
     /// Notes how old an operation was when its coordinator's message brought it.
     #[inline]
     pub(crate) fn arrived(&mut self, now: Millis, from: NodeId, minted: HybridTime) {
+        self.lag.arrived(now, minted);
         let age_ms = now.0.saturating_sub(minted.millis().0);
         self.peers.entry(from).or_default().ages.record(age_ms * 1_000);
     }

@@ -7,91 +7,71 @@
 //! The driver's duty: what a turn wrote to the store must be handed to the disk (as the flush
 //! policy says) before the messages and replies of that turn leave the node.
 
-mod batches;
-mod calls;
-mod changes;
+mod anti_entropy;
+mod cluster;
 mod config;
-mod contexts;
-mod coverage;
+mod context;
+mod coordinator;
+mod effect;
+mod error;
 mod event;
-mod exchange;
 mod execute;
-mod fallback_nodes;
 mod fallbacks;
-mod forwarding;
-mod freshness;
-mod hints;
-mod housekeeping;
-mod incarnations;
-mod introspection;
-mod latencies;
+mod fetch;
+mod format;
 mod ledger;
-mod levels;
-mod membership;
+mod maintenance;
 mod mutation;
 mod node;
-mod passing;
+mod notice;
 pub mod pbs;
-mod peers;
-mod point_operations;
-mod prefetch;
 mod primaries;
-mod questions;
-mod readiness;
-mod receipts;
-mod relays;
-mod repairs;
+mod replication;
+mod report;
 mod requests;
-mod sealing;
-mod sessions;
 mod shard_set;
-mod shard_state;
-mod shards;
-mod snapshot_sync;
 mod startup;
-mod status;
 mod time;
-mod topology;
-mod trace;
-mod transfers;
-mod verification;
-mod waiting_ops;
-mod whole_commands;
-mod works;
-mod writes;
 
+pub use anti_entropy::exchange::ExchangeCounts;
+pub use anti_entropy::read_repair::RepairCounts;
+pub use anti_entropy::verification::full_repair::{Repair, RepairError};
+pub use anti_entropy::verification::rebuilding::AcceptError;
+pub use anti_entropy::verification::report::{VerificationCounts, VerificationStatus};
+pub use cluster::changes::{Admission, ChangeError, Copies, Forecast, Loss, MemberChange};
+pub use cluster::incarnations::{incarnation_after, incarnation_at};
+pub use cluster::liveness::Liveness;
+pub use cluster::transfers::Progress;
 pub use config::{
     Config, CoordinationConfig, GossipConfig, MemberConfig, Origin, QuorumMode, ReadRepair,
+    VerificationConfig,
 };
-pub use coverage::Coverage;
-pub use event::{Event, Outbox, RequestId};
-pub use exchange::ExchangeCounts;
-pub use fallbacks::{is_fallback_actor, is_late_name};
-pub use forwarding::HedgeCounts;
-pub use hints::HintCounts;
-pub use housekeeping::LeftoverCounts;
-pub use incarnations::{incarnation_after, incarnation_at};
-pub use introspection::Introspection;
-pub use ledger::{Arrivals, Histogram, LedgerReport, Micros, PeerLag, Reads};
-pub use membership::{
-    Admission, ChangeError, Copies, Forecast, Liveness, Loss, MemberChange, MemberStatus,
-};
+pub use context::shard_state::Soundness;
+pub use context::{Delivered, LeftoverCounts};
+pub use coordinator::forwards::HedgeCounts;
+pub use coordinator::open_transactions::Span;
+pub use coordinator::sessions::wait::Written;
+pub use error::OpenError;
+pub use event::{Event, KeyOf, Outbox, RequestId, WholeCommand};
+pub use fallbacks::journal::is_fallback_actor;
+pub use fallbacks::late::is_late_name;
+pub use ledger::histogram::{Histogram, Micros};
+pub use ledger::report::{Arrivals, LedgerReport, PeerLag, Reads};
+pub use maintenance::tasks::{Work, WorkKind};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
-pub use node::{Node, OpenError};
-pub use passing::{Holding, KeyOf};
+pub use node::Node;
+pub use node::eviction::Holding;
+pub use notice::Notice;
 pub use primaries::PrimaryCounts;
-pub use readiness::NotReady;
-pub use relays::RelayCounts;
-pub use repairs::RepairCounts;
-pub use sessions::Written;
-pub use status::{Delivered, Kept, PeerStatus, Status};
-pub use time::{ClockNotice, ClockStatus, Clocks, KeptTime, Standing};
-pub use trace::{Trace, TracedVersion};
-pub use transfers::Progress;
-pub use verification::{
-    AcceptError, Notice, Repair, RepairError, Soundness, VerificationConfig, VerificationCounts,
-    VerificationStatus,
-};
-pub use whole_commands::{Span, WholeCommand};
-pub use works::{Work, WorkKind};
+pub use replication::hints::HintCounts;
+pub use replication::relays::RelayCounts;
+pub use report::coverage::Coverage;
+pub use report::introspection::Introspection;
+pub use report::members::MemberStatus;
+pub use report::readiness::NotReady;
+pub use report::status::{Kept, PeerStatus, Status};
+pub use report::trace::{Trace, TracedVersion};
+pub use time::Clocks;
+pub use time::cluster_clock::{ClockStatus, KeptTime, Standing};
+pub use time::notice::ClockNotice;

@@ -3,10 +3,7 @@
 //!
 //! Without the feature `mutation` [`Node::is_mutated`] is constantly false.
 
-mod calls;
-mod verification;
-
-use crate::node::Node;
+pub(crate) mod calls;
 
 /// One wrong rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -292,25 +289,4 @@ impl Mutation {
         Self::RestNeverAsked,
         Self::DeadlineIgnored,
     ];
-}
-
-#[cfg(feature = "mutation")]
-impl Node<dyn storage::Store> {
-    /// Breaks one rule.
-    pub const fn mutate(&mut self, mutation: Option<Mutation>) {
-        self.mutation = mutation;
-    }
-
-    pub(crate) fn is_mutated(&self, mutation: Mutation) -> bool {
-        self.mutation == Some(mutation)
-    }
-}
-
-#[cfg(not(feature = "mutation"))]
-#[expect(clippy::unused_self, reason = "the same calls as with the feature")]
-impl Node<dyn storage::Store> {
-    #[inline]
-    pub(crate) const fn is_mutated(&self, _mutation: Mutation) -> bool {
-        false
-    }
 }

@@ -8,7 +8,7 @@
 //! so it is pessimistic, except when owners stall together. A pure function: same samples and same
 //! random numbers, same prediction.
 
-use crate::ledger::Histogram;
+use crate::ledger::histogram::Histogram;
 
 /// Where an owner of a key is. The writer's datacenter is 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -209,7 +209,7 @@ impl Owners {
 
 /// Draws from a histogram.
 #[derive(Clone)]
-struct Sampler {
+pub(crate) struct Sampler {
     /// The end of each bucket, and how many values are in it or below.
     steps: Vec<(u64, u64)>,
     count: u64,

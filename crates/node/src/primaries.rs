@@ -24,46 +24,33 @@
 
 mod claims;
 mod election;
-mod handing_over;
+mod events;
+mod handover;
 mod messages;
 mod reconciling;
-mod routing;
+pub(crate) mod route;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use api::Level;
 use causality::{Clock, Dot, Instant, NodeId};
-use storage::Store;
 use wire::{Message, RequestId};
 
-use crate::event::Outbox;
-use crate::levels::{Nodes, Owner, Requirement};
+use crate::cluster::levels::{Nodes, Owner, Requirement};
+use crate::context::Context;
+use crate::fetch::{Fetch, fetch_shard};
 use crate::mutation::Mutation;
-use crate::node::Node;
-use messages::{Shards, Told};
-use routing::Parked;
-pub(crate) use routing::Route;
+use messages::{Term, Told};
 
 /// After how long without a claim an owner may vote for another node.
 const SILENCE_MS: u64 = 1_000;
 
-/// For how long a primary carries out calls after a claim that a majority has confirmed: less than
-/// owners wait, by more than clocks can run apart.
-const LEASE_MS: u64 = 600;
-
-/// After how long without a confirmed claim a primary is none any more.
-const TENURE_MS: u64 = 1_000;
-
 /// For how long a node that has started neither votes nor counts when it does not hear from all.
 const FORGOTTEN_MS: u64 = 1_200;
 
-/// The number of a term, and who holds it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Term {
-    /// 0 for no term.
-    count: u64,
-    node: NodeId,
-}
+/// How often it is looked whether something is to be done, while calls wait and otherwise.
+const BUSY_MS: u64 = 10;
+const IDLE_MS: u64 = 100;
 
 /// What has happened to primaries since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -172,8 +159,6 @@ pub(crate) struct Primaries {
     reconciling_until: Instant,
     questions: BTreeMap<RequestId, (u16, Purpose)>,
     covering: BTreeMap<u16, Covering>,
-    /// Calls that wait for a primary.
-    parked: Vec<Parked>,
     /// It is about to stop.
     is_leaving: bool,
     /// Changes whenever a shard has another primary.
@@ -250,8 +235,21 @@ impl Primaries {
         self.questions.contains_key(&request)
     }
 
-    pub(crate) const fn parked_count(&self) -> usize {
-        self.parked.len()
+    /// Whether the periodic work is due.
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        !self.posts.is_empty() && self.next_look <= now
+    }
+
+    /// Sets when the periodic work is due next: soon while calls wait for a primary.
+    pub(crate) fn schedule(&mut self, now: Instant, do_calls_wait: bool) {
+        let is_busy = do_calls_wait || !self.questions.is_empty();
+        self.next_look = now.plus(if is_busy { BUSY_MS } else { IDLE_MS }).min(self.next_claim);
+    }
+
+    /// Notes that a call waits for a primary.
+    pub(crate) fn note_waiting(&mut self, now: Instant) {
+        self.counts.waited += 1;
+        self.next_look = self.next_look.min(now.plus(BUSY_MS));
     }
 
     /// When there is something to do next; nothing without primaries.
@@ -264,197 +262,87 @@ impl Primaries {
     pub(crate) const fn hurry(&mut self) {
         self.next_look = Instant(0);
     }
-}
-
-impl Node<dyn Store> {
-    /// Whether calls have an order here.
-    pub(crate) const fn has_primaries(&self) -> bool {
-        self.config.coordination.has_primaries
-    }
 
     /// The primary of a shard in this node's datacenter, as far as this node knows.
-    #[must_use]
-    pub fn primary_of(&self, now: Instant, shard: u16) -> Option<NodeId> {
-        self.primaries.post(shard)?.holder(now)
+    pub(crate) fn primary_of(&self, now: Instant, shard: u16) -> Option<NodeId> {
+        self.post(shard)?.holder(now)
     }
 
     /// The node that was primary of a shard last, as far as this node knows.
-    pub(crate) fn last_primary_of(&self, shard: u16) -> Option<NodeId> {
-        let post = self.primaries.post(shard)?;
+    fn last_primary_of(&self, shard: u16) -> Option<NodeId> {
+        let post = self.post(shard)?;
         (post.term.count > 0 && post.vacancy == Vacancy::No).then_some(post.term.node)
     }
 
     /// An operation of this node that a majority of the datacenter has, with all before it.
-    pub(crate) fn committed_through(&self, shard: u16) -> Option<Dot> {
-        let (post, actor) = (self.primaries.post(shard)?, self.replicas.get(shard)?.actor());
+    pub(crate) fn committed_through(&self, cx: &Context, shard: u16) -> Option<Dot> {
+        let (post, actor) = (self.post(shard)?, cx.replicas.get(shard)?.actor());
         let own = || post.acknowledged.iter().filter(|(_, dot)| dot.actor == actor);
         let is_committed = |dot: &Dot| {
             let has = |node| own().any(|(owner, last)| *owner == node && last >= dot);
-            self.is_majority(shard, |node| node == self.config.me || has(node))
+            is_majority(cx, shard, |node| node == cx.config.me || has(node))
         };
         own().map(|(_, dot)| *dot).filter(is_committed).max()
     }
 
     /// Changes whenever a shard has another primary.
-    #[must_use]
-    pub const fn primaries_version(&self) -> u64 {
-        self.primaries.version
-    }
-
-    /// Takes news about primaries. What makes no sense is dropped: all of it is told again.
-    pub(crate) fn take_primaries(
-        &mut self,
-        now: Instant,
-        from: NodeId,
-        bytes: &[u8],
-        out: &mut Outbox,
-    ) {
-        let Ok(told) = Told::decode(bytes) else { return };
-        if !self.has_primaries() || !self.topology.is_near(from) {
-            return;
-        }
-        match told {
-            Told::VoteWanted { count, shards } => {
-                self.take_vote_wanted(now, from, (count, shards), out);
-            }
-            Told::Voted { count, shards, highest } => {
-                self.take_votes(now, from, (count, &shards, highest), out);
-            }
-            Told::Claimed { number, terms, clocks } => {
-                self.take_claims(now, from, (number, terms, clocks), out);
-            }
-            Told::Confirmed { number, lost } => {
-                self.take_confirmed(now, from, (RequestId(number), &lost), out);
-            }
-            Told::Covered { number, shards } => {
-                self.take_covered(now, from, (RequestId(number), &shards), out);
-            }
-            Told::Known { terms } => self.take_known_terms(now, from, terms, out),
-            Told::Released { count, to, shards } => {
-                self.take_released(now, Term { count, node: from }, to, &shards);
-            }
-        }
-    }
-
-    /// Does what is due.
-    pub(crate) fn look_after_primaries(&mut self, now: Instant, out: &mut Outbox) {
-        if self.primaries.posts.is_empty() || now < self.primaries.next_look {
-            return;
-        }
-        self.primaries.next_look = now.plus(IDLE_MS);
-        self.hand_over(now, out);
-        self.stand_for_election(now, out);
-        if self.primaries.next_claim <= now {
-            self.claim(now, out);
-        }
-        self.go_on_with_parked(now, out);
-        let is_busy = !self.primaries.parked.is_empty() || !self.primaries.questions.is_empty();
-        let next = if is_busy { now.plus(BUSY_MS) } else { now.plus(IDLE_MS) };
-        self.primaries.next_look = next.min(self.primaries.next_claim);
-    }
-
-    /// Whether the owners of a shard in this datacenter, of those that count, are a majority.
-    fn is_majority(&self, shard: u16, counts: impl Fn(NodeId) -> bool) -> bool {
-        Requirement::across(Level::LocalQuorum, self.write_sets(shard)).can_be_met(counts)
+    pub(crate) const fn primaries_version(&self) -> u64 {
+        self.version
     }
 
     /// Whether this node knows whom it has voted for: not when it has just started.
-    fn is_sure(&self, now: Instant) -> bool {
-        let is_mutated = self.is_mutated(Mutation::VotesForgotten);
-        self.primaries.sure_from <= now || is_mutated
+    fn is_sure(&self, cx: &Context) -> bool {
+        let is_mutated = cx.is_mutated(Mutation::VotesForgotten);
+        self.sure_from <= cx.now || is_mutated
     }
 
     /// Whether this node takes part in choosing primaries.
-    pub(crate) fn has_vote(&self, now: Instant) -> bool {
-        !self.has_primaries() || self.primaries.sure_from <= now
+    pub(crate) fn has_vote(&self, cx: &Context, now: Instant) -> bool {
+        !cx.has_primaries() || self.sure_from <= now
     }
 
-    /// Tells a peer whom this node follows: it may have just started.
-    pub(crate) fn tell_terms(&self, now: Instant, peer: NodeId, out: &mut Outbox) {
-        if !self.has_primaries() || !self.topology.is_near(peer) {
-            return;
-        }
-        let mut terms: BTreeMap<Term, Shards> = BTreeMap::new();
-        for (shard, post) in self.primaries.numbered() {
-            if post.holder(now).is_some() {
-                terms.entry(post.term).or_default().push(shard);
-            }
-        }
-        self.tell_primaries(peer, &Told::Known { terms: terms.into_iter().collect() }, out);
-    }
-
-    /// Follows whom a peer follows. When all owners have said so, this node has heard of every
-    /// primary that it may have voted for.
-    fn take_known_terms(
+    /// Asks a node for everything of a shard that is missing here.
+    fn ask_what_is_missing(
         &mut self,
-        now: Instant,
-        from: NodeId,
-        terms: Vec<(Term, Shards)>,
-        out: &mut Outbox,
+        cx: &mut Context,
+        node: NodeId,
+        shard: u16,
+        purpose: Purpose,
     ) {
-        if self.is_mutated(Mutation::VotesForgotten) {
-            return;
-        }
-        for (term, shards) in terms {
-            self.primaries.highest = self.primaries.highest.max(term.count);
-            for shard in shards {
-                if self.primaries.post(shard).is_some_and(|post| term > post.term) {
-                    self.follow(now, shard, term, out);
-                }
-            }
-        }
-        self.primaries.told_by.insert(from);
-        let me = self.config.me;
-        let owned = self.topology.shards_of(me);
-        let mut others = owned.iter().flat_map(|shard| near(self.topology.all_owners(*shard)));
-        if others.all(|node| node == me || self.primaries.told_by.contains(&node)) {
-            self.primaries.sure_from = self.primaries.sure_from.min(now);
-            self.primaries.hurry();
-        }
-    }
-
-    /// Whether nobody else in the datacenter owns a shard.
-    fn is_sole(&self, shard: u16) -> bool {
-        let me = self.config.me;
-        self.topology.is_owner(shard, me) && self.is_majority(shard, |node| node == me)
-    }
-
-    /// The nodes of this datacenter that can be reached.
-    fn near_peers(&self) -> Vec<NodeId> {
-        let peers = self.peers.iter().filter(|(_, peer)| peer.is_linked).map(|(id, _)| *id);
-        peers.filter(|peer| self.topology.is_near(*peer)).collect()
-    }
-
-    fn tell_primaries(&self, to: NodeId, told: &Told, out: &mut Outbox) {
-        self.send(to, Message::Primaries(told.encode()), out);
-    }
-
-    /// Sets who is primary where there is nobody to vote, and follows a change of owners.
-    pub(crate) fn fit_primaries(&mut self, now: Instant, out: &mut Outbox) {
-        let mut given_up = Shards::new();
-        for shard in 0..u16::try_from(self.primaries.posts.len()).unwrap_or(u16::MAX) {
-            let is_sole = self.is_sole(shard);
-            let is_reader = self.topology.is_reader(shard, self.config.me);
-            let highest = self.primaries.highest + 1;
-            let me = self.config.me;
-            let Some(post) = self.primaries.post_mut(shard) else { return };
-            if is_sole && !post.is_primary() {
-                post.term = Term { count: highest, node: me };
-                (post.heard, post.vacancy) = (now, Vacancy::No);
-                self.lead(now, shard, now);
-            } else if !is_reader && post.is_primary() {
-                given_up.push(shard);
-            }
-        }
-        self.release(now, &given_up, out);
-        self.fit_leases(now);
-        self.primaries.hurry();
+        let request = cx.new_request();
+        self.questions.insert(request, (shard, purpose));
+        fetch_shard(cx, Fetch::new(node, shard, request));
     }
 }
 
-/// How often it is looked whether something is to be done, while calls wait and otherwise.
-const BUSY_MS: u64 = 10;
-const IDLE_MS: u64 = 100;
+/// Whether the owners of a shard in this datacenter, of those that count, are a majority.
+fn is_majority(cx: &Context, shard: u16, counts: impl Fn(NodeId) -> bool) -> bool {
+    Requirement::across(Level::LocalQuorum, cx.write_sets(shard)).can_be_met(counts)
+}
+
+/// Whether nobody else in the datacenter owns a shard.
+fn is_sole(cx: &Context, shard: u16) -> bool {
+    let me = cx.config.me;
+    cx.topology.is_owner(shard, me) && is_majority(cx, shard, |node| node == me)
+}
+
+/// The nodes of this datacenter that can be reached.
+fn near_peers(cx: &Context) -> Vec<NodeId> {
+    let peers = cx.peers.iter().filter(|(_, peer)| peer.is_linked).map(|(id, _)| *id);
+    peers.filter(|peer| cx.topology.is_near(*peer)).collect()
+}
+
+fn tell_primaries(cx: &mut Context, to: NodeId, told: &Told) {
+    cx.send(to, Message::Primaries(told.encode()));
+}
+
+/// Whether the same node is to be primary of all shards in this datacenter, whoever is at the
+/// moment.
+pub(crate) fn has_one_primary(cx: &Context) -> bool {
+    let first = cx.topology.candidates(0);
+    let mut shards = 1..cx.topology.shard_count();
+    cx.has_primaries() && shards.all(|shard| cx.topology.candidates(shard) == first)
+}
 
 /// The owners in this datacenter.
 fn near(owners: &[Owner]) -> impl Iterator<Item = NodeId> + '_ {

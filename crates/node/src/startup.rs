@@ -13,17 +13,18 @@
 
 use std::collections::BTreeSet;
 
-use api::{Call, CallError, Outcome};
+use api::{Call, CallError};
 use causality::{Clock, Incarnation, Instant, NodeId};
-use storage::Store;
 use wire::{Message, MintedIn, News, ShardId};
 
+use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
 use crate::config::Origin;
-use crate::event::{Outbox, RequestId};
-use crate::fallbacks::LAST_INCARNATION;
+use crate::context::Context;
+use crate::event::RequestId;
+use crate::fallbacks::late::LAST_INCARNATION;
 use crate::mutation::Mutation;
-use crate::node::Node;
-use crate::verification::Notice;
+use crate::notice::Notice;
+use crate::replication::dependencies::WaitingOps;
 
 /// How often those who have not answered are asked: a link may drop messages.
 const ASK_EVERY_MS: u64 = 250;
@@ -64,121 +65,107 @@ impl Startup {
     pub(crate) const fn deadline(&self) -> Instant {
         self.next_ask
     }
-}
-
-impl Node<dyn Store> {
-    /// Whether the node has just started, and does not serve yet.
-    #[must_use]
-    pub const fn is_starting(&self) -> bool {
-        self.startup.is_some()
-    }
 
     /// The members that have not answered.
-    fn unheard(&self) -> Vec<NodeId> {
-        let members = self.peers.keys().copied().filter(|peer| self.is_member(*peer));
-        let startup = self.startup.as_ref();
-        members.filter(|peer| startup.is_some_and(|one| !one.heard.contains(peer))).collect()
+    fn unheard(&self, cx: &Context) -> Vec<NodeId> {
+        let members = cx.peers.keys().copied().filter(|peer| cx.is_member(*peer));
+        members.filter(|peer| !self.heard.contains(peer)).collect()
     }
 
     /// Keeps a call until the node serves.
-    pub(crate) fn call_later(&mut self, request: RequestId, call: Call, out: &mut Outbox) {
-        match &mut self.startup {
-            Some(startup) if startup.calls.len() < CALLS_MAX => startup.calls.push((request, call)),
-            _ => out.replies.push((request, Outcome::Failed(CallError::Busy))),
+    pub(crate) fn call_later(&mut self, cx: &mut Context, request: RequestId, call: Call) {
+        if self.calls.len() < CALLS_MAX {
+            self.calls.push((request, call));
+        } else {
+            cx.fail(request, CallError::Busy);
         }
     }
 
-    pub(crate) fn ask_what_is_known(&self, peer: NodeId, out: &mut Outbox) {
-        if self.startup.as_ref().is_some_and(|startup| !startup.heard.contains(&peer)) {
-            let news = News::KnownWanted { incarnation: self.config.incarnation.0 };
-            self.send(peer, Message::Gossip(news.encode()), out);
+    pub(crate) fn ask_what_is_known(&self, cx: &mut Context, peer: NodeId) {
+        if cx.is_starting() && !self.heard.contains(&peer) {
+            let news = News::KnownWanted { incarnation: cx.config.incarnation.0 };
+            cx.send(peer, Message::Gossip(news.encode()));
         }
-    }
-
-    /// Tells a node what it has minted, as far as that is known here.
-    pub(crate) fn take_known_wanted(&self, from: NodeId, out: &mut Outbox) {
-        let minted = |(shard, clock): (u16, Clock)| {
-            let own = clock.iter().filter(|(actor, _)| {
-                actor.node() == from && actor.incarnation().0 <= LAST_INCARNATION
-            });
-            let mut minted = Clock::new();
-            own.for_each(|(actor, counters)| minted.insert_all(actor, counters));
-            (!minted.is_empty()).then_some(MintedIn { shard: ShardId(shard), clock: minted })
-        };
-        let held = self.replicas.iter().map(|(shard, replica)| (shard, replica.whole_clock()));
-        let known = held.chain(self.fallbacks.clocks()).chain(self.waiting_ops.clocks());
-        let (incarnation, minted) =
-            (self.incarnation_of(from).0, known.filter_map(minted).collect());
-        self.send(from, Message::Gossip(News::Known { incarnation, minted }.encode()), out);
     }
 
     /// Takes what a member knows of this node.
     pub(crate) fn take_known(
         &mut self,
+        cx: &Context,
         from: NodeId,
         incarnation: Incarnation,
         minted: &[MintedIn],
     ) {
-        let incarnations = minted.iter().filter_map(|one| self.last_incarnation_in(&one.clock));
+        let incarnations = minted.iter().filter_map(|one| last_incarnation_in(cx, &one.clock));
         let last_incarnation = incarnations.chain([incarnation]).max().unwrap_or_default();
-        let evidence = if last_incarnation > self.config.incarnation {
+        let evidence = if last_incarnation > cx.config.incarnation {
             Some(Notice::Forgotten { told: last_incarnation })
         } else {
-            minted.iter().find_map(|one| self.unknown_in(from, one))
+            minted.iter().find_map(|one| unknown_in(cx, from, one))
         };
-        let is_mutated = self.is_mutated(Mutation::PastIgnored);
-        let Some(startup) = &mut self.startup else { return };
-        startup.heard.insert(from);
-        startup.last_incarnation = startup.last_incarnation.max(last_incarnation);
-        startup.evidence = startup.evidence.take().or(evidence).filter(|_| !is_mutated);
+        let is_mutated = cx.is_mutated(Mutation::PastIgnored);
+        self.heard.insert(from);
+        self.last_incarnation = self.last_incarnation.max(last_incarnation);
+        self.evidence = self.evidence.take().or(evidence).filter(|_| !is_mutated);
     }
 
-    /// Whether this node has minted something that a member knows and it does not.
-    fn unknown_in(&self, peer: NodeId, MintedIn { shard, clock }: &MintedIn) -> Option<Notice> {
-        let shard = shard.0;
-        let replica = self.replicas.get(shard)?;
-        // What the node is yet to fetch, or fetches again, may well be its own.
-        if self.transfers.lacks(shard) || self.is_damaged(shard) || replica.covers(clock) {
-            return None;
+    /// Begins to serve once the members have answered or timed out. Returns the calls that waited.
+    pub(crate) fn follow_startup(&mut self, cx: &mut Context) -> Vec<(RequestId, Call)> {
+        if !cx.is_starting() {
+            return Vec::new();
         }
-        let unknown = clock.count_beyond(&replica.whole_clock());
-        Some(Notice::BehindItself { shard, peer, unknown })
-    }
-
-    /// Begins to serve once the others have been heard, or have had their time.
-    pub(crate) fn follow_startup(&mut self, now: Instant, out: &mut Outbox) {
-        if !self.is_starting() {
-            return;
-        }
-        let unheard = self.unheard();
-        let is_told = unheard.is_empty() && self.clock.is_agreed() && !self.may_be_missed();
-        let Some(mut startup) = self.startup.take() else { return };
-        let is_due = now >= startup.next_ask;
-        if !(is_told || is_due && startup.asks_left == 0) {
+        let unheard = self.unheard(cx);
+        let is_told = unheard.is_empty() && cx.clock.is_agreed() && !may_be_missed(cx);
+        let is_due = cx.now >= self.next_ask;
+        if !(is_told || is_due && self.asks_left == 0) {
             if is_due {
-                startup.next_ask = now.plus(ASK_EVERY_MS);
-                startup.asks_left -= 1;
+                self.next_ask = cx.now.plus(ASK_EVERY_MS);
+                self.asks_left -= 1;
+                unheard.into_iter().for_each(|peer| self.ask_what_is_known(cx, peer));
             }
-            self.startup = Some(startup);
-            unheard.iter().filter(|_| is_due).for_each(|peer| self.ask_what_is_known(*peer, out));
-            return;
+            return Vec::new();
         }
-        let Startup { last_incarnation, evidence, calls, .. } = startup;
-        self.transfers.confirm();
-        if let Some(notice) = evidence {
-            out.notices.push(notice);
-            self.begin_incarnation(now, last_incarnation, out);
+        cx.transfers.confirm();
+        if let Some(notice) = self.evidence.take() {
+            cx.out.notices.push(notice);
+            begin_incarnation(cx, self.last_incarnation);
         }
-        for (request, call) in calls {
-            self.called(now, request, call, out);
-        }
+        std::mem::take(&mut self.calls)
     }
+}
 
-    /// Whether this node begins a cluster alone, for all it knows: if its disk was lost, members
-    /// that joined it since look for it.
-    fn may_be_missed(&self) -> bool {
-        self.membership.is_new
-            && matches!(self.config.gossip.origin, Origin::Founder)
-            && self.membership.others(self.config.me).is_empty()
+/// Tells a node what it has minted, as far as that is known here.
+pub(crate) fn take_known_wanted(cx: &mut Context, waiting_ops: &WaitingOps, from: NodeId) {
+    let minted = |(shard, clock): (u16, Clock)| {
+        let own = clock
+            .iter()
+            .filter(|(actor, _)| actor.node() == from && actor.incarnation().0 <= LAST_INCARNATION);
+        let mut minted = Clock::new();
+        own.for_each(|(actor, counters)| minted.insert_all(actor, counters));
+        (!minted.is_empty()).then_some(MintedIn { shard: ShardId(shard), clock: minted })
+    };
+    let held = cx.replicas.iter().map(|(shard, replica)| (shard, replica.whole_clock()));
+    let known = held.chain(cx.fallbacks.clocks()).chain(waiting_ops.clocks());
+    let (incarnation, minted) = (cx.incarnation_of(from).0, known.filter_map(minted).collect());
+    cx.send(from, Message::Gossip(News::Known { incarnation, minted }.encode()));
+}
+
+/// Whether this node has minted something that a member knows and it does not.
+fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) -> Option<Notice> {
+    let shard = shard.0;
+    let replica = cx.replicas.get(shard)?;
+    // What the node is yet to fetch, or fetches again, may well be its own.
+    if cx.transfers.lacks(shard) || cx.is_damaged(shard) || replica.covers(clock) {
+        return None;
     }
+    let unknown = clock.count_beyond(&replica.whole_clock());
+    Some(Notice::BehindItself { shard, peer, unknown })
+}
+
+/// Whether this node begins a cluster alone, for all it knows: if its disk was lost, members
+/// that joined it since look for it.
+fn may_be_missed(cx: &Context) -> bool {
+    cx.membership.is_new
+        && matches!(cx.config.gossip.origin, Origin::Founder)
+        && cx.membership.others(cx.config.me).is_empty()
 }

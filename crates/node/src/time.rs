@@ -5,16 +5,12 @@
 //! was written and when it ends. All nodes agree on it, whatever their wall clocks show; see
 //! [`cluster_clock`].
 
-mod cluster_clock;
-mod notice;
-mod readings;
+pub(crate) mod cluster_clock;
+pub(crate) mod notice;
 
 use causality::{Instant, Millis};
 
-pub(crate) use cluster_clock::ClusterClock;
-pub use cluster_clock::{ClockStatus, KeptTime, Standing};
-pub use notice::ClockNotice;
-pub(crate) use readings::Told;
+use cluster_clock::KeptTime;
 
 /// What a driver's clocks show when it opens a node.
 #[derive(Clone, Copy, Debug)]

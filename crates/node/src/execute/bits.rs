@@ -4,7 +4,7 @@ use api::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Outcome, Sign, 
 use cells::types::{Draft, string};
 use cells::{KeyAddress, ReadCells};
 
-use super::{Ran, count};
+use super::outcomes::{Ran, count};
 
 /// Carries out what only reads.
 pub(super) fn read<R: ReadCells>(

@@ -8,12 +8,13 @@ use api::{
 };
 use causality::Millis;
 use cells::types::key::Kind;
-use cells::types::map::{self, Path};
-use cells::types::{Draft, TypeError};
+use cells::types::map::Path;
+use cells::types::{Draft, TypeError, map};
 use cells::{KeyAddress, ReadCells};
 
 use super::keys::may_become;
-use super::{Ran, expect_kind, integer, maps};
+use super::maps;
+use super::outcomes::{Ran, expect_kind, integer};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,

@@ -2,11 +2,11 @@
 
 use api::{Comparison, Operation, Outcome, Presence};
 use causality::Millis;
-use cells::types::Draft;
-use cells::types::key::{self, Kind};
+use cells::types::key::Kind;
+use cells::types::{Draft, key};
 use cells::{KeyAddress, ReadCells};
 
-use super::{Ran, integer};
+use super::outcomes::{Ran, integer};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,
@@ -40,7 +40,7 @@ pub(super) fn run<R: ReadCells>(
     }
 }
 
-pub(crate) const fn word(kind: Kind) -> &'static str {
+pub(super) const fn word(kind: Kind) -> &'static str {
     match kind {
         Kind::String | Kind::Sketch => "string",
         Kind::Set => "set",

@@ -1,12 +1,12 @@
 //! What is done with lists: elements are pushed, taken, found, written over and removed.
 
 use api::{ListEnd, ListOperation, ListSide, Outcome, PushRule};
-use cells::types::Draft;
-use cells::types::key::{self, Kind};
-use cells::types::list::{self, End, Side};
+use cells::types::key::Kind;
+use cells::types::list::{End, Side};
+use cells::types::{Draft, key, list};
 use cells::{KeyAddress, ReadCells};
 
-use super::{Ran, Stop, count, expect_kind};
+use super::outcomes::{Ran, Stop, count, expect_kind};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,

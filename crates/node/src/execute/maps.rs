@@ -2,12 +2,12 @@
 
 use api::{Amount, Operation, Outcome, Pick};
 use cells::types::key::Kind;
-use cells::types::map::{self, Path};
-use cells::types::{Draft, Elements, TypeError, pick};
+use cells::types::map::Path;
+use cells::types::{Draft, Elements, TypeError, map, pick};
 use cells::{Family, KeyAddress, ReadCells};
 use smallvec::SmallVec;
 
-use super::{Ran, count, each_once, expect_kind, integer};
+use super::outcomes::{Ran, count, each_once, expect_kind, integer};
 
 /// Fields and values.
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;

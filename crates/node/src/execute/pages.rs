@@ -5,11 +5,12 @@
 
 use api::{Outcome, Paged, Score};
 use cells::types::key::Kind;
-use cells::types::map::{self, Path};
-use cells::types::{Elements, TypeError, zset};
+use cells::types::map::Path;
+use cells::types::{Elements, TypeError, map, zset};
 use cells::{Family, KeyAddress, ReadCells};
 
-use super::{Ran, expect_kind, maps};
+use super::maps;
+use super::outcomes::{Ran, expect_kind};
 
 /// Behind which name a page begins, and how many elements it has at most.
 type Window<'w> = (Option<&'w [u8]>, u64);

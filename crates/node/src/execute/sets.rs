@@ -1,11 +1,11 @@
 //! What is done with sets: members are added, removed, looked for, and chosen at random.
 
 use api::{Amount, Operation, Outcome, Pick};
-use cells::types::key::{self, Kind};
-use cells::types::{Draft, Elements, TypeError, pick, set};
+use cells::types::key::Kind;
+use cells::types::{Draft, Elements, TypeError, key, pick, set};
 use cells::{Family, KeyAddress, ReadCells};
 
-use super::{Ran, count, each_once, expect_kind};
+use super::outcomes::{Ran, count, each_once, expect_kind};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,

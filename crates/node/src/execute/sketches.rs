@@ -1,12 +1,12 @@
 //! What is done with `HyperLogLog`s: elements are added, registers are handed out and merged.
 
 use api::{Operation, Outcome};
-use cells::types::key::{self, Kind};
-use cells::types::sketch::{self, Sketch};
-use cells::types::{Draft, TypeError};
+use cells::types::key::Kind;
+use cells::types::sketch::Sketch;
+use cells::types::{Draft, TypeError, key, sketch};
 use cells::{Family, KeyAddress, ReadCells};
 
-use super::{Ran, Stop, integer};
+use super::outcomes::{Ran, Stop, integer};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,

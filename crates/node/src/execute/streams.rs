@@ -7,80 +7,74 @@ use api::streams::{
     Fences, ReadFrom, StreamError, StreamId, StreamOperation, StreamOutcome, StreamReads,
 };
 use api::{CallError, Outcome};
-use causality::{Instant, NodeId};
-use cells::types::key::{self, Kind};
+use causality::NodeId;
+use cells::types::key::Kind;
 use cells::types::stream::{Committed, Stream, Writers};
 use cells::types::zset::Toward;
-use cells::types::{Draft, TypeError};
+use cells::types::{Draft, TypeError, key};
 use cells::{KeyAddress, ReadCells};
-use storage::Store;
 
-use super::{Ran, count, expect_kind, integer};
-use crate::levels::Owner;
+use super::outcomes::{Ran, count, expect_kind, integer};
+use crate::cluster::levels::Owner;
+use crate::context::Context;
 use crate::mutation::Mutation;
-use crate::node::Node;
+use crate::primaries::Primaries;
 
 /// What an operation on a stream needs to know of the other replicas.
-pub(super) struct Replication {
+pub(super) struct StreamReplication {
     writers: Writers,
     committed: Committed,
     /// An owner in each datacenter; nothing when some datacenter cannot be reached.
     fenced_beside: Option<Vec<NodeId>>,
 }
 
-impl Node<dyn Store> {
-    /// Works out as much of it as an operation needs. Refuses a fence that is another node's to
-    /// write.
-    pub(super) fn stream_replication(
-        &self,
-        now: Instant,
-        shard: u16,
-        operation: &StreamOperation,
-    ) -> Result<Replication, CallError> {
-        let is_primary = self.primaries.leads(now, shard);
-        let is_alone = self.topology.is_mine_alone(shard);
-        let is_only_primary =
-            is_primary && self.topology.all_owners(shard).iter().all(|owner| owner.is_local);
-        let writers = if is_alone || is_only_primary { Writers::One } else { Writers::Several };
-        let mut found = Replication { writers, committed: Committed::Nothing, fenced_beside: None };
-        match operation {
-            StreamOperation::Read { reads: StreamReads::Complete, .. }
-                if self.has_primaries()
-                    && !is_alone
-                    && !self.is_mutated(Mutation::WatermarkIgnored) =>
-            {
-                let last = is_only_primary.then(|| self.committed_through(shard)).flatten();
-                found.committed = last.map_or(Committed::Nothing, Committed::Through);
-                found.fenced_beside = self.owner_in_each_datacenter(shard);
-            }
-            StreamOperation::Read { .. } => found.committed = Committed::Everything,
-            StreamOperation::Fence { beside, .. }
-                if !is_primary || !self.topology.is_near(*beside) =>
-            {
-                return Err(CallError::NoPrimary);
-            }
-            _ => {}
+/// Works out as much of it as an operation needs. Refuses a fence that is another node's to
+/// write.
+pub(super) fn stream_replication(
+    cx: &Context,
+    primaries: &Primaries,
+    shard: u16,
+    operation: &StreamOperation,
+) -> Result<StreamReplication, CallError> {
+    let is_primary = primaries.leads(cx.now, shard);
+    let is_alone = cx.topology.is_mine_alone(shard);
+    let is_only_primary =
+        is_primary && cx.topology.all_owners(shard).iter().all(|owner| owner.is_local);
+    let writers = if is_alone || is_only_primary { Writers::One } else { Writers::Several };
+    let mut found =
+        StreamReplication { writers, committed: Committed::Nothing, fenced_beside: None };
+    match operation {
+        StreamOperation::Read { reads: StreamReads::Complete, .. }
+            if cx.has_primaries() && !is_alone && !cx.is_mutated(Mutation::WatermarkIgnored) =>
+        {
+            let last = is_only_primary.then(|| primaries.committed_through(cx, shard)).flatten();
+            found.committed = last.map_or(Committed::Nothing, Committed::Through);
+            found.fenced_beside = owner_in_each_datacenter(cx, shard);
         }
-        Ok(found)
+        StreamOperation::Read { .. } => found.committed = Committed::Everything,
+        StreamOperation::Fence { beside, .. } if !is_primary || !cx.topology.is_near(*beside) => {
+            return Err(CallError::NoPrimary);
+        }
+        _ => {}
     }
+    Ok(found)
+}
 
-    fn owner_in_each_datacenter(&self, shard: u16) -> Option<Vec<NodeId>> {
-        let mut datacenters: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
-        let is_fenced =
-            |owner: &&Owner| owner.is_local || !self.is_mutated(Mutation::FencedLocally);
-        for owner in self.topology.all_owners(shard).iter().filter(is_fenced) {
-            let reachable = self.is_reachable(owner.node).then_some(owner.node);
-            datacenters.entry(owner.datacenter).or_default().extend(reachable);
-        }
-        let best = |nodes: Vec<NodeId>| nodes.into_iter().min_by_key(|node| self.liveness(*node));
-        datacenters.into_values().map(best).collect()
+fn owner_in_each_datacenter(cx: &Context, shard: u16) -> Option<Vec<NodeId>> {
+    let mut datacenters: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
+    let is_fenced = |owner: &&Owner| owner.is_local || !cx.is_mutated(Mutation::FencedLocally);
+    for owner in cx.topology.all_owners(shard).iter().filter(is_fenced) {
+        let reachable = cx.is_reachable(owner.node).then_some(owner.node);
+        datacenters.entry(owner.datacenter).or_default().extend(reachable);
     }
+    let best = |nodes: Vec<NodeId>| nodes.into_iter().min_by_key(|node| cx.liveness(*node));
+    datacenters.into_values().map(best).collect()
 }
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
-    (operation, replication): (&StreamOperation, Replication),
+    (operation, replication): (&StreamOperation, StreamReplication),
     draft: &mut Draft,
 ) -> Ran {
     if let StreamOperation::Replace(copy) = operation {
@@ -95,7 +89,7 @@ pub(super) fn run<R: ReadCells>(
 fn run_on<R: ReadCells>(
     stream: &mut Stream<'_, '_, R>,
     operation: &StreamOperation,
-    Replication { writers, committed, fenced_beside }: Replication,
+    StreamReplication { writers, committed, fenced_beside }: StreamReplication,
     draft: &mut Draft,
 ) -> Result<Outcome, TypeError> {
     Ok(match operation {

@@ -2,12 +2,13 @@
 
 use api::{Lifetime, Operation, Outcome, SetCondition, Sibling, Siblings, StringOperation};
 use causality::Millis;
-use cells::types::key::{self, Kind};
-use cells::types::{Draft, string};
+use cells::types::key::Kind;
+use cells::types::{Draft, key, string};
 use cells::{Family, KeyAddress, OwnedBody, OwnedOp, ReadCells};
 
-use super::{Ran, Stop, bits, count, expect_kind};
-use crate::contexts::Contexts;
+use super::bits;
+use super::contexts::Contexts;
+use super::outcomes::{Ran, Stop, count, expect_kind};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,

@@ -8,11 +8,11 @@ use api::{
     Amount, Comparison, Counted, Order, Outcome, Pick, Presence, Score, ScoreRule, ZsetOperation,
     ZsetRange,
 };
-use cells::types::key::{self, Kind};
-use cells::types::{Draft, Scores, TypeError, pick, set, zset};
+use cells::types::key::Kind;
+use cells::types::{Draft, Scores, TypeError, key, pick, set, zset};
 use cells::{KeyAddress, ReadCells};
 
-use super::{Ran, Stop, count, each_once, expect_kind};
+use super::outcomes::{Ran, Stop, count, each_once, expect_kind};
 use ranges::Window;
 
 /// Members and their scores.

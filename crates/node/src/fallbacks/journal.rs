@@ -9,8 +9,6 @@ use causality::{Actor, Incarnation, Millis};
 use replica::ReplicaError;
 use storage::{Entry, EntryId, Store};
 
-use crate::incarnations::EPOCH_SECONDS;
-
 /// Incarnations of fallback replicas have the top bit set; those of nodes do not.
 const FALLBACK_BIT: u32 = 1 << 31;
 
@@ -25,11 +23,8 @@ const LIFE_COUNT: u32 = 64;
 /// The entries are all by one name.
 const ACTOR: u64 = 0;
 
-/// Says whether an actor mints for a fallback replica, not for a node's own shards.
-#[must_use]
-pub const fn is_fallback_actor(actor: Actor) -> bool {
-    is_fallback(actor.incarnation())
-}
+/// Seconds from 1970 to 2020, where incarnations begin.
+pub(crate) const EPOCH_SECONDS: u64 = 1_577_836_800;
 
 /// The last incarnation that was used.
 #[derive(Debug)]
@@ -90,6 +85,12 @@ impl Journal {
         }
         Ok(())
     }
+}
+
+/// Says whether an actor mints for a fallback replica, not for a node's own shards.
+#[must_use]
+pub const fn is_fallback_actor(actor: Actor) -> bool {
+    is_fallback(actor.incarnation())
 }
 
 /// Says whether an incarnation is one of a fallback replica.

@@ -10,7 +10,7 @@ use cells::Op;
 use replica::{Applied, Replica, ReplicaError};
 use storage::Store;
 
-use super::is_fallback;
+use super::journal::is_fallback;
 
 /// Set in the incarnations of late names; nodes do not live that often.
 const LATE_BIT: u32 = 1 << 30;
@@ -31,13 +31,13 @@ pub(crate) const fn is_late(incarnation: Incarnation) -> bool {
 
 /// Applies an operation under its late name. When that is retired too, or there is none, all that
 /// is left is a name of this replica's own.
-pub(super) fn apply(
+pub(crate) fn apply_late(
     replica: &mut Replica,
     store: &mut dyn Store,
     now: Millis,
     op: &Op<'_>,
 ) -> Result<Applied, ReplicaError> {
-    let applied = name(op.dot).map(|dot| replica.apply(store, now, &Op { dot, ..op.clone() }));
+    let applied = late_name(op.dot).map(|dot| replica.apply(store, now, &Op { dot, ..op.clone() }));
     match applied {
         None | Some(Err(ReplicaError::Sealed { .. })) => {
             replica.remint(store, now, op).map(|_| Applied::Now)
@@ -48,7 +48,7 @@ pub(super) fn apply(
 
 /// The late name of an operation; fallback replicas have none, they end when everybody has what
 /// they kept.
-pub(crate) fn name(dot: Dot) -> Option<Dot> {
+pub(crate) fn late_name(dot: Dot) -> Option<Dot> {
     let (node, Incarnation(incarnation)) = (dot.actor.node(), dot.actor.incarnation());
     let actor = Actor::new(node, Incarnation(incarnation | LATE_BIT));
     (incarnation < LATE_BIT).then_some(Dot { actor, counter: dot.counter })
@@ -63,10 +63,10 @@ mod tests {
     #[test]
     fn a_incarnation_has_one_late_name_and_that_has_none() {
         let dot = |incarnation| Dot::new(Actor::new(NodeId(3), Incarnation(incarnation)), 7);
-        let late = name(dot(LATE_BIT - 1)).unwrap();
+        let late = late_name(dot(LATE_BIT - 1)).unwrap();
         assert!(is_late_name(late.actor) && !is_late_name(dot(LATE_BIT - 1).actor));
         assert_eq!((late.actor.node(), late.counter), (NodeId(3), 7));
-        assert_eq!(name(late), None);
-        assert_eq!(name(dot(u32::MAX)), None, "a fallback");
+        assert_eq!(late_name(late), None);
+        assert_eq!(late_name(dot(u32::MAX)), None, "a fallback");
     }
 }

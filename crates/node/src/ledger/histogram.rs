@@ -3,6 +3,8 @@
 //! Values up to 16 have a bucket each; above, each power of two is cut into 16. Values beyond
 //! 2^40 share the last bucket. Units are whoever records'.
 
+use causality::Instant;
+
 /// Cuts of one power of two, as bits.
 const CUT_BITS: u32 = 4;
 
@@ -97,6 +99,22 @@ impl Histogram {
     pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         let counted = self.buckets.iter().enumerate().filter(|(_, count)| **count > 0);
         counted.map(|(at, count)| (bucket_end(at), *count))
+    }
+}
+
+/// A point in time on the driver's steady clock, in microseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Micros(pub u64);
+
+impl Micros {
+    /// The same moment of a clock that counts milliseconds.
+    #[must_use]
+    pub const fn from_millis(now: Instant) -> Self {
+        Self(now.0.saturating_mul(1_000))
+    }
+
+    pub(crate) const fn since(self, earlier: Self) -> u64 {
+        self.0.saturating_sub(earlier.0)
     }
 }
 

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use causality::{Counters, NodeId};
 use wire::RequestId;
 
-use super::Micros;
+use super::histogram::Micros;
 
 /// The most requests of one shard that are watched one by one.
 const RING_MAX: usize = 4_096;

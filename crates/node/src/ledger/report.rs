@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use causality::{Millis, NodeId};
 use wire::shard::Group;
 
-use super::{Histogram, Ledger, Micros};
+use super::Ledger;
+use super::histogram::{Histogram, Micros};
 
 /// The convergence of this node's writes. Times are in microseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,15 +7,24 @@
 use causality::{Clock, Dot, Instant, NodeId};
 use cells::OwnedOp;
 use smallvec::SmallVec;
-use storage::Store;
 use wire::RequestId;
 
-use super::messages::{Shards, Told};
-use super::{Covering, LEASE_MS, Post, Purpose, Role, SILENCE_MS, TENURE_MS, Term, Vacancy, near};
-use crate::calls::Counting;
-use crate::event::Outbox;
+use super::messages::{Shards, Term, Told};
+use super::{
+    Covering, FORGOTTEN_MS, Post, Primaries, Purpose, Role, SILENCE_MS, Vacancy, is_majority,
+    is_sole, near, near_peers, tell_primaries,
+};
+use crate::cluster::levels::Counting;
+use crate::context::Context;
+use crate::effect::Effect;
 use crate::mutation::Mutation;
-use crate::node::Node;
+
+/// For how long a primary carries out calls after a claim that a majority has confirmed: less than
+/// owners wait, by more than clocks can run apart.
+const LEASE_MS: u64 = 600;
+
+/// After how long without a confirmed claim a primary is none any more.
+const TENURE_MS: u64 = 1_000;
 
 /// How often a primary claims its shards, and how soon when an owner may lack something.
 const CLAIM_MS: u64 = 200;
@@ -33,17 +42,19 @@ const ASK_AGAIN_MS: u64 = 300;
 /// Of so many owners, whoever has written something and the primary that has it are a majority.
 const MINTER_AND_PRIMARY_OF: usize = 3;
 
+const _: () = assert!(LEASE_MS < SILENCE_MS && TENURE_MS < FORGOTTEN_MS);
+
 /// The terms that are claimed, each with its shards.
 type Terms = Vec<(u64, Shards)>;
 
-impl Node<dyn Store> {
+impl Primaries {
     /// Claims every shard of which this node is primary.
-    pub(super) fn claim(&mut self, now: Instant, out: &mut Outbox) {
-        self.primaries.next_claim = now.plus(CLAIM_MS);
+    pub(super) fn claim(&mut self, cx: &mut Context) {
+        self.next_claim = cx.now.plus(CLAIM_MS);
         let mut terms = Terms::new();
-        for (shard, post) in (0..).zip(&mut self.primaries.posts) {
+        for (shard, post) in (0..).zip(&mut self.posts) {
             if post.is_primary() {
-                post.heard = now;
+                post.heard = cx.now;
                 match terms.iter_mut().find(|(count, _)| *count == post.term.count) {
                     Some((_, shards)) => shards.push(shard),
                     None => terms.push((post.term.count, vec![shard])),
@@ -53,32 +64,32 @@ impl Node<dyn Store> {
         if terms.is_empty() {
             return;
         }
-        let number = self.new_request();
-        self.primaries.claims.push_back((number, now));
-        if self.primaries.claims.len() > CLAIMS_MAX {
-            self.primaries.claims.pop_front();
+        let number = cx.new_request();
+        self.claims.push_back((number, cx.now));
+        if self.claims.len() > CLAIMS_MAX {
+            self.claims.pop_front();
         }
-        for peer in self.near_peers() {
+        for peer in near_peers(cx) {
             let led = terms.iter().flat_map(|(_, shards)| shards.iter().copied());
             let lacks = |shard: &u16| {
-                self.topology.is_owner(*shard, peer)
-                    && !self.primaries.in_step.contains(&(peer, *shard))
+                cx.topology.is_owner(*shard, peer) && !self.in_step.contains(&(peer, *shard))
             };
-            let clock = |shard| Some((shard, self.replicas.get(shard)?.whole_clock()));
+            let clock = |shard| Some((shard, cx.replicas.get(shard)?.whole_clock()));
             let clocks: Vec<(u16, Clock)> =
                 led.filter(lacks).take(CLOCKS_MAX).filter_map(clock).collect();
             let told = Told::Claimed { number: number.0, terms: terms.clone(), clocks };
-            self.tell_primaries(peer, &told, out);
+            tell_primaries(cx, peer, &told);
         }
     }
 
     /// Follows a node that claims to be primary, unless a later term is known.
     pub(super) fn take_claims(
         &mut self,
-        now: Instant,
+        cx: &mut Context,
         from: NodeId,
-        (number, terms, clocks): (u64, Terms, Vec<(u16, Clock)>),
-        out: &mut Outbox,
+        number: u64,
+        terms: Terms,
+        clocks: Vec<(u16, Clock)>,
     ) {
         let mut lost = Vec::new();
         let terms = terms.into_iter().flat_map(|(count, shards)| {
@@ -86,143 +97,134 @@ impl Node<dyn Store> {
             shards.into_iter().map(move |shard| (shard, term))
         });
         for (shard, term) in terms {
-            let Some(post) = self.primaries.post_mut(shard) else { continue };
+            let Some(post) = self.post_mut(shard) else { continue };
             if term < post.term {
                 lost.push((shard, post.term));
                 continue;
             }
             if term > post.term {
-                self.follow(now, shard, term, out);
+                self.follow(cx, shard, term);
             } else if !matches!(post.vacancy, Vacancy::Released(..)) {
-                (post.heard, post.vacancy) = (now, Vacancy::No);
+                (post.heard, post.vacancy) = (cx.now, Vacancy::No);
             }
-            self.primaries.highest = self.primaries.highest.max(term.count);
+            self.highest = self.highest.max(term.count);
         }
-        let is_sure = self.is_sure(now);
+        let is_sure = self.is_sure(cx);
         if is_sure || !lost.is_empty() {
             if is_sure {
-                self.cover(now, from, number, clocks, out);
+                self.cover(cx, from, number, clocks);
             }
             // Who has just started says what it knows, and keeps nobody in office.
             let number = if is_sure { number } else { 0 };
-            self.tell_primaries(from, &Told::Confirmed { number, lost }, out);
+            tell_primaries(cx, from, &Told::Confirmed { number, lost });
         }
     }
 
     /// Says of which shards everything is here that a primary has, and asks for what is missing.
-    fn cover(
-        &mut self,
-        now: Instant,
-        primary: NodeId,
-        number: u64,
-        clocks: Vec<(u16, Clock)>,
-        out: &mut Outbox,
-    ) {
+    fn cover(&mut self, cx: &mut Context, primary: NodeId, number: u64, clocks: Vec<(u16, Clock)>) {
         let mut shards = Shards::new();
         for (shard, clock) in clocks {
-            let follows = self.primaries.post(shard).is_some_and(|post| post.term.node == primary);
-            let Some(replica) = self.replicas.get(shard).filter(|_| follows) else { continue };
+            let follows = self.post(shard).is_some_and(|post| post.term.node == primary);
+            let Some(replica) = cx.replicas.get(shard).filter(|_| follows) else { continue };
             if replica.covers(&clock) {
-                self.primaries.covering.remove(&shard);
+                self.covering.remove(&shard);
                 shards.push(shard);
                 continue;
             }
-            let held = self.primaries.covering.get(&shard).filter(|held| held.primary == primary);
+            let held = self.covering.get(&shard).filter(|held| held.primary == primary);
             let asked_at = held.map(|held| held.asked_at);
-            let is_due = asked_at.is_none_or(|asked| asked.plus(ASK_AGAIN_MS) <= now);
-            let asked_at = asked_at.filter(|_| !is_due).unwrap_or(now);
-            self.primaries.covering.insert(shard, Covering { primary, number, clock, asked_at });
+            let is_due = asked_at.is_none_or(|asked| asked.plus(ASK_AGAIN_MS) <= cx.now);
+            let asked_at = asked_at.filter(|_| !is_due).unwrap_or(cx.now);
+            self.covering.insert(shard, Covering { primary, number, clock, asked_at });
             if is_due {
-                self.ask_what_is_missing(now, (primary, shard), Purpose::Follow, out);
+                self.ask_what_is_missing(cx, primary, shard, Purpose::Follow);
             }
         }
         if !shards.is_empty() {
-            self.tell_primaries(primary, &Told::Covered { number, shards }, out);
+            tell_primaries(cx, primary, &Told::Covered { number, shards });
         }
     }
 
     /// Tells a primary when everything has come that it had.
-    pub(crate) fn note_covered_primary(&mut self, shard: u16, out: &mut Outbox) {
-        let Some(Covering { primary, number, clock, .. }) = self.primaries.covering.get(&shard)
-        else {
+    pub(crate) fn note_covered_primary(&mut self, cx: &mut Context, shard: u16) {
+        let Some(Covering { primary, number, clock, .. }) = self.covering.get(&shard) else {
             return;
         };
-        if self.replicas.get(shard).is_some_and(|replica| replica.covers(clock)) {
+        if cx.replicas.get(shard).is_some_and(|replica| replica.covers(clock)) {
             let (primary, told) =
                 (*primary, Told::Covered { number: *number, shards: vec![shard] });
-            self.primaries.covering.remove(&shard);
-            self.tell_primaries(primary, &told, out);
+            self.covering.remove(&shard);
+            tell_primaries(cx, primary, &told);
         }
     }
 
     /// An owner still follows this node, apart from some shards.
     pub(super) fn take_confirmed(
         &mut self,
-        now: Instant,
+        cx: &mut Context,
         from: NodeId,
-        (number, lost): (RequestId, &[(u16, Term)]),
-        out: &mut Outbox,
+        number: RequestId,
+        lost: &[(u16, Term)],
     ) {
         for (shard, term) in lost {
-            self.primaries.highest = self.primaries.highest.max(term.count);
-            let Some(post) = self.primaries.post_mut(*shard) else { continue };
+            self.highest = self.highest.max(term.count);
+            let Some(post) = self.post_mut(*shard) else { continue };
             if *term > post.term {
-                self.follow(now, *shard, *term, out);
+                self.follow(cx, *shard, *term);
             }
         }
-        let claim = self.primaries.claims.iter().find(|(claim, _)| *claim == number);
+        let claim = self.claims.iter().find(|(claim, _)| *claim == number);
         let Some((_, made)) = claim.copied() else { return };
-        let confirmed = self.primaries.confirmed.entry(from).or_default();
+        let confirmed = self.confirmed.entry(from).or_default();
         *confirmed = made.max(*confirmed);
-        self.fit_leases(now);
+        self.fit_leases(cx);
     }
 
     /// Renews the leases by what was confirmed.
-    pub(super) fn fit_leases(&mut self, now: Instant) {
-        let led = self.primaries.numbered().filter(|(_, post)| post.is_primary());
+    pub(super) fn fit_leases(&mut self, cx: &Context) {
+        let led = self.numbered().filter(|(_, post)| post.is_primary());
         let led: Shards = led.map(|(shard, _)| shard).collect();
         let mut last: Option<(u16, Instant)> = None;
         for shard in led {
-            let same = last.filter(|(of, _)| self.write_sets(*of) == self.write_sets(shard));
-            let since = same.map_or_else(|| self.confirmed_since(shard), |(_, since)| since);
+            let same = last.filter(|(of, _)| cx.write_sets(*of) == cx.write_sets(shard));
+            let since = same.map_or_else(|| self.confirmed_since(cx, shard), |(_, since)| since);
             last = Some((shard, since));
-            let Some(post) = self.primaries.post_mut(shard) else { continue };
+            let Some(post) = self.post_mut(shard) else { continue };
             let had_no_end = post.lease_end == Instant(u64::MAX);
             if let Role::Primary { confirmed, .. } = &mut post.role {
                 // Others own the shard now, and will say whom they follow.
-                let at_least = if had_no_end { now } else { *confirmed };
+                let at_least = if had_no_end { cx.now } else { *confirmed };
                 *confirmed = since.max(at_least);
             }
-            self.fit_lease(shard);
+            self.fit_lease(cx, shard);
         }
-        self.fit_tenure_end();
+        self.fit_tenure_end(cx);
     }
 
     /// The latest moment since which a majority follows this node: for ever if that is itself.
-    pub(super) fn confirmed_since(&self, shard: u16) -> Instant {
-        if self.is_sole(shard) {
+    pub(super) fn confirmed_since(&self, cx: &Context, shard: u16) -> Instant {
+        if is_sole(cx, shard) {
             return Instant(u64::MAX);
         }
         let confirmed = |node: NodeId| {
-            let moment = self.primaries.confirmed.get(&node).copied();
-            moment.filter(|_| self.acts_with_me(node))
+            let moment = self.confirmed.get(&node).copied();
+            moment.filter(|_| cx.acts_with_me(node))
         };
         let mut moments: SmallVec<[Instant; 6]> =
-            near(self.topology.all_owners(shard)).filter_map(confirmed).collect();
+            near(cx.topology.all_owners(shard)).filter_map(confirmed).collect();
         moments.sort_unstable();
         let is_majority = |since: &Instant| {
-            self.is_majority(shard, |node| {
-                node == self.config.me || confirmed(node).is_some_and(|moment| moment >= *since)
+            is_majority(cx, shard, |node| {
+                node == cx.config.me || confirmed(node).is_some_and(|moment| moment >= *since)
             })
         };
         moments.into_iter().rev().find(is_majority).unwrap_or_default()
     }
 
     /// Sets until when this node carries out calls on a shard.
-    pub(super) fn fit_lease(&mut self, shard: u16) {
-        let lease_ms =
-            if self.is_mutated(Mutation::LeaseTooLong) { 3 * LEASE_MS } else { LEASE_MS };
-        let Some(post) = self.primaries.post_mut(shard) else { return };
+    pub(super) fn fit_lease(&mut self, cx: &Context, shard: u16) {
+        let lease_ms = if cx.is_mutated(Mutation::LeaseTooLong) { 3 * LEASE_MS } else { LEASE_MS };
+        let Some(post) = self.post_mut(shard) else { return };
         post.lease_end = match &post.role {
             Role::Primary { confirmed, leaves_for: None, .. } => confirmed.plus(lease_ms),
             _ => Instant(0),
@@ -230,89 +232,82 @@ impl Node<dyn Store> {
     }
 
     /// Notes when this node is primary no more unless claims are confirmed.
-    pub(super) fn fit_tenure_end(&mut self) {
-        let tenure_ms = self.tenure_ms();
-        let ends = self.primaries.posts.iter().filter_map(|post| match &post.role {
+    pub(super) fn fit_tenure_end(&mut self, cx: &Context) {
+        let tenure_ms = tenure_ms(cx);
+        let ends = self.posts.iter().filter_map(|post| match &post.role {
             Role::Primary { confirmed, .. } => Some(confirmed.plus(tenure_ms)),
             _ => None,
         });
-        self.primaries.tenure_end = ends.min();
-    }
-
-    fn tenure_ms(&self) -> u64 {
-        if self.is_mutated(Mutation::LeaseTooLong) { 3 * TENURE_MS } else { TENURE_MS }
+        self.tenure_end = ends.min();
     }
 
     /// Leaves the shards whose owners have confirmed nothing for too long.
-    pub(crate) fn end_tenures(&mut self, now: Instant, out: &mut Outbox) {
-        if self.primaries.tenure_end.is_none_or(|end| now < end) {
+    pub(crate) fn end_tenures(&mut self, cx: &mut Context) {
+        if self.tenure_end.is_none_or(|end| cx.now < end) {
             return;
         }
-        let tenure_ms = self.tenure_ms();
+        let tenure_ms = tenure_ms(cx);
         let is_over = |role: &Role| match role {
-            Role::Primary { confirmed, .. } => confirmed.plus(tenure_ms) <= now,
+            Role::Primary { confirmed, .. } => confirmed.plus(tenure_ms) <= cx.now,
             _ => false,
         };
-        let over = self.primaries.numbered().filter(|(_, post)| is_over(&post.role));
+        let over = self.numbered().filter(|(_, post)| is_over(&post.role));
         let over: Shards = over.map(|(shard, _)| shard).collect();
         for shard in over {
-            self.leave(now, shard, out);
+            self.leave(cx, shard);
         }
-        self.fit_tenure_end();
+        self.fit_tenure_end(cx);
     }
 
     /// This node is primary of a shard no more, if it was: others answer its calls, or nobody.
-    pub(super) fn leave(&mut self, now: Instant, shard: u16, out: &mut Outbox) {
-        let Some(post) = self.primaries.post_mut(shard) else { return };
+    pub(super) fn leave(&mut self, cx: &mut Context, shard: u16) {
+        let Some(post) = self.post_mut(shard) else { return };
         let was_primary = post.is_primary();
         post.role = Role::Owner;
-        self.primaries.version += 1;
+        self.version += 1;
         if was_primary {
-            self.primaries.counts.lost += 1;
-            self.primaries.in_step.retain(|(_, held)| *held != shard);
-            self.primaries.early.retain(|(_, held, _)| *held != shard);
-            self.fit_lease(shard);
-            self.fit_tenure_end();
-            self.abandon_led_calls(now, shard, out);
+            self.counts.lost += 1;
+            self.in_step.retain(|(_, held)| *held != shard);
+            self.early.retain(|(_, held, _)| *held != shard);
+            self.fit_lease(cx, shard);
+            self.fit_tenure_end(cx);
+            cx.emit(Effect::Deposed { shard });
         }
     }
 
     /// Follows the holder of a term in a shard from now on.
-    pub(super) fn follow(&mut self, now: Instant, shard: u16, term: Term, out: &mut Outbox) {
-        let Some(post) = self.primaries.post_mut(shard) else { return };
+    pub(super) fn follow(&mut self, cx: &mut Context, shard: u16, term: Term) {
+        let Some(post) = self.post_mut(shard) else { return };
         let before = std::mem::replace(&mut post.term, term);
         let was_released = matches!(post.vacancy, Vacancy::Released(..));
-        (post.heard, post.vacancy) = (now, Vacancy::No);
-        self.leave(now, shard, out);
+        (post.heard, post.vacancy) = (cx.now, Vacancy::No);
+        self.leave(cx, shard);
         // A primary that hands a shard over has answered everything; one voted out may never.
         if before.count > 0 && before.node != term.node && !was_released {
-            self.lose_forwards_of(now, (before.node, shard), out);
+            cx.emit(Effect::PrimaryReplaced { former: before.node, shard });
         }
-        self.primaries.hurry();
+        self.hurry();
     }
 
     /// An owner has everything that this node had when it made a claim.
     pub(super) fn take_covered(
         &mut self,
-        now: Instant,
+        cx: &mut Context,
         from: NodeId,
-        (number, shards): (RequestId, &[u16]),
-        out: &mut Outbox,
+        number: RequestId,
+        shards: &[u16],
     ) {
         for shard in shards {
-            let role = self.primaries.post(*shard).map(|post| &post.role);
+            let role = self.post(*shard).map(|post| &post.role);
             let is_of_this_term = matches!(
                 role, Some(Role::Primary { first_claim, .. }) if *first_claim <= number
             );
-            if is_of_this_term && self.primaries.in_step.insert((from, *shard)) {
-                let mut requests = self.led_writes_before(*shard, number);
-                let first = (from, *shard, RequestId(0));
-                let early = self.primaries.early.range(first..=(from, *shard, RequestId(u64::MAX)));
-                requests.extend(early.map(|(.., request)| *request));
-                self.primaries.early.retain(|(owner, of, _)| (owner, of) != (&from, shard));
-                for request in requests {
-                    self.owner_answered(now, from, request, out);
-                }
+            if is_of_this_term && self.in_step.insert((from, *shard)) {
+                let all = (from, *shard, RequestId(0))..=(from, *shard, RequestId(u64::MAX));
+                let early = self.early.extract_if(all, |_| true);
+                let acknowledged = early.map(|(.., request)| request).collect();
+                let (owner, shard, claim) = (from, *shard, number);
+                cx.emit(Effect::FollowerInSync { owner, shard, claim, acknowledged });
             }
         }
     }
@@ -321,23 +316,22 @@ impl Node<dyn Store> {
     /// followed here, and nothing is missing that the node has written before.
     pub(crate) fn is_in_order(
         &self,
-        now: Instant,
+        cx: &Context,
         origin: NodeId,
         shard: u16,
         ops: &[OwnedOp],
     ) -> bool {
-        let Some(post) = self.primaries.post(shard).filter(|_| self.topology.is_near(origin))
-        else {
+        let Some(post) = self.post(shard).filter(|_| cx.topology.is_near(origin)) else {
             return true;
         };
-        if self.is_mutated(Mutation::TermsIgnored) {
+        if cx.is_mutated(Mutation::TermsIgnored) {
             return true;
         }
-        let follows_other = post.holder(now).is_some_and(|holder| holder != origin);
-        let is_sure = self.is_sure(now);
+        let follows_other = post.holder(cx.now).is_some_and(|holder| holder != origin);
+        let is_sure = self.is_sure(cx);
         let has_gap = || {
-            let replica = self.replicas.get(shard);
-            !self.is_mutated(Mutation::GapsCount)
+            let replica = cx.replicas.get(shard);
+            !cx.is_mutated(Mutation::GapsCount)
                 && replica.is_none_or(|replica| ops.iter().any(|op| replica.has_gap_before(op.dot)))
         };
         is_sure && !follows_other && !has_gap()
@@ -347,23 +341,25 @@ impl Node<dyn Store> {
     /// that it has everything that was here before.
     pub(crate) fn is_counted(
         &mut self,
-        now: Instant,
-        (owner, shard, request): (NodeId, u16, RequestId),
+        cx: &Context,
+        owner: NodeId,
+        batch: wire::Batch,
+        counting: Counting,
         is_in_order: bool,
     ) -> bool {
-        let counting = self.calls.counting(request);
-        let is_mutated = self.is_mutated(Mutation::TermsIgnored);
-        if counting == Counting::All || !self.topology.is_near(owner) || is_mutated {
+        let (shard, request) = (batch.shard.0, batch.request);
+        let is_mutated = cx.is_mutated(Mutation::TermsIgnored);
+        if counting == Counting::All || !cx.topology.is_near(owner) || is_mutated {
             return true;
         }
-        if !is_in_order && self.primaries.in_step.remove(&(owner, shard)) {
-            self.claim_soon(now);
+        if !is_in_order && self.in_step.remove(&(owner, shard)) {
+            self.claim_soon(cx.now);
         }
         let is_in_step = counting == Counting::Unled
-            || self.primaries.in_step.contains(&(owner, shard))
-            || self.is_mutated(Mutation::GapsCount);
+            || self.in_step.contains(&(owner, shard))
+            || cx.is_mutated(Mutation::GapsCount);
         if is_in_order && !is_in_step {
-            self.primaries.early.insert((owner, shard, request));
+            self.early.insert((owner, shard, request));
         }
         is_in_order && is_in_step
     }
@@ -373,45 +369,47 @@ impl Node<dyn Store> {
     /// it.
     pub(crate) fn others_have_written(
         &mut self,
-        now: Instant,
+        cx: &Context,
         shard: u16,
         mut dots: impl Iterator<Item = Dot>,
     ) {
-        let is_primary = self.primaries.post(shard).is_some_and(Post::is_primary);
-        if !is_primary || near(self.topology.all_owners(shard)).count() <= MINTER_AND_PRIMARY_OF {
+        let is_primary = self.post(shard).is_some_and(Post::is_primary);
+        if !is_primary || near(cx.topology.all_owners(shard)).count() <= MINTER_AND_PRIMARY_OF {
             return;
         }
-        let me = self.config.me;
-        let is_of_other = |node: NodeId| node != me && self.topology.is_near(node);
+        let me = cx.config.me;
+        let is_of_other = |node: NodeId| node != me && cx.topology.is_near(node);
         if dots.any(|dot| is_of_other(dot.actor.node())) {
-            self.primaries.in_step.retain(|(_, held)| *held != shard);
-            self.claim_soon(now);
+            self.in_step.retain(|(_, held)| *held != shard);
+            self.claim_soon(cx.now);
         }
     }
 
     /// Asks owners soon whether they have everything.
     fn claim_soon(&mut self, now: Instant) {
-        self.primaries.next_claim = self.primaries.next_claim.min(now.plus(CLAIM_SOON_MS));
-        self.primaries.next_look = self.primaries.next_look.min(self.primaries.next_claim);
+        self.next_claim = self.next_claim.min(now.plus(CLAIM_SOON_MS));
+        self.next_look = self.next_look.min(self.next_claim);
     }
 
     /// The process of a node is gone: its port refuses connections.
     pub(crate) fn peer_is_gone(&mut self, now: Instant, peer: NodeId) {
-        for post in &mut self.primaries.posts {
+        for post in &mut self.posts {
             if post.term.node == peer && post.vacancy == Vacancy::No {
                 post.vacancy = Vacancy::Gone(now);
             }
         }
-        self.primaries.hurry();
+        self.hurry();
     }
 
     /// What a node had may be lost with its process, and it may have to be told again.
     pub(crate) fn forget_follower(&mut self, now: Instant, peer: NodeId) {
-        self.primaries.unlinked.insert(peer, now);
-        self.primaries.in_step.retain(|(node, _)| *node != peer);
-        self.primaries.early.retain(|(node, ..)| *node != peer);
-        self.primaries.confirmed.remove(&peer);
+        self.unlinked.insert(peer, now);
+        self.in_step.retain(|(node, _)| *node != peer);
+        self.early.retain(|(node, ..)| *node != peer);
+        self.confirmed.remove(&peer);
     }
 }
 
-const _: () = assert!(LEASE_MS < SILENCE_MS && TENURE_MS < super::FORGOTTEN_MS);
+fn tenure_ms(cx: &Context) -> u64 {
+    if cx.is_mutated(Mutation::LeaseTooLong) { 3 * TENURE_MS } else { TENURE_MS }
+}

@@ -9,13 +9,11 @@ use causality::format::{put_clock, read_clock};
 use causality::{Clock, NodeId};
 use codec::{DecodeError, Reader, put_varint};
 
-use super::Term;
-
 /// The most items that one message lists.
 const ITEMS_MAX: u64 = 1 << 16;
 
 /// Shards; they arrive in ascending order.
-pub(crate) type Shards = Vec<u16>;
+pub(super) type Shards = Vec<u16>;
 
 /// What is told.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,6 +143,14 @@ impl Told {
         reader.finish()?;
         Ok(told)
     }
+}
+
+/// The number of a term, and who holds it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Term {
+    /// 0 for no term.
+    pub(super) count: u64,
+    pub(super) node: NodeId,
 }
 
 fn put_shards(out: &mut Vec<u8>, shards: &[u16]) {

@@ -3,11 +3,9 @@
 //! that may begin, and commands about several shards wait for it.
 
 use causality::{Instant, NodeId};
-use storage::Store;
 
 use super::{Primaries, Purpose};
-use crate::event::Outbox;
-use crate::node::Node;
+use crate::context::Context;
 
 /// How long commands wait at most.
 const PATIENCE_MS: u64 = 300;
@@ -17,19 +15,17 @@ impl Primaries {
         now < self.reconciling_until
             && self.questions.values().any(|(_, purpose)| *purpose == Purpose::Reconcile)
     }
-}
 
-impl Node<dyn Store> {
     /// Fetches what a node has of every shard, if this one is primary of all.
-    pub(crate) fn reconcile(&mut self, now: Instant, peer: NodeId, out: &mut Outbox) {
-        let is_primary = self.has_primaries() && self.primaries.leads_all(now);
-        if !is_primary || !self.topology.is_near(peer) || self.primaries.is_reconciling(now) {
+    pub(crate) fn reconcile(&mut self, cx: &mut Context, peer: NodeId) {
+        let is_primary = cx.has_primaries() && self.leads_all(cx.now);
+        if !is_primary || !cx.topology.is_near(peer) || self.is_reconciling(cx.now) {
             return;
         }
-        self.primaries.reconciling_until = now.plus(PATIENCE_MS);
-        for shard in 0..self.topology.shard_count() {
-            if self.topology.is_reader(shard, peer) {
-                self.ask_what_is_missing(now, (peer, shard), Purpose::Reconcile, out);
+        self.reconciling_until = cx.now.plus(PATIENCE_MS);
+        for shard in 0..cx.topology.shard_count() {
+            if cx.topology.is_reader(shard, peer) {
+                self.ask_what_is_missing(cx, peer, shard, Purpose::Reconcile);
             }
         }
     }

@@ -17,8 +17,10 @@ use std::collections::BTreeMap;
 
 use causality::{Instant, Millis, NodeId};
 
+use super::Clocks;
+
 /// Clocks that differ by less show about the same.
-pub(super) const BOUND_MS: i64 = 500;
+const BOUND_MS: i64 = 500;
 
 /// With a larger error, two clocks that show the same would seem to differ.
 const ERROR_MS_MAX: i64 = BOUND_MS / 2;
@@ -61,7 +63,7 @@ pub struct KeptTime {
 
 /// How far a node's time is to be trusted. The numbers are part of the format of news.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Trust {
+pub(crate) enum Trust {
     /// It is what its own clocks say.
     Own = 0,
     /// A majority has agreed on it when all had just come up: the date may be wrong.
@@ -72,13 +74,13 @@ pub(super) enum Trust {
 
 /// What is known of a peer's clocks, as distances from this node's monotonic clock.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reading {
-    pub(super) at: Instant,
+pub(crate) struct Reading {
+    pub(crate) at: Instant,
     /// By how much the reading may be wrong.
-    pub(super) error_ms: u64,
-    pub(super) time: i64,
-    pub(super) wall: i64,
-    pub(super) trust: Trust,
+    pub(crate) error_ms: u64,
+    pub(crate) time: i64,
+    pub(crate) wall: i64,
+    pub(crate) trust: Trust,
 }
 
 /// How a node's wall clock stands to those of the other members.
@@ -143,15 +145,15 @@ pub(crate) struct ClusterClock {
     slack_ms: i64,
     kept: Option<KeptTime>,
     /// When the others' clocks are read again.
-    pub(super) next_reading: Instant,
+    pub(crate) next_reading: Instant,
     /// What people were told last of the wall clock.
-    pub(super) told: Standing,
+    pub(crate) told: Standing,
 }
 
 impl ClusterClock {
     /// Begins with what the driver's clocks show. `latest` is the latest moment that the store
     /// knows of, if it knows any: time does not begin before it. Clocks are read every `round_ms`.
-    pub(crate) fn new(clocks: &super::Clocks, latest: Option<Millis>, round_ms: u64) -> Self {
+    pub(crate) fn new(clocks: &Clocks, latest: Option<Millis>, round_ms: u64) -> Self {
         let distance = |time: Millis| signed(time.0) - signed(clocks.now.0);
         let wall = distance(clocks.wall);
         let (time, trust) = match clocks.kept {
@@ -213,7 +215,7 @@ impl ClusterClock {
     }
 
     /// Returns what has to be kept for the next process, when that has changed.
-    pub(super) fn keep_anew(&mut self) -> Option<KeptTime> {
+    pub(crate) fn keep_anew(&mut self) -> Option<KeptTime> {
         let next = KeptTime { ahead_ms: self.time, is_certain: self.trust == Trust::Agreed };
         let is_kept = self.kept.is_some_and(|kept| {
             kept.is_certain == next.is_certain
@@ -222,11 +224,11 @@ impl ClusterClock {
         (!is_kept).then(|| *self.kept.insert(next))
     }
 
-    pub(super) const fn trust(&self) -> Trust {
+    pub(crate) const fn trust(&self) -> Trust {
         self.trust
     }
 
-    pub(super) const fn wall_ahead_ms(&self) -> i64 {
+    pub(crate) const fn wall_ahead_ms(&self) -> i64 {
         self.wall - self.time
     }
 
@@ -240,7 +242,7 @@ impl ClusterClock {
 
     /// Notes a reading of a peer's clocks; one that took too long tells nothing. One that came
     /// faster, and so is more exact, is kept for a while, unless the peer's clocks were set since.
-    pub(super) fn read(&mut self, peer: NodeId, reading: Reading) {
+    pub(crate) fn read(&mut self, peer: NodeId, reading: Reading) {
         if signed(reading.error_ms) > ERROR_MS_MAX {
             return;
         }

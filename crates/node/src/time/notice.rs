@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::Standing;
+use super::cluster_clock::Standing;
 
 /// Something about clocks: a line of the log each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use api::{Bound, LexBound, Order, Outcome, Score, ZsetRange};
-use cells::types::TypeError;
-use cells::types::zset::{self, Toward};
+use cells::types::zset::Toward;
+use cells::types::{TypeError, zset};
 use cells::{KeyAddress, ReadCells, ReadControl};
 
-use super::super::{Ran, Stop};
 use super::Scored;
+use crate::execute::outcomes::{Ran, Stop};
 
 /// Which part of a range is wanted, and which way.
 #[derive(Clone, Copy, Debug)]

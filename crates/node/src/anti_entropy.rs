@@ -1,0 +1,155 @@
+//! Anti-entropy: brings what replication has missed.
+//!
+//! The [`exchange`] compares clocks every second, [`read_repair`] the keys that are read, and
+//! [`verification`] the rows themselves. A replica that is too far behind takes a snapshot
+//! ([`snapshot_sync`]).
+
+pub(crate) mod exchange;
+pub(crate) mod read_repair;
+pub(crate) mod snapshot_sync;
+pub(crate) mod verification;
+
+use causality::NodeId;
+use wire::shard::{GroupsGiven, Rest, StateSession};
+use wire::{Batch, Message};
+
+use crate::cluster::retired::learn_sealed;
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::fetch::{Fetch, Fetched, UNAWAITED};
+use crate::mutation::Mutation;
+use crate::mutation::calls::taken_groups;
+use crate::primaries::Primaries;
+use exchange::{Exchange, take_root_digest};
+use read_repair::{KeyRequest, ReadRepairs};
+use snapshot_sync::SnapshotSyncs;
+use verification::Verification;
+use verification::answering::take_ask;
+
+/// The comparisons and repairs under way.
+#[derive(Debug, Default)]
+pub(crate) struct AntiEntropy {
+    pub(crate) exchange: Exchange,
+    pub(crate) repairs: ReadRepairs,
+    pub(crate) snapshot_syncs: SnapshotSyncs,
+    pub(crate) verification: Verification,
+}
+
+impl AntiEntropy {
+    /// Compares clocks with every peer, and ends what has timed out or is complete.
+    pub(crate) fn begin_round(&mut self, cx: &mut Context) {
+        self.repairs.give_up_late(cx.now);
+        exchange::begin_exchange(cx);
+        self.snapshot_syncs.look_after_snapshot_syncs(cx);
+        self.snapshot_syncs.publish_complete(cx);
+    }
+
+    /// Takes a message of the exchange, of read repair, of verification or of a snapshot sync.
+    pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
+        let Self { exchange, repairs, snapshot_syncs, verification } = self;
+        match message {
+            Message::RootDigest { now: at, handed_over, root } => {
+                take_root_digest(cx, from, at, handed_over, root);
+            }
+            Message::ShardDigests { now: at, shards } => {
+                exchange.take_shard_digests(cx, snapshot_syncs, from, at, &shards);
+            }
+            Message::Wanted { shard, request, wanted } => {
+                exchange.take_wanted(cx, from, Batch { shard, request }, &wanted);
+            }
+            Message::KeysWanted { shard, request, repair, patience_ms, keys, wanted } => {
+                let (keys, wanted) = (&keys[..], &wanted);
+                let asked = KeyRequest { from, shard, request, repair, patience_ms, keys, wanted };
+                repairs.take_keys_wanted(cx, exchange, asked);
+            }
+            Message::Summary { shard, request, summary } => {
+                verification.take_summary(cx, snapshot_syncs, from, (shard, request), &summary);
+            }
+            Message::Compared { shard, request, comparison } => {
+                verification.take_compared(cx, from, shard.0, request, comparison);
+            }
+            Message::Names { shard, request, names } => {
+                verification.take_names(cx, from, shard, request, &names);
+            }
+            Message::Lost { shard, request, versions } => {
+                verification.take_lost(cx, from, shard, request, &versions);
+            }
+            Message::Reinstate { shard, reinstate, .. } => {
+                verification.take_reinstate(cx, from, shard.0, &reinstate);
+            }
+            Message::Ask { shard, request, session: StateSession::PRESENT, ask } => {
+                take_ask(cx, from, shard, request, &ask);
+            }
+            Message::Tell { shard, request, session: StateSession::PRESENT, tell } => {
+                verification.take_tell(cx, from, shard.0, request, &tell);
+            }
+            Message::CellsWanted { shard, request, wanted }
+                if wanted.session == StateSession::PRESENT =>
+            {
+                verification.take_names_wanted(cx, from, shard, request, wanted);
+            }
+            other => snapshot_syncs.take_state_message(cx, from, other),
+        }
+    }
+
+    /// Whether all that is missing of a shard is being fetched.
+    pub(crate) fn is_catching_up(&self, shard: u16) -> bool {
+        self.exchange.asks.is_asked(shard) || self.snapshot_syncs.has(shard)
+    }
+
+    /// Applies the answer to a fetch. Returns how far it got and how many operations were new;
+    /// nothing when the shard is no longer here.
+    pub(crate) fn apply_given(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        fetch: Fetch,
+        given: GroupsGiven,
+    ) -> Option<(Fetched, u64)> {
+        let Fetch { peer, shard, request, .. } = fetch;
+        cx.replicas.get(shard)?;
+        let (groups, rest, horizon) = match given {
+            GroupsGiven::SealedNeeded => return Some((Fetched::Partly, 0)),
+            GroupsGiven::StateNeeded => {
+                self.exchange.asks.forget_shard(shard);
+                self.snapshot_syncs.want_state(cx, shard, peer);
+                return Some((Fetched::SnapshotNeeded, 0));
+            }
+            GroupsGiven::Groups { groups, rest, horizon, sealed } => {
+                if let Some(sealed) = &sealed {
+                    learn_sealed(cx, peer, shard, sealed);
+                }
+                (taken_groups(cx, request, groups), rest, horizon)
+            }
+        };
+        let dots = groups.iter().flat_map(|group| &group.members).map(|member| member.dot);
+        if request == UNAWAITED && dots.clone().any(|dot| cx.topology.is_near(dot.actor.node())) {
+            primaries.reconcile(cx, peer);
+        }
+        primaries.others_have_written(cx, shard, dots);
+        let time = cx.time();
+        let taken = cx.replicas.get_mut(shard)?.take_groups(&mut cx.store, time, horizon, &groups);
+        // A read that asked must not be answered without what was refused here.
+        let is_mutated = cx.is_mutated(Mutation::RefusalForgotten);
+        let is_taken = taken.as_ref().is_ok_and(|taken| !taken.is_refused || is_mutated);
+        let taken = taken.unwrap_or_default();
+        let count = taken.applied.len() as u64;
+        cx.counts.delivered.by_exchange += count;
+        self.exchange.counts.taken += count;
+        self.exchange.counts.known += taken.known_count as u64;
+        cx.unstable.insert(shard);
+        cx.emit(Effect::Applied { shard });
+        // Operations that were known are progress too: another peer may have sent them meanwhile.
+        let has_moved = count > 0 || taken.known_count > 0;
+        let is_more = rest == Rest::More && !cx.is_mutated(Mutation::RestForgotten);
+        let fetched = if is_more && has_moved {
+            self.exchange.asks.go_on(shard, peer, cx.now);
+            Fetched::Partly
+        } else if is_taken && !is_more {
+            Fetched::Completely { was_empty: groups.is_empty() }
+        } else {
+            Fetched::Failed
+        };
+        Some((fetched, count))
+    }
+}

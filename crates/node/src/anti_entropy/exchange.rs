@@ -1,0 +1,248 @@
+//! The exchange schedule: clocks are compared with every peer at every round.
+//!
+//! A round carries one hash over the clocks of the shards that the two nodes compare. While nothing
+//! is missing, that is all. Otherwise the hashes of the shards follow, and each side asks for what
+//! it misses, shard by shard, from one peer at a time. Equal hashes also prove what the peer has:
+//! logs are pruned by that, and the ledger closes writes.
+//!
+//! Clocks are compared as they were a moment ago (the lag), so that operations under way are not
+//! taken for missing ones. The moment travels with the round: both sides cut at the same place.
+
+mod asks;
+mod offers;
+mod pairs;
+mod unlinked;
+
+use causality::{HybridTime, Millis, NodeId};
+use replica::Condition;
+use wire::shard::{GroupsGiven, GroupsWanted, SealedPart};
+use wire::{Batch, ClockHash, Message, RootHash, ShardHash, ShardId};
+
+use super::snapshot_sync::SnapshotSyncs;
+use crate::cluster::incarnations::detect_rollback;
+use crate::cluster::retired::learn_sealed;
+use crate::cluster::views::tell_view;
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::fetch::{Fetch, Fetched, UNAWAITED, fetch_shard};
+use crate::ledger::tracking::{note_covered, note_held_by};
+use asks::{Asks, Moment};
+use offers::Offers;
+use unlinked::ask_the_unlinked;
+
+/// The most shards asked for after one round; the rest follow with the next.
+const SHARDS_PER_ROUND_MAX: usize = 256;
+
+/// How large a shard may be whose state is offered: who takes it keeps all of it in memory until
+/// it is complete.
+const BYTES_MAX: u64 = 16 << 20;
+
+/// What exchanges have brought here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ExchangeCounts {
+    /// Operations that were missing.
+    pub taken: u64,
+    /// Operations that came although they were here already.
+    pub known: u64,
+    /// Rounds after which the shards were compared one by one.
+    pub rounds_differing: u64,
+}
+
+/// The state of the schedule.
+#[derive(Debug, Default)]
+pub(crate) struct Exchange {
+    pub(crate) asks: Asks,
+    offers: Offers,
+    pub(crate) counts: ExchangeCounts,
+}
+
+impl Exchange {
+    pub(crate) fn take_shard_digests(
+        &mut self,
+        cx: &mut Context,
+        snapshot_syncs: &SnapshotSyncs,
+        from: NodeId,
+        at: HybridTime,
+        theirs: &[ShardHash],
+    ) {
+        let (mut equal, mut differing) = (Vec::new(), Vec::new());
+        for shard in theirs {
+            let Some(replica) = cx.replicas.get_mut(shard.shard.0) else { continue };
+            let hash = ClockHash::of(replica.clock_hash_before(at.millis()));
+            let list = if hash == shard.hash { &mut equal } else { &mut differing };
+            list.push(shard.shard.0);
+        }
+        self.counts.rounds_differing += u64::from(!differing.is_empty());
+        note_equal(cx, from, equal, at.millis());
+        if let Some(peer) = cx.peers.get_mut(&from) {
+            peer.shards_differing = differing.len();
+        }
+        // What is damaged takes nothing, and what takes over state nothing else.
+        differing.retain(|shard| !cx.is_damaged(*shard) && !snapshot_syncs.has(*shard));
+        if !cx.store.has_room_for_copies() {
+            return;
+        }
+        for shard in differing.into_iter().take(SHARDS_PER_ROUND_MAX) {
+            if self.asks.begin(shard, from, moment(cx)) {
+                fetch_shard(cx, Fetch::new(from, shard, UNAWAITED));
+            }
+        }
+    }
+
+    /// Asks again while a peer has more. Then another peer may have more, or another shard may wait.
+    pub(crate) fn exchange_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
+        if fetched == Fetched::Partly {
+            fetch_shard(cx, fetch);
+        } else if let Some((shard, next)) = self.asks.end(fetch.shard, fetch.peer, moment(cx)) {
+            fetch_shard(cx, Fetch::new(next, shard, UNAWAITED));
+        }
+    }
+
+    pub(crate) fn take_wanted(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        Batch { shard, request }: Batch,
+        wanted: &GroupsWanted,
+    ) {
+        // A read that waits must not count an owner that is not whole.
+        if request.0 != 0 && cx.transfers.is_bootstrapping(shard.0) {
+            return;
+        }
+        let moment = cx.ledger.lag.moment(cx.time());
+        detect_rollback(cx, from, shard.0, &wanted.applied);
+        note_covered(cx, from, shard.0, &wanted.applied);
+        // Who gives a shard up asks nobody for it, and learns here what its owners do not count.
+        if let SealedPart::Whole(sealed) = &wanted.sealed
+            && cx.transfers.is_leaving(shard.0)
+        {
+            learn_sealed(cx, from, shard.0, sealed);
+        }
+        let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
+        // What a peer asks from is what it has: the log is pruned by that.
+        replica.report(from, wanted.applied.clone());
+        if request == UNAWAITED && self.offers_state(cx, from, shard.0, wanted) {
+            let given = GroupsGiven::StateNeeded;
+            cx.send(from, Message::Given { shard, request, given });
+            return;
+        }
+        let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
+        let given = if request == UNAWAITED {
+            replica.give_settled_groups(&mut cx.store, wanted, moment)
+        } else {
+            replica.give_groups(&mut cx.store, wanted)
+        };
+        match given {
+            Ok(given) => cx.send(from, Message::Given { shard, request, given }),
+            Err(error) if error.is_damage() => cx.emit(Effect::DamageSuspected { shard: shard.0 }),
+            Err(_) => {}
+        }
+    }
+
+    /// Says whether a peer is told to take this node's state of a shard.
+    pub(super) fn offers_state(
+        &mut self,
+        cx: &Context,
+        peer: NodeId,
+        shard: u16,
+        wanted: &GroupsWanted,
+    ) -> bool {
+        let Some(replica) = cx.replicas.get(shard) else { return false };
+        let missing_count = replica.clock().count_beyond(&wanted.applied);
+        let is_less = missing_count > cx.config.coordination.ops_given_max
+            && missing_count > replica.summary().element_count
+            && replica.data_bytes() <= BYTES_MAX;
+        // Of two that were apart for long one goes first, and its calls go to the other meanwhile.
+        is_less
+            && replica.condition() == Condition::Serving
+            && !replica.has_losses()
+            && missing_count > wanted.applied.count_beyond(replica.clock())
+            && self.offers.begin(cx.now, peer, shard)
+    }
+}
+
+/// Compares clocks with every linked peer.
+pub(crate) fn begin_exchange(cx: &mut Context) {
+    cx.ledger.lag.turn(cx.now);
+    for peer in cx.linked_peers() {
+        // Told again and again: a link that is over its bound drops messages, this one too.
+        tell_view(cx, peer);
+        round_to(cx, peer);
+    }
+    ask_the_unlinked(cx);
+}
+
+pub(crate) fn round_to(cx: &mut Context, peer: NodeId) {
+    let moment = cx.ledger.lag.moment(cx.time());
+    let root = root_of(&shard_hashes(cx, peer, moment));
+    let (now, handed_over) = (HybridTime::at(moment), cx.handed_over_until(moment));
+    cx.send(peer, Message::RootDigest { now, handed_over, root });
+}
+
+pub(crate) fn take_root_digest(
+    cx: &mut Context,
+    from: NodeId,
+    at: HybridTime,
+    handed_over: Millis,
+    root: RootHash,
+) {
+    let moment = at.millis();
+    let lived_until = cx.now.minus(cx.time().minus(moment.0).0);
+    if let Some(peer) = cx.peers.get_mut(&from) {
+        peer.lived_until = peer.lived_until.max(lived_until);
+        peer.handed_over = handed_over;
+    }
+    let shards = shard_hashes(cx, from, moment);
+    if root == root_of(&shards) {
+        let compared = shards.into_iter().map(|shard| shard.shard.0).collect();
+        note_equal(cx, from, compared, moment);
+    } else {
+        cx.send(from, Message::ShardDigests { now: at, shards });
+    }
+}
+
+const fn moment(cx: &Context) -> Moment {
+    Moment { now: cx.now, waited_ms: cx.waited_ms }
+}
+
+/// A peer with an equal clock has everything that is here.
+fn note_equal(cx: &mut Context, peer: NodeId, shards: Vec<u16>, moment: Millis) {
+    // A peer's clock may be ahead, but it cannot have what is not written yet.
+    let until = moment.min(cx.time());
+    if let Some(held) = cx.peers.get_mut(&peer) {
+        held.shards_differing = 0;
+        shards.iter().for_each(|shard| held.note_complete(*shard, until));
+    }
+    for shard in shards {
+        if (cx.unstable.contains(shard) || cx.ledger.is_open(shard))
+            && let Some(replica) = cx.replicas.get_mut(shard)
+        {
+            let clock = replica.clock_before(moment);
+            note_held_by(cx, peer, shard, &clock);
+        }
+    }
+}
+
+/// Hashes the clocks of the shards that are compared with a peer, as they were at a moment.
+fn shard_hashes(cx: &mut Context, peer: NodeId, moment: Millis) -> Vec<ShardHash> {
+    let held: Vec<u16> = cx.replicas.shards().collect();
+    let pair = (cx.config.me, peer);
+    let mut hashes = Vec::new();
+    let turn = pairs::Turn::at(moment, cx.config.exchange_interval_ms);
+    for shard in pairs::compared_shards(&cx.topology, held, pair, turn) {
+        if let Some(replica) = cx.replicas.get_mut(shard) {
+            let hash = ClockHash::of(replica.clock_hash_before(moment));
+            hashes.push(ShardHash { shard: ShardId(shard), hash });
+        }
+    }
+    hashes
+}
+
+fn root_of(shards: &[ShardHash]) -> RootHash {
+    let mut bytes = Vec::with_capacity(shards.len() * 10);
+    for shard in shards {
+        bytes.extend_from_slice(&shard.shard.0.to_le_bytes());
+        bytes.extend_from_slice(&shard.hash.bits().to_le_bytes());
+    }
+    RootHash(xxhash_rust::xxh3::xxh3_64(&bytes))
+}

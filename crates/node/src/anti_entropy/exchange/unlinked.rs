@@ -1,0 +1,36 @@
+//! Owners without a link between them ask through others what each of them holds.
+//!
+//! Writes reach such an owner through a third one, with the exchange. Without this, nobody would
+//! tell their writer: convergence would stay unknown, and the log would grow, while a link is down.
+
+use causality::NodeId;
+use wire::{News, ShardId};
+
+use crate::cluster::gossiping::tell_news;
+use crate::cluster::shard_reports::SHARDS_PER_QUESTION;
+use crate::context::Context;
+
+/// Asks the owners that cannot be reached whether they have what was written here.
+pub(super) fn ask_the_unlinked(cx: &mut Context) {
+    let is_asked = |peer: &NodeId| {
+        !cx.is_reachable(*peer) && cx.is_member(*peer) && cx.ledger.writes_behind(*peer) > 0
+    };
+    let unlinked: Vec<NodeId> = cx.peers.keys().copied().filter(is_asked).collect();
+    if unlinked.is_empty() {
+        return;
+    }
+    // Where more shards are open than fit into a question, each round begins with another one.
+    let mut open: Vec<ShardId> = cx.ledger.open_shards().into_iter().map(ShardId).collect();
+    let first = cx.next_request % open.len().max(1) as u64;
+    open.rotate_left(usize::try_from(first).expect("less than a length"));
+    let owned_by = |peer: &NodeId| {
+        let owners = |shard: &ShardId| cx.topology.other_owners(shard.0).contains(peer);
+        open.iter().copied().filter(owners).collect::<Vec<_>>()
+    };
+    let questions: Vec<_> = unlinked.into_iter().map(|peer| (peer, owned_by(&peer))).collect();
+    let view = cx.view_hash();
+    for (peer, mut shards) in questions {
+        shards.truncate(SHARDS_PER_QUESTION);
+        tell_news(cx, peer, &News::ReportsWanted { view, shards });
+    }
+}

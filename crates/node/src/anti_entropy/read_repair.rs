@@ -1,0 +1,206 @@
+//! Read repair: who is found behind by a read takes what it misses of the keys that were read.
+//!
+//! The question for some keys carries the clock of whoever asks and the sums of what it holds
+//! around them. Who is asked sees from that whether it may be behind itself, and then asks back for
+//! the keys: operations with evidence travel both ways, merged state neither way. Done before the
+//! answer, it makes reads at a quorum go forward only: what one has shown is then had by a quorum,
+//! and the next finds it, through whichever owner it goes.
+//!
+//! Reads that look at one owner compare too, now and then, in the background.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use causality::{Instant, NodeId};
+use cells::{KeyAddress, OwnedOp};
+use wire::shard::{GroupsGiven, GroupsWanted, KeySum};
+use wire::{Message, Repair, RequestId, ShardId};
+
+use super::exchange::Exchange;
+use crate::cluster::incarnations::detect_rollback;
+use crate::context::Context;
+use crate::event::KeyOf;
+use crate::fetch::{Fetch, Fetched, fetch_keys};
+use crate::ledger::tracking::note_covered;
+use crate::mutation::Mutation;
+
+/// The most repairs under way at once; what is over is left to the comparison of clocks.
+const REPAIRS_MAX: usize = 1_024;
+
+/// A part of all reads is so many of these.
+pub(crate) const THOUSAND: u32 = 1_000;
+
+/// What reads have repaired.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RepairCounts {
+    /// Reads at one owner that compared in the background.
+    pub sampled: u64,
+    /// How often a read of another owner seemed to know more of its key than was known here.
+    pub behind: u64,
+    /// Operations that were taken for that.
+    pub moved: u64,
+}
+
+/// The repairs under way.
+#[derive(Debug, Default)]
+pub(crate) struct ReadRepairs {
+    open: BTreeMap<RequestId, Open>,
+    pub(crate) counts: RepairCounts,
+}
+
+/// Keys that are being compared with others, and no call waits for it.
+#[derive(Debug)]
+struct Open {
+    keys: Vec<KeyOf>,
+    repair: Repair,
+    /// How many have not answered.
+    left: usize,
+    deadline: Instant,
+    owed: Option<Owed>,
+}
+
+/// An answer that waits for a repair.
+#[derive(Debug)]
+struct Owed {
+    to: NodeId,
+    shard: ShardId,
+    request: RequestId,
+    given: GroupsGiven,
+}
+
+/// A question for some keys, as it came.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyRequest<'a> {
+    pub(crate) from: NodeId,
+    pub(crate) shard: ShardId,
+    pub(crate) request: RequestId,
+    pub(crate) repair: Repair,
+    pub(crate) patience_ms: u64,
+    pub(crate) keys: &'a [KeySum],
+    pub(crate) wanted: &'a GroupsWanted,
+}
+
+impl ReadRepairs {
+    pub(crate) fn is_open(&self, request: RequestId) -> bool {
+        self.open.contains_key(&request)
+    }
+
+    /// Forgets what was not answered in time; nobody waits for it.
+    pub(crate) fn give_up_late(&mut self, now: Instant) {
+        self.open.retain(|_, open| now < open.deadline);
+    }
+
+    /// Answers a peer whose read waits for some keys.
+    pub(crate) fn take_keys_wanted(
+        &mut self,
+        cx: &mut Context,
+        exchange: &mut Exchange,
+        asked: KeyRequest<'_>,
+    ) {
+        let KeyRequest { from, shard, request, keys, wanted, .. } = asked;
+        let Some(patience_ms) = cx.patience_left(asked.patience_ms) else { return };
+        // A read that waits must not count an owner that is not whole.
+        if cx.transfers.is_bootstrapping(shard.0) {
+            return;
+        }
+        detect_rollback(cx, from, shard.0, &wanted.applied);
+        note_covered(cx, from, shard.0, &wanted.applied);
+        // To find what touches a key, all that the peer has missed would be read back.
+        if exchange.offers_state(cx, from, shard.0, wanted) {
+            let given = GroupsGiven::StateNeeded;
+            cx.send(from, Message::Given { shard, request, given });
+            return;
+        }
+        let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
+        let Ok(given) = replica.give_key_groups(&mut cx.store, wanted, keys) else { return };
+        let is_whole = matches!(given, GroupsGiven::Groups { .. });
+        let is_behind = is_whole && asked.repair != Repair::No && replica.is_behind(wanted, keys);
+        if !is_behind || self.open.len() >= REPAIRS_MAX {
+            cx.send(from, Message::Given { shard, request, given });
+            return;
+        }
+        self.counts.behind += 1;
+        let is_first = asked.repair == Repair::First && !cx.is_mutated(Mutation::RepairedLater);
+        let owed = if is_first {
+            Some(Owed { to: from, shard, request, given })
+        } else {
+            cx.send(from, Message::Given { shard, request, given });
+            None
+        };
+        let deadline = cx.now.plus(patience_ms.min(cx.config.request_timeout_ms));
+        let keys = keys.iter().map(|key| (key.keyspace, key.key.to_vec())).collect();
+        let open = Open { keys, repair: Repair::No, left: 1, deadline, owed };
+        self.open_repair(cx, shard.0, &[from], open);
+    }
+
+    /// Asks a peer for all that is missing on the keys of some operations.
+    pub(crate) fn fetch_dependencies(
+        &mut self,
+        cx: &mut Context,
+
+        peer: NodeId,
+        shard: u16,
+        ops: &[OwnedOp],
+    ) {
+        if self.open.len() >= REPAIRS_MAX {
+            return;
+        }
+        let keys: BTreeSet<KeyOf> =
+            ops.iter().map(|op| (op.cell.keyspace, op.cell.key.to_vec())).collect();
+        let (keys, deadline) = (keys.into_iter().collect(), cx.deadline());
+        let open = Open { keys, repair: Repair::No, left: 1, deadline, owed: None };
+        self.open_repair(cx, shard, &[peer], open);
+    }
+
+    fn open_repair(&mut self, cx: &mut Context, shard: u16, peers: &[NodeId], open: Open) {
+        let request = cx.new_request();
+        self.open.insert(request, open);
+        for peer in peers {
+            self.ask_for_repair(cx, Fetch::new(*peer, shard, request));
+        }
+    }
+
+    fn ask_for_repair(&self, cx: &mut Context, fetch: Fetch) {
+        let Some(open) = self.open.get(&fetch.request) else { return };
+        let Some(replica) = cx.replicas.get(fetch.shard) else { return };
+        let keys = open.keys.iter().map(|(keyspace, key)| KeyAddress { keyspace: *keyspace, key });
+        let keys = replica.key_sums(keys);
+        fetch_keys(cx, fetch, keys, open.repair, open.deadline);
+    }
+
+    /// Goes on with a repair when a peer's answer has brought `count` operations.
+    pub(crate) fn repair_fetched(
+        &mut self,
+        cx: &mut Context,
+        fetch: Fetch,
+        fetched: Fetched,
+        count: u64,
+    ) {
+        self.counts.moved += count;
+        if fetched == Fetched::Partly {
+            return self.ask_for_repair(cx, fetch);
+        }
+        let request = fetch.request;
+        let Some(open) = self.open.get_mut(&request) else { return };
+        open.left -= 1;
+        if open.left > 0 {
+            return;
+        }
+        let open = self.open.remove(&request).expect("it was found just cx.now");
+        if let Some(Owed { to, shard, request, given }) = open.owed {
+            cx.send(to, Message::Given { shard, request, given });
+        }
+    }
+
+    /// Compares some keys with all other owners, in the background.
+    pub(crate) fn compare_keys(&mut self, cx: &mut Context, shard: u16, keys: Vec<KeyOf>) {
+        let others = cx.topology.other_readers(shard).into_iter();
+        let others: Vec<NodeId> = others.filter(|node| cx.is_reachable(*node)).collect();
+        if others.is_empty() || self.open.len() >= REPAIRS_MAX {
+            return;
+        }
+        self.counts.sampled += 1;
+        let (deadline, left) = (cx.deadline(), others.len());
+        let open = Open { keys, repair: Repair::Later, left, deadline, owed: None };
+        self.open_repair(cx, shard, &others, open);
+    }
+}

@@ -1,0 +1,474 @@
+//! Taking over a shard's state from a peer whose log no longer tells what is missing here.
+//!
+//! What a range does not hold is read as deleted, so an answer must never be taken for that to
+//! another question: each question has a number of its own, and only its answer is taken, once.
+//!
+//! While it lasts the replica changes nothing else, its calls go to other owners, and what those
+//! want of it waits; so a snapshot sync must end soon. Each publication needs a checkpoint in the
+//! same turn; what is complete at about the same time is published together.
+
+use std::collections::BTreeMap;
+
+use causality::{Instant, NodeId};
+use merkle::{HashRange, Walk};
+use replica::{Condition, EVERY_KEY, Replica, StateTaking};
+use wire::shard::{Detail, StateCell, StateCells, StateCellsWanted, StateOpened, StateSession};
+use wire::{Message, RequestId, ShardId};
+
+use crate::cluster::bootstrap::sources;
+use crate::cluster::incarnations::detect_rollback;
+use crate::cluster::retired::learn_sealed;
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::fetch::UNAWAITED;
+use crate::mutation::Mutation;
+
+/// How many bytes of cells travel at a time.
+const CELLS_BUDGET: u32 = 1024 * 1024;
+
+/// How long a snapshot sync may stand still before it is given up.
+const PATIENCE_MS: u64 = 10_000;
+
+/// How long an answer may take before the question is asked again: one lost message must not cost
+/// all that was fetched before.
+const AGAIN_MS: u64 = 2_000;
+
+/// The most shards taken over at once.
+const SNAPSHOT_SYNCS_MAX: usize = 8;
+
+/// The most messages that wait for snapshot syncs to end; a peer sends what is dropped again.
+const DELAYED_MAX: usize = 4_096;
+
+/// The snapshot syncs under way, at most one for each shard, and those that begin when others end.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotSyncs {
+    open: BTreeMap<u16, SnapshotSync>,
+    waiting: BTreeMap<u16, NodeId>,
+    /// What came meanwhile and needs the replica, in the order in which it came.
+    delayed: Vec<(NodeId, Message)>,
+}
+
+/// One snapshot sync under way.
+#[derive(Debug)]
+struct SnapshotSync {
+    source: NodeId,
+    deadline: Instant,
+    /// The question that is open.
+    request: RequestId,
+    /// What was asked, and when it is asked again; nothing that changes the source.
+    asked: Option<(Message, Instant)>,
+    step: Step,
+}
+
+#[derive(Debug)]
+enum Step {
+    /// The source was asked for a snapshot.
+    Asked,
+    /// The trees are walked.
+    Walking { taking: StateTaking, walk: Walk },
+    /// Cells are fetched, range by range.
+    Fetching { taking: StateTaking, ranges: Vec<HashRange> },
+    /// Everything is here, to be published.
+    Complete { taking: StateTaking },
+}
+
+impl SnapshotSync {
+    const fn is_complete(&self) -> bool {
+        matches!(self.step, Step::Complete { .. })
+    }
+}
+
+impl SnapshotSyncs {
+    /// Whether the state of a shard is being taken over, or will be.
+    pub(crate) fn has(&self, shard: u16) -> bool {
+        self.open.contains_key(&shard) || self.waiting.contains_key(&shard)
+    }
+
+    /// Forgets a shard whose replica is gone or begins anew.
+    pub(crate) fn forget(&mut self, shard: u16) {
+        self.open.remove(&shard);
+        self.waiting.remove(&shard);
+    }
+
+    /// Keeps a message that a call of a peer waits for until its shard is taken over. Hands it back
+    /// when there is nothing to wait for.
+    pub(crate) fn delay(&mut self, from: NodeId, message: Message) -> Option<Message> {
+        let is_delayed = !self.open.is_empty()
+            && self.delayed.len() < DELAYED_MAX
+            && shard_waited_for(&message).is_some_and(|shard| self.is_under_way(shard));
+        if !is_delayed {
+            return Some(message);
+        }
+        self.delayed.push((from, message));
+        None
+    }
+
+    /// Returns the messages that were delayed.
+    pub(crate) fn take_delayed(&mut self) -> Vec<(NodeId, Message)> {
+        std::mem::take(&mut self.delayed)
+    }
+
+    /// Whether a replica changes nothing because it takes over state.
+    pub(crate) fn is_under_way(&self, shard: u16) -> bool {
+        self.open
+            .get(&shard)
+            .is_some_and(|snapshot_sync| !matches!(snapshot_sync.step, Step::Asked))
+    }
+
+    /// Asks a peer for its state of a shard.
+    pub(super) fn want_state(&mut self, cx: &mut Context, shard: u16, source: NodeId) {
+        if self.open.contains_key(&shard) || !may_give_state(cx, shard, source) {
+            return;
+        }
+        if self.open.len() >= SNAPSHOT_SYNCS_MAX {
+            self.waiting.insert(shard, source);
+            return;
+        }
+        let Some(horizon) = cx.replicas.get(shard).map(Replica::horizon) else { return };
+        self.waiting.remove(&shard);
+        let deadline = cx.now.plus(PATIENCE_MS);
+        let request = cx.new_request();
+        let snapshot_sync =
+            SnapshotSync { source, deadline, request, asked: None, step: Step::Asked };
+        self.open.insert(shard, snapshot_sync);
+        let message = Message::StateWanted { shard: ShardId(shard), request, horizon };
+        cx.send(source, message);
+    }
+
+    /// Takes the messages of state exchanges, of both sides.
+    pub(crate) fn take_state_message(&mut self, cx: &mut Context, from: NodeId, message: Message) {
+        match message {
+            Message::StateWanted { shard, request, horizon } => {
+                let time = cx.time();
+                let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
+                if let Ok(opened) = replica.open_snapshot(&mut cx.store, time, horizon) {
+                    cx.send(from, Message::StateOpened { shard, request, opened });
+                }
+            }
+            Message::Ask { shard, request, session, ask } => {
+                let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
+                if let Ok(tell) = replica.snapshot_answer(session, &ask) {
+                    cx.send(from, Message::Tell { shard, request, session, tell });
+                }
+            }
+            Message::CellsWanted { shard, request, wanted } => {
+                let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
+                if let Ok(cells) = replica.snapshot_cells(&mut cx.store, &wanted) {
+                    cx.send(from, Message::CellsGiven { shard, request, cells });
+                }
+            }
+            Message::StateClosed { shard, session } => {
+                if let Some(replica) = cx.replicas.get_mut(shard.0) {
+                    replica.close_snapshot(session);
+                }
+            }
+            Message::StateOpened { shard, request, opened } => {
+                self.begin_walk(cx, from, shard.0, request, opened);
+            }
+            Message::Tell { shard, request, tell, .. } => {
+                self.walk_on(cx, from, shard.0, request, &tell);
+            }
+            Message::CellsGiven { shard, request, cells } => {
+                self.stage(cx, from, shard.0, request, cells);
+            }
+            // Spoken by drivers, or by nodes of a later release.
+            _ => {}
+        }
+    }
+
+    fn begin_walk(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        shard: u16,
+        request: RequestId,
+        opened: StateOpened,
+    ) {
+        let Some(snapshot_sync) = self.snapshot_sync_asked(cx, from, shard, request) else {
+            return;
+        };
+        if !matches!(snapshot_sync.step, Step::Asked) {
+            return;
+        }
+        detect_rollback(cx, from, shard, &opened.applied);
+        learn_sealed(cx, from, shard, &opened.sealed);
+        let is_early = cx.is_mutated(Mutation::SnapshotSyncEarly);
+        let time = cx.time();
+        let Some(replica) = cx.replicas.get_mut(shard) else { return };
+        let is_empty = replica.summary().element_count == 0;
+        let taking = match replica.begin_taking(&mut cx.store, time, opened) {
+            Ok(taking) => taking,
+            Err(_) => {
+                self.open.remove(&shard);
+                return;
+            }
+        };
+        let step = if is_early {
+            Step::Fetching { taking, ranges: Vec::new() }
+        } else if is_empty {
+            Step::Fetching { taking, ranges: vec![EVERY_KEY] }
+        } else {
+            Step::Walking { taking, walk: replica.start_walk() }
+        };
+        cx.emit(Effect::SyncBegan { shard });
+        self.step(cx, shard, step);
+    }
+
+    fn walk_on(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        shard: u16,
+        request: RequestId,
+        tell: &merkle::Tell,
+    ) {
+        let Some(snapshot_sync) = self.snapshot_sync_asked(cx, from, shard, request) else {
+            return;
+        };
+        let Step::Walking { taking, mut walk } =
+            std::mem::replace(&mut snapshot_sync.step, Step::Asked)
+        else {
+            return;
+        };
+        let Some(replica) = cx.replicas.get_mut(shard) else { return };
+        if replica.walk_take(&mut walk, tell).is_err() {
+            self.give_up(cx, shard);
+            return;
+        }
+        let step = if walk.is_done() {
+            Step::Fetching { taking, ranges: walk.take_ranges() }
+        } else {
+            Step::Walking { taking, walk }
+        };
+        self.step(cx, shard, step);
+    }
+
+    fn stage(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        shard: u16,
+        request: RequestId,
+        cells: StateCells,
+    ) {
+        let Some(snapshot_sync) = self.snapshot_sync_asked(cx, from, shard, request) else {
+            return;
+        };
+        let Step::Fetching { mut taking, mut ranges } =
+            std::mem::replace(&mut snapshot_sync.step, Step::Asked)
+        else {
+            return;
+        };
+        let Some(range) = ranges.last().copied() else { return };
+        let after = cells.next.clone();
+        let bytes = cells.cells.iter().map(size_of_cell).sum();
+        if taking.stage(range, cells).is_err() {
+            self.give_up(cx, shard);
+            return;
+        }
+        if after.is_none() {
+            ranges.pop();
+        }
+        cx.transfers.fetched(bytes);
+        self.fetch(cx, shard, taking, ranges, after);
+    }
+
+    /// Sends what a step needs next.
+    fn step(&mut self, cx: &mut Context, shard: u16, step: Step) {
+        match step {
+            Step::Fetching { taking, ranges } => {
+                self.fetch(cx, shard, taking, ranges, None);
+            }
+            Step::Walking { taking, walk } => {
+                let ask = cx.replicas[shard].walk_ask(&walk);
+                let session = taking.opened().session;
+                self.keep(cx.now, shard, Step::Walking { taking, walk });
+                if let Some(ask) = ask {
+                    let question = |shard, request| Message::Ask { shard, request, session, ask };
+                    self.ask_source(cx, shard, question);
+                }
+            }
+            Step::Asked | Step::Complete { .. } => {}
+        }
+    }
+
+    /// Fetches the next cells, or publishes when there are none left for any shard.
+    fn fetch(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        taking: StateTaking,
+        ranges: Vec<HashRange>,
+        after: Option<cells::OwnedCellAddress>,
+    ) {
+        let session = taking.opened().session;
+        let Some(range) = ranges.last().copied() else {
+            self.keep(cx.now, shard, Step::Complete { taking });
+            self.close_snapshot(cx, shard, session);
+            if self.open.values().all(SnapshotSync::is_complete) {
+                self.publish_complete(cx);
+            }
+            return;
+        };
+        let wanted = StateCellsWanted {
+            session,
+            first: range.first,
+            last: range.last,
+            after,
+            detail: Detail::Values,
+            budget: CELLS_BUDGET,
+        };
+        self.keep(cx.now, shard, Step::Fetching { taking, ranges });
+        let question = |shard, request| Message::CellsWanted { shard, request, wanted };
+        self.ask_source(cx, shard, question);
+    }
+
+    fn close_snapshot(&self, cx: &mut Context, shard: u16, session: StateSession) {
+        if let Some(snapshot_sync) = self.open.get(&shard) {
+            let message = Message::StateClosed { shard: ShardId(shard), session };
+            cx.send(snapshot_sync.source, message);
+        }
+    }
+
+    /// Publishes what is complete, and begins with what has waited for that.
+    pub(crate) fn publish_complete(&mut self, cx: &mut Context) {
+        let complete = self.open.extract_if(.., |_, held| held.is_complete());
+        for (shard, snapshot_sync) in complete.collect::<Vec<_>>() {
+            if let Step::Complete { taking } = snapshot_sync.step {
+                publish(cx, shard, taking);
+            }
+        }
+        while self.open.len() < SNAPSHOT_SYNCS_MAX
+            && let Some((shard, source)) = self.waiting.pop_first()
+        {
+            self.want_state(cx, shard, source);
+        }
+        cx.emit(Effect::SyncsEnded);
+    }
+
+    fn keep(&mut self, now: Instant, shard: u16, step: Step) {
+        if let Some(snapshot_sync) = self.open.get_mut(&shard) {
+            snapshot_sync.deadline = now.plus(PATIENCE_MS);
+            snapshot_sync.step = step;
+        }
+    }
+
+    /// Asks the source the next question, under a number of its own.
+    fn ask_source(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        question: impl FnOnce(ShardId, RequestId) -> Message,
+    ) {
+        let request = cx.new_request();
+        let Some(snapshot_sync) = self.open.get_mut(&shard) else { return };
+        let message = question(ShardId(shard), request);
+        snapshot_sync.request = request;
+        snapshot_sync.asked = Some((message.clone(), cx.now.plus(AGAIN_MS)));
+        let source = snapshot_sync.source;
+        cx.send(source, message);
+    }
+
+    /// The snapshot sync whose open question is answered; nothing when it is another one's answer,
+    /// or has been taken before.
+    fn snapshot_sync_asked(
+        &mut self,
+        cx: &Context,
+        from: NodeId,
+        shard: u16,
+        request: RequestId,
+    ) -> Option<&mut SnapshotSync> {
+        let takes_any = cx.is_mutated(Mutation::AnswerMistaken);
+        let snapshot_sync = self.open.get_mut(&shard)?;
+        let is_answer =
+            snapshot_sync.source == from && (snapshot_sync.request == request || takes_any);
+        if !is_answer {
+            return None;
+        }
+        snapshot_sync.deadline = cx.now.plus(PATIENCE_MS);
+        if !takes_any {
+            snapshot_sync.request = UNAWAITED;
+        }
+        snapshot_sync.asked = None;
+        Some(snapshot_sync)
+    }
+
+    fn give_up(&mut self, cx: &mut Context, shard: u16) {
+        self.open.remove(&shard);
+        if let Some(replica) = cx.replicas.get_mut(shard) {
+            replica.give_up_taking();
+        }
+    }
+
+    /// Asks again what is not answered, and gives up what has stood still for too long; the next
+    /// exchange starts again.
+    pub(crate) fn look_after_snapshot_syncs(&mut self, cx: &mut Context) {
+        let late = self.open.iter().filter(|(_, snapshot_sync)| snapshot_sync.deadline <= cx.now);
+        let late: Vec<u16> = late.map(|(shard, _)| *shard).collect();
+        late.into_iter().for_each(|shard| self.give_up(cx, shard));
+        let mut again = Vec::new();
+        for snapshot_sync in self.open.values_mut() {
+            if let Some((message, due)) = &mut snapshot_sync.asked
+                && *due <= cx.now
+            {
+                *due = cx.now.plus(AGAIN_MS);
+                again.push((snapshot_sync.source, message.clone()));
+            }
+        }
+        again.into_iter().for_each(|(source, message)| cx.send(source, message));
+    }
+
+    pub(crate) fn give_up_snapshot_syncs_from(&mut self, cx: &mut Context, peer: NodeId) {
+        self.waiting.retain(|_, source| *source != peer);
+        let is_lost = |held: &SnapshotSync| held.source == peer && !held.is_complete();
+        let lost = self.open.iter().filter(|(_, snapshot_sync)| is_lost(snapshot_sync));
+        let lost: Vec<u16> = lost.map(|(shard, _)| *shard).collect();
+        lost.into_iter().for_each(|shard| self.give_up(cx, shard));
+    }
+
+    /// Whether this node can vouch for its rows of a shard.
+    pub(crate) fn is_comparable(&self, cx: &Context, shard: u16) -> bool {
+        let replica = cx.replicas.get(shard);
+        let is_serving = replica.is_some_and(|one| one.condition() == Condition::Serving);
+        is_serving && !cx.transfers.is_bootstrapping(shard) && !self.has(shard)
+    }
+}
+
+/// Whether a peer's state may be taken. A shard that begins here begins with what its owners
+/// have: a node that was removed may not know what they have retired since.
+fn may_give_state(cx: &Context, shard: u16, source: NodeId) -> bool {
+    !cx.transfers.is_bootstrapping(shard)
+        || sources(cx, shard).contains(&source)
+        || cx.is_mutated(Mutation::BegunWithAnything)
+}
+
+fn publish(cx: &mut Context, shard: u16, taking: StateTaking) {
+    let Some(replica) = cx.replicas.get_mut(shard) else { return };
+    let published =
+        replica.publish(&mut cx.store, taking).and_then(|()| replica.save_state(&mut cx.store));
+    if published.is_ok() {
+        cx.counts.delivered.shards_taken_over += 1;
+    }
+    // The clock now names what no log entry here explains: it must not be told before a
+    // checkpoint holds it.
+    cx.out.is_checkpoint_due |= !cx.is_mutated(Mutation::SnapshotSyncUnsaved);
+    cx.emit(Effect::Applied { shard });
+}
+
+/// The shard whose replica has to be whole before a peer's call can go on.
+const fn shard_waited_for(message: &Message) -> Option<u16> {
+    match message {
+        Message::Replicate { shard, .. }
+        | Message::Relayed { shard, .. }
+        | Message::KeysWanted { shard, .. } => Some(shard.0),
+        Message::Wanted { shard, request, .. } if request.0 != UNAWAITED.0 => Some(shard.0),
+        _ => None,
+    }
+}
+
+/// The bytes of a cell's address and values.
+fn size_of_cell(cell: &StateCell) -> u64 {
+    let payloads = cell.versions.iter().filter_map(|version| version.payload.as_ref());
+    let address = cell.cell.key.len() + cell.cell.column.len();
+    (address + payloads.map(|payload| payload.len()).sum::<usize>()) as u64
+}

@@ -1,0 +1,399 @@
+//! The side that compares: one step after the other, each when the budget allows it.
+
+use std::collections::BTreeSet;
+
+use causality::{Instant, Millis, NodeId};
+use merkle::Tell;
+use replica::Condition;
+use wire::shard::{Comparison, Detail, StateCellsWanted, StateSession};
+use wire::{Message, RequestId, ShardId};
+
+use super::schedule::Pair;
+use super::{At, Check, Step, Verdict, Verification};
+use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
+use crate::context::Context;
+use crate::mutation::Mutation;
+use crate::notice::Notice;
+
+/// The most shards compared at once.
+const CHECKS_MAX: usize = 16;
+
+/// How long an answer may take.
+const PATIENCE_MS: u64 = 5_000;
+
+/// After how long clocks that differed are compared again; a little longer each time.
+const APART_PAUSE_MS: u64 = 150;
+
+/// How often clocks may differ before versions are compared while operations are under way.
+const APART_COUNT_MAX: u32 = 6;
+
+/// How often a difference is mended before it is called one that cannot be.
+const ROUNDS_MAX: u32 = 3;
+
+/// After how long a pair is tried again that could not be compared.
+const RETRY_MS: u64 = 10_000;
+
+/// How often the pairs are gathered anew: owners change rarely.
+const FOLLOW_MS: u64 = 5_000;
+
+/// How many bytes of rows are named at a time.
+const NAMES_BUDGET: u32 = 64 * 1024;
+
+/// What a message takes beside what it carries, roughly.
+const ENVELOPE_SIZE: usize = 64;
+
+impl Verification {
+    /// The comparison that an answer belongs to.
+    pub(super) fn asked(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        shard: u16,
+        request: RequestId,
+    ) -> Option<&mut Check> {
+        self.wake = now;
+        let check = self.open.get_mut(&shard)?;
+        let is_answer = check.peer == from && check.request == request;
+        (is_answer && matches!(check.at, At::Asked(_))).then_some(check)
+    }
+
+    /// When verification has something to do.
+    pub(crate) const fn next_verification(&self) -> Instant {
+        self.wake
+    }
+
+    /// Takes the next steps of all comparisons, as far as the budget goes.
+    pub(crate) fn verify(
+        &mut self,
+        cx: &mut Context,
+        snapshot_syncs: &SnapshotSyncs,
+        waiting: usize,
+    ) {
+        if cx.now < self.wake {
+            return;
+        }
+        self.tell_mended(cx);
+        self.rate_limit.refill(cx.now, &cx.config.verification, waiting);
+        if cx.now >= self.next_follow {
+            self.next_follow = cx.now.plus(FOLLOW_MS);
+            self.follow_pairs(cx);
+        }
+        self.give_up_late_checks(cx);
+        self.read_for_repair(cx);
+        self.begin_repair_checks(cx, snapshot_syncs);
+        self.begin_checks(cx, snapshot_syncs);
+        let due = |check: &Check| matches!(check.at, At::Due(at) if at <= cx.now);
+        let open = self.open.iter().filter(|(_, check)| due(check));
+        let due: Vec<u16> = open.map(|(shard, _)| *shard).collect();
+        for shard in due {
+            if !self.may_ask(cx) {
+                break;
+            }
+            self.ask_next_step(cx, snapshot_syncs, shard);
+        }
+        self.follow_repairs(cx.now);
+        self.wake = self.verification_wake(cx);
+    }
+
+    fn may_ask(&self, cx: &Context) -> bool {
+        self.rate_limit.may_ask() || cx.is_mutated(Mutation::VerificationUnpaced)
+    }
+
+    fn verification_wake(&self, cx: &Context) -> Instant {
+        let ready = if self.may_ask(cx) {
+            cx.now.plus(1)
+        } else {
+            self.rate_limit.ready_at(cx.now, &cx.config.verification)
+        };
+        let at = |check: &Check| match check.at {
+            At::Due(at) => at.max(ready),
+            At::Asked(deadline) => deadline,
+        };
+        let steps = self.open.values().map(at);
+        let first = self.schedule.first().filter(|_| self.open.len() < CHECKS_MAX);
+        let first = first.map(|(due, _)| due.max(ready));
+        let repair = self.repairs.next_due(cx.now).map(|due| due.max(cx.now.plus(1)));
+        steps.chain(first).chain(repair).chain([self.next_follow]).min().unwrap_or(self.next_follow)
+    }
+
+    /// Gathers the pairs of this node: every shard that it owns whole, with every other owner.
+    fn follow_pairs(&mut self, cx: &mut Context) {
+        let me = cx.config.me;
+        let owned = cx.replicas.shards().filter(|shard| cx.topology.is_owner(*shard, me));
+        let mut pairs: BTreeSet<Pair> = BTreeSet::new();
+        // A period of 0: nothing is compared unless somebody asks for it.
+        let is_off = cx.config.verification.period_ms == 0;
+        for shard in owned.filter(|_| !is_off) {
+            let others = cx.topology.other_owners(shard).into_iter();
+            let is_mutated = cx.is_mutated(Mutation::OneOwnerVerified);
+            pairs.extend(others.take(if is_mutated { 1 } else { usize::MAX }).map(|o| (shard, o)));
+        }
+        let replicas = &cx.replicas;
+        let has_losses = |shard: u16| replicas.get(shard).is_some_and(replica::Replica::has_losses);
+        let period_ms = cx.config.verification.period_ms;
+        self.schedule.follow(cx.now, (me, period_ms), &pairs, has_losses);
+        let is_alone = |shard: &u16| cx.topology.other_owners(*shard).is_empty();
+        let alone = cx.replicas.shards().filter(|shard| has_losses(*shard)).filter(is_alone);
+        let complete: Vec<u16> = self.schedule.complete_again().into_iter().chain(alone).collect();
+        for shard in complete {
+            cx.replicas.get_mut(shard).into_iter().for_each(replica::Replica::all_is_back);
+        }
+    }
+
+    fn give_up_late_checks(&mut self, cx: &Context) {
+        let late = |check: &Check| matches!(check.at, At::Asked(deadline) if deadline <= cx.now);
+        let open = self.open.iter().filter(|(_, check)| late(check));
+        let late: Vec<u16> = open.map(|(shard, _)| *shard).collect();
+        late.into_iter().for_each(|shard| self.end_check(cx, shard, Verdict::Unknown));
+    }
+
+    /// Begins what a repair asks for, before what is due by itself.
+    fn begin_repair_checks(&mut self, cx: &Context, snapshot_syncs: &SnapshotSyncs) {
+        for (shard, peer) in self.repairs.due(cx.now) {
+            if self.open.len() >= CHECKS_MAX {
+                return;
+            }
+            if self.open.contains_key(&shard) {
+                continue;
+            }
+            if snapshot_syncs.is_comparable(cx, shard) && cx.is_reachable(peer) {
+                self.open.insert(shard, Check::new(peer, cx.now));
+                let retry = cx.now.plus(RETRY_MS);
+                self.schedule.put_off((shard, peer), retry);
+            } else {
+                self.repairs.compared(cx.now, (shard, peer), Verdict::Unknown);
+            }
+        }
+    }
+
+    fn begin_checks(&mut self, cx: &Context, snapshot_syncs: &SnapshotSyncs) {
+        let due: Vec<Pair> = self.schedule.due(cx.now).take(4 * CHECKS_MAX).collect();
+        for (shard, peer) in due {
+            if self.open.len() >= CHECKS_MAX {
+                return;
+            }
+            if self.open.contains_key(&shard) {
+                // Two peers of one shard are due: the second one's turn comes after the first.
+                self.schedule.put_off((shard, peer), cx.now.plus(APART_PAUSE_MS));
+                continue;
+            }
+            if snapshot_syncs.is_comparable(cx, shard) && cx.is_reachable(peer) {
+                self.open.insert(shard, Check::new(peer, cx.now));
+            }
+            self.schedule.put_off((shard, peer), cx.now.plus(RETRY_MS));
+        }
+    }
+
+    fn ask_next_step(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs, shard: u16) {
+        if !snapshot_syncs.is_comparable(cx, shard) {
+            self.end_check(cx, shard, Verdict::Unknown);
+            return;
+        }
+        let request = cx.new_request();
+        let Some(message) = self.step_message(cx, shard, request) else {
+            // A walk that asks nothing more has ended on the way.
+            self.compare_again(cx, shard);
+            return;
+        };
+        let Some(check) = self.open.get_mut(&shard) else { return };
+        check.request = request;
+        check.at = At::Asked(cx.now.plus(PATIENCE_MS));
+        let peer = check.peer;
+        self.rate_limit.spend_request();
+        cx.send(peer, message);
+    }
+
+    fn step_message(&mut self, cx: &Context, shard: u16, request: RequestId) -> Option<Message> {
+        let replica = cx.replicas.get(shard)?;
+        let check = self.open.get(&shard)?;
+        let at = ShardId(shard);
+        let message = match &check.step {
+            Step::Compare => {
+                let summary = replica.summary();
+                let size = ENVELOPE_SIZE + clock_size(&summary.clock);
+                self.charge(size);
+                Message::Summary { shard: at, request, summary }
+            }
+            Step::Walk(walk) => {
+                let ask = replica.walk_ask(walk)?;
+                self.charge(ENVELOPE_SIZE);
+                Message::Ask { shard: at, request, session: StateSession::PRESENT, ask }
+            }
+            Step::List { ranges, after } => {
+                let range = ranges.last()?;
+                let wanted = StateCellsWanted {
+                    session: StateSession::PRESENT,
+                    first: range.first,
+                    last: range.last,
+                    after: after.clone(),
+                    detail: Detail::Names,
+                    budget: NAMES_BUDGET,
+                };
+                self.charge(ENVELOPE_SIZE);
+                Message::CellsWanted { shard: at, request, wanted }
+            }
+        };
+        Some(message)
+    }
+
+    /// Takes a peer's word on how the two compare.
+    pub(crate) fn take_compared(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        shard: u16,
+        request: RequestId,
+        comparison: Comparison,
+    ) {
+        let Some(check) = self.asked(cx.now, from, shard, request) else { return };
+        if !matches!(check.step, Step::Compare) {
+            return;
+        }
+        check.at = At::Due(cx.now);
+        match comparison {
+            Comparison::Equal | Comparison::EqualWithLosses => {
+                if comparison == Comparison::Equal
+                    && let Some(replica) = cx.replicas.get_mut(shard)
+                {
+                    replica.all_is_back();
+                }
+                self.end_check(cx, shard, Verdict::Verified);
+            }
+            Comparison::Apart { horizon } => {
+                check.apart_count += 1;
+                let apart_count = check.apart_count;
+                check.at = At::Due(cx.now.plus(APART_PAUSE_MS * u64::from(apart_count)));
+                self.counts.apart += 1;
+                self.stand_apart(cx, from, shard, horizon, apart_count);
+            }
+            Comparison::Different => {
+                check.rounds += 1;
+                check.step = Step::Walk(Box::new(cx.replicas[shard].start_walk()));
+                if check.rounds == 1 {
+                    self.counts.different += 1;
+                    cx.out.notices.push(Notice::Different { shard, peer: from });
+                } else if check.rounds > ROUNDS_MAX {
+                    self.counts.unmended += 1;
+                    cx.out.notices.push(Notice::Unmended { shard, peer: from });
+                    self.end_check(cx, shard, Verdict::Unmended);
+                }
+            }
+            Comparison::Unable => self.end_check(cx, shard, Verdict::Unknown),
+        }
+    }
+
+    /// The clocks differ. Usually an operation is under way, and a moment later they do not.
+    fn stand_apart(
+        &mut self,
+        cx: &mut Context,
+        peer: NodeId,
+        shard: u16,
+        horizon: Millis,
+        apart_count: u32,
+    ) {
+        let time = cx.time();
+        if let Some(replica) = cx.replicas.get_mut(shard) {
+            // One that lies in this node's future is waited for.
+            let _ = replica.adopt_horizon(&mut cx.store, time, horizon);
+        }
+        if apart_count < APART_COUNT_MAX {
+            return;
+        }
+        let is_behind = cx.peers.get(&peer).is_some_and(|held| held.shards_differing > 0);
+        if is_behind {
+            // The exchange has work to do first.
+            self.end_check(cx, shard, Verdict::Unknown);
+        } else if let Some(check) = self.open.get_mut(&shard) {
+            check.is_moving = true;
+            check.at = At::Due(cx.now);
+            check.step = Step::Walk(Box::new(cx.replicas[shard].start_walk()));
+        }
+    }
+
+    /// Takes a step of a walk.
+    pub(crate) fn take_tell(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        shard: u16,
+        request: RequestId,
+        tell: &Tell,
+    ) {
+        let size = match tell {
+            Tell::Children { sums, .. } => sums.len() * size_of::<merkle::ChildSums>(),
+            Tell::Same | Tell::Shallow { .. } => 0,
+        };
+        self.charge(ENVELOPE_SIZE + size);
+        let Some(check) = self.asked(cx.now, from, shard, request) else { return };
+        let Step::Walk(walk) = &mut check.step else { return };
+        check.at = At::Due(cx.now);
+        let Some(replica) = cx.replicas.get_mut(shard) else { return };
+        if replica.walk_take(walk, tell).is_err() {
+            self.end_check(cx, shard, Verdict::Unknown);
+            return;
+        }
+        if !walk.is_done() {
+            return;
+        }
+        let ranges = walk.take_ranges();
+        if ranges.is_empty() {
+            self.compare_again(cx, shard);
+        } else {
+            check.step = Step::List { ranges, after: None };
+        }
+    }
+
+    /// What there was to mend is mended: are the two equal now? While operations are under way,
+    /// nobody could say, and the versions have been compared.
+    pub(super) fn compare_again(&mut self, cx: &Context, shard: u16) {
+        let Some(check) = self.open.get_mut(&shard) else { return };
+        if check.is_moving {
+            self.end_check(cx, shard, Verdict::Verified);
+        } else {
+            check.step = Step::Compare;
+            check.at = At::Due(cx.now);
+        }
+    }
+
+    /// Ends the comparison that is under way, if there is one, without a verdict.
+    pub(crate) fn give_up_check(&mut self, cx: &Context, shard: u16) {
+        self.end_check(cx, shard, Verdict::Unknown);
+    }
+
+    pub(super) fn end_check(&mut self, cx: &Context, shard: u16, verdict: Verdict) {
+        let Some(check) = self.open.remove(&shard) else { return };
+        let pair = (shard, check.peer);
+        self.repairs.compared(cx.now, pair, verdict);
+        let period_ms = cx.config.verification.period_ms;
+        match verdict {
+            Verdict::Verified => {
+                self.counts.verified += 1;
+                let due = cx.now.plus(period_ms - period_ms / 4);
+                self.schedule.verified(pair, cx.now, due);
+            }
+            Verdict::Unmended => {
+                self.schedule.put_off(pair, cx.now.plus(period_ms / 8));
+            }
+            Verdict::Unknown => {
+                let retry_ms = RETRY_MS.min(period_ms / 8);
+                self.schedule.put_off(pair, cx.now.plus(retry_ms));
+            }
+        }
+    }
+
+    /// Reads the next shard of a repair.
+    fn read_for_repair(&mut self, cx: &mut Context) {
+        let Some(shard) = self.repairs.next_shard() else { return };
+        self.use_what_is_left(cx, shard);
+        let is_usable =
+            cx.replicas.get(shard).is_some_and(|one| one.condition() == Condition::Serving);
+        // A shard that cannot be used is compared with nobody, and was counted as damaged.
+        let peers = if is_usable { cx.topology.other_owners(shard) } else { Vec::new() };
+        self.repairs.has_read(cx.now, shard, peers.into_iter().collect());
+    }
+}
+
+/// The bytes of a clock, roughly.
+pub(super) fn clock_size(clock: &causality::Clock) -> usize {
+    clock.iter().map(|(_, counters)| 6 + 3 * counters.spans().count()).sum()
+}

@@ -1,0 +1,185 @@
+//! Shards whose rows are not to be trusted: given away, emptied, and fetched again.
+//!
+//! ```text
+//! damaged -> not used; its operations are still given from the log
+//!         -> another owner is whole and has every operation that is here
+//!         -> emptied, under a name that has minted nothing in the shard
+//!         -> fetched as a new owner would, and used again when it is whole
+//! ```
+//!
+//! Invariants: a damaged shard answers nothing and takes nothing, so nobody is told of an absence
+//! that is a loss; it is emptied only when what it knew is held elsewhere, whole and sound. When no
+//! owner of a shard is sound, nothing is emptied: that is for a person to decide.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use causality::{Clock, Instant, NodeId};
+use replica::{Condition, Scrubbed};
+use thiserror::Error;
+use wire::{ShardId, ShardReport, Standing};
+
+use super::Verification;
+use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
+use crate::cluster::bootstrap::begin_bootstrap;
+use crate::cluster::incarnations::begin_incarnation_for;
+use crate::cluster::shard_reports::ask_what_is_held;
+use crate::context::Context;
+use crate::mutation::Mutation;
+use crate::notice::Notice;
+
+/// For how long a shard that was read as a whole is not read again because something is amiss.
+const READ_PAUSE_MS: u64 = 60_000;
+
+/// Why what is left of a shard was not taken for the truth. It is as it was.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum AcceptError {
+    /// The shard has no replica here.
+    #[error("shard {0} is not owned by this node")]
+    NotOwned(u16),
+    /// It is not damaged, so there is nothing to decide.
+    #[error("shard {0} is not damaged here, and has lost nothing that is not back")]
+    NotDamaged(u16),
+    /// The store does not give what is left.
+    #[error("what is left of shard {0} cannot be read")]
+    Unreadable(u16),
+}
+
+/// The shards of this node that are damaged, and what other owners have said of them.
+#[derive(Debug, Default)]
+pub(super) struct Rebuilding {
+    heard: BTreeMap<u16, BTreeMap<NodeId, (Standing, Clock)>>,
+    /// Shards in which something could not be read, or made no sense.
+    suspects: BTreeSet<u16>,
+    /// When all of a shard was read for that last.
+    read: BTreeMap<u16, Instant>,
+}
+
+impl Verification {
+    pub(super) fn tell(&mut self, notice: Notice) {
+        // Whoever never takes them must not let them pile up.
+        if self.notices.len() < 1_024 {
+            self.notices.push(notice);
+        }
+    }
+
+    /// Something of a shard could not be read, or made no sense: all of it is read again.
+    pub(crate) fn suspect(&mut self, shard: u16) {
+        self.rebuilding.suspects.insert(shard);
+    }
+
+    /// Reads a shard that is suspected; one with a round, and none again at once.
+    fn read_suspect(&mut self, cx: &mut Context) {
+        let rebuilding = &mut self.rebuilding;
+        rebuilding.read.retain(|_, at| cx.now.0.saturating_sub(at.0) < READ_PAUSE_MS);
+        let read = &rebuilding.read;
+        let next = rebuilding.suspects.iter().copied().find(|shard| !read.contains_key(shard));
+        if let Some(shard) = next {
+            rebuilding.suspects.remove(&shard);
+            rebuilding.read.insert(shard, cx.now);
+            self.use_what_is_left(cx, shard);
+        }
+    }
+
+    /// Asks about damaged shards, and empties those of which another owner has everything.
+    pub(crate) fn follow_damage(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs) {
+        self.read_suspect(cx);
+        let held = cx.replicas.iter();
+        let damaged = held.filter(|(_, one)| one.condition() == Condition::Quarantined);
+        let damaged: Vec<u16> = damaged.map(|(shard, _)| shard).collect();
+        self.rebuilding.heard.retain(|shard, _| damaged.contains(shard));
+        let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
+        for shard in damaged {
+            if self.may_rebuild(cx, shard) {
+                self.rebuild(cx, snapshot_syncs, shard);
+                continue;
+            }
+            self.rebuilding.heard.entry(shard).or_default();
+            for owner in cx.topology.other_owners(shard) {
+                questions.entry(owner).or_default().push(ShardId(shard));
+            }
+        }
+        ask_what_is_held(cx, questions);
+    }
+
+    /// Takes what another owner holds of a shard that is damaged here.
+    pub(crate) fn note_standing(&mut self, cx: &Context, from: NodeId, reports: &[ShardReport]) {
+        if !cx.is_reachable(from) {
+            return;
+        }
+        for ShardReport { shard, standing, clock, .. } in reports {
+            if let Some(heard) = self.rebuilding.heard.get_mut(&shard.0) {
+                heard.insert(from, (*standing, clock.clone()));
+            }
+        }
+    }
+
+    /// Takes what is left here of a shard in doubt for the truth, because a person says so: the way
+    /// out when no owner of it is sound. The others are emptied and fetch it from here; what was
+    /// lost at all of them is lost. Returns how many versions are left. The driver must make a
+    /// checkpoint next, and wake the node.
+    pub(crate) fn accept_rows(&mut self, cx: &mut Context, shard: u16) -> Result<u64, AcceptError> {
+        let replica = cx.replicas.get_mut(shard).ok_or(AcceptError::NotOwned(shard))?;
+        if !replica.is_in_doubt() {
+            return Err(AcceptError::NotDamaged(shard));
+        }
+        let left = replica.trust_rows(&mut cx.store);
+        let left = left.map_err(|_| AcceptError::Unreadable(shard))?;
+        cx.unstable.insert(shard);
+        self.wake = cx.now;
+        Ok(left)
+    }
+
+    fn may_rebuild(&self, cx: &Context, shard: u16) -> bool {
+        let Some(replica) = cx.replicas.get(shard) else { return false };
+        let here = replica.whole_clock();
+        let has_all = |(standing, clock): &(Standing, Clock)| {
+            *standing == Standing::Ready
+                && (clock.covers(&here) || cx.is_mutated(Mutation::EmptiedUnasked))
+        };
+        let heard = self.rebuilding.heard.get(&shard);
+        heard.is_some_and(|heard| heard.values().any(has_all))
+    }
+
+    fn rebuild(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs, shard: u16) {
+        let Some(replica) = cx.replicas.get(shard) else { return };
+        if replica.clock().get(replica.actor()).is_some() {
+            // What was minted under the present name is forgotten here: it must not be minted anew.
+            begin_incarnation_for(cx, shard);
+        }
+        let Some(replica) = cx.replicas.get_mut(shard) else { return };
+        // What fails now is tried again.
+        if replica.empty(&mut cx.store).is_err() {
+            return;
+        }
+        self.rebuilding.heard.remove(&shard);
+        self.counts.rebuilt += 1;
+        self.tell(Notice::Emptied { shard });
+        snapshot_syncs.forget(shard);
+        begin_bootstrap(cx, [shard]);
+        cx.unstable.insert(shard);
+        cx.out.is_checkpoint_due = true;
+    }
+
+    /// Takes stock of the shards that were found damaged when they were opened.
+    pub(crate) fn take_stock(&mut self, cx: &mut Context) {
+        let damaged =
+            |(_, one): &(u16, &replica::Replica)| one.condition() == Condition::Quarantined;
+        let damaged: Vec<u16> =
+            cx.replicas.iter().filter(damaged).map(|(shard, _)| shard).collect();
+        damaged.into_iter().for_each(|shard| self.use_what_is_left(cx, shard));
+    }
+
+    /// Reads a shard's rows, and goes on with what is left of them when some are lost.
+    pub(super) fn use_what_is_left(&mut self, cx: &mut Context, shard: u16) {
+        let Some(replica) = cx.replicas.get_mut(shard) else { return };
+        let is_usable = match replica.scrub(&mut cx.store) {
+            Ok(Scrubbed::Sound) if replica.condition() == Condition::Serving => return,
+            Ok(Scrubbed::Sound | Scrubbed::VersionsLost) => {
+                replica.accept_rows(&mut cx.store).is_ok()
+            }
+            Ok(Scrubbed::Untrusted) | Err(_) => false,
+        };
+        self.counts.damaged += 1;
+        self.tell(Notice::Damaged { shard, is_usable });
+    }
+}

@@ -1,0 +1,137 @@
+//! Giving back what was lost: both ways, one version at a time, each with its proof.
+
+use causality::NodeId;
+use replica::ReplicaError;
+use wire::shard::{Detail, LostVersion, Names, Reinstate, StateCellsWanted, StateSession};
+use wire::{Message, RequestId, ShardId};
+
+use super::checking::clock_size;
+use super::{At, Step, Verdict, Verification};
+use crate::context::Context;
+use crate::mutation::Mutation;
+use crate::notice::Notice;
+
+/// The most versions asked for in one message.
+const LOST_COUNT_MAX: usize = 1_024;
+
+impl Verification {
+    /// Takes what a peer holds in a range: what this node has lost is asked for, what the peer has
+    /// lost is given.
+    pub(crate) fn take_names(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        shard: ShardId,
+        request: RequestId,
+        names: &Names,
+    ) {
+        self.charge(size_of_names(names));
+        let Some(check) = self.asked(cx.now, from, shard.0, request) else { return };
+        let Step::List { ranges, after } = &mut check.step else { return };
+        let Some(range) = ranges.last().copied() else { return };
+        check.at = At::Due(cx.now);
+        let wanted = StateCellsWanted {
+            session: StateSession::PRESENT,
+            first: range.first,
+            last: range.last,
+            after: after.take(),
+            detail: Detail::Names,
+            budget: 0,
+        };
+        after.clone_from(&names.next);
+        if names.next.is_none() {
+            ranges.pop();
+        }
+        let is_last = ranges.is_empty();
+        let Some(replica) = cx.replicas.get(shard.0) else { return };
+        let Ok(found) = replica.differences(&mut cx.store, &wanted, names) else {
+            self.end_check(cx, shard.0, Verdict::Unknown);
+            return;
+        };
+        if cx.is_mutated(Mutation::MendedByRemoval) {
+            #[cfg(feature = "mutation")]
+            for lost in &found.lost_there {
+                let replica = cx.replicas.get_mut(shard.0).expect("it was found above");
+                replica.lose_unnoticed(&mut cx.store, lost.cell.borrow(), lost.dot);
+            }
+        } else {
+            for lost in &found.lost_there {
+                self.give_back(cx, from, shard, request, lost);
+            }
+        }
+        for versions in found.lost_here.chunks(LOST_COUNT_MAX) {
+            let versions = versions.to_vec();
+            cx.send(from, Message::Lost { shard, request, versions });
+        }
+        if is_last {
+            self.compare_again(cx, shard.0);
+        }
+    }
+
+    /// Sends a version to a peer that seems to have lost it; returns how much that was.
+    pub(super) fn give_back(
+        &mut self,
+        cx: &mut Context,
+        to: NodeId,
+        shard: ShardId,
+        request: RequestId,
+        lost: &LostVersion,
+    ) -> usize {
+        let Some(replica) = cx.replicas.get(shard.0) else { return 0 };
+        // One that was removed meanwhile is not there to be given.
+        let Ok(reinstate) = replica.give_back(&mut cx.store, &lost.cell, lost.dot) else {
+            return 0;
+        };
+        let payload = reinstate.version.payload.as_ref().map_or(0, |payload| payload.len());
+        let size = size_of_cell(&lost.cell) + clock_size(&reinstate.clock) + payload;
+        self.charge(size);
+        self.counts.given += 1;
+        cx.send(to, Message::Reinstate { shard, request, reinstate });
+        size
+    }
+
+    /// Takes a version back, if it was lost here.
+    pub(crate) fn take_reinstate(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        shard: u16,
+        given: &Reinstate,
+    ) {
+        let is_uncounted = cx.is_mutated(Mutation::MendedUncounted);
+        let Some(replica) = cx.replicas.get_mut(shard) else { return };
+        #[cfg(feature = "mutation")]
+        if cx.mutation == Some(Mutation::MendedUnproven) {
+            replica.mutate(Some(replica::Mutation::ReinstatedUnproven));
+        }
+        match replica.reinstate(&mut cx.store, given) {
+            Ok(()) if is_uncounted => {}
+            Ok(()) => {
+                self.counts.mended += 1;
+                *self.mended.entry((shard, from)).or_default() += 1;
+                self.wake = cx.now;
+            }
+            Err(ReplicaError::NotReinstated { .. }) => self.counts.refused += 1,
+            // A replica that changes nothing at the moment is offered it again.
+            Err(_) => {}
+        }
+    }
+
+    /// Hands out what a person should know.
+    pub(super) fn tell_mended(&mut self, cx: &mut Context) {
+        cx.out.notices.append(&mut self.notices);
+        for ((shard, peer), count) in std::mem::take(&mut self.mended) {
+            cx.out.notices.push(Notice::Mended { shard, peer, count });
+        }
+    }
+}
+
+/// The bytes of what is named, roughly.
+pub(super) fn size_of_names(names: &Names) -> usize {
+    let cells = names.cells.iter().map(|one| size_of_cell(&one.cell) + 16 * one.versions.len());
+    clock_size(&names.clock) + cells.sum::<usize>()
+}
+
+fn size_of_cell(cell: &cells::OwnedCellAddress) -> usize {
+    16 + cell.key.len() + cell.column.len()
+}

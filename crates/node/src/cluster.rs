@@ -1,0 +1,19 @@
+//! Membership and placement: which nodes there are, which shards they own, and how shards move.
+//!
+//! All components read this state, so it lies in the [`Context`](crate::context::Context).
+
+pub(crate) mod bootstrap;
+pub(crate) mod changes;
+pub(crate) mod clock_sync;
+pub(crate) mod gossiping;
+pub(crate) mod incarnations;
+pub(crate) mod levels;
+pub(crate) mod liveness;
+pub(crate) mod membership;
+pub(crate) mod peer;
+pub(crate) mod retired;
+pub(crate) mod roster;
+pub(crate) mod shard_reports;
+pub(crate) mod topology;
+pub(crate) mod transfers;
+pub(crate) mod views;

@@ -1,0 +1,268 @@
+//! Moving shards: a new owner fetches, and an old one gives up, only what is proven.
+//!
+//! Rules:
+//! - A shard is whole here once everything is here that its owners of before had when they acted
+//!   by the present view. Only then it is read here, and counts for completing a change. An owner
+//!   that is down may be passed over while most of the others have been heard.
+//! - A shard that is no longer owned is dropped once the view is settled and every owner by it
+//!   holds, durably and whole, everything that is here. Until then it keeps comparing clocks, and
+//!   names anew what owners do not take under its old name ([`crate::sealing`]).
+//!
+//! The fetching itself is the exchange's and the snapshot sync's; this file decides when it is
+//! enough.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use causality::{Actor, Clock, Incarnation, NodeId};
+use placement::MemberId;
+use replica::{Replica, Settings};
+
+use super::transfers::{Bootstrap, Progress};
+use crate::config::Origin;
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::ledger::tracking::note_dropped;
+use crate::mutation::Mutation;
+
+/// For how many rounds of gossip an owner must have been down before it is passed over.
+const ABSENCE_ROUNDS: u64 = 30;
+
+/// How far the shards are that this node fetches or gives up.
+pub(crate) fn progress(cx: &Context) -> Progress {
+    let mut progress = cx.transfers.progress;
+    let bootstrapping = &cx.transfers.bootstrapping;
+    progress.shards_done = progress.shards_total.saturating_sub(bootstrapping.len() as u64);
+    progress.shards_to_drop = cx.transfers.leaving.len() as u64;
+    for (shard, bootstrapping) in bootstrapping {
+        let here = cx.replicas.get(*shard).map_or(0, |one| one.summary().element_count);
+        progress.elements_total += bootstrapping.element_count.max(here);
+        progress.elements_done += here;
+    }
+    progress
+}
+
+/// Goes on where an earlier incarnation ended: `bootstrapping` is what it did not hold whole.
+/// Who kept nothing asks the others for everything, also one that begins with the cluster: it
+/// cannot tell that from an incarnation whose disk was lost.
+pub(crate) fn resume_transfers(cx: &mut Context, bootstrapping: Option<Vec<u16>>) {
+    cx.transfers.is_unconfirmed = true;
+    let owned = cx.topology.shards_of(cx.config.me);
+    let bootstrapping = bootstrapping.unwrap_or_else(|| owned.clone());
+    begin_bootstrap(cx, bootstrapping.into_iter().filter(|shard| owned.contains(shard)));
+    let left = cx.replicas.shards().filter(|shard| !owned.contains(shard));
+    cx.transfers.leaving = left.map(|shard| (shard, BTreeMap::new())).collect();
+}
+
+/// Notes shards that are not whole here.
+pub(crate) fn begin_bootstrap(cx: &mut Context, shards: impl IntoIterator<Item = u16>) {
+    let progress = &mut cx.transfers.progress;
+    if cx.transfers.bootstrapping.is_empty() {
+        *progress = Progress { since: cx.now, ..Progress::default() };
+    }
+    for shard in shards {
+        if cx.transfers.bootstrapping.insert(shard, Bootstrap::default()).is_none() {
+            progress.shards_total += 1;
+        }
+    }
+    // What nobody else can have is whole as it is.
+    finish_bootstrap(cx);
+}
+
+/// Everything must be fetched: the store is not what it was. What was whole still counts as the
+/// word of one owner when others are gone for long.
+pub(super) fn refill(cx: &mut Context) {
+    let mut owned = cx.topology.shards_of(cx.config.me);
+    owned.retain(|shard| !cx.transfers.lacks(*shard));
+    begin_bootstrap(cx, owned.iter().copied());
+    for shard in owned {
+        let bootstrapping = cx.transfers.bootstrapping.get_mut(&shard);
+        bootstrapping.into_iter().for_each(|bootstrapping| bootstrapping.was_whole = true);
+    }
+}
+
+/// Opens the shards that are owned from now on, and notes those that no longer are.
+pub(super) fn shards_changed(cx: &mut Context) {
+    let me = cx.config.me;
+    let mut owned: BTreeSet<u16> = cx.topology.shards_of(me).into_iter().collect();
+    if cx.is_mutated(Mutation::DroppedEarly) {
+        owned.retain(|shard| cx.topology.final_owners(*shard).contains(&me));
+    }
+    let left = std::mem::take(&mut cx.transfers.leaving);
+    let bootstrapping = &cx.transfers.bootstrapping;
+    let given_up = cx.replicas.shards().filter(|shard| !owned.contains(shard));
+    let given_up = given_up.filter(|shard| !left.contains_key(shard));
+    let whole = given_up.filter(|shard| !bootstrapping.contains_key(shard));
+    cx.transfers.left_whole.extend(whole);
+    let gained = owned.iter().copied();
+    let gained: Vec<u16> =
+        gained.filter(|shard| !cx.replicas.contains(*shard) || left.contains_key(shard)).collect();
+    for shard in gained.iter().copied().filter(|shard| !left.contains_key(shard)) {
+        let actor = Actor::new(me, cx.config.incarnation);
+        match Replica::open(shard, actor, Settings::default(), &mut cx.store) {
+            Ok(replica) => drop(cx.replicas.insert(shard, replica)),
+            // The store fails: the driver will learn of it when it ends the turn.
+            Err(_) => continue,
+        }
+    }
+    begin_bootstrap(cx, gained);
+    cx.transfers.bootstrapping.retain(|shard, _| owned.contains(shard));
+    for (shard, bootstrapping) in &mut cx.transfers.bootstrapping {
+        bootstrapping.heard.clear();
+        cx.transfers.given_up.remove(shard);
+        bootstrapping.was_whole |= cx.transfers.left_whole.remove(shard);
+    }
+    let kept = cx.replicas.shards().filter(|shard| !owned.contains(shard));
+    cx.transfers.leaving = kept.map(|shard| (shard, BTreeMap::new())).collect();
+    cx.unstable.extend(cx.replicas.shards());
+    cx.emit(Effect::OwnersChanged);
+    // What is fetched and what is whole is kept with the view.
+    cx.out.is_checkpoint_due = true;
+}
+
+/// A source may have lost what it said it had: it is asked again when it is in a later
+/// incarnation, and now and then.
+pub(super) fn forget_old_answers(cx: &mut Context) {
+    let incarnations: BTreeMap<NodeId, Incarnation> =
+        cx.peers.keys().map(|node| (*node, cx.incarnation_of(*node))).collect();
+    let oldest = cx.now.minus(cx.rounds_ms(ABSENCE_ROUNDS));
+    for bootstrapping in cx.transfers.bootstrapping.values_mut() {
+        bootstrapping.heard.retain(|node, heard| {
+            heard.at >= oldest
+                && incarnations
+                    .get(node)
+                    .is_none_or(|incarnation| *incarnation == heard.incarnation)
+        });
+    }
+}
+
+/// Notes which shards have become whole.
+pub(super) fn finish_bootstrap(cx: &mut Context) {
+    let shards = cx.transfers.bootstrapping.keys().copied();
+    let whole: Vec<u16> = shards.filter(|shard| is_filled(cx, *shard)).collect();
+    for shard in &whole {
+        cx.transfers.bootstrapping.remove(shard);
+    }
+    // A later incarnation would otherwise have to prove it again, perhaps when others are lost.
+    cx.membership.is_unkept |= !whole.is_empty() && cx.transfers.bootstrapping.is_empty();
+}
+
+/// Whether everything is here that the owners of before had by the present view.
+fn is_filled(cx: &Context, shard: u16) -> bool {
+    if cx.is_mutated(Mutation::ServedBeforeReady) || trusts_an_empty_store(cx) {
+        return true;
+    }
+    let (Some(bootstrapping), Some(replica)) =
+        (cx.transfers.bootstrapping.get(&shard), cx.replicas.get(shard))
+    else {
+        return false;
+    };
+    let mut sources = sources(cx, shard);
+    let me = cx.config.me;
+    let told = bootstrapping.heard.values().filter_map(|heard| heard.clock.as_ref());
+    let is_new = replica.clock().is_empty() && told.clone().all(Clock::is_empty);
+    // In a new cluster nobody has anything, so this node has as much as any.
+    if (bootstrapping.was_whole || is_new) && cx.topology.earlier_owners(shard).contains(&me) {
+        sources.push(me);
+    }
+    let is_heard = |node: &NodeId| *node == me || bootstrapping.heard.contains_key(node);
+    let heard: Vec<NodeId> = sources.iter().copied().filter(is_heard).collect();
+    let mut missing = sources.iter().filter(|node| !is_heard(node));
+    let are_enough = missing.clone().next().is_none()
+        || (missing.all(|node| is_long_absent(cx, *node)) && are_most(cx, &heard, &sources));
+    are_enough && told.clone().all(|clock| replica.covers_what_counts(clock))
+}
+
+fn trusts_an_empty_store(cx: &Context) -> bool {
+    cx.is_mutated(Mutation::LossIgnored)
+        && cx.membership.is_new
+        && matches!(cx.config.gossip.origin, Origin::Founder)
+}
+
+/// Whether some of the sources are more than half of all, and of those in this datacenter: so
+/// that every quorum of before has one of them.
+fn are_most(cx: &Context, heard: &[NodeId], sources: &[NodeId]) -> bool {
+    let is_local = |node: &&NodeId| is_in_my_datacenter(cx, **node);
+    let local = (heard.iter().filter(is_local).count(), sources.iter().filter(is_local).count());
+    heard.len() * 2 > sources.len() && (local.0 * 2 > local.1 || local.1 == 0)
+}
+
+/// Who may hold what a shard lacks here: its owners when everybody was whole last, and those
+/// of today, as far as they are members.
+pub(crate) fn sources(cx: &Context, shard: u16) -> Vec<NodeId> {
+    let mut sources = cx.topology.earlier_owners(shard);
+    sources.retain(|node| *node != cx.config.me && cx.is_member(*node));
+    sources
+}
+
+/// A checkpoint with the states as they are now is durable: a later incarnation knows what is
+/// to be dropped.
+pub(crate) fn note_kept(cx: &mut Context) {
+    for is_kept in cx.transfers.given_up.values_mut().filter(|is_kept| !**is_kept) {
+        (*is_kept, cx.transfers.may_go) = (true, true);
+    }
+}
+
+/// Drops what a checkpoint since the last turn allows.
+pub(crate) fn drop_given_up(cx: &mut Context) {
+    if std::mem::take(&mut cx.transfers.may_go) {
+        drop_left(cx);
+    }
+}
+
+/// Drops what every owner has, once it is kept that it will be gone.
+pub(super) fn drop_left(cx: &mut Context) {
+    let shards = cx.transfers.leaving.keys().copied();
+    let over: Vec<u16> = shards.filter(|shard| may_drop(cx, *shard)).collect();
+    for shard in over {
+        let is_kept = cx.transfers.given_up.entry(shard).or_default();
+        if !*is_kept {
+            cx.out.is_checkpoint_due = true;
+            continue;
+        }
+        let heard = cx.transfers.leaving.remove(&shard).unwrap_or_default();
+        cx.transfers.left_whole.remove(&shard);
+        note_dropped(cx, shard, &heard);
+        cx.replicas.remove(shard);
+        cx.emit(Effect::ShardDropped { shard });
+        cx.unstable.remove(shard);
+        // What could not be dropped is found at the next start, and is dropped then.
+        let _ = cx.store.drop_shard(shard);
+    }
+}
+
+fn may_drop(cx: &Context, shard: u16) -> bool {
+    if cx.is_mutated(Mutation::DroppedEarly) {
+        return true;
+    }
+    let (Some(heard), Some(replica)) = (cx.transfers.leaving.get(&shard), cx.replicas.get(shard))
+    else {
+        return false;
+    };
+    let here = replica.whole_clock();
+    let owners = cx.topology.final_owners(shard);
+    let has_all = |node: &NodeId| heard.get(node).is_some_and(|clock| clock.covers(&here));
+    !owners.is_empty() && owners.iter().all(has_all)
+}
+
+/// Whether a node has been down for so long that it is passed over.
+pub(super) fn is_long_absent(cx: &Context, node: NodeId) -> bool {
+    let since = cx.peers.get(&node).and_then(|peer| peer.absent_since);
+    since.is_some_and(|since| cx.now.minus(since.0).0 >= cx.rounds_ms(ABSENCE_ROUNDS))
+}
+
+pub(super) fn note_absences(cx: &mut Context) {
+    let absent: BTreeSet<NodeId> =
+        cx.peers.keys().copied().filter(|node| !cx.seems_alive(*node)).collect();
+    for (node, peer) in &mut cx.peers {
+        peer.absent_since = match absent.contains(node) {
+            true => peer.absent_since.or(Some(cx.now)),
+            false => None,
+        };
+    }
+}
+
+fn is_in_my_datacenter(cx: &Context, node: NodeId) -> bool {
+    let view = &cx.membership.roster.view;
+    let datacenter = |node: NodeId| view.get(MemberId(node.0)).map(|one| &one.datacenter);
+    datacenter(node) == datacenter(cx.config.me)
+}

@@ -1,0 +1,345 @@
+//! Changes that an operator asks for: checked, forecast, and then made.
+//!
+//! Rules: one change at a time, begun from a view that everybody who can be reached acts by, but
+//! for what takes a node out that is down, which the change before may be waiting for; ids are
+//! never used again; what would leave a shard without most of its owners is refused unless the
+//! loss is accepted. Nobody else changes who is a member.
+
+use std::collections::BTreeMap;
+
+use causality::{Incarnation, Instant, NodeId};
+use placement::{
+    Member, MemberId, MemberState, Placement, Tally, Transition, View, ViewError, Weight,
+};
+use thiserror::Error;
+use wire::{Contact, Roster};
+
+use super::gossiping::{has_view, is_view_settled};
+use super::liveness::Liveness;
+use super::roster::put_contact;
+use super::views::take_over;
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// A node that wants to become a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Admission {
+    /// Its id, never used before.
+    pub id: NodeId,
+    /// Its incarnation.
+    pub incarnation: Incarnation,
+    /// The datacenter it stands in.
+    pub datacenter: String,
+    /// The rack it stands in.
+    pub rack: String,
+    /// How much it is to own, relative to others; 100 is usual.
+    pub weight: u32,
+    /// Where clients connect.
+    pub redis: String,
+    /// Where peers connect.
+    pub peers: String,
+    /// Whose place it takes, if anybody's: that member leaves at once.
+    pub replaces: Option<NodeId>,
+}
+
+/// Whether the loss of data is accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// A change that could lose anything is refused.
+    Refused,
+    /// What only removed nodes hold may be lost.
+    Accepted,
+}
+
+/// A change of members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    /// A node joins, perhaps in the place of another.
+    Admit(Admission),
+    /// A member gives up its shards, and is removed when others have them.
+    Leave(NodeId),
+    /// A member that does not come back is removed when others have its shards.
+    Remove(NodeId, Loss),
+}
+
+/// Why a change was refused. Nothing was changed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum ChangeError {
+    /// The members do not allow it.
+    #[error(transparent)]
+    View(#[from] ViewError),
+    /// Another change is not complete.
+    #[error("another change of members is under way: wait until `starling node list` is at rest")]
+    UnderWay,
+    /// Not everybody has heard of the last change.
+    #[error("not every node that can be reached has the present view yet: try again in a moment")]
+    Unsettled,
+    /// Somebody who was cut off may still be read by what was before the last change.
+    #[error(
+        "node {} owned shards before the last change and has not heard of it: bring it back, or \
+         give it up with `starling node remove {} --yes --force`", .0.0, .0.0
+    )]
+    Unheard(NodeId),
+    /// A node that runs leaves by itself.
+    #[error("node {} is up: let it leave, which loses nothing", .0.0)]
+    Alive(NodeId),
+    /// Its place is not free.
+    #[error("node {} is up: stop it before another node takes its place", .0.0)]
+    InPlace(NodeId),
+    /// Too few owners are left to be sure that nothing is lost.
+    #[error(
+        "{0} shard(s) would keep too few of their owners to be sure that nothing is lost: bring \
+         nodes back, or accept the loss"
+    )]
+    Endangered(usize),
+    /// Nobody would be left.
+    #[error("nobody would own the shards any more")]
+    Nobody,
+    /// This node cannot compute what the change would mean.
+    #[error("{0}")]
+    Placement(String),
+}
+
+/// How many owners each shard has in a datacenter, now and after a change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Copies {
+    /// Now.
+    pub before: usize,
+    /// After the change.
+    pub after: usize,
+}
+
+/// What a change would do.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Forecast {
+    /// The fewest owners of any shard, for every datacenter.
+    pub copies_in: BTreeMap<String, Copies>,
+    /// Shards before and after, for every member.
+    pub tallies: BTreeMap<NodeId, Tally>,
+    /// Copies of shards that have to be fetched.
+    pub copies: u64,
+    /// About how many live versions that makes, going by the shards that this node holds.
+    pub elements: u64,
+    /// Shards of which too few owners are up to be sure that nothing is lost.
+    pub endangered: Vec<u16>,
+    /// Shards of which no owner is up.
+    pub lost: Vec<u16>,
+}
+
+/// Says what a change would do.
+pub(crate) fn forecast(
+    cx: &Context,
+    now: Instant,
+    change: &MemberChange,
+) -> Result<Forecast, ChangeError> {
+    let after = roster_after(cx, now, change)?;
+    let transition = cx.topology.change_to(&after.view).map_err(ChangeError::Placement)?;
+    Ok(forecast_of(cx, &transition))
+}
+
+/// Begins a change with the node's next turn, and returns what it will do and what is known
+/// of the members then. It goes on by itself; [`Node::progress`] says how far it is.
+pub(crate) fn change_members(
+    cx: &mut Context,
+    change: &MemberChange,
+) -> Result<(Forecast, Roster), ChangeError> {
+    let now = cx.now;
+    let forecast = forecast(cx, now, change)?;
+    let is_loss_accepted = matches!(change, MemberChange::Remove(_, Loss::Accepted));
+    if !forecast.endangered.is_empty() && !is_loss_accepted {
+        return Err(ChangeError::Endangered(forecast.endangered.len()));
+    }
+    let after = roster_after(cx, now, change)?;
+    cx.membership.ordered = Some(after.clone());
+    Ok((forecast, after))
+}
+
+/// Does what was ordered since the last turn.
+pub(crate) fn follow_orders(cx: &mut Context) {
+    // Who begins keeps what it was told, before it says anything.
+    cx.out.is_checkpoint_due |= std::mem::take(&mut cx.membership.is_unkept);
+    if let Some(roster) = cx.membership.ordered.take() {
+        take_over(cx, roster);
+    }
+}
+
+/// What the roster would be after a change has begun.
+fn roster_after(cx: &Context, now: Instant, change: &MemberChange) -> Result<Roster, ChangeError> {
+    let mut roster = cx.membership.roster.clone();
+    if cx.membership.ordered.is_some() {
+        return Err(ChangeError::UnderWay);
+    }
+    match change {
+        MemberChange::Admit(admission) => {
+            if is_admitted(cx, admission) {
+                return Ok(roster);
+            }
+            let is_up = |node: &NodeId| cx.liveness(*node) == Liveness::Up;
+            if let Some(node) = admission.replaces.filter(is_up) {
+                return Err(ChangeError::InPlace(node));
+            }
+            check_may_begin(cx, now, admission.replaces)?;
+            admit(cx, &mut roster, admission)?;
+            if let Some(replaced) = admission.replaces {
+                leave(&mut roster.view, replaced)?;
+            }
+        }
+        MemberChange::Leave(node) => {
+            check_may_begin(cx, now, None)?;
+            leave(&mut roster.view, *node)?;
+        }
+        MemberChange::Remove(node, loss) => remove(cx, now, &mut roster.view, *node, *loss)?,
+    }
+    match roster.view.has_future_owners() {
+        true => Ok(roster),
+        false => Err(ChangeError::Nobody),
+    }
+}
+
+/// Whether a node that asks is a member already. It may have lost its disk, or look for the
+/// others at old addresses; while it is up, somebody else uses its id.
+fn is_admitted(cx: &Context, admission: &Admission) -> bool {
+    let member = cx.membership.roster.view.get(MemberId(admission.id.0));
+    let is_same = |member: &Member| {
+        member.state == MemberState::Joining && member.incarnation.0 == admission.incarnation.0
+    };
+    member.is_some_and(|member| {
+        !member.state.is_out() && (is_same(member) || cx.liveness(admission.id) != Liveness::Up)
+    })
+}
+
+fn admit(cx: &Context, roster: &mut Roster, admission: &Admission) -> Result<(), ChangeError> {
+    let id = MemberId(admission.id.0);
+    let member = Member {
+        id,
+        incarnation: placement::Incarnation(admission.incarnation.0),
+        state: MemberState::Joining,
+        datacenter: admission.datacenter.clone(),
+        rack: admission.rack.clone(),
+        weight: Weight(admission.weight),
+    };
+    if cx.is_mutated(Mutation::IdReused) {
+        let others = roster.view.members().filter(|one| one.id != id).cloned();
+        let members: Vec<Member> = others.chain([member]).collect();
+        let (version, epoch) = (roster.view.placement_version(), roster.view.epoch());
+        roster.view = View::restore(members, version, epoch);
+    } else {
+        roster.view.admit(member)?;
+    }
+    let (redis, peers) = (admission.redis.clone(), admission.peers.clone());
+    let contact = Contact { stamp: 1, incarnation: admission.incarnation.0, redis, peers };
+    let _ = put_contact(roster, id, contact);
+    Ok(())
+}
+
+/// A member that has joined or left halfway owns nothing alone and can go at once; another
+/// one leaves, and what it held is fetched from the others; with loss accepted it is gone.
+fn remove(
+    cx: &Context,
+    now: Instant,
+    view: &mut View,
+    node: NodeId,
+    loss: Loss,
+) -> Result<(), ChangeError> {
+    let id = MemberId(node.0);
+    let state = view.get(id).map(|member| member.state);
+    if cx.liveness(node) == Liveness::Up {
+        return Err(ChangeError::Alive(node));
+    }
+    let gone = match (loss, state) {
+        (Loss::Accepted, _) => Some(MemberState::GivenUp),
+        (Loss::Refused, Some(MemberState::Joining)) => Some(MemberState::Removed),
+        (Loss::Refused, _) => None,
+    };
+    if let Some(gone) = gone {
+        let _ = view.advance(id, gone)?;
+        return Ok(());
+    }
+    check_may_begin(cx, now, Some(node))?;
+    leave(view, node)
+}
+
+/// A change waits for the one before it, unless it takes somebody out who is down: the one
+/// before may wait for just that node.
+fn check_may_begin(cx: &Context, now: Instant, out: Option<NodeId>) -> Result<(), ChangeError> {
+    let is_for_the_dead = out.is_some_and(|node| cx.liveness(node) == Liveness::Down);
+    let view = &cx.membership.roster.view;
+    // Where all were told to leave, at the same time, they wait for somebody to come.
+    if !is_for_the_dead && view.has_future_owners() && !view.is_at_rest() {
+        return Err(ChangeError::UnderWay);
+    }
+    if !is_view_settled(cx, now) {
+        return Err(ChangeError::Unsettled);
+    }
+    match cx.topology.unheard().find(|node| !has_view(cx, *node)) {
+        Some(node) if !is_for_the_dead => Err(ChangeError::Unheard(node)),
+        _ => Ok(()),
+    }
+}
+
+fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
+    let plan = transition.plan();
+    let tallies = plan.tallies().iter().map(|(id, tally)| (NodeId(id.0), *tally));
+    let mut forecast = Forecast {
+        copies_in: copies_in(transition),
+        tallies: tallies.collect(),
+        copies: plan.fetch_count(),
+        elements: plan.fetch_count() * elements_per_shard(cx),
+        ..Forecast::default()
+    };
+    for moved in plan.moves().iter().filter(|moved| !moved.gains.is_empty()) {
+        let shard = moved.shard.0;
+        let old = transition.old_table();
+        let up_count = |owners: &[MemberId]| {
+            let is_up = |id: &&MemberId| {
+                let node = NodeId(id.0);
+                node == cx.config.me || cx.liveness(node) != Liveness::Down
+            };
+            owners.iter().filter(is_up).count()
+        };
+        // Most of all, and of those next to each new owner: what every quorum meets.
+        let all: Vec<MemberId> = old.owners(moved.shard).collect();
+        let homes = moved.gains.iter().filter_map(|id| transition.new_table().datacenter_of(*id));
+        let local = homes.map(|home| old.owners_in(moved.shard, home));
+        let mut groups = local.chain([all.as_slice()]).filter(|group| !group.is_empty());
+        if groups.any(|group| up_count(group) * 2 <= group.len()) {
+            forecast.endangered.push(shard);
+        }
+        if up_count(&all) == 0 {
+            forecast.lost.push(shard);
+        }
+    }
+    forecast
+}
+
+fn elements_per_shard(cx: &Context) -> u64 {
+    let counts = cx.replicas.values().map(|replica| replica.summary().element_count);
+    counts.sum::<u64>().div_ceil(cx.replicas.values().count().max(1) as u64)
+}
+
+fn copies_in(transition: &Transition) -> BTreeMap<String, Copies> {
+    let (old, new) = (transition.old_table(), transition.new_table());
+    let fewest = |table: &Placement, datacenter: &str| {
+        let counts = table.shards().shards().map(|shard| table.owners_in(shard, datacenter).len());
+        counts.min().unwrap_or(0)
+    };
+    let copies = |name: &str| Copies { before: fewest(old, name), after: fewest(new, name) };
+    old.datacenters().chain(new.datacenters()).map(|name| (name.to_owned(), copies(name))).collect()
+}
+
+/// Who joins never leaves: it would own, for a while, what it has not fetched.
+fn leave(view: &mut View, node: NodeId) -> Result<(), ChangeError> {
+    let id = MemberId(node.0);
+    let now = view.get(id).ok_or(ViewError::NotAMember(id))?.state;
+    match now {
+        MemberState::Active => drop(view.advance(id, MemberState::Leaving)?),
+        MemberState::Joining
+        | MemberState::Leaving
+        | MemberState::Removed
+        | MemberState::GivenUp => {
+            return Err(ViewError::Backwards { id, now, wanted: MemberState::Leaving }.into());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! Reading the clocks of other nodes: one question, one answer, and half of the time between them
+//! for the way of the answer.
+
+use causality::{Instant, NodeId};
+use wire::{Message, News};
+
+use super::incarnations::{check_horizons, check_write_times};
+use crate::context::Context;
+use crate::notice::Notice;
+use crate::time::cluster_clock::{Reading, Standing, Trust};
+use crate::time::notice::ClockNotice;
+
+/// How often clocks are read once they agree.
+const READ_EVERY_MS: u64 = 5_000;
+
+/// What a peer says of its clocks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Told {
+    /// When it was asked.
+    pub(crate) asked: Instant,
+    pub(crate) time: u64,
+    pub(crate) wall: u64,
+    pub(crate) trust: u32,
+}
+
+/// Compares clocks with the other members, and reads theirs anew when that is due.
+pub(crate) fn compare_clocks(cx: &mut Context) {
+    agree_on_time(cx);
+    if cx.now < cx.clock.next_reading && cx.clock.is_certain() {
+        return;
+    }
+    cx.clock.next_reading = cx.now.plus(READ_EVERY_MS);
+    let peers = cx.peers.keys().copied();
+    let members: Vec<NodeId> = peers.filter(|peer| cx.is_member(*peer)).collect();
+    members.into_iter().for_each(|peer| ask_for_clock(cx, peer));
+}
+
+pub(crate) fn ask_for_clock(cx: &mut Context, peer: NodeId) {
+    cx.send(peer, Message::Gossip(News::ClockWanted { asked: cx.now.0 }.encode()));
+}
+
+pub(crate) fn take_clock_wanted(cx: &mut Context, from: NodeId, asked: u64) {
+    let time = cx.time().0;
+    let wall = time.saturating_add_signed(cx.clock.wall_ahead_ms());
+    let news = News::Clock { asked, time, wall, trust: cx.clock.trust() as u32 };
+    cx.send(from, Message::Gossip(news.encode()));
+}
+
+pub(crate) fn take_clock(cx: &mut Context, from: NodeId, told: Told) {
+    let arrived = cx.now.minus(cx.waited_ms);
+    let error_ms = arrived.since(told.asked) / 2;
+    let trust = match told.trust {
+        0 => Trust::Own,
+        1 => Trust::Doubted,
+        _ => Trust::Agreed,
+    };
+    let read = arrived.minus(error_ms);
+    let distance = |time: u64| {
+        let [time, read] = [time, read.0].map(|one| i64::try_from(one).unwrap_or(i64::MAX));
+        time.saturating_sub(read)
+    };
+    let (time, wall) = (distance(told.time), distance(told.wall));
+    cx.clock.read(from, Reading { at: arrived, error_ms, time, wall, trust });
+    if !cx.clock.is_certain() {
+        agree_on_time(cx);
+    }
+}
+
+fn agree_on_time(cx: &mut Context) {
+    let members = cx.membership.others(cx.config.me);
+    let members: Vec<NodeId> = members.into_iter().filter(|node| cx.is_member(*node)).collect();
+    if let Some(by_ms) = cx.clock.agree(cx.now, &members) {
+        cx.out.notices.push(Notice::Clock(ClockNotice::Moved { by_ms }));
+    }
+    cx.out.kept_time = cx.clock.keep_anew().or(cx.out.kept_time);
+    check_write_times(cx);
+    check_horizons(cx);
+    let standing = cx.clock.status().standing;
+    let is_news = std::mem::discriminant(&standing) != std::mem::discriminant(&cx.clock.told);
+    // Who can reach too few to tell has heard of that already.
+    if is_news && standing != Standing::Unknown {
+        cx.clock.told = standing;
+        cx.out.notices.push(Notice::Clock(ClockNotice::Stands(standing)));
+    }
+}

@@ -1,0 +1,179 @@
+//! What this node knows of the others: who they are, and how they seem to be.
+//!
+//! Invariants: gossip runs inside [`Node::handle`](crate::Node::handle), with its deadlines among
+//! the node's; liveness is opinion and says where to route, never who is a member.
+
+use causality::{Instant, NodeId};
+use gossip::{Identity, Outbox as GossipOutbox, Output};
+use placement::ViewHash;
+use wire::{Message, News, RosterHash};
+
+use super::membership::{LOAD_KEY, identity, peers_of, start};
+use super::roster::Known;
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// After how many rounds of gossip a view is acted on though a live member has not said it has it.
+pub(super) const SETTLE_ROUNDS: u64 = 30;
+
+/// For how many rounds after its start, or after a change, a node waits to hear of peers at all.
+const GRACE_ROUNDS: u64 = 3;
+
+/// The key under which a node publishes by which view it acts.
+const VIEW_KEY: &str = "view";
+
+/// What a node says of itself to everybody.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Published {
+    /// By which view it acts.
+    pub(super) view: ViewHash,
+    /// What it knows of the members.
+    roster: RosterHash,
+    /// Whether it holds its shards whole.
+    pub(super) is_whole: bool,
+    /// Whether it keeps for others what was minted in incarnations that are over.
+    keeps_of_the_past: bool,
+    /// Whether it knows that nobody can be read by an earlier view.
+    pub(super) rests: bool,
+}
+
+/// What the next incarnation has to know.
+pub(crate) fn known(cx: &Context) -> Known {
+    Known {
+        roster: cx.membership.roster.clone(),
+        base: cx.membership.base.clone(),
+        bootstrapping: cx.transfers.lacking(),
+    }
+}
+
+/// Runs the gossip that is due.
+pub(crate) fn gossip(cx: &mut Context, waiting_count: usize) {
+    if cx.membership.next_deadline() <= cx.now {
+        let load = usize::BITS - waiting_count.leading_zeros();
+        let value = [u8::try_from(load).unwrap_or(u8::MAX)];
+        publish_value(cx, LOAD_KEY, &value);
+        publish_view(cx);
+        gossip_event(cx, gossip::Event::Woken);
+    }
+}
+
+/// Tells every peer what this node says about itself.
+fn publish_value(cx: &mut Context, key: &str, value: &[u8]) {
+    let published = cx.membership.gossip.set(key, value);
+    published.expect("a few short keys with short values are within all bounds");
+}
+
+pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
+    let mut outputs = GossipOutbox::new();
+    cx.membership.gossip.handle(gossip::Millis(cx.now.0), event, &mut outputs);
+    for output in outputs.drain() {
+        match output {
+            Output::Send { to, message } => {
+                let news = News::Rumours(message).encode();
+                cx.send(NodeId(to.0), Message::Gossip(news));
+            }
+            Output::IdentityTaken { seen } => outlive(cx, seen),
+            Output::Met(_)
+            | Output::LivenessChanged { .. }
+            | Output::ValueChanged { .. }
+            | Output::Refused { .. } => {}
+        }
+    }
+}
+
+/// The clock stood earlier at this start than at one before: peers take this node for its own
+/// past. It starts to gossip again, above what they have seen.
+fn outlive(cx: &mut Context, seen: Identity) {
+    let peers = peers_of(&cx.membership.roster, cx.config.me);
+    let generation = cx.time().0.max(seen.generation.0.saturating_add(1));
+    let me = identity(cx.config.me, generation);
+    let started = start(cx.now, &cx.membership.config, me, peers);
+    cx.membership.gossip = started.expect("the settings were checked at the first start");
+}
+
+fn publish_view(cx: &mut Context) {
+    let mut value = cx.membership.view_hash.0.to_le_bytes().to_vec();
+    value.extend_from_slice(&cx.membership.roster_hash.0.to_le_bytes());
+    value.push(u8::from(cx.transfers.is_whole()));
+    value.push(u8::from(keeps_of_the_past(cx)));
+    value.push(u8::from(rests(cx)));
+    publish_value(cx, VIEW_KEY, &value);
+}
+
+/// What a node published last.
+pub(super) fn published(cx: &Context, node: NodeId) -> Option<Published> {
+    let value = cx.membership.gossip.get(gossip::NodeId(node.0), VIEW_KEY)?;
+    let (view, rest) = value.split_first_chunk()?;
+    let (roster, rest) = rest.split_first_chunk()?;
+    let [view, roster] = [view, roster].map(|bytes| u64::from_le_bytes(*bytes));
+    Some(Published {
+        view: ViewHash(view),
+        roster: RosterHash(roster),
+        is_whole: rest.first() == Some(&1),
+        keeps_of_the_past: rest.get(1) != Some(&0),
+        rests: rest.get(2) == Some(&1),
+    })
+}
+
+/// Whether every other member knows which incarnation each is in, as this node does, and keeps
+/// nothing for others that was minted in incarnations which are over. It takes no such thing
+/// any more.
+pub(crate) fn others_keep_nothing_of_the_past(cx: &Context) -> bool {
+    let mine = cx.membership.roster_hash;
+    let keeps_nothing = |node| {
+        let published = published(cx, node);
+        published.is_some_and(|one| one.roster == mine && !one.keeps_of_the_past)
+    };
+    let members = cx.membership.roster.view.members();
+    let members = members.filter(|member| !member.state.is_out());
+    let mut others = members.map(|member| NodeId(member.id.0));
+    others.all(|node| node == cx.config.me || keeps_nothing(node))
+}
+
+/// Whether a node acts by this node's view, as far as it has said on this link or in public.
+pub(crate) fn has_view(cx: &Context, node: NodeId) -> bool {
+    let mine = Some(cx.membership.view_hash);
+    node == cx.config.me
+        || cx.peers.get(&node).is_some_and(|peer| peer.view == mine)
+        || published(cx, node).map(|one| one.view) == mine
+}
+
+/// Whether every owner was whole by the present view, and nobody can be read by an earlier one.
+fn rests(cx: &Context) -> bool {
+    let view = &cx.membership.roster.view;
+    cx.topology.is_settled() && cx.membership.base == *view && view.is_at_rest()
+}
+
+/// Whether this node acts by a view that everybody who can be reached has, or has waited.
+pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
+    let age = now.minus(cx.membership.since.0).0;
+    if age >= cx.rounds_ms(SETTLE_ROUNDS) || cx.is_mutated(Mutation::ActedUnsettled) {
+        return true;
+    }
+    let grace = cx.rounds_ms(GRACE_ROUNDS);
+    let view = &cx.membership.roster.view;
+    let counted = view.members().filter(|member| !member.state.is_out());
+    let mut others = counted.map(|member| NodeId(member.id.0));
+    others.all(|node| has_view(cx, node) || (age >= grace && !cx.seems_alive(node)))
+}
+
+/// Whether this node keeps for others what was minted in incarnations that are over.
+pub(crate) fn keeps_of_the_past(cx: &Context) -> bool {
+    cx.fallbacks.minters().any(|actor| cx.is_over(actor))
+}
+
+/// Sends news, by way of another member when there is no link to the receiver.
+pub(crate) fn tell_news(cx: &mut Context, to: NodeId, news: &News) {
+    let news = news.encode();
+    if cx.is_reachable(to) {
+        cx.send(to, Message::Gossip(news));
+        return;
+    }
+    let linked = |peer: &NodeId| cx.is_reachable(*peer) && cx.is_member(*peer);
+    let linked: Vec<NodeId> = cx.peers.keys().copied().filter(linked).collect();
+    let turn = cx.new_request().0 % linked.len().max(1) as u64;
+    if let Some(by) = linked.get(usize::try_from(turn).expect("less than a length")) {
+        let passed = News::Passed { from: cx.config.me.0, to: to.0, news };
+        cx.send(*by, Message::Gossip(passed.encode()));
+    }
+}

@@ -1,0 +1,169 @@
+//! Incarnations: a node that is behind its own past begins a new one.
+//!
+//! A dot names one operation for ever, so nobody may mint under a name of which others know more
+//! than the one who mints. A store notices most copies of itself that were put back, and most ends
+//! of its log that were lost; whatever it does not notice, peers do: they still have what the node
+//! minted since. The evidence is a clock that names dots of this node's own actor which it does not
+//! know, a peer by which that actor is retired, or a later incarnation in what is told of the
+//! members.
+//!
+//! Invariants: from the evidence on nothing is minted under the old name; the new one is above
+//! every incarnation of this node that it has ever seen named, and the driver keeps it durably
+//! ([`Outbox::incarnation`]) before anything of the turn leaves the node; nothing is read here
+//! before the node has what the other owners had.
+
+use causality::{Actor, Clock, Counters, Incarnation, Millis, NodeId, Sealed};
+
+use super::bootstrap::refill;
+use super::views::take_over;
+use crate::context::Context;
+use crate::fallbacks::journal::EPOCH_SECONDS;
+use crate::fallbacks::late::LAST_INCARNATION;
+use crate::mutation::Mutation;
+use crate::notice::Notice;
+use crate::time::notice::ClockNotice;
+
+/// How far ahead of cluster time a node's writes may be: they follow those of others so far.
+const AHEAD_MS_MAX: u64 = 1_000;
+
+/// The last incarnation that is a moment, in 2053; there is room for a million after it.
+const LAST_MOMENT: u32 = LAST_INCARNATION - (1 << 20);
+
+/// The most incarnations that are left out between two.
+const INCARNATION_STEP_MAX: u64 = 256;
+
+/// Looks at a clock of one of this node's shards for operations of its own that are not here.
+pub(crate) fn detect_rollback(cx: &mut Context, peer: NodeId, shard: u16, clock: &Clock) {
+    // A shard that comes back to a node comes empty, without what the node minted in it before;
+    // nothing is minted in it until that is here again.
+    if cx.transfers.is_bootstrapping(shard) {
+        return;
+    }
+    let Some(replica) = cx.replicas.get(shard) else { return };
+    let Some(shown) = clock.get(replica.actor()) else { return };
+    let here = replica.clock().get(replica.actor());
+    if here.is_some_and(|here| here.covers(shown)) || cx.is_mutated(Mutation::PastIgnored) {
+        return;
+    }
+    // Of the incarnations that the clock names, none may be used again.
+    let above = last_incarnation_in(cx, clock).unwrap_or_default();
+    let unknown = shown.highest().saturating_sub(here.map_or(0, Counters::highest));
+    cx.out.notices.push(Notice::BehindItself { shard, peer, unknown });
+    begin_incarnation(cx, above);
+}
+
+/// Looks for this node's own actor among those that a peer knows to be retired.
+pub(super) fn detect_own_retirement(cx: &mut Context, peer: NodeId, shard: u16, sealed: &Sealed) {
+    let Some(replica) = cx.replicas.get(shard) else { return };
+    if sealed.is_retired(replica.actor()) && !cx.is_mutated(Mutation::PastIgnored) {
+        cx.out.notices.push(Notice::Outlived { shard, peer });
+        begin_incarnation(cx, Incarnation::default());
+    }
+}
+
+/// The members have been told of an incarnation of this node that it does not remember.
+pub(super) fn detect_newer_incarnation(cx: &mut Context, told: Incarnation) {
+    if told > cx.config.incarnation && !cx.is_mutated(Mutation::PastIgnored) {
+        cx.out.notices.push(Notice::Forgotten { told });
+        renew_incarnation(cx, told);
+    }
+}
+
+/// The operations of one shard are about to be forgotten here, those of this incarnation among
+/// them.
+pub(crate) fn begin_incarnation_for(cx: &mut Context, shard: u16) {
+    cx.out.notices.push(Notice::Renewed { shard });
+    rename(cx, Incarnation::default());
+    announce_incarnation(cx);
+}
+
+/// Looks for writes that were made here by a clock that was ahead. Those that follow would bear
+/// still later times, and win over newer ones of other nodes until that time has come.
+pub(super) fn check_write_times(cx: &mut Context) {
+    let latest = cx.replicas.values().map(|replica| replica.last_time().millis()).max();
+    let ahead_ms = latest.unwrap_or_default().minus(cx.time().0).0;
+    if ahead_ms > AHEAD_MS_MAX && cx.clock.is_agreed() {
+        cx.out.notices.push(Notice::Clock(ClockNotice::WrittenAhead { ahead_ms }));
+        rename(cx, Incarnation::default());
+        announce_incarnation(cx);
+    }
+}
+
+/// Looks for data that was removed by a clock that was ahead: it may still be with others, and
+/// what is written now must not be taken for expired.
+pub(super) fn check_horizons(cx: &mut Context) {
+    if !cx.clock.is_agreed() {
+        return;
+    }
+    let time = cx.time();
+    let ahead = cx.replicas.iter_mut().filter_map(|(_, replica)| replica.take_back_horizon(time));
+    let ahead_ms = ahead.max().unwrap_or_default();
+    if ahead_ms > 0 {
+        cx.out.notices.push(Notice::Clock(ClockNotice::RemovedAhead { ahead_ms }));
+    }
+}
+
+pub(crate) fn begin_incarnation(cx: &mut Context, above: Incarnation) {
+    renew_incarnation(cx, above);
+    announce_incarnation(cx);
+}
+
+/// The others learn of the new incarnation, and retire what is over.
+fn announce_incarnation(cx: &mut Context) {
+    let roster = cx.membership.roster.clone();
+    take_over(cx, roster);
+}
+
+fn renew_incarnation(cx: &mut Context, above: Incarnation) {
+    cx.counts.incarnations_begun += 1;
+    rename(cx, above);
+    // What is here is old: it is not shown before it has caught up, also after a restart.
+    refill(cx);
+}
+
+fn rename(cx: &mut Context, above: Incarnation) {
+    let next = next_incarnation(cx, above);
+    cx.config.incarnation = next;
+    let (me, time) = (Actor::new(cx.config.me, next), cx.time());
+    cx.replicas
+        .iter_mut()
+        .map(|(_, replica)| replica)
+        .for_each(|replica| replica.reincarnate(time, me));
+    cx.fallbacks.begin_incarnation(next);
+    cx.out.incarnation = Some(next);
+    cx.out.is_checkpoint_due = true;
+}
+
+/// An incarnation above all that are known of, here or elsewhere.
+fn next_incarnation(cx: &Context, above: Incarnation) -> Incarnation {
+    let clocks = cx.replicas.values().map(replica::Replica::whole_clock);
+    let lived = clocks.filter_map(|clock| last_incarnation_in(cx, &clock));
+    let known = lived.max().unwrap_or_default().max(above).max(cx.config.incarnation);
+    incarnation_after(known, cx.time())
+}
+
+/// The last of this node's incarnations that a clock names.
+pub(crate) fn last_incarnation_in(cx: &Context, clock: &Clock) -> Option<Incarnation> {
+    let mine = clock.iter().map(|(actor, _)| actor);
+    let mine = mine.filter(|actor| actor.node() == cx.config.me);
+    let incarnations = mine.map(Actor::incarnation);
+    incarnations.filter(|incarnation| incarnation.0 <= LAST_INCARNATION).max()
+}
+
+/// Returns the incarnation that begins at a moment: incarnations are counted in seconds, so that a
+/// node does not live one again of which it has lost all memory.
+#[must_use]
+pub fn incarnation_at(now: Millis) -> Incarnation {
+    let seconds = (now.0 / 1_000).saturating_sub(EPOCH_SECONDS);
+    Incarnation(u32::try_from(seconds).unwrap_or(LAST_MOMENT).clamp(1, LAST_MOMENT))
+}
+
+/// Returns the incarnation that follows one, which may lie in the future because a clock was wrong.
+/// A copy that is put back does not know which incarnations have followed since, so it must not
+/// count on by ones.
+#[must_use]
+pub fn incarnation_after(known: Incarnation, now: Millis) -> Incarnation {
+    let step = u32::try_from(now.0 % INCARNATION_STEP_MAX).unwrap_or_default() + 1;
+    let next = known.0.saturating_add(step).min(LAST_INCARNATION);
+    incarnation_at(now).max(Incarnation(next))
+}

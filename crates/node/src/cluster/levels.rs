@@ -1,0 +1,327 @@
+//! What a level asks of the owners of one shard.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api::{CallError, Level};
+use causality::NodeId;
+use smallvec::SmallVec;
+
+/// One owner of a shard, as the coordinator sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Owner {
+    pub(crate) node: NodeId,
+    pub(crate) datacenter: usize,
+    pub(crate) is_local: bool,
+    pub(crate) standing: Standing,
+}
+
+/// Whether an owner can take part in a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// It owns by the present view, or may: it does when it answers.
+    Present,
+    /// It owned by an earlier view and acts by a later one. Nobody reads by the earlier one from it
+    /// any more, which is as good as taking part in a write.
+    MovedOn,
+    /// It may still act by an earlier view: whatever it answers does not count.
+    Unheard,
+}
+
+impl Owner {
+    /// Whether it has part in a call, if an owner of today has.
+    fn has_part(&self, has_part: impl Fn(&Self) -> bool) -> bool {
+        match self.standing {
+            Standing::Present => has_part(self),
+            Standing::MovedOn => true,
+            Standing::Unheard => false,
+        }
+    }
+}
+
+/// The owners of one shard, shared by everybody who waits for them.
+pub(crate) type Owners = Arc<[Owner]>;
+
+/// Some owners of one shard.
+pub(crate) type Nodes = SmallVec<[NodeId; 6]>;
+
+/// How many owners must take part, and which.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Requirement {
+    level: Level,
+    /// The level must be met in each: while shards move, among the owners of before and of after.
+    sets: SmallVec<[Owners; 1]>,
+    /// Owners that have taken part.
+    answered: Nodes,
+}
+
+impl Requirement {
+    pub(crate) fn new(level: Level, owners: &Owners) -> Self {
+        Self::across(level, std::slice::from_ref(owners))
+    }
+
+    /// Asks for the level in every one of some sets of owners.
+    pub(crate) fn across(level: Level, sets: &[Owners]) -> Self {
+        Self { level, sets: sets.iter().cloned().collect(), answered: SmallVec::new() }
+    }
+
+    /// Asks for the level in more sets of owners.
+    pub(crate) fn widen(&mut self, sets: &[Owners]) {
+        for set in sets {
+            if !self.sets.contains(set) {
+                self.sets.push(Owners::clone(set));
+            }
+        }
+    }
+
+    pub(crate) const fn level(&self) -> Level {
+        self.level
+    }
+
+    /// Says whether whoever meets this meets another requirement of the same owners too.
+    pub(crate) fn implies(&self, other: &Self) -> bool {
+        let owners = self.sets.iter().flat_map(|set| set.iter());
+        let far_count = owners.filter(|owner| !owner.is_local).count();
+        let (needed, others) = (self.needed_count(), other.needed_count());
+        let is_near = |level| matches!(level, Level::LocalOne | Level::LocalQuorum);
+        match (self.level, other.level) {
+            (Level::All, _) => true,
+            (one, other) if one == other => true,
+            (Level::EachQuorum, other) if is_near(other) => true,
+            (_, Level::EachQuorum) => far_count == 0 && needed >= others,
+            // All that are far may be among those who answered.
+            (one, other) if is_near(other) && !is_near(one) => needed >= others + far_count,
+            _ => needed >= others,
+        }
+    }
+
+    /// An owner has to take part again.
+    pub(crate) fn unanswered(&mut self, node: NodeId) {
+        self.answered.retain(|answered| *answered != node);
+    }
+
+    /// Notes that an owner has taken part; others do not count.
+    pub(crate) fn answered(&mut self, node: NodeId) {
+        let is_owner = self.sets.iter().flat_map(|set| set.iter()).any(|owner| owner.node == node);
+        if is_owner && !self.answered.contains(&node) {
+            self.answered.push(node);
+        }
+    }
+
+    /// Says whether an owner has taken part.
+    pub(crate) fn is_answered_by(&self, node: NodeId) -> bool {
+        self.answered.contains(&node)
+    }
+
+    /// Says whether enough owners have taken part, of those that count at the moment.
+    pub(crate) fn is_met_among(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        self.is_met_by(|owner| self.answered.contains(&owner.node) && counts(owner.node))
+    }
+
+    /// Says whether enough owners have taken part.
+    pub(crate) fn is_met(&self) -> bool {
+        self.is_met_among(|_| true)
+    }
+
+    /// Says whether the level can be met by the owners that can be reached.
+    pub(crate) fn can_be_met(&self, is_reachable: impl Fn(NodeId) -> bool) -> bool {
+        self.is_met_by(|owner| is_reachable(owner.node))
+    }
+
+    /// How many owners have taken part.
+    pub(crate) fn answered_count(&self) -> usize {
+        self.answered.len()
+    }
+
+    /// The error that says by how much it was missed, when only some owners take part: it is about
+    /// the first set in which they are too few.
+    pub(crate) fn missed(&self, has_part: impl Fn(NodeId) -> bool) -> CallError {
+        let has_part = |owner: &Owner| has_part(owner.node);
+        let set = self.lacking(has_part);
+        let owners = self.counted(set).count();
+        CallError::NotEnoughReplicas {
+            level: self.level,
+            needed: self.needed(owners),
+            owners,
+            answered: self.counted(set).filter(|owner| owner.has_part(has_part)).count(),
+        }
+    }
+
+    fn is_met_by(&self, has_part: impl Fn(&Owner) -> bool) -> bool {
+        self.sets.iter().all(|set| self.is_met_in(set, &has_part))
+    }
+
+    fn is_met_in(&self, set: &[Owner], has_part: impl Fn(&Owner) -> bool) -> bool {
+        let has_part = |owner: &Owner| owner.has_part(&has_part);
+        if self.level == Level::EachQuorum {
+            let mut by_datacenter: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
+            for owner in set {
+                let (parts, owners) = by_datacenter.entry(owner.datacenter).or_default();
+                *owners += 1;
+                *parts += usize::from(has_part(owner));
+            }
+            return by_datacenter.values().all(|(parts, owners)| *parts > owners / 2);
+        }
+        let parts = self.counted(set).filter(|owner| has_part(owner)).count();
+        parts >= self.needed(self.counted(set).count())
+    }
+
+    /// The first set in which the level is not met, or the first: what an error is about.
+    fn lacking(&self, has_part: impl Fn(&Owner) -> bool) -> &[Owner] {
+        let unmet = self.sets.iter().find(|set| !self.is_met_in(set, &has_part));
+        unmet.or(self.sets.first()).map_or(&[], |set| set)
+    }
+
+    /// The owners of a set that count for the level.
+    fn counted<'a>(&self, set: &'a [Owner]) -> impl Iterator<Item = &'a Owner> + use<'a> {
+        let is_local = matches!(self.level, Level::LocalOne | Level::LocalQuorum);
+        set.iter().filter(move |owner| owner.is_local || !is_local)
+    }
+
+    /// How many owners must take part in all.
+    pub(crate) fn needed_count(&self) -> usize {
+        let counted = |set: &Owners| self.needed_in(set);
+        self.sets.iter().map(counted).max().unwrap_or(0)
+    }
+
+    fn needed_in(&self, set: &[Owner]) -> usize {
+        if self.level != Level::EachQuorum {
+            return self.needed(self.counted(set).count());
+        }
+        let mut by_datacenter: BTreeMap<usize, usize> = BTreeMap::new();
+        for owner in set {
+            *by_datacenter.entry(owner.datacenter).or_default() += 1;
+        }
+        by_datacenter.values().map(|owners| owners / 2 + 1).sum()
+    }
+
+    fn needed(&self, owners: usize) -> usize {
+        match self.level {
+            Level::Any | Level::One | Level::LocalOne => 1,
+            Level::Two => 2,
+            Level::Three => 3,
+            Level::Quorum | Level::LocalQuorum | Level::EachQuorum => owners / 2 + 1,
+            Level::All => owners,
+        }
+    }
+}
+
+/// Whose acknowledgements count for a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Counting {
+    /// Those of every owner that has applied it.
+    All,
+    /// In this datacenter, those of owners that follow no primary: the write has none.
+    Unled,
+    /// In this datacenter, those of owners that follow this node as primary, and have all that it
+    /// had before.
+    Led,
+}
+
+/// A node that keeps operations, and the owner that it keeps them for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FallbackNode {
+    pub(crate) node: NodeId,
+    pub(crate) owner: NodeId,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Six owners, three in each of two datacenters; the first is local.
+    fn owners() -> Owners {
+        let owner = |id: u32| Owner {
+            node: NodeId(id),
+            datacenter: usize::from(id > 3),
+            is_local: id <= 3,
+            standing: Standing::Present,
+        };
+        (1..=6).map(owner).collect()
+    }
+
+    fn check(level: Level, nodes: &[u32], expected: bool) {
+        let mut requirement = Requirement::new(level, &owners());
+        for node in nodes {
+            requirement.answered(NodeId(*node));
+            requirement.answered(NodeId(*node));
+        }
+        assert_eq!(requirement.is_met(), expected, "{level} by {nodes:?}");
+        let reach = |node: NodeId| nodes.contains(&node.0);
+        assert_eq!(requirement.can_be_met(reach), expected, "{level} by {nodes:?}");
+    }
+
+    #[test]
+    fn each_level_asks_for_its_owners() {
+        for level in [Level::Any, Level::One, Level::LocalOne] {
+            check(level, &[], false);
+            check(level, &[2], true);
+        }
+        check(Level::One, &[6], true);
+        check(Level::LocalOne, &[6], false);
+        check(Level::Two, &[1], false);
+        check(Level::Two, &[1, 6], true);
+        check(Level::Three, &[1, 6], false);
+        check(Level::Three, &[1, 5, 6], true);
+        check(Level::Quorum, &[1, 2, 3], false);
+        check(Level::Quorum, &[1, 2, 3, 4], true);
+        check(Level::LocalQuorum, &[1, 5, 6], false);
+        check(Level::LocalQuorum, &[1, 3], true);
+        check(Level::EachQuorum, &[1, 2, 3, 4], false);
+        check(Level::EachQuorum, &[1, 2, 4, 5], true);
+        check(Level::All, &[1, 2, 3, 4, 5], false);
+        check(Level::All, &[1, 2, 3, 4, 5, 6], true);
+    }
+
+    #[test]
+    fn while_shards_move_the_level_is_met_before_and_after() {
+        let after = (4..=9).map(|id| Owner { node: NodeId(id), is_local: id > 6, ..owners()[3] });
+        let mut requirement = Requirement::new(Level::Quorum, &owners());
+        requirement.widen(&[after.collect(), owners()]);
+        for node in [1, 2, 3, 4] {
+            requirement.answered(NodeId(node));
+        }
+        assert!(!requirement.is_met(), "one of six owners of after is no quorum");
+        let missed = |nodes: &[u32]| match requirement.missed(|node| nodes.contains(&node.0)) {
+            CallError::NotEnoughReplicas { needed, answered, .. } => (needed, answered),
+            other => panic!("{other}"),
+        };
+        assert_eq!(missed(&[1, 2, 3, 4]), (4, 1), "the error is about the owners of after");
+        assert_eq!(missed(&[7, 8, 9]), (4, 0), "and of before");
+        for node in [5, 8, 9] {
+            requirement.answered(NodeId(node));
+        }
+        assert!(requirement.is_met());
+        assert!(!requirement.is_met_among(|node| node != NodeId(1) && node != NodeId(9)));
+    }
+
+    #[test]
+    fn what_a_level_implies_holds_for_whoever_meets_it() {
+        let near: Owners = owners().iter().filter(|owner| owner.is_local).copied().collect();
+        let levels = [
+            Level::One,
+            Level::LocalOne,
+            Level::Two,
+            Level::Three,
+            Level::Quorum,
+            Level::LocalQuorum,
+            Level::EachQuorum,
+            Level::All,
+        ];
+        for (owners, level) in [owners(), near].iter().flat_map(|of| levels.map(|one| (of, one))) {
+            for other in levels {
+                let [one, other] = [level, other].map(|level| Requirement::new(level, owners));
+                let all_who_meet_it = (0_u32..1 << owners.len()).all(|who| {
+                    let takes_part = |node: NodeId| who & 1 << (node.0 - 1) != 0;
+                    !one.can_be_met(takes_part) || other.can_be_met(takes_part)
+                });
+                assert_eq!(one.implies(&other), all_who_meet_it, "{level} and {}", other.level);
+            }
+        }
+    }
+
+    #[test]
+    fn strangers_do_not_count() {
+        check(Level::One, &[9], false);
+    }
+}

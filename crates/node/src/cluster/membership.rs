@@ -1,0 +1,156 @@
+//! The members as this node knows them, and its gossip state.
+
+use causality::{Instant, Millis, NodeId};
+use gossip::{Generation, Gossip, Identity, Outbox as GossipOutbox};
+use placement::{MemberId, View, ViewHash};
+use wire::{Roster, RosterHash};
+
+use super::roster;
+use super::topology::Topology;
+use crate::config::{Config, Origin};
+
+/// What this node knows of the others.
+#[derive(Debug)]
+pub(crate) struct Membership {
+    pub(crate) gossip: Gossip,
+    /// The settings, for starting the machine again under a higher generation.
+    pub(super) config: gossip::Config,
+    pub(crate) roster: Roster,
+    pub(crate) view_hash: ViewHash,
+    pub(super) roster_hash: RosterHash,
+    /// The last view by which every owner held its shards whole.
+    pub(crate) base: View,
+    /// When the present view was taken over here.
+    pub(super) since: Instant,
+    /// How many peers were told addresses since the last round.
+    pub(super) told_count: u32,
+    /// Whether nothing was kept of an earlier incarnation: then there may have been none.
+    pub(crate) is_new: bool,
+    /// Whether the next incarnation would have to begin again with what this one knows already.
+    pub(crate) is_unkept: bool,
+    /// What an operator has ordered since the last turn.
+    pub(super) ordered: Option<Roster>,
+    /// Counts the changes of the roster, for drivers.
+    pub(crate) version: u64,
+}
+
+impl Membership {
+    /// Begins with what is known of the members.
+    pub(crate) fn new(
+        (now, started): (Instant, Millis),
+        config: &Config,
+        kept: Option<(Roster, View)>,
+    ) -> Result<Self, String> {
+        let is_new = kept.is_none();
+        let (mut roster, base) = match kept {
+            Some(mut kept) => {
+                // Where the others are may have changed while this node was away.
+                if let Origin::Admitted(told) = &config.gossip.origin {
+                    let others = told.contacts.iter().filter(|(id, _)| id.0 != config.me.0);
+                    others.for_each(|(id, contact)| {
+                        let _ = roster::put_contact(&mut kept.0, *id, contact.clone());
+                    });
+                }
+                kept
+            }
+            None => {
+                let roster = roster::first(config)?;
+                let base = roster.view.clone();
+                (roster, base)
+            }
+        };
+        if roster.view.get(MemberId(config.me.0)).is_none() {
+            return Err(format!("node {} is not among the members", config.me.0));
+        }
+        roster::put_configured(&mut roster, started, config);
+        let settings = gossip_config(config);
+        let gossip =
+            start(now, &settings, identity(config.me, started.0), peers_of(&roster, config.me))?;
+        Ok(Self {
+            gossip,
+            config: settings,
+            view_hash: roster.view.hash(),
+            roster_hash: roster::hash(&roster),
+            roster,
+            base,
+            since: now,
+            told_count: 0,
+            is_new,
+            is_unkept: is_new,
+            ordered: None,
+            version: 1,
+        })
+    }
+
+    /// Computes who owns what; an earlier incarnation may have acted on the base last.
+    pub(crate) fn topology(&self, config: &Config) -> Result<Topology, String> {
+        let (shards, replication) = (config.shard_count, config.replication);
+        let mut topology = Topology::new(config.me, &self.roster.view, shards, replication)?;
+        if config.coordination.spreads_primaries {
+            topology.spread_primaries();
+        }
+        if self.base != self.roster.view {
+            topology.rest_on(&self.base)?;
+            topology.also(&self.base, &self.roster.view)?;
+        }
+        Ok(topology)
+    }
+
+    /// Every other node that is or was a member: who was removed may have something to tell.
+    pub(crate) fn others(&self, me: NodeId) -> Vec<NodeId> {
+        let members = self.roster.view.members().map(|member| NodeId(member.id.0));
+        members.filter(|id| *id != me).collect()
+    }
+
+    /// When the machine wants to be woken.
+    pub(crate) fn next_deadline(&self) -> Instant {
+        Instant(self.gossip.next_deadline().0)
+    }
+}
+
+/// The other members, the removed ones apart.
+pub(super) fn peers_of(roster: &Roster, me: NodeId) -> Vec<NodeId> {
+    let members = roster.view.members().filter(|one| !one.state.is_out());
+    members.map(|one| NodeId(one.id.0)).filter(|id| *id != me).collect()
+}
+
+fn gossip_config(config: &Config) -> gossip::Config {
+    let interval = gossip::Millis(config.gossip.interval_ms);
+    gossip::Config {
+        round_interval: interval,
+        probe_interval: interval,
+        probe_timeout: gossip::Millis(config.gossip.interval_ms / 2),
+        suspicion_base: gossip::Millis(config.gossip.interval_ms * 42 / 10),
+        suspicion_per_doubling: gossip::Millis(config.gossip.interval_ms / 10),
+        fanout: config.gossip.fanout,
+        ..gossip::Config::new(gossip::ClusterHash(config.cluster))
+    }
+}
+
+pub(super) const fn identity(me: NodeId, generation: u64) -> Identity {
+    Identity { node: gossip::NodeId(me.0), generation: Generation(generation) }
+}
+
+/// Starts a machine that knows its peers.
+pub(super) fn start(
+    now: Instant,
+    config: &gossip::Config,
+    me: Identity,
+    peers: Vec<NodeId>,
+) -> Result<Gossip, String> {
+    let mut seed = [0; 12];
+    seed[..4].copy_from_slice(&me.node.0.to_le_bytes());
+    seed[4..].copy_from_slice(&me.generation.0.to_le_bytes());
+    let seed = xxhash_rust::xxh3::xxh3_64(&seed);
+    let now = gossip::Millis(now.0);
+    let started = Gossip::new(now, config.clone(), me, seed);
+    let mut gossip = started.map_err(|error| format!("gossip: {error}"))?;
+    let mut outputs = GossipOutbox::new();
+    for peer in peers {
+        gossip.handle(now, gossip::Event::PeerAdded(gossip::NodeId(peer.0)), &mut outputs);
+    }
+    Ok(gossip)
+}
+
+/// The key under which a node publishes how busy it is.
+pub(crate) const LOAD_KEY: &str = "load";

@@ -1,0 +1,36 @@
+//! What is known of one peer and of the link to it.
+
+use causality::{Instant, Millis};
+use placement::ViewHash;
+
+impl Peer {
+    /// Notes that everything that the peer minted in a shard up to a moment is here.
+    pub(crate) fn note_complete(&mut self, shard: u16, moment: Millis) {
+        let (until, at) = (&mut self.complete_until, usize::from(shard));
+        if until.len() <= at {
+            until.resize(at + 1, Millis(0));
+        }
+        until[at] = until[at].max(moment);
+    }
+}
+
+/// What is known of a peer.
+#[derive(Debug, Default)]
+pub(crate) struct Peer {
+    pub(crate) is_linked: bool,
+    /// Since when, the last time.
+    pub(crate) linked_since: Instant,
+    pub(crate) last_heard: Instant,
+    /// When it surely was up: what arrives may have left long ago.
+    pub(crate) lived_until: Instant,
+    /// It keeps no operation for an owner that was written before this, as it said last.
+    pub(crate) handed_over: Millis,
+    /// Shards that differed from ours when clocks were compared last.
+    pub(crate) shards_differing: usize,
+    /// The view by which it acts, as it has said on the present link.
+    pub(crate) view: Option<ViewHash>,
+    /// Since when it has seemed to be down.
+    pub(crate) absent_since: Option<Instant>,
+    /// By shard: everything that it has minted until then is here.
+    pub(crate) complete_until: Vec<Millis>,
+}

@@ -1,0 +1,54 @@
+//! Learning from a peer which actors are retired.
+
+use causality::{NodeId, Sealed};
+use replica::{Condition, Renamed};
+
+use super::incarnations::{begin_incarnation_for, detect_own_retirement};
+use crate::context::Context;
+use crate::fallbacks::late::late_name;
+use crate::fetch::UNAWAITED;
+use crate::ledger::tracking::{note_covered, watch};
+use crate::mutation::Mutation;
+use crate::notice::Notice;
+
+/// Learns which actors a peer knows to be retired. What is here of them and does not count, as
+/// after an old copy was put back, is minted anew: under its old name nobody takes it.
+pub(crate) fn learn_sealed(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed) {
+    detect_own_retirement(cx, from, shard, sealed);
+    rename_uncounted(cx, from, shard, sealed);
+    if let Some(replica) = cx.replicas.get_mut(shard) {
+        // Refused while taking over state; learnt again with the next exchange.
+        let _ = replica.learn_sealed(&mut cx.store, sealed);
+    }
+}
+
+fn rename_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed) {
+    let Some(replica) = cx.replicas.get(shard) else { return };
+    if replica.condition() != Condition::Serving {
+        return;
+    }
+    let uncounted = replica.uncounted(sealed);
+    if uncounted.dot_count() == 0 || cx.is_mutated(Mutation::UncountedKept) {
+        return;
+    }
+    if cx.transfers.is_bootstrapping(shard) {
+        // What this node has minted in the shard before may not all be here.
+        begin_incarnation_for(cx, shard);
+    }
+    let time = cx.time();
+    let Some(replica) = cx.replicas.get_mut(shard) else { return };
+    cx.out.is_checkpoint_due = true;
+    cx.unstable.insert(shard);
+    let renamed = replica.rename(&mut cx.store, time, &uncounted, late_name);
+    let Ok(Renamed { count, minted }) = renamed else { return };
+    cx.out.notices.push(Notice::Uncounted { shard, peer: from, count });
+    // What it was called before is waited for no more; all else of its minters is everywhere.
+    let mut over = uncounted.clone();
+    for (actor, counters) in sealed.iter().filter(|(actor, _)| uncounted.get(*actor).is_some()) {
+        over.insert_all(actor, counters);
+    }
+    for owner in cx.topology.other_owners(shard) {
+        note_covered(cx, owner, shard, &over);
+    }
+    watch(cx, shard, UNAWAITED, &minted);
+}

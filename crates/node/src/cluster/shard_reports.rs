@@ -1,0 +1,123 @@
+//! What nodes tell each other of the shards that they hold, asked by whoever fetches or gives up.
+
+use std::collections::BTreeMap;
+
+use causality::NodeId;
+use placement::ViewHash;
+use replica::Replica;
+use wire::{Message, News, ShardId, ShardReport, Standing};
+
+use super::bootstrap::{drop_left, finish_bootstrap, forget_old_answers, note_absences, sources};
+use super::gossiping::{is_view_settled, tell_news};
+use super::transfers::Heard;
+use crate::context::Context;
+use crate::context::shard_state::Soundness;
+use crate::ledger::tracking::note_held_by;
+use crate::mutation::Mutation;
+
+/// The most shards asked about in one message.
+pub(crate) const SHARDS_PER_QUESTION: usize = 256;
+
+/// Asks a peer that has come within reach for what is not whole here, without waiting for the
+/// next round: a cluster that begins is read as soon as its founders have met.
+pub(crate) fn ask_newcomer(cx: &mut Context, peer: NodeId) {
+    let unheard = cx.transfers.bootstrapping.iter();
+    let unheard = unheard.filter(|(_, bootstrapping)| !bootstrapping.heard.contains_key(&peer));
+    let wanted = unheard.filter(|(shard, _)| sources(cx, **shard).contains(&peer));
+    let wanted: Vec<ShardId> = wanted.map(|(shard, _)| ShardId(*shard)).collect();
+    for shards in wanted.chunks(SHARDS_PER_QUESTION) {
+        ask_what_is_held(cx, BTreeMap::from([(peer, shards.to_vec())]));
+    }
+}
+
+/// Asks other owners what they hold of some shards.
+pub(crate) fn ask_what_is_held(cx: &mut Context, questions: BTreeMap<NodeId, Vec<ShardId>>) {
+    let view = cx.view_hash();
+    for (node, mut shards) in questions {
+        shards.truncate(SHARDS_PER_QUESTION);
+        let news = News::ReportsWanted { view, shards };
+        cx.send(node, Message::Gossip(news.encode()));
+    }
+}
+
+/// Tells what is held of some shards, if both sides act by one view.
+pub(crate) fn take_reports_wanted(
+    cx: &mut Context,
+    from: NodeId,
+    view: ViewHash,
+    shards: &[ShardId],
+) {
+    if view != cx.view_hash() {
+        return;
+    }
+    let report = |shard: &ShardId| {
+        let held = cx.replicas.get(shard.0);
+        let standing = match cx.soundness(shard.0) {
+            None => Standing::Absent,
+            Some(Soundness::Sound) => Standing::Ready,
+            // The operations count, the rows do not.
+            Some(_) => Standing::Bootstrap,
+        };
+        ShardReport {
+            shard: *shard,
+            standing,
+            clock: held.map(Replica::whole_clock).unwrap_or_default(),
+            element_count: held.map_or(0, |replica| replica.summary().element_count),
+        }
+    };
+    let reports = shards.iter().take(SHARDS_PER_QUESTION).map(report).collect();
+    tell_news(cx, from, &News::Reports { view, reports });
+}
+
+/// Takes what a node holds of shards that are fetched or given up here.
+pub(crate) fn take_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardReport>) {
+    for report in reports {
+        let ShardReport { shard, standing, clock, element_count } = report;
+        if !cx.is_reachable(from) {
+            if standing == Standing::Ready {
+                note_held_by(cx, from, shard.0, &clock);
+            }
+            continue;
+        }
+
+        let incarnation = cx.incarnation_of(from);
+        if let Some(bootstrapping) = cx.transfers.bootstrapping.get_mut(&shard.0) {
+            bootstrapping.element_count = bootstrapping.element_count.max(element_count);
+            let clock = (standing != Standing::Absent).then_some(clock);
+            // The first answer counts: a later one would only move the goal.
+            bootstrapping.heard.entry(from).or_insert(Heard { incarnation, at: cx.now, clock });
+        } else if let Some(heard) = cx.transfers.leaving.get_mut(&shard.0)
+            && standing == Standing::Ready
+        {
+            heard.insert(from, clock);
+        }
+    }
+    finish_bootstrap(cx);
+    if is_view_settled(cx, cx.now) {
+        drop_left(cx);
+    }
+}
+
+/// Asks what is missing for bootstrapping and for giving up, and does what has become possible.
+pub(crate) fn move_shards(cx: &mut Context) {
+    note_absences(cx);
+    forget_old_answers(cx);
+    finish_bootstrap(cx);
+    let is_settled = is_view_settled(cx, cx.now);
+    if is_settled || cx.is_mutated(Mutation::DroppedEarly) {
+        drop_left(cx);
+    }
+    let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
+    for (shard, bootstrapping) in &cx.transfers.bootstrapping {
+        let sources = sources(cx, *shard).into_iter();
+        for node in sources.filter(|node| !bootstrapping.heard.contains_key(node)) {
+            questions.entry(node).or_default().push(ShardId(*shard));
+        }
+    }
+    for shard in cx.transfers.leaving.keys().filter(|_| is_settled) {
+        for node in cx.topology.final_owners(*shard) {
+            questions.entry(node).or_default().push(ShardId(*shard));
+        }
+    }
+    ask_what_is_held(cx, questions);
+}

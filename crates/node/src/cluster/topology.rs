@@ -1,0 +1,405 @@
+//! Who owns what: the owners of before and of after the present change of members, by shard.
+//!
+//! Invariants: a read asks the owners of before the change; a write satisfies its level in every
+//! set of owners that somebody may still read from: those of before and of after the present
+//! view's change, and those of the views before it until they have moved on.
+
+pub(super) mod earlier;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use causality::NodeId;
+use cells::types::History;
+use placement::{Change, MemberId, Placement, Replication, ShardCount, ShardId, Transition, View};
+
+use super::levels::{Owner, Owners, Standing};
+use earlier::{Earlier, Heard, is_over};
+
+/// More views than could follow each other unsettled; of still more the oldest count.
+const BEFORE_COUNT_MAX: usize = 16;
+
+/// The owners of every shard, seen from this node.
+#[derive(Debug)]
+pub(crate) struct Topology {
+    me: NodeId,
+    shards: ShardCount,
+    replication: Replication,
+    present: Transition,
+    /// What may still be acted on elsewhere.
+    before: Vec<Earlier>,
+    /// Who is not waited for alone.
+    passed_over: BTreeSet<NodeId>,
+    /// Who owned what when every owner was whole last.
+    base: Arc<Placement>,
+    gainers: BTreeSet<NodeId>,
+    datacenters: BTreeMap<NodeId, String>,
+    /// Whether this node has been the only member from the first.
+    history: History,
+    spreads_primaries: bool,
+    rows: Vec<Row>,
+    /// Of shards that are none: peers may name them.
+    nowhere: Row,
+}
+
+/// The owners of one shard.
+#[derive(Debug, Default)]
+struct Row {
+    /// Whom a read asks.
+    readers: Owners,
+    /// Where a write satisfies its level, in each; the readers are the first.
+    sets: Vec<Owners>,
+    /// Everybody in any set.
+    everyone: Vec<NodeId>,
+    /// The same, with where they stand.
+    all: Owners,
+    /// The same, without this node.
+    others: Owners,
+    /// The readers in this datacenter, by who should be primary.
+    candidates: Vec<NodeId>,
+}
+
+impl Topology {
+    /// Computes the owners by a view.
+    pub(crate) fn new(
+        me: NodeId,
+        view: &View,
+        shard_count: u16,
+        replication: u8,
+    ) -> Result<Self, String> {
+        let shards = ShardCount::new(u32::from(shard_count)).map_err(|error| error.to_string())?;
+        let replication = Replication::Same(replication);
+        let present = compute(view, &replication, shards)?;
+        let base = Arc::clone(present.old_table());
+        let mut topology = Self {
+            base,
+            me,
+            shards,
+            replication,
+            present,
+            before: Vec::new(),
+            passed_over: BTreeSet::new(),
+            gainers: BTreeSet::new(),
+            datacenters: BTreeMap::new(),
+            history: History::Shared,
+            spreads_primaries: false,
+            rows: Vec::new(),
+            nowhere: Row::default(),
+        };
+        topology.fill(view);
+        Ok(topology)
+    }
+
+    /// Lets each shard have a primary of its own.
+    pub(crate) fn spread_primaries(&mut self) {
+        self.spreads_primaries = true;
+        self.rank_candidates();
+    }
+
+    /// Goes on to another view. What was acted on so far counts until its owners have moved on.
+    pub(crate) fn move_on(&mut self, view: &View) -> Result<(), String> {
+        let next = compute(view, &self.replication, self.shards)?;
+        let last = std::mem::replace(&mut self.present, next);
+        self.keep_before(last, view);
+        Ok(())
+    }
+
+    /// Also counts the owners by an earlier view: nobody knows who still acts on it.
+    pub(crate) fn also(&mut self, earlier: &View, view: &View) -> Result<(), String> {
+        let earlier = compute(earlier, &self.replication, self.shards)?;
+        self.keep_before(earlier, view);
+        Ok(())
+    }
+
+    /// Everybody who can be reached acts on the present view: only they own from now on. Says
+    /// whether that made a difference. What was before counts for the levels of writes as long as
+    /// somebody may still be read by it.
+    pub(crate) fn settle(&mut self, view: &View, heard: Heard) -> Change {
+        let change = self.change_when_settled();
+        let mut is_news = !self.before.is_empty() && self.passed_over != heard.passed_over;
+        for earlier in &mut self.before {
+            is_news |= earlier.note(&heard.moved_on);
+        }
+        self.passed_over = heard.passed_over;
+        if is_news {
+            self.fill(view);
+        }
+        change
+    }
+
+    /// What was before no longer counts. Says whether that made a difference.
+    pub(crate) fn forget_earlier(&mut self, view: &View) -> Change {
+        let change = self.change_when_settled();
+        if !self.before.is_empty() {
+            self.before.clear();
+            self.fill(view);
+        }
+        change
+    }
+
+    /// Whether somebody owns only by an earlier view, until that is settled.
+    fn change_when_settled(&self) -> Change {
+        match self.before.iter().any(|earlier| !earlier.is_settled) {
+            true => Change::Changed,
+            false => Change::Nothing,
+        }
+    }
+
+    /// Owners by earlier views who may still be read by them, since too few have moved on.
+    pub(crate) fn unheard(&self) -> impl Iterator<Item = NodeId> {
+        let owners = self.rows.iter().flat_map(|row| &row.sets).flat_map(|set| set.iter());
+        owners.filter(|owner| owner.standing == Standing::Unheard).map(|owner| owner.node)
+    }
+
+    /// Whether nobody can be read by an earlier view.
+    pub(crate) const fn is_settled(&self) -> bool {
+        self.before.is_empty()
+    }
+
+    /// Returns the change that a view would bring about from what is owned today.
+    pub(crate) fn change_to(&self, view: &View) -> Result<Transition, String> {
+        let next = compute(view, &self.replication, self.shards)?;
+        let (old, new) = (self.present.old_table().clone(), next.new_table().clone());
+        Transition::between(old, new).map_err(|error| error.to_string())
+    }
+
+    /// Who can have changed what this node has.
+    pub(crate) const fn history(&self) -> History {
+        self.history
+    }
+
+    /// Who fetches shards by the present view.
+    pub(crate) const fn gainers(&self) -> &BTreeSet<NodeId> {
+        &self.gainers
+    }
+
+    /// The shard of a key.
+    pub(crate) fn shard_of(&self, key: &[u8]) -> u16 {
+        self.shards.shard_of_key(key).0
+    }
+
+    pub(crate) const fn shard_count(&self) -> u16 {
+        self.shards.get()
+    }
+
+    /// The shards that a node owns, before or after.
+    pub(crate) fn shards_of(&self, node: NodeId) -> Vec<u16> {
+        let rows = (0..).zip(&self.rows);
+        rows.filter(|(_, row)| row.everyone.contains(&node)).map(|(shard, _)| shard).collect()
+    }
+
+    /// Whom a read asks.
+    pub(crate) fn owners(&self, shard: u16) -> Owners {
+        Owners::clone(&self.row(shard).readers)
+    }
+
+    /// Where a write satisfies its level, in each.
+    pub(crate) fn sets(&self, shard: u16) -> &[Owners] {
+        &self.row(shard).sets
+    }
+
+    /// The others whom a read asks.
+    pub(crate) fn other_readers(&self, shard: u16) -> Vec<NodeId> {
+        let readers = self.row(shard).readers.iter().map(|owner| owner.node);
+        readers.filter(|node| *node != self.me).collect()
+    }
+
+    /// All other owners, before or after: whom a write reaches.
+    pub(crate) fn other_owners(&self, shard: u16) -> Vec<NodeId> {
+        self.row(shard).others.iter().map(|owner| owner.node).collect()
+    }
+
+    /// The same, with where they stand.
+    pub(crate) fn others(&self, shard: u16) -> Owners {
+        Owners::clone(&self.row(shard).others)
+    }
+
+    /// Whether nobody but this node owns a shard, before or after.
+    pub(crate) fn is_mine_alone(&self, shard: u16) -> bool {
+        let row = self.row(shard);
+        row.sets.len() == 1 && row.others.is_empty()
+    }
+
+    /// Who would takes the place of a shard's owners in the datacenter of a node, best first.
+    pub(crate) fn successors(&self, shard: u16, node: NodeId) -> Vec<NodeId> {
+        let table = self.present.old_table();
+        let Some(datacenter) = self.datacenters.get(&node) else { return Vec::new() };
+        let successors = table.successors(ShardId(shard), datacenter);
+        successors.map(|member| NodeId(member.0)).collect()
+    }
+
+    /// All owners, before or after.
+    pub(crate) fn everyone(&self, shard: u16) -> &[NodeId] {
+        &self.row(shard).everyone
+    }
+
+    /// All owners, before or after, with where they stand.
+    pub(crate) fn all_owners(&self, shard: u16) -> &[Owner] {
+        &self.row(shard).all
+    }
+
+    pub(crate) fn is_reader(&self, shard: u16, node: NodeId) -> bool {
+        self.row(shard).readers.iter().any(|owner| owner.node == node)
+    }
+
+    /// Whether a node owns a shard, before or after.
+    pub(crate) fn is_owner(&self, shard: u16, node: NodeId) -> bool {
+        self.everyone(shard).contains(&node)
+    }
+
+    /// Whether a node is in this node's datacenter.
+    pub(crate) fn is_near(&self, node: NodeId) -> bool {
+        let mine = self.datacenters.get(&self.me);
+        mine.is_some() && self.datacenters.get(&node) == mine
+    }
+
+    /// The owners in this datacenter that a read asks, by who should be primary of the shard.
+    pub(crate) fn candidates(&self, shard: u16) -> &[NodeId] {
+        &self.row(shard).candidates
+    }
+
+    /// The owners once everybody under way has arrived.
+    pub(crate) fn final_owners(&self, shard: u16) -> Vec<NodeId> {
+        nodes(self.present.new_table(), shard)
+    }
+
+    /// Notes by which view every owner was whole last.
+    pub(crate) fn rest_on(&mut self, base: &View) -> Result<(), String> {
+        self.base = Arc::clone(compute(base, &self.replication, self.shards)?.old_table());
+        Ok(())
+    }
+
+    /// The owners of before the present change, and those when everybody was whole last.
+    pub(crate) fn earlier_owners(&self, shard: u16) -> Vec<NodeId> {
+        let mut owners = nodes(self.present.old_table(), shard);
+        owners.extend(nodes(&self.base, shard));
+        owners.sort_unstable();
+        owners.dedup();
+        owners
+    }
+
+    fn row(&self, shard: u16) -> &Row {
+        self.rows.get(usize::from(shard)).unwrap_or(&self.nowhere)
+    }
+
+    fn keep_before(&mut self, last: Transition, view: &View) {
+        if self.before.len() < BEFORE_COUNT_MAX {
+            self.before.push(Earlier::new(last));
+        }
+        self.fill(view);
+    }
+
+    fn fill(&mut self, view: &View) {
+        let plan = self.present.plan();
+        let tallies = plan.tallies().iter().filter(|(_, tally)| tally.gains > 0);
+        self.gainers = tallies.map(|(id, _)| NodeId(id.0)).collect();
+        let datacenters = view.members().map(|one| (NodeId(one.id.0), one.datacenter.clone()));
+        self.datacenters = datacenters.collect();
+        // A view keeps those who left.
+        self.history = if view.members().count() == 1 { History::Own } else { History::Shared };
+        let names: BTreeSet<&str> =
+            view.members().map(|member| member.datacenter.as_str()).collect();
+        let datacenter = |node: NodeId| {
+            let member = view.get(MemberId(node.0))?;
+            names.iter().position(|name| *name == member.datacenter)
+        };
+        let mine = datacenter(self.me);
+        let owner = |node: NodeId| {
+            let datacenter = datacenter(node);
+            Owner {
+                node,
+                datacenter: datacenter.unwrap_or(usize::MAX),
+                is_local: datacenter.is_some() && datacenter == mine,
+                standing: Standing::Present,
+            }
+        };
+        let mut are_of_use = vec![false; self.before.len()];
+        let rows = (0..self.shards.get()).map(|shard| self.fill_row(shard, owner, &mut are_of_use));
+        self.rows = rows.collect();
+        self.rank_candidates();
+        let mut are_of_use = are_of_use.into_iter();
+        self.before.retain(|_| are_of_use.next() == Some(true));
+    }
+
+    /// Orders the owners of each shard by who should be primary. Where all shards have the same
+    /// ones, the same node comes first, so that whatever keys a command names have one primary.
+    fn rank_candidates(&mut self) {
+        for row in &mut self.rows {
+            let near = row.readers.iter().filter(|owner| owner.is_local);
+            row.candidates = near.map(|owner| owner.node).collect();
+        }
+        let sorted = |row: &Row| -> BTreeSet<NodeId> { row.candidates.iter().copied().collect() };
+        let first = self.rows.first().map(sorted).unwrap_or_default();
+        if !self.spreads_primaries && self.rows.iter().all(|row| sorted(row) == first) {
+            self.rows.iter_mut().for_each(|row| row.candidates.sort_unstable());
+        }
+    }
+
+    /// Computes the owners of a shard, and notes which earlier views still matter.
+    fn fill_row(
+        &self,
+        shard: u16,
+        owner: impl Fn(NodeId) -> Owner + Copy,
+        are_of_use: &mut [bool],
+    ) -> Row {
+        let tables = |one: &Transition| {
+            [one.old_table(), one.new_table()].map(|table| {
+                let mut owners: Vec<Owner> = nodes(table, shard).into_iter().map(owner).collect();
+                owners.sort_by_key(|owner| owner.node);
+                owners
+            })
+        };
+        let [now, after] = tables(&self.present);
+        let mut everyone: Vec<NodeId> = nodes_in(&now).chain(nodes_in(&after)).collect();
+        let mut sets = vec![Owners::from(&now[..])];
+        add(&mut sets, after);
+        // Of two views with the same owners the later one counts: fewer have moved on from it.
+        for (earlier, is_of_use) in self.before.iter().zip(are_of_use).rev() {
+            for mut owners in tables(&earlier.transition) {
+                if !earlier.is_settled {
+                    everyone.extend(nodes_in(&owners));
+                    add(&mut sets, owners);
+                    *is_of_use = true;
+                    continue;
+                }
+                for owner in &mut owners {
+                    owner.standing = earlier.standing(owner.node);
+                }
+                *is_of_use |= !is_over(&owners, &now, &self.passed_over) && add(&mut sets, owners);
+            }
+        }
+        everyone.sort_unstable();
+        everyone.dedup();
+        let readers = nodes(self.present.old_table(), shard).into_iter().map(owner).collect();
+        let all: Owners = everyone.iter().copied().map(owner).collect();
+        let others = all.iter().filter(|owner| owner.node != self.me).copied().collect();
+        Row { readers, sets, everyone, all, others, candidates: Vec::new() }
+    }
+}
+
+/// Adds a set of owners unless it is known; says whether it was not.
+fn add(sets: &mut Vec<Owners>, owners: Vec<Owner>) -> bool {
+    let is_new = !sets.iter().any(|known| nodes_in(known).eq(nodes_in(&owners)));
+    if is_new {
+        sets.push(owners.into());
+    }
+    is_new
+}
+
+fn nodes_in(owners: &[Owner]) -> impl Iterator<Item = NodeId> {
+    owners.iter().map(|owner| owner.node)
+}
+
+/// The owners of a shard by a table.
+fn nodes(table: &Placement, shard: u16) -> Vec<NodeId> {
+    table.owners(ShardId(shard)).map(|member| NodeId(member.0)).collect()
+}
+
+fn compute(
+    view: &View,
+    replication: &Replication,
+    shards: ShardCount,
+) -> Result<Transition, String> {
+    let version = view.placement_version();
+    Transition::compute(view, replication, shards, version).map_err(|error| error.to_string())
+}

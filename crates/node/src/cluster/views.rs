@@ -1,0 +1,287 @@
+//! Views: how they spread, when they are acted on, and when a change of members is complete.
+//!
+//! A node tells its peers by which view it acts, before anything else it says by that view; links
+//! keep the order. So a coordinator knows by which view an answer was given, and counts answers
+//! only while both sides act by one view. Rosters travel when their hashes differ.
+//!
+//! Rules: a view is settled when everybody who can be reached acts by it, or after a while; until
+//! then the owners by earlier views own as well, and the levels of writes ask for them as long as
+//! too few of them have moved on (`topology/earlier.rs`). Who joins becomes active, and who leaves
+//! is removed, when every new owner holds its shards whole. Whoever seems down stays a member.
+
+use causality::{Actor, Incarnation, NodeId};
+use placement::{Change, Member, MemberId, MemberState, View, ViewHash};
+use wire::{Message, News, Roster, RosterHash};
+
+use super::bootstrap::{begin_bootstrap, is_long_absent, shards_changed};
+use super::gossiping::{SETTLE_ROUNDS, gossip_event, has_view, is_view_settled, published};
+use super::incarnations::detect_newer_incarnation;
+use super::roster;
+use super::topology::Topology;
+use super::topology::earlier::Heard;
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::mutation::Mutation;
+use crate::notice::Notice;
+
+/// The most members: ids are never used again, and each is remembered.
+const MEMBERS_MAX: usize = 16_384;
+
+/// With so many peers at most, a node tells all of them at once of new addresses. Were that so with
+/// many, a start of N nodes would take N * N lists of N addresses, again and again.
+const FEW_PEERS: usize = 15;
+
+/// To how many peers a node tells addresses between two rounds, where there are many.
+const TOLD_MAX: u32 = 8;
+
+/// Tells a peer by which view this node acts. Nothing is said by a view before this.
+pub(crate) fn tell_view(cx: &mut Context, peer: NodeId) {
+    let (view, roster) = (cx.membership.view_hash, cx.membership.roster_hash);
+    cx.send(peer, Message::Gossip(News::Views { view, roster }.encode()));
+}
+
+/// Tells every peer by which view this node acts, and that it knows something new.
+fn tell_views(cx: &mut Context) {
+    cx.linked_peers().into_iter().for_each(|peer| tell_view(cx, peer));
+}
+
+pub(crate) fn take_views(cx: &mut Context, from: NodeId, view: ViewHash, roster: RosterHash) {
+    if let Some(peer) = cx.peers.get_mut(&from) {
+        peer.view = Some(view);
+    }
+    if roster != cx.membership.roster_hash {
+        tell_roster(cx, from, view);
+    }
+    if view == cx.membership.view_hash {
+        cx.emit(Effect::ViewConfirmed);
+    }
+}
+
+/// Takes what a peer knows; one that knows less is told.
+pub(crate) fn take_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
+    let me = MemberId(cx.config.me.0);
+    if !cx.has_member(from) && theirs.view.get(me).is_none() {
+        // Two clusters that have nothing to do with each other.
+        return;
+    }
+    let was_lost = is_missed_in(cx, theirs);
+    let mut merged = cx.membership.roster.clone();
+    let change = roster::merge(&mut merged, theirs);
+    // Most news is of addresses: who owns what is computed only when it may have changed.
+    let is_usable = merged.view == cx.membership.roster.view
+        || (merged.view.members().len() <= MEMBERS_MAX
+            && cx.topology.change_to(&merged.view).is_ok());
+    if change == Change::Changed && is_usable {
+        if was_lost {
+            come_back(cx, &merged);
+        }
+        take_over(cx, merged);
+        if was_lost {
+            let owned = cx.topology.shards_of(cx.config.me);
+            begin_bootstrap(cx, owned);
+        }
+    } else if change == Change::Nothing && roster::hash(theirs) != cx.membership.roster_hash {
+        tell_roster(cx, from, theirs.view.hash());
+    }
+}
+
+/// Whether others know this node from an incarnation that it does not remember, as a member of
+/// a cluster that it does not know: its disk was lost, and it has begun beside them.
+fn is_missed_in(cx: &Context, theirs: &Roster) -> bool {
+    let incarnation =
+        roster::contact(theirs, cx.config.me).map_or(0, |contact| contact.incarnation);
+    let lived = Actor::new(cx.config.me, Incarnation(incarnation));
+    let is_remembered = || cx.replicas.values().any(|one| one.whole_clock().get(lived).is_some());
+    let is_unknown = |member: &Member| {
+        member.state == MemberState::Active && !cx.has_member(NodeId(member.id.0))
+    };
+    incarnation > 0
+        && incarnation < cx.config.incarnation.0
+        && theirs.view.members().any(is_unknown)
+        && !is_remembered()
+}
+
+/// Takes its place in the cluster again, as if it had started with what the others know.
+fn come_back(cx: &mut Context, roster: &Roster) {
+    let (shards, replication) = (cx.config.shard_count, cx.config.replication);
+    let topology = Topology::new(cx.config.me, &roster.view, shards, replication);
+    cx.topology = topology.expect("the view was found to be usable");
+    cx.membership.base = roster.view.clone();
+    cx.out.notices.push(Notice::Missed { count: roster.view.members().len() - 1 });
+}
+
+fn has_few_peers(cx: &Context) -> bool {
+    cx.peers.len() <= FEW_PEERS
+}
+
+/// Tells a peer what is known of the members. Who acts by another view is always told.
+fn tell_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
+    if view == cx.membership.view_hash && !has_few_peers(cx) {
+        if cx.membership.told_count == TOLD_MAX {
+            return;
+        }
+        cx.membership.told_count += 1;
+    }
+    let news = News::Roster(cx.membership.roster.clone());
+    cx.send(peer, Message::Gossip(news.encode()));
+}
+
+/// Acts by another roster from now on. Peers are told at once; where there are many, new
+/// addresses wait for the next round.
+pub(super) fn take_over(cx: &mut Context, mut roster: Roster) {
+    let me = cx.config.me;
+    let known = roster::contact(&roster, me).map_or(0, |contact| contact.incarnation);
+    detect_newer_incarnation(cx, Incarnation(known));
+    roster::put_configured(&mut roster, cx.time(), &cx.config);
+    let is_same_view = roster.view.hash() == cx.membership.view_hash;
+    let missed = if is_same_view { Vec::new() } else { shards_missed(cx, &roster.view) };
+    let was_out = cx.own_state().is_out();
+    cx.membership.view_hash = roster.view.hash();
+    cx.membership.roster_hash = roster::hash(&roster);
+    cx.membership.roster = roster;
+    cx.membership.version += 1;
+    if !is_same_view {
+        if cx.own_state().is_out() && !was_out {
+            cx.out.notices.push(Notice::Removed);
+        }
+        cx.membership.since = cx.now;
+        follow_view(cx);
+        let owned = cx.topology.shards_of(me);
+        begin_bootstrap(cx, missed.into_iter().filter(|shard| owned.contains(shard)));
+        return;
+    }
+    // Where members are reached is kept soon: after its next start, this node looks there.
+    cx.store.ask_for_checkpoint();
+    if has_few_peers(cx) {
+        tell_views(cx);
+    }
+}
+
+/// The shards that this node may have given up and got back without hearing of it: a member
+/// that it did not know, or that was joining, is on its way out. What was written in between
+/// is not here.
+fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
+    let me = cx.config.me;
+    let known = |member: &Member| Some(cx.membership.roster.view.get(member.id)?.state);
+    let gone = next.members().filter(|member| !member.state.owns_in_future());
+    let mut owned = cx.topology.shards_of(me);
+    match gone.map(known).min() {
+        _ if cx.is_mutated(Mutation::ReturnIgnored) => owned.clear(),
+        Some(None) => {}
+        Some(Some(MemberState::Joining)) => {
+            owned.retain(|shard| !cx.topology.final_owners(*shard).contains(&me));
+        }
+        _ => owned.clear(),
+    }
+    owned
+}
+
+fn follow_view(cx: &mut Context) {
+    let view = cx.membership.roster.view.clone();
+    cx.topology.move_on(&view).expect("a view is only taken over when it can be computed");
+    let me = cx.config.me.0;
+    for member in view.members().filter(|member| member.id.0 != me) {
+        cx.peers.entry(NodeId(member.id.0)).or_default();
+        let id = gossip::NodeId(member.id.0);
+        let event = match member.state {
+            state if state.is_out() => gossip::Event::PeerRemoved(id),
+            _ => gossip::Event::PeerAdded(id),
+        };
+        gossip_event(cx, event);
+    }
+    let gone = view.members().filter(|member| member.state.is_out());
+    gone.for_each(|member| cx.emit(Effect::MemberRemoved(NodeId(member.id.0))));
+    if cx.is_mutated(Mutation::ActedUnsettled) {
+        let _ = cx.topology.forget_earlier(&view);
+    }
+    shards_changed(cx);
+    // The view is kept before anybody hears of it.
+    cx.out.is_checkpoint_due = true;
+    tell_views(cx);
+    cx.emit(Effect::ViewChanged);
+}
+
+/// Goes on with the present change of members, if that is possible.
+pub(crate) fn advance_view(cx: &mut Context) {
+    cx.membership.told_count = 0;
+    remove_by_detector(cx);
+    if !is_view_settled(cx, cx.now) {
+        return;
+    }
+    let view = cx.membership.roster.view.clone();
+    if settle_owners(cx, &view) == Change::Changed {
+        shards_changed(cx);
+    }
+    if !gainers_are_whole(cx) || is_unheard_of(cx) || !view.has_future_owners() {
+        return;
+    }
+    if !view.is_at_rest() {
+        let roster = Roster { view: view.settled(), ..cx.membership.roster.clone() };
+        take_over(cx, roster);
+    } else if view != cx.membership.base && cx.topology.is_settled() {
+        cx.topology.rest_on(&view).expect("it is the view by which this node acts");
+        cx.membership.base = view;
+    }
+}
+
+/// Only those own who do by the present view, which everybody who can be reached has. Who has
+/// not heard of it may still be read by an earlier one, and counts for the levels of writes.
+fn settle_owners(cx: &mut Context, view: &View) -> Change {
+    if cx.topology.is_settled() {
+        return Change::Nothing;
+    }
+    let mine = cx.membership.view_hash;
+    let knows_all = |node: &NodeId| {
+        published(cx, *node).is_some_and(|published| published.rests && published.view == mine)
+    };
+    if cx.peers.keys().any(knows_all) || cx.is_mutated(Mutation::UnheardForgotten) {
+        return cx.topology.forget_earlier(view);
+    }
+    let is_late = cx.now.minus(cx.membership.since.0).0 >= cx.rounds_ms(SETTLE_ROUNDS);
+    let mut heard = Heard::default();
+    for member in view.members() {
+        let node = NodeId(member.id.0);
+        if has_view(cx, node) || member.state == MemberState::GivenUp {
+            heard.moved_on.insert(node);
+        } else if is_late || is_long_absent(cx, node) {
+            heard.passed_over.insert(node);
+        }
+    }
+    cx.topology.settle(view, heard)
+}
+
+/// Whether this node joins and nobody is known to have heard of it: who let it in may have died
+/// before it could tell.
+fn is_unheard_of(cx: &Context) -> bool {
+    cx.own_state() == MemberState::Joining && !cx.peers.keys().any(|peer| has_view(cx, *peer))
+}
+
+/// Whether everybody who fetches shards has them.
+fn gainers_are_whole(cx: &Context) -> bool {
+    let mine = cx.membership.view_hash;
+    let is_whole = |node: &NodeId| match *node == cx.config.me {
+        true => cx.transfers.is_whole(),
+        false => published(cx, *node).is_some_and(|one| one.is_whole && one.view == mine),
+    };
+    let is_rest_whole = cx.is_mutated(Mutation::ServedBeforeReady);
+    is_rest_whole || cx.topology.gainers().iter().chain([&cx.config.me]).all(is_whole)
+}
+
+/// A known-wrong rule: see [`Mutation::DetectorRemoves`].
+fn remove_by_detector(cx: &mut Context) {
+    if !cx.is_mutated(Mutation::DetectorRemoves) {
+        return;
+    }
+    let is_gone = |node: &NodeId| {
+        let seems = cx.membership.gossip.liveness(gossip::NodeId(node.0));
+        seems == gossip::Liveness::Down
+    };
+    let gone: Vec<NodeId> = cx.peers.keys().copied().filter(is_gone).collect();
+    let mut roster = cx.membership.roster.clone();
+    for node in gone {
+        let _ = roster.view.advance(MemberId(node.0), MemberState::Removed);
+    }
+    if roster.view.hash() != cx.membership.view_hash {
+        take_over(cx, roster);
+    }
+}

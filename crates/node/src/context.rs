@@ -1,0 +1,184 @@
+//! What every component may use: the time, the outbox, the store, the members and the replicas.
+
+mod freshness;
+mod members;
+pub(crate) mod shard_state;
+
+use std::collections::BTreeMap;
+
+use api::{CallError, Outcome};
+use causality::{Instant, Millis, NodeId};
+use replica::Replica;
+use storage::{ByShard, Store};
+use wire::Message;
+
+use crate::cluster::membership::Membership;
+use crate::cluster::peer::Peer;
+use crate::cluster::topology::Topology;
+use crate::cluster::transfers::Transfers;
+use crate::config::{Config, QuorumMode};
+use crate::effect::Effect;
+use crate::event::{Outbox, RequestId};
+use crate::fallbacks::Fallbacks;
+use crate::ledger::Ledger;
+use crate::ledger::histogram::Micros;
+use crate::mutation::Mutation;
+use crate::shard_set::ShardSet;
+use crate::time::cluster_clock::ClusterClock;
+
+/// The state that the components share.
+#[derive(Debug)]
+pub(crate) struct Context<S: ?Sized = dyn Store> {
+    /// When the event that is handled now was handed in.
+    pub(crate) now: Instant,
+    /// The driver's outbox, while an event is handled.
+    pub(crate) out: Outbox,
+    /// Emitted and not yet delivered.
+    pub(crate) effects: Vec<Effect>,
+    pub(crate) clock: ClusterClock,
+    /// The driver's monotonic clock in microseconds, if it has said it.
+    pub(crate) steady: Option<Micros>,
+    /// How long the event has waited in the driver's queue.
+    pub(crate) waited_ms: u64,
+    /// When the next exchange round begins.
+    pub(crate) next_round: Instant,
+    pub(crate) next_request: u64,
+    pub(crate) membership: Membership,
+    pub(crate) topology: Topology,
+    pub(crate) peers: BTreeMap<NodeId, Peer>,
+    pub(crate) replicas: ByShard<Replica>,
+    pub(crate) fallbacks: Fallbacks,
+    pub(crate) transfers: Transfers,
+    /// Shards whose log may hold operations that not every owner has reported.
+    pub(crate) unstable: ShardSet,
+    pub(crate) ledger: Ledger,
+    pub(crate) counts: Counts,
+    /// Set by the test suite only.
+    pub(crate) mutation: Option<Mutation>,
+    pub(crate) config: Config,
+    pub(crate) store: S,
+}
+
+/// Statistics to which several components add.
+#[derive(Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) delivered: Delivered,
+    pub(crate) leftovers: LeftoverCounts,
+    /// Requests of peers that were dropped, because they had timed out in the queue.
+    pub(crate) late_count: u64,
+    /// Incarnations begun since the start, each because peers knew more of the one before.
+    pub(crate) incarnations_begun: u64,
+}
+
+/// Operations applied here that were minted elsewhere, by how they came.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Delivered {
+    /// Sent by the coordinator of the write.
+    pub by_write: u64,
+    /// Kept for this node while it could not be reached.
+    pub by_hint: u64,
+    /// Taken by comparing clocks.
+    pub by_exchange: u64,
+    /// Shards whose whole state was taken over.
+    pub shards_taken_over: u64,
+}
+
+/// What housekeeping has removed since the node started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LeftoverCounts {
+    /// Keys that were looked at.
+    pub passed: u64,
+    /// Operations minted to remove what deleted and ended keys have left.
+    pub removed: u64,
+}
+
+impl Context {
+    /// Asks other components for something; it is done when the emitting one has returned.
+    pub(crate) fn emit(&mut self, effect: Effect) {
+        self.effects.push(effect);
+    }
+
+    /// Sends a message, unless there is no link.
+    pub(crate) fn send(&mut self, to: NodeId, message: Message) {
+        if self.is_reachable(to) {
+            self.out.sends.push((to, message));
+        }
+    }
+
+    pub(crate) fn reply(&mut self, client: RequestId, outcome: Outcome) {
+        self.out.replies.push((client, outcome));
+    }
+
+    pub(crate) fn fail(&mut self, client: RequestId, error: CallError) {
+        self.reply(client, Outcome::Failed(error));
+    }
+
+    /// Whether the node has just started, and does not serve yet.
+    pub(crate) const fn is_starting(&self) -> bool {
+        self.transfers.is_unconfirmed()
+    }
+
+    pub(crate) const fn new_request(&mut self) -> wire::RequestId {
+        self.next_request += 1;
+        wire::RequestId(self.next_request)
+    }
+
+    /// How much longer a peer waits for what it asked; nothing when it does not.
+    pub(crate) fn patience_left(&mut self, patience_ms: u64) -> Option<u64> {
+        if self.is_mutated(Mutation::DeadlineIgnored) {
+            return Some(patience_ms);
+        }
+        let left = patience_ms.checked_sub(self.waited_ms).filter(|left| *left > 0);
+        self.counts.late_count += u64::from(left.is_none());
+        left
+    }
+
+    /// Whether a known-wrong rule is switched on; constantly false outside the test suite.
+    #[inline]
+    pub(crate) fn is_mutated(&self, mutation: Mutation) -> bool {
+        cfg!(feature = "mutation") && self.mutation == Some(mutation)
+    }
+
+    pub(crate) fn deadline(&self) -> Instant {
+        self.now.plus(self.config.request_timeout_ms)
+    }
+
+    /// Returns cluster time.
+    pub(crate) fn time(&self) -> Millis {
+        self.time_at(self.now)
+    }
+
+    pub(crate) fn time_at(&self, now: Instant) -> Millis {
+        let is_mutated = self.is_mutated(Mutation::WallClockFollowed);
+        if is_mutated { self.clock.wall(now) } else { self.clock.time(now) }
+    }
+
+    /// Whether data may be removed because its time is over.
+    pub(crate) fn may_remove_by_time(&self) -> bool {
+        self.clock.is_certain()
+            || self.is_mutated(Mutation::TimeTrusted)
+            || self.is_mutated(Mutation::WallClockFollowed)
+    }
+
+    pub(crate) fn steady_time(&self) -> Micros {
+        self.steady_time_at(self.now)
+    }
+
+    pub(crate) fn steady_time_at(&self, now: Instant) -> Micros {
+        self.steady.unwrap_or_else(|| Micros::from_millis(now))
+    }
+
+    /// Whether calls have an order here.
+    pub(crate) const fn has_primaries(&self) -> bool {
+        self.config.coordination.has_primaries
+    }
+
+    pub(crate) fn is_sloppy(&self) -> bool {
+        self.config.coordination.quorum == QuorumMode::Sloppy
+    }
+
+    /// How long so many rounds of gossip take.
+    pub(crate) const fn rounds_ms(&self, rounds: u64) -> u64 {
+        self.config.gossip.interval_ms.saturating_mul(rounds)
+    }
+}

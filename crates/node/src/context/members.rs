@@ -1,0 +1,110 @@
+//! Questions about members that every component asks.
+
+use causality::{Actor, Incarnation, NodeId};
+use placement::{MemberId, MemberState, ViewHash};
+
+use super::Context;
+use crate::cluster::levels::Owners;
+use crate::cluster::liveness::Liveness;
+use crate::cluster::membership::LOAD_KEY;
+use crate::cluster::roster;
+use crate::fallbacks::journal::is_fallback;
+use crate::fallbacks::late::is_late;
+use crate::mutation::Mutation;
+
+impl Context {
+    pub(crate) fn linked_peers(&self) -> Vec<NodeId> {
+        self.peers.iter().filter(|(_, peer)| peer.is_linked).map(|(id, _)| *id).collect()
+    }
+
+    pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
+        node == self.config.me || self.peers.get(&node).is_some_and(|peer| peer.is_linked)
+    }
+
+    /// Says how a node seems to be: for routing, never for deciding who is a member.
+    pub(crate) fn liveness(&self, node: NodeId) -> Liveness {
+        let seems = match self.own_state().is_out() {
+            // Members do not gossip with a node that was removed. It still gives them what it has.
+            true => gossip::Liveness::Unknown,
+            false => self.membership.gossip.liveness(gossip::NodeId(node.0)),
+        };
+        Liveness::of(self.is_reachable(node), seems)
+    }
+
+    /// Says how busy a node said it is, if it did: how many bits the number of its waiting calls
+    /// takes, so that it is told anew only when it has doubled or halved.
+    pub(crate) fn load(&self, node: NodeId) -> Option<u8> {
+        let value = self.membership.gossip.get(gossip::NodeId(node.0), LOAD_KEY)?;
+        value.first().copied()
+    }
+
+    /// Says whether a node can be reached, perhaps through others only.
+    pub(crate) fn seems_alive(&self, node: NodeId) -> bool {
+        let seems = self.membership.gossip.liveness(gossip::NodeId(node.0));
+        self.is_reachable(node)
+            || matches!(seems, gossip::Liveness::Alive | gossip::Liveness::Suspect)
+    }
+
+    pub(crate) fn is_member(&self, node: NodeId) -> bool {
+        let member = self.membership.roster.view.get(MemberId(node.0));
+        member.is_some_and(|member| !member.state.is_out())
+    }
+
+    /// Says whether a node is a member, or was one.
+    pub(crate) fn has_member(&self, node: NodeId) -> bool {
+        self.membership.roster.view.get(MemberId(node.0)).is_some()
+    }
+
+    /// Returns the hash of the view by which this node acts.
+    pub(crate) const fn view_hash(&self) -> ViewHash {
+        self.membership.view_hash
+    }
+
+    /// How far this node itself is on its way in or out.
+    pub(crate) fn own_state(&self) -> MemberState {
+        let own = self.membership.roster.view.get(MemberId(self.config.me.0));
+        own.map_or(MemberState::Removed, |own| own.state)
+    }
+
+    /// Whether the answers of a node count: it acts by this node's view, as it said on this link.
+    pub(crate) fn acts_with_me(&self, node: NodeId) -> bool {
+        let view = Some(self.view_hash());
+        node == self.config.me || self.peers.get(&node).is_some_and(|peer| peer.view == view)
+    }
+
+    /// Where a write must satisfy its level, in each.
+    pub(crate) fn write_sets(&self, shard: u16) -> &[Owners] {
+        let sets = self.topology.sets(shard);
+        if self.is_mutated(Mutation::LevelInOldOwnersOnly) {
+            return sets.get(..1).unwrap_or_default();
+        }
+        sets
+    }
+
+    /// The incarnation that a node has said it is in; the first of all while it has said nothing.
+    pub(crate) fn incarnation_of(&self, node: NodeId) -> Incarnation {
+        if node == self.config.me {
+            return self.config.incarnation;
+        }
+        let contact = roster::contact(&self.membership.roster, node);
+        Incarnation(contact.map_or(0, |contact| contact.incarnation))
+    }
+
+    fn is_removed(&self, node: NodeId) -> bool {
+        let member = self.membership.roster.view.get(MemberId(node.0));
+        member.is_some_and(|member| member.state.is_out())
+    }
+
+    /// Whether an actor mints no more, provably.
+    pub(crate) fn is_over(&self, actor: Actor) -> bool {
+        let (node, incarnation) = (actor.node(), actor.incarnation());
+        if actor == Actor::new(self.config.me, self.config.incarnation) {
+            return false;
+        }
+        if self.is_mutated(Mutation::RetiredTooEarly) {
+            return true;
+        }
+        let is_past = !is_fallback(incarnation) && incarnation < self.incarnation_of(node);
+        is_past || is_late(incarnation) || self.is_removed(node)
+    }
+}

@@ -1,0 +1,99 @@
+//! What this node's replica of a shard may do at the moment: it is decided here and nowhere else.
+
+use replica::{Condition, Replica};
+
+use super::Context;
+use crate::mutation::Mutation;
+
+/// What a replica may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ShardState {
+    /// There is none here.
+    Absent,
+    /// Its rows are not to be trusted: it gives away what its log has, and is fetched anew.
+    Quarantined,
+    /// It takes a snapshot: nothing else changes it, and nobody reads it.
+    Syncing,
+    /// It is fetched from other owners, which answer meanwhile. It takes writes.
+    Bootstrapping,
+    /// Other nodes own the shard now: it hands over what they lack.
+    HandingOff,
+    /// It is whole, but the node has just started, and members may know more than it does.
+    Unconfirmed,
+    /// It is read and written.
+    Serving,
+}
+
+/// Whether what is here of a shard can be built on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Soundness {
+    /// It is whole, as far as anyone knows.
+    Sound,
+    /// It is being fetched.
+    Bootstrap,
+    /// Some versions were lost, and are not known to be all back.
+    Mending,
+    /// Its rows are not to be trusted: it is not used.
+    Damaged,
+}
+
+impl Context {
+    /// Returns what the replica of a shard may do.
+    fn shard_state(&self, shard: u16) -> ShardState {
+        let Some(condition) = self.replicas.get(shard).map(Replica::condition) else {
+            return ShardState::Absent;
+        };
+        if condition == Condition::Quarantined && !self.is_mutated(Mutation::DamagedServed) {
+            ShardState::Quarantined
+        } else if condition == Condition::Fetching {
+            ShardState::Syncing
+        } else if self.transfers.lacks(shard) {
+            ShardState::Bootstrapping
+        } else if !self.topology.is_reader(shard, self.config.me) {
+            ShardState::HandingOff
+        } else if self.transfers.is_unconfirmed() {
+            ShardState::Unconfirmed
+        } else {
+            ShardState::Serving
+        }
+    }
+
+    /// Whether reads of a shard are answered here, not handed on.
+    pub(crate) fn serves(&self, shard: u16) -> bool {
+        self.shard_state(shard) == ShardState::Serving
+    }
+
+    /// Whether reads of a shard are answered here as soon as the node has started.
+    pub(crate) fn will_serve(&self, shard: u16) -> bool {
+        matches!(self.shard_state(shard), ShardState::Serving | ShardState::Unconfirmed)
+    }
+
+    /// Whether the rows of a shard are not to be trusted.
+    pub(crate) fn is_damaged(&self, shard: u16) -> bool {
+        self.shard_state(shard) == ShardState::Quarantined
+    }
+
+    /// Says whether what is here of a shard can be built on, the worst of it first; nothing when it
+    /// is not held here.
+    pub(crate) fn soundness(&self, shard: u16) -> Option<Soundness> {
+        let replica = self.replicas.get(shard)?;
+        Some(if self.is_damaged(shard) {
+            Soundness::Damaged
+        } else if replica.has_losses() {
+            Soundness::Mending
+        } else if self.transfers.is_bootstrapping(shard) {
+            Soundness::Bootstrap
+        } else {
+            Soundness::Sound
+        })
+    }
+
+    /// Whether this node does for a shard what one owner should. Two that do it harm nobody.
+    pub(crate) fn leads(&self, shard: u16) -> bool {
+        let owners = self.topology.owners(shard);
+        let able = owners.iter().map(|owner| owner.node).filter(|node| self.is_reachable(*node));
+        // Another one for each shard, so that the work is shared.
+        able.min_by_key(|node| (node.0 ^ u32::from(shard)).wrapping_mul(0x9E37_79B1))
+            == Some(self.config.me)
+    }
+}

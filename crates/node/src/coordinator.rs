@@ -1,0 +1,119 @@
+//! The coordinator: a client's call, from its arrival to its reply.
+//!
+//! [`routing`] decides where a call runs, and [`forwarding`] sends it there. At an owner, [`reads`]
+//! first fetches what its level needs from other owners, [`writes`] runs it on the local replica,
+//! and [`acknowledgements`] answers once enough owners have what it wrote.
+
+mod acknowledgements;
+mod call;
+pub(crate) mod calls;
+mod envelope;
+mod fallback_nodes;
+pub(crate) mod fast_path;
+mod forwarding;
+pub(crate) mod forwards;
+mod latencies;
+pub(crate) mod open_transactions;
+mod owner_choice;
+mod read_plan;
+mod reads;
+mod rerouting;
+mod routing;
+pub(crate) mod sampling;
+pub(crate) mod sessions;
+mod sloppy;
+pub(crate) mod transactions;
+mod writes;
+
+use api::{Call, CallError, CallOrder};
+use causality::Instant;
+
+use crate::cluster::levels::Counting;
+use crate::context::Context;
+use crate::mutation::Mutation;
+use crate::primaries::Primaries;
+use call::Asked;
+use calls::Calls;
+use forwards::Forwards;
+use open_transactions::{Span, WholeCommands};
+use sampling::Sampler;
+use sessions::Sessions;
+
+/// The calls under way at this node.
+#[derive(Debug, Default)]
+pub(crate) struct Coordinator {
+    pub(crate) calls: Calls,
+    pub(crate) forwards: Forwards,
+    pub(crate) primaries: Primaries,
+    pub(crate) sessions: Sessions,
+    parked: Vec<Parked>,
+    whole_commands: WholeCommands,
+    sampler: Sampler,
+}
+
+/// A call that waits for a primary.
+#[derive(Debug)]
+pub(crate) struct Parked {
+    shard: u16,
+    asked: Asked,
+    since: Instant,
+}
+
+impl Coordinator {
+    pub(crate) fn new(cx: &Context) -> Self {
+        let shard_count = if cx.has_primaries() { cx.config.shard_count } else { 0 };
+        Self { primaries: Primaries::new(cx.now, shard_count), ..Self::default() }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        let deadlines = [
+            self.calls.next_deadline(),
+            self.forwards.next_forward_deadline(),
+            self.primaries.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    pub(crate) fn age_latencies(&mut self, now: Instant) {
+        self.forwards.latencies.turn(now);
+        self.calls.latencies.turn(now);
+    }
+
+    /// Takes the replies from the `first` on that belong to transactions or to peers out of the outbox.
+    pub(crate) fn route_replies(&mut self, cx: &mut Context, first: usize) {
+        self.whole_commands.answer_whole(cx, first);
+        self.forwards.return_forwarded(cx, first);
+    }
+
+    /// Lets a call wait for a primary.
+    fn park(&mut self, cx: &mut Context, shard: u16, asked: Asked) {
+        if self.is_full(cx) {
+            cx.fail(asked.client, CallError::Busy);
+            return;
+        }
+        self.primaries.note_waiting(cx.now);
+        self.parked.push(Parked { shard, asked, since: cx.now });
+    }
+
+    /// Whether as many calls wait here as may, or as many bytes of them.
+    fn is_full(&self, cx: &Context) -> bool {
+        let (count, bytes) = self.forwards.load();
+        let limits = &cx.config.coordination;
+        self.calls.waiting.len() + count + self.parked.len() >= limits.calls_max
+            || self.calls.bytes + bytes >= limits.call_bytes_max
+    }
+
+    /// Whether a command is under way that nobody else's calls may come into.
+    fn is_held_up(&self) -> bool {
+        self.whole_commands.span != Span::Short
+    }
+}
+
+/// Whose acknowledgements count for a write that no primary carries out.
+fn counting_near(cx: &Context, call: &Call) -> Counting {
+    match call.order {
+        _ if cx.is_mutated(Mutation::PrimaryPassedOver) => Counting::All,
+        CallOrder::Primary if cx.has_primaries() => Counting::Unled,
+        _ => Counting::All,
+    }
+}

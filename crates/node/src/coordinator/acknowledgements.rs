@@ -1,0 +1,118 @@
+//! Counts the owners that have answered a call, and goes on with it when its level is met.
+
+use api::Outcome;
+use causality::NodeId;
+use wire::Batch;
+
+use super::Coordinator;
+use super::call::{Phase, Waiting};
+use crate::context::Context;
+use crate::event::Answering;
+use crate::ledger::tracking::note_level_met;
+use crate::mutation::Mutation;
+
+impl Coordinator {
+    pub(super) fn wait(
+        &mut self,
+        cx: &mut Context,
+        request: wire::RequestId,
+        waiting: Box<Waiting>,
+    ) {
+        if is_ready(cx, &waiting) {
+            note_level_met(cx, waiting.shard, request);
+            self.finish(cx, waiting);
+        } else {
+            self.calls.insert(request, waiting);
+        }
+    }
+
+    /// Notes that an owner has done its part of a call.
+    pub(crate) fn owner_answered(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        request: wire::RequestId,
+    ) {
+        let is_mutated = cx.is_mutated(Mutation::RepeatedAnswerCounts);
+        let Some(waiting) = self.calls.waiting.get_mut(request) else { return };
+        if is_mutated {
+            waiting.answered_again(from, &cx.topology.owners(waiting.shard));
+        }
+        waiting.answered(from);
+        self.finish_if_ready(cx, request);
+    }
+
+    pub(super) fn finish_if_ready(&mut self, cx: &mut Context, request: wire::RequestId) {
+        if self.calls.waiting.get(request).is_some_and(|waiting| is_ready(cx, waiting))
+            && let Some(waiting) = self.calls.remove(request)
+            && let Some(waiting) = self.ask_exactly(cx, waiting)
+        {
+            note_level_met(cx, waiting.shard, request);
+            let steady = cx.steady_time();
+            self.calls.note_slow(&waiting, steady);
+            self.finish(cx, waiting);
+        }
+    }
+
+    /// Goes on with the calls whose sessions have seen what has just arrived.
+    pub(crate) fn operations_arrived(&mut self, cx: &mut Context, shard: u16) {
+        self.primaries.note_covered_primary(cx, shard);
+        let all = (shard, wire::RequestId(0))..=(shard, wire::RequestId(u64::MAX));
+        let behind: Vec<wire::RequestId> =
+            self.calls.behind.range(all).map(|(_, request)| *request).collect();
+        for request in behind {
+            self.finish_if_ready(cx, request);
+        }
+    }
+
+    fn finish(&mut self, cx: &mut Context, waiting: Box<Waiting>) {
+        match waiting.phase {
+            Phase::Replicating(outcome) => {
+                let Answering { client, is_sloppy, .. } = waiting.answering;
+                cx.out.sloppy.extend(is_sloppy.then_some(client));
+                cx.reply(client, outcome);
+            }
+            Phase::CatchingUp { call, .. } => {
+                self.carry_out(cx, waiting.answering, waiting.shard, &call);
+            }
+        }
+    }
+
+    /// Fails the calls whose owners did not answer in time.
+    pub(crate) fn give_up_late(&mut self, cx: &mut Context) {
+        while let Some((deadline, request)) = self.calls.deadlines.first()
+            && deadline <= cx.now
+        {
+            let late = self.calls.remove(request).expect("its deadline is noted");
+            let error = late.refusal(|node| late.requirement.is_answered_by(node));
+            let outcome = match late.phase {
+                Phase::Replicating(done) if cx.is_mutated(Mutation::LateIsDone) => done,
+                _ => Outcome::Failed(error),
+            };
+            cx.reply(late.answering.client, outcome);
+        }
+    }
+
+    /// Counts an owner for the level of a write, if the order of the shard's primary allows it.
+    pub(crate) fn count_acknowledgement(
+        &mut self,
+        cx: &mut Context,
+        owner: NodeId,
+        mut batch: Batch,
+        is_in_order: bool,
+    ) {
+        if cx.is_mutated(Mutation::AcknowledgementOfAnyCall) {
+            batch.request = self.calls.oldest().unwrap_or(batch.request);
+        }
+        let counting = self.calls.counting(batch.request);
+        if self.primaries.is_counted(cx, owner, batch, counting, is_in_order) {
+            self.owner_answered(cx, owner, batch.request);
+        }
+    }
+}
+
+/// Whether a call can go on: by owners that act by this node's view.
+fn is_ready(cx: &Context, waiting: &Waiting) -> bool {
+    let replica = cx.replicas.get(waiting.shard);
+    waiting.is_ready(replica, |node| cx.acts_with_me(node))
+}

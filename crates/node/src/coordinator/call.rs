@@ -1,0 +1,162 @@
+//! A call and what it waits for.
+
+use api::{Call, CallError, Outcome, Staleness};
+use causality::{Clock, Instant, NodeId};
+use replica::Replica;
+
+use super::sessions::Needs;
+use crate::cluster::levels::{FallbackNode, Nodes, Owner, Requirement};
+use crate::event::{Answering, RequestId};
+use crate::ledger::histogram::Micros;
+
+/// A call as it comes in.
+#[derive(Debug)]
+pub(crate) struct Asked {
+    pub(crate) client: RequestId,
+    pub(crate) call: Call,
+    /// What its session has seen of the shard.
+    pub(crate) needs: Needs,
+    /// When whoever asked no longer waits.
+    pub(crate) deadline: Instant,
+}
+
+/// A call that waits for other owners.
+#[derive(Debug)]
+pub(crate) struct Waiting {
+    pub(crate) answering: Answering,
+    pub(crate) shard: u16,
+    pub(crate) requirement: Requirement,
+    pub(crate) phase: Phase,
+    /// Those who keep its operations for owners that are down.
+    pub(crate) fallback_nodes: Vec<FallbackNode>,
+    /// What it takes in memory, roughly.
+    pub(crate) size: usize,
+}
+
+#[derive(Debug)]
+pub(crate) enum Phase {
+    /// Owners are asked what they have; then the call is carried out.
+    CatchingUp {
+        call: Call,
+        /// What must be here as well, for the session that asks.
+        until: Option<Clock>,
+        /// What the owners are asked for.
+        scope: Scope,
+        /// Which of them.
+        round: Box<Round>,
+    },
+    /// The operations are out; then this is the answer.
+    Replicating(Outcome),
+}
+
+impl Waiting {
+    /// Notes that a node has done its part, for itself or as a fallback node.
+    pub(super) fn answered(&mut self, from: NodeId) {
+        let stood_in =
+            self.fallback_nodes.iter().filter(|fallback_node| fallback_node.node == from);
+        for fallback_node in stood_in {
+            self.answering.is_sloppy = true;
+            self.requirement.answered(fallback_node.owner);
+        }
+        self.requirement.answered(from);
+    }
+
+    /// Wrong, and kept for the suite to catch.
+    pub(super) fn answered_again(&mut self, from: NodeId, owners: &[Owner]) {
+        let before = self.requirement.answered_count();
+        self.answered(from);
+        for owner in owners {
+            if self.requirement.answered_count() == before {
+                self.requirement.answered(owner.node);
+            }
+        }
+    }
+
+    /// Who counts is said by `counts`; a sloppy write promises nothing about owners.
+    pub(super) fn is_ready(
+        &self,
+        replica: Option<&Replica>,
+        counts: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        self.requirement.is_met_among(|node| self.answering.is_sloppy || counts(node))
+            && match (&self.phase, replica) {
+                (Phase::CatchingUp { until: Some(clock), .. }, Some(here)) => here.covers(clock),
+                _ => true,
+            }
+    }
+
+    /// Why it is not carried out when only these nodes answer.
+    pub(super) fn refusal(&self, answers: impl Fn(NodeId) -> bool) -> CallError {
+        match &self.phase {
+            Phase::CatchingUp { until: Some(_), .. } if self.requirement.is_met() => {
+                CallError::SessionAhead
+            }
+            Phase::CatchingUp { call, .. } if !call.operation.is_write() => match call.staleness {
+                Some(Staleness(bound_ms)) => CallError::TooStale { bound_ms },
+                None => self.requirement.missed(answers),
+            },
+            _ => self.requirement.missed(answers),
+        }
+    }
+
+    /// The call, if nothing of it was done; otherwise to whom it is answered.
+    pub(crate) fn into_asked(self) -> Result<Asked, RequestId> {
+        let Answering { client, deadline, .. } = self.answering;
+        match self.phase {
+            Phase::CatchingUp { call, until, .. } => {
+                let needs = until.map_or(Needs::Nothing, Needs::Clock);
+                Ok(Asked { client, call, needs, deadline })
+            }
+            Phase::Replicating(_) => Err(client),
+        }
+    }
+
+    /// When it asks further owners.
+    pub(super) fn rest_at(&self) -> Option<Instant> {
+        match &self.phase {
+            Phase::CatchingUp { round, .. } => round.rest_at,
+            Phase::Replicating(_) => None,
+        }
+    }
+
+    /// Whether it waits for operations, whoever brings them.
+    pub(super) const fn is_behind(&self) -> bool {
+        matches!(self.phase, Phase::CatchingUp { until: Some(_), .. })
+    }
+}
+
+/// Whom a call has asked, and whom it has not.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Round {
+    pub(crate) asked: Nodes,
+    /// How many of them were asked at first.
+    pub(crate) first_count: usize,
+    pub(crate) asked_at: Micros,
+    pub(crate) rest: Nodes,
+    /// When the rest is asked too.
+    pub(crate) rest_at: Option<Instant>,
+    /// That has been put off, because too many calls wanted it.
+    pub(crate) is_postponed: bool,
+    /// What was held around the keys when owners were asked.
+    pub(crate) held: u128,
+    /// Who said that it holds the same as that.
+    pub(crate) equal: Nodes,
+    /// Owners give whatever is missing, also if they hold the same.
+    pub(crate) is_exact: bool,
+}
+
+impl Round {
+    /// Who was asked at first.
+    pub(crate) fn first(&self) -> &[NodeId] {
+        self.asked.get(..self.first_count).unwrap_or_default()
+    }
+}
+
+/// What must be here before a call is carried out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// What the others have of its keys.
+    Keys,
+    /// What the others have of the shard.
+    Shard,
+}

@@ -1,0 +1,213 @@
+//! Calls for keys that this node does not own: handed to an owner, its answer handed back.
+//!
+//! A call is handed to another owner when the first one is known to have done nothing, or when it
+//! only reads. A read whose owner takes longer than it does 99 times in 100 is handed to a second
+//! one besides, a few in a hundred at most; the first answer counts. Invariant: a write is carried
+//! out by one owner at most, and by none that takes it when nobody waits any more.
+
+use api::{Call, CallError, CallOrder, Operation, Outcome};
+use causality::NodeId;
+use wire::Message;
+
+use super::call::Asked;
+use super::envelope::{Told, Way};
+use super::fallback_nodes::first_fallback_node;
+use super::forwards::Forwarded;
+use super::owner_choice::level_of;
+use super::{Coordinator, envelope};
+use crate::cluster::levels::Requirement;
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+impl Coordinator {
+    /// Hands a call to the nearest owner, or to whoever may take its place when there is none.
+    pub(super) fn forward(&mut self, cx: &mut Context, shard: u16, asked: Asked) {
+        let way = way_near(cx, &asked.call);
+        if let Some(to) = self.forwards.next_owner(cx, shard, &asked.call, &[]) {
+            self.hand_on(cx, to, shard, (asked, way), Vec::new());
+            return;
+        }
+        let owners = cx.topology.owners(shard);
+        let level = level_of(&asked.call);
+        let mut others = owners.iter().filter(|owner| owner.node != cx.config.me);
+        if cx.topology.is_owner(shard, cx.config.me) {
+            // Not whole yet, and nobody is there who is.
+            cx.fail(asked.client, CallError::NoOwner);
+            return;
+        }
+        let is_out_of_reach = others.all(|owner| !cx.is_reachable(owner.node));
+        if !is_out_of_reach && !cx.is_sloppy() {
+            let missed = Requirement::new(level, &owners).missed(|_| false);
+            cx.fail(asked.client, missed);
+            return;
+        }
+        match first_fallback_node(cx, shard) {
+            me if me == cx.config.me => self.visit_for(cx, shard, &asked),
+            to => self.hand_on(cx, to, shard, (asked, way), Vec::new()),
+        }
+    }
+
+    pub(super) fn hand_on(
+        &mut self,
+        cx: &mut Context,
+        to: NodeId,
+        shard: u16,
+        (asked, way): (Asked, Way),
+        mut tried: Vec<NodeId>,
+    ) {
+        if self.is_full(cx) {
+            cx.fail(asked.client, CallError::Busy);
+            return;
+        }
+        tried.push(to);
+        let request = cx.new_request();
+        let patience_ms = asked.deadline.0.saturating_sub(cx.now.0);
+        let bytes: Box<[u8]> = envelope::ask(&asked.call, way, &asked.needs, patience_ms).into();
+        let (size, legs) = (bytes.len(), vec![(to, cx.steady_time())]);
+        // There is one primary, and nobody who could answer in its place.
+        let is_hedged = !way.is_ordered()
+            && (!asked.call.operation.is_write() || cx.is_mutated(Mutation::WritesHedged));
+        let slowest_ms = self.forwards.latencies.slowest_ms(to).filter(|_| is_hedged);
+        let hedge_at = slowest_ms.map(|slowest_ms| cx.now.plus(slowest_ms));
+        self.forwards.budget.asked();
+        let forwarded = Forwarded { asked, way, shard, legs, hedge_at, tried, size };
+        self.forwards.insert(request, Box::new(forwarded));
+        cx.send(to, Message::Forward { request, bytes });
+    }
+
+    /// Hands the reads that take longer than usual to a second owner.
+    pub(crate) fn hedge_forwards(&mut self, cx: &mut Context) {
+        while let Some((due, request)) = self.forwards.hedges.first()
+            && due <= cx.now
+        {
+            let mut held = self.forwards.remove(request).expect("its hedge is noted");
+            held.hedge_at = None;
+            let next = self.forwards.next_owner(cx, held.shard, &held.asked.call, &held.tried);
+            if let Some(to) = next.filter(|_| cx.now < held.asked.deadline)
+                && self.forwards.budget.take()
+            {
+                let patience_ms = held.asked.deadline.0.saturating_sub(cx.now.0);
+                let Asked { call, needs, .. } = &held.asked;
+                let bytes = envelope::ask(call, held.way, needs, patience_ms).into();
+                held.tried.push(to);
+                held.legs.push((to, cx.steady_time()));
+                self.forwards.counts.asked += 1;
+                cx.send(to, Message::Forward { request, bytes });
+            }
+            self.forwards.insert(request, held);
+        }
+    }
+
+    /// Hands a call of which nothing was done to the next owner, or answers it. One that is for the
+    /// primary waits until that is known again.
+    fn hand_to_next(&mut self, cx: &mut Context, held: Box<Forwarded>, outcome: Outcome) {
+        if held.way.is_ordered() {
+            match outcome {
+                Outcome::Failed(CallError::Busy) => {
+                    cx.reply(held.asked.client, outcome);
+                }
+                _ => self.park(cx, held.shard, held.asked),
+            }
+            return;
+        }
+        let next = self.forwards.next_owner(cx, held.shard, &held.asked.call, &held.tried);
+        match next.filter(|_| cx.now < held.asked.deadline) {
+            Some(to) => {
+                self.hand_on(cx, to, held.shard, (held.asked, held.way), held.tried);
+            }
+            None => cx.reply(held.asked.client, outcome),
+        }
+    }
+
+    /// Takes the answer to a call that was handed on.
+    pub(crate) fn take_forwarded(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        request: wire::RequestId,
+        bytes: &[u8],
+    ) {
+        let Ok(Told { outcome, seen, is_sloppy }) = envelope::read_answer(bytes) else { return };
+        let request = self.forwards.answered_forward(cx, request);
+        let Some(mut held) = self.forwards.remove(request) else { return };
+        if is_undone(&outcome) {
+            held.legs.retain(|(to, _)| *to != from);
+            if held.legs.is_empty() {
+                self.hand_to_next(cx, held, outcome);
+            } else {
+                self.forwards.insert(request, held);
+            }
+            return;
+        }
+        self.forwards.note_latencies(cx, from, &held);
+        if let (Some(session), Some(seen)) = (held.asked.call.session, seen) {
+            self.sessions.saw(session, held.shard, &seen);
+        }
+        if held.asked.call.operation.is_write() {
+            self.note_written_elsewhere(cx, &held.asked.call, held.shard);
+        }
+        if is_sloppy {
+            cx.out.sloppy.push(held.asked.client);
+        }
+        cx.reply(held.asked.client, outcome);
+    }
+
+    /// Notes that a session has written: a command about several keys may have, in any shard.
+    fn note_written_elsewhere(&mut self, cx: &Context, call: &Call, shard: u16) {
+        let is_whole = matches!(call.operation, Operation::Whole { .. });
+        let shards = if is_whole { 0..cx.topology.shard_count() } else { shard..shard + 1 };
+        shards.for_each(|shard| self.sessions.wrote(call.session, shard));
+    }
+
+    /// The owner of some calls is gone. Reads are handed to another one; a write may have been
+    /// done.
+    pub(crate) fn lose_forwards(&mut self, cx: &mut Context, owner: NodeId) {
+        let lost = self.forwards.held_by(owner).collect();
+        self.lose(cx, owner, lost);
+    }
+
+    /// The owner of some calls on a shard is its primary no more, and may never answer.
+    pub(crate) fn lose_forwards_of(&mut self, cx: &mut Context, owner: NodeId, shard: u16) {
+        let is_of_shard = |request: &wire::RequestId| {
+            let held = self.forwards.out.get(*request);
+            held.is_some_and(|held| held.shard == shard && held.way.is_ordered())
+        };
+        let lost = self.forwards.held_by(owner).filter(is_of_shard).collect();
+        self.lose(cx, owner, lost);
+    }
+
+    fn lose(&mut self, cx: &mut Context, owner: NodeId, lost: Vec<wire::RequestId>) {
+        for request in lost {
+            let Some(mut held) = self.forwards.remove(request) else { continue };
+            held.legs.retain(|(to, _)| *to != owner);
+            if !held.legs.is_empty() {
+                self.forwards.insert(request, held);
+                continue;
+            }
+            let outcome = Outcome::Failed(CallError::Unanswered);
+            let is_write = held.asked.call.operation.is_write();
+            if is_write && !cx.is_mutated(Mutation::LostWriteHandedOn) {
+                cx.reply(held.asked.client, outcome);
+            } else {
+                self.hand_to_next(cx, held, outcome);
+            }
+        }
+    }
+}
+
+/// As whom any owner carries a call out.
+const fn way_near(cx: &Context, call: &Call) -> Way {
+    match call.order {
+        CallOrder::Primary if cx.has_primaries() => Way::Unled,
+        _ => Way::Near,
+    }
+}
+
+/// Whether an answer says that nothing was done, and another owner may do better.
+const fn is_undone(outcome: &Outcome) -> bool {
+    let Outcome::Failed(error) = outcome else { return false };
+    matches!(
+        error,
+        CallError::Busy | CallError::NoOwner | CallError::NoPrimary | CallError::SessionAhead
+    )
+}

@@ -1,0 +1,205 @@
+//! The calls that this node has forwarded, and those that were forwarded to it.
+//!
+//! While a script runs, its primary sends empty answers as keep-alives, and the forwarding node
+//! waits on. When those stop, the call times out like any other.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::CallError;
+use causality::{Clock, Instant, NodeId};
+use wire::Message;
+
+use super::call::Asked;
+use super::envelope;
+use super::envelope::{Told, Way};
+use super::latencies::{HedgeBudget, Latencies};
+use crate::context::Context;
+use crate::event::RequestId;
+use crate::ledger::histogram::Micros;
+use crate::mutation::Mutation;
+use crate::requests::{ByRequest, Deadlines};
+
+/// Request ids of calls taken from peers have the top bit set; drivers' ids do not.
+pub(crate) const TAKEN_BIT: u64 = 1 << 63;
+
+/// How much longer than its own timeout an owner may take to answer.
+const GRACE_MS: u64 = 500;
+
+/// After how long without an answer the next calls are handed to other owners.
+const SILENT_AFTER_MS: u64 = 50;
+
+/// Calls that other nodes carry out for this one, and those it carries out for them.
+#[derive(Debug, Default)]
+pub(crate) struct Forwards {
+    pub(super) out: ByRequest<Forwarded>,
+    /// Those that are out, by when they are given up, and by who has them.
+    deadlines: Deadlines,
+    by_owner: BTreeSet<(NodeId, wire::RequestId)>,
+    /// When those that only read are handed to a second owner.
+    pub(super) hedges: Deadlines,
+    pub(super) budget: HedgeBudget,
+    pub(crate) latencies: Latencies,
+    pub(crate) counts: HedgeCounts,
+    bytes: usize,
+    /// Calls taken from peers, by the request id they have here.
+    pub(super) taken: BTreeMap<RequestId, Taken>,
+    pub(super) next_taken: u64,
+}
+
+/// Second questions, asked because the first owner took longer than usual.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HedgeCounts {
+    /// How many were asked.
+    pub asked: u64,
+    /// How many were answered first.
+    pub won: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Forwarded {
+    pub(super) asked: Asked,
+    pub(super) way: Way,
+    pub(super) shard: u16,
+    /// Who has it, and since when.
+    pub(super) legs: Vec<(NodeId, Micros)>,
+    pub(super) hedge_at: Option<Instant>,
+    pub(super) tried: Vec<NodeId>,
+    pub(super) size: usize,
+}
+
+impl Forwarded {
+    fn given_up_at(&self) -> Instant {
+        self.asked.deadline.plus(GRACE_MS)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Taken {
+    pub(super) from: NodeId,
+    pub(super) request: wire::RequestId,
+    /// The shard of which a session at the asking node wants to know what it has seen.
+    pub(super) seen_of: Option<u16>,
+}
+
+impl Forwards {
+    pub(super) fn insert(&mut self, request: wire::RequestId, forwarded: Box<Forwarded>) {
+        self.deadlines.insert(forwarded.given_up_at(), request);
+        self.by_owner.extend(forwarded.legs.iter().map(|(to, _)| (*to, request)));
+        forwarded.hedge_at.inspect(|at| self.hedges.insert(*at, request));
+        self.bytes += forwarded.size;
+        self.out.insert(request, forwarded);
+    }
+
+    pub(super) fn remove(&mut self, request: wire::RequestId) -> Option<Box<Forwarded>> {
+        let forwarded = self.out.remove(request)?;
+        self.deadlines.remove(forwarded.given_up_at(), request);
+        forwarded.legs.iter().for_each(|(to, _)| _ = self.by_owner.remove(&(*to, request)));
+        forwarded.hedge_at.inspect(|at| self.hedges.remove(*at, request));
+        self.bytes -= forwarded.size;
+        Some(forwarded)
+    }
+
+    /// Whether an owner has left a call unanswered for longer than calls take.
+    pub(super) fn is_silent(&self, owner: NodeId, now: Micros) -> bool {
+        let all = (owner, wire::RequestId(0))..=(owner, wire::RequestId(u64::MAX));
+        let oldest =
+            self.by_owner.range(all).next().and_then(|(_, request)| self.out.get(*request));
+        let asked = oldest.and_then(|held| held.legs.iter().find(|(to, _)| *to == owner));
+        asked.is_some_and(|(_, asked)| now.since(*asked) > SILENT_AFTER_MS * 1_000)
+    }
+
+    /// The calls that an owner has.
+    pub(super) fn held_by(&self, owner: NodeId) -> impl Iterator<Item = wire::RequestId> {
+        let all = (owner, wire::RequestId(0))..=(owner, wire::RequestId(u64::MAX));
+        self.by_owner.range(all).map(|(_, request)| *request)
+    }
+
+    /// The call that was handed on longest ago.
+    pub(crate) fn oldest(&self) -> Option<wire::RequestId> {
+        self.out.iter().next().map(|(request, _)| request)
+    }
+
+    /// How many calls are out, and their bytes.
+    pub(crate) fn load(&self) -> (usize, usize) {
+        (self.out.len(), self.bytes)
+    }
+
+    pub(crate) fn next_forward_deadline(&self) -> Option<Instant> {
+        let waits = [self.deadlines.first(), self.hedges.first()];
+        waits.into_iter().flatten().map(|(at, _)| at).min()
+    }
+
+    /// Fails the calls whose owner is silent. A write may have been done.
+    pub(crate) fn give_up_forwards(&mut self, cx: &mut Context) {
+        while let Some((deadline, request)) = self.deadlines.first()
+            && deadline <= cx.now
+        {
+            let held = self.remove(request).expect("its deadline is noted");
+            cx.fail(held.asked.client, CallError::Unanswered);
+        }
+    }
+
+    /// Turns the answers to calls that peers handed on into messages.
+    /// Those before the `first` one were looked at when they came.
+    pub(crate) fn return_forwarded(&mut self, cx: &mut Context, first: usize) {
+        if self.taken.is_empty() {
+            return;
+        }
+        for (client, outcome) in cx.out.replies.split_off(first) {
+            match self.taken.remove(&client) {
+                Some(Taken { from, request, seen_of }) => {
+                    let seen = seen_of.and_then(|shard| seen_here(cx, shard));
+                    let at = cx.out.sloppy.iter().position(|sloppy| *sloppy == client);
+                    let is_sloppy = at.map(|at| cx.out.sloppy.swap_remove(at)).is_some();
+                    let told = Told { outcome, seen, is_sloppy };
+                    let bytes = envelope::answer(&told).into();
+                    cx.send(from, Message::Forwarded { request, bytes });
+                }
+                None => cx.reply(client, outcome),
+            }
+        }
+    }
+
+    /// Notes how fast an owner has answered a read; others that have it take longer than that.
+    pub(super) fn note_latencies(&mut self, cx: &Context, from: NodeId, held: &Forwarded) {
+        let now = cx.steady_time();
+        if !held.asked.call.operation.is_write() {
+            held.legs.iter().for_each(|(to, asked)| self.latencies.answered(*to, *asked, now));
+        }
+        let is_second = held.legs.get(1).is_some_and(|(to, _)| *to == from);
+        self.counts.won += u64::from(is_second);
+    }
+
+    /// Tells the nodes whose calls are here that they will be answered.
+    pub(super) fn keep_forwards_waiting(&self, cx: &mut Context) {
+        self.taken.values().for_each(|taken| keep_waiting(cx, taken));
+    }
+
+    /// Gives a forwarded call its time anew, here and at the node that it came from.
+    pub(crate) fn wait_longer(&mut self, cx: &mut Context, request: wire::RequestId) {
+        let Some(mut held) = self.remove(request) else { return };
+        held.asked.deadline = cx.deadline();
+        self.taken.get(&held.asked.client).inspect(|taken| keep_waiting(cx, taken));
+        self.insert(request, held);
+    }
+
+    /// The call that was handed on and is answered.
+    pub(super) fn answered_forward(
+        &self,
+        cx: &Context,
+        request: wire::RequestId,
+    ) -> wire::RequestId {
+        let is_any = cx.is_mutated(Mutation::AnswerToAnyCall);
+        if is_any { self.oldest().unwrap_or(request) } else { request }
+    }
+}
+
+/// What whoever was answered about a shard here has seen of it.
+fn seen_here(cx: &Context, shard: u16) -> Option<Clock> {
+    let fallback = cx.fallbacks.replica(shard).filter(|_| !cx.serves(shard));
+    fallback.or_else(|| cx.replicas.get(shard)).map(replica::Replica::whole_clock)
+}
+
+fn keep_waiting(cx: &mut Context, Taken { from, request, .. }: &Taken) {
+    cx.send(*from, Message::Forwarded { request: *request, bytes: Box::default() });
+}

@@ -1,0 +1,76 @@
+//! The transaction that runs now, and those that wait for acknowledgements.
+
+use std::collections::BTreeMap;
+
+use api::{Level, Outcome};
+use cells::OwnedOp;
+
+use crate::context::Context;
+use crate::event::RequestId;
+
+/// The numbers of the parts of a command have this bit; those of drivers do not.
+pub(super) const PART_BIT: u64 = 1 << 61;
+
+/// Commands that are being carried out, and those that wait for owners.
+#[derive(Debug, Default)]
+pub(crate) struct WholeCommands {
+    /// What the command of this moment has written, by shard.
+    pub(super) written: BTreeMap<u16, Vec<OwnedOp>>,
+    /// About how much memory that takes.
+    pub(super) written_size: usize,
+    pub(super) level: Option<Level>,
+    pub(super) open: BTreeMap<RequestId, Open>,
+    pub(super) last: u64,
+    /// Of the command that is under way.
+    pub(crate) span: Span,
+}
+
+/// What a command has written that is not answered yet.
+#[derive(Debug)]
+pub(super) struct Open {
+    pub(super) client: RequestId,
+    /// In how many shards too few owners are known to have it.
+    pub(super) left: usize,
+    /// Fallback nodes took part.
+    pub(super) is_sloppy: bool,
+    pub(super) outcome: Outcome,
+}
+
+/// How long the command that is carried out now has taken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Span {
+    /// Less than a turn.
+    #[default]
+    Short,
+    /// Several turns: whatever comes behind it waits.
+    Long,
+    /// So long that whatever comes behind it is refused.
+    TooLong,
+}
+
+impl WholeCommands {
+    /// Answers the commands of which every part is where it has to be, or of which one failed.
+    pub(crate) fn answer_whole(&mut self, cx: &mut Context, first: usize) {
+        if self.open.is_empty() {
+            return;
+        }
+        for (client, outcome) in cx.out.replies.split_off(first) {
+            if client.0 & PART_BIT == 0 || client.0 > PART_BIT << 1 {
+                cx.reply(client, outcome);
+                continue;
+            }
+            let Some(open) = self.open.get_mut(&client) else { continue };
+            open.left -= 1;
+            if let Some(at) = cx.out.sloppy.iter().position(|sloppy| *sloppy == client) {
+                cx.out.sloppy.swap_remove(at);
+                open.is_sloppy = true;
+            }
+            let is_failed = matches!(outcome, Outcome::Failed(_));
+            if is_failed || open.left == 0 {
+                let open = self.open.remove(&client).expect("it was found just now");
+                cx.out.sloppy.extend(open.is_sloppy.then_some(open.client));
+                cx.reply(open.client, if is_failed { outcome } else { open.outcome });
+            }
+        }
+    }
+}

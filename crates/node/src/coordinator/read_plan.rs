@@ -1,0 +1,183 @@
+//! What a call that looks at other owners asks them for: its keys, or the whole shard.
+//!
+//! Ahead of a call, only what is missing on its keys is taken, so it never waits for what an
+//! outage has left to catch up on; the exchange brings that. Each cell comes with every operation
+//! that is missing on it, and after the clears that hit its key: the groups of the exchange, and no
+//! merged state. What is taken ahead leaves holes in the clock here, which says so to everyone.
+//!
+//! No more owners are asked than the level needs, the nearest first. When one of them takes longer
+//! than it did 99 times in 100, or cannot answer, the others are asked as well: a few calls in a
+//! hundred, and every call before a quarter of its time is over.
+//!
+//! An owner that holds the same versions of a key gives nothing. When other versions come here
+//! before the call is carried out, that owner may have superseded them long ago: it is asked once
+//! more, and gives whatever is missing.
+//!
+//! A call is not keyed when more than its keys must be here afterwards: it walks the shard, or its
+//! session has seen of other keys what is not known to be here. The session would take the shard
+//! for caught up, and its next read of another key would miss what it has seen.
+
+use std::collections::BTreeSet;
+
+use api::{Call, Operation};
+use causality::NodeId;
+use cells::KeyAddress;
+use replica::Replica;
+use smallvec::{SmallVec, smallvec};
+use wire::{Repair, RequestId};
+
+use super::call::{Round, Scope};
+use super::calls::Calls;
+use crate::cluster::levels::{Nodes, Owner, Requirement};
+use crate::cluster::liveness::Liveness;
+use crate::config::ReadRepair;
+use crate::context::Context;
+use crate::fetch::{Fetch, fetch_keys, fetch_shard};
+use crate::mutation::Mutation;
+
+/// The most keys that are asked for one by one; a batch of more takes the shard.
+const KEYS_MAX: usize = 64;
+
+/// How long an owner of which nothing is known is waited for alone.
+const UNKNOWN_MS: u64 = 20;
+
+/// At which part of a request's time everybody is asked.
+const LAST_RESORT_PART: u64 = 4;
+
+impl Calls {
+    /// Asks an owner for what a call needs, if the call still waits.
+    pub(super) fn ask_for(&self, cx: &mut Context, fetch: Fetch) {
+        let Some(read) = self.catching_up(fetch.request) else { return };
+        let Some(replica) = cx.replicas.get(fetch.shard) else { return };
+        let Some(keys) = keys_of(read.call).filter(|_| read.scope == Scope::Keys) else {
+            return fetch_shard(cx, fetch);
+        };
+        let keys = if read.is_exact { Replica::key_names(keys) } else { replica.key_sums(keys) };
+        let repair = repair(cx);
+        fetch_keys(cx, fetch, keys, repair, read.deadline);
+    }
+
+    /// Chooses whom a call asks at first: no more owners than it needs, the nearest that seem well.
+    /// A session that is behind asks all: any of them may have what it has seen.
+    pub(super) fn new_round(
+        &self,
+        cx: &Context,
+        shard: u16,
+        scope: Scope,
+        requirement: &Requirement,
+    ) -> Round {
+        let asked_at = cx.steady_time();
+        let owners = cx.topology.owners(shard);
+        let reachable = |owner: &&Owner| owner.node != cx.config.me && cx.is_reachable(owner.node);
+        let mut rest: SmallVec<[Owner; 6]> = owners.iter().filter(reachable).copied().collect();
+        let turn = usize::try_from(cx.next_request % (rest.len().max(1) as u64));
+        rest.rotate_left(turn.expect("less than a length"));
+        if scope == Scope::Shard {
+            let asked = rest.into_iter().map(|owner| owner.node).collect();
+            return Round { asked, asked_at, ..Round::default() };
+        }
+        let latencies = &self.latencies;
+        let ranked = rest.into_iter().map(|owner| {
+            let is_well = cx.liveness(owner.node) == Liveness::Up;
+            ((!is_well, !owner.is_local, latencies.usual(owner.node) / 2), owner.node)
+        });
+        let mut ranked: SmallVec<[_; 6]> = ranked.collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        let mut asked = Nodes::new();
+        let is_enough = |asked: &[NodeId]| {
+            requirement.can_be_met(|node| node == cx.config.me || asked.contains(&node))
+        };
+        for (_, node) in &ranked {
+            if !is_enough(&asked) {
+                asked.push(*node);
+            }
+        }
+        // The last one was needed.
+        for at in (0..asked.len().saturating_sub(1)).rev() {
+            let mut without = asked.clone();
+            without.remove(at);
+            if is_enough(&without) {
+                asked = without;
+            }
+        }
+        let rest = ranked.into_iter().map(|(_, node)| node);
+        let rest: Nodes = rest.filter(|node| !asked.contains(node)).collect();
+        let slowest =
+            asked.iter().map(|node| latencies.slowest_ms(*node).unwrap_or(UNKNOWN_MS)).max();
+        let patience_ms = slowest.unwrap_or(0).min(last_resort_ms(cx));
+        let rest_at = (!rest.is_empty()).then(|| cx.now.plus(patience_ms));
+        let first_count = asked.len();
+        Round { asked, first_count, asked_at, rest, rest_at, ..Round::default() }
+    }
+
+    /// Asks the owners that a call has not asked yet.
+    pub(super) fn ask_rest(&mut self, cx: &mut Context, request: RequestId) {
+        let Some((shard, rest)) = self.take_rest(request) else { return };
+        for node in rest {
+            self.ask_for(cx, Fetch::new(node, shard, request));
+        }
+    }
+
+    /// Asks further owners for the calls whose first ones take longer than they usually do.
+    pub(crate) fn ask_late(&mut self, cx: &mut Context) {
+        let (is_mutated, wait_ms) = (cx.is_mutated(Mutation::RestNeverAsked), last_resort_ms(cx));
+        while let Some((due, request)) = self.next_rest().filter(|(due, _)| *due <= cx.now) {
+            if is_mutated {
+                self.take_rest(request);
+            } else if self.budget.take() || !self.postpone_rest(request, due, wait_ms) {
+                self.ask_rest(cx, request);
+            }
+        }
+    }
+
+    /// Asks further owners for the calls that have asked one which is gone.
+    pub(crate) fn ask_without(&mut self, cx: &mut Context, gone: NodeId) {
+        for request in self.asking(gone) {
+            self.ask_rest(cx, request);
+        }
+    }
+}
+
+/// What a call needs of other owners; its session may have seen what is not here.
+pub(super) fn scope_of(cx: &Context, call: &Call, is_session_ahead: bool) -> Scope {
+    let is_of_keys = !is_session_ahead || cx.is_mutated(Mutation::SessionsTakeKeys);
+    if is_of_keys && keys_of(call).is_some() { Scope::Keys } else { Scope::Shard }
+}
+
+/// What is held here around the keys of a call.
+pub(super) fn held_near(cx: &Context, shard: u16, call: &Call) -> u128 {
+    let held = cx.replicas.get(shard).zip(keys_of(call));
+    held.map_or(0, |(replica, keys)| replica.held_near(keys))
+}
+
+/// After how long a call asks everybody, whatever that costs.
+pub(super) const fn last_resort_ms(cx: &Context) -> u64 {
+    cx.config.request_timeout_ms / LAST_RESORT_PART
+}
+
+/// What those do that reads of this node find behind.
+const fn repair(cx: &Context) -> Repair {
+    match cx.config.coordination.read_repair {
+        ReadRepair::Blocking => Repair::First,
+        ReadRepair::Background => Repair::Later,
+        ReadRepair::Off => Repair::No,
+    }
+}
+
+/// The keys that a call is about, each once; nothing when it is about the shard.
+pub(super) fn keys_of(call: &Call) -> Option<SmallVec<[KeyAddress<'_>; 1]>> {
+    match &call.operation {
+        Operation::OnShard { .. } => None,
+        // Its receipt is another key of the shard.
+        Operation::Batch(batch) if batch.idempotency_key.is_some() => None,
+        Operation::Batch(batch) => {
+            let checks = batch.checks.iter().map(|of| (of.keyspace, &of.key));
+            let parts = batch.parts.iter().map(|of| (of.keyspace, &of.key));
+            let named = checks.chain(parts).filter(|(_, key)| !key.is_empty());
+            let keys: BTreeSet<KeyAddress<'_>> =
+                named.map(|(keyspace, key)| KeyAddress { keyspace, key }).collect();
+            (keys.len() <= KEYS_MAX).then(|| keys.into_iter().collect())
+        }
+        _ => Some(smallvec![KeyAddress { keyspace: call.keyspace, key: &call.key }]),
+    }
+}

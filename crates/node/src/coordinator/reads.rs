@@ -1,0 +1,208 @@
+//! The read phase of a call.
+//!
+//! A call above one owner first fetches what other owners have of its keys and this replica lacks.
+//! It then runs here, on everything that a quorum knows. [`super::read_plan`] chooses the owners.
+
+use api::{Call, CallError, Level, Operation};
+use causality::NodeId;
+use wire::shard::GroupsGiven;
+
+use super::Coordinator;
+use super::call::{Asked, Phase, Round, Scope, Waiting};
+use super::calls::CatchingUp;
+use super::read_plan::{held_near, last_resort_ms, scope_of};
+use super::sessions::Needs;
+use crate::cluster::levels::{Counting, Nodes, Requirement};
+use crate::context::Context;
+use crate::event::Answering;
+use crate::fetch::{Fetch, Fetched};
+use crate::mutation::Mutation;
+use crate::mutation::calls::asked_level;
+
+impl Coordinator {
+    /// Takes a call for a shard of this node.
+    pub(super) fn called_here(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        Asked { client, call, needs, deadline }: Asked,
+        counting: Counting,
+    ) {
+        if self.is_full(cx) {
+            cx.fail(client, CallError::Busy);
+            return;
+        }
+        let read = level_looked_at(cx, shard, &call, counting);
+        let is_one = |level| matches!(level, Level::One | Level::LocalOne);
+        let has_forgotten = needs == Needs::Forgotten;
+        let level = if is_one(read) && has_forgotten { Level::Quorum } else { read };
+        let awaited = call.operation.on_stream().and_then(|one| one.awaited_clock());
+        let until = match needs {
+            Needs::Clock(clock) => Some(clock),
+            _ => awaited.cloned(),
+        };
+        let until = until.filter(|clock| !cx.replicas[shard].covers(clock));
+        let is_sloppy = is_cut_off(cx, shard, &call);
+        let answering = Answering { client, deadline, is_sloppy, counting };
+        if until.is_none() && is_one(level) {
+            self.carry_out(cx, answering, shard, &call);
+            self.sampler.sample(cx, shard, &call);
+        } else {
+            // A command that is carried out whole may look at more than the key it is named by.
+            let is_whole = matches!(call.operation, Operation::Whole { .. });
+            let scope = scope_of(cx, &call, is_whole || has_forgotten || until.is_some());
+            let level = asked_level(cx, level);
+            let requirement = Requirement::new(level, &cx.topology.owners(shard));
+            let (fallback_nodes, size) = (Vec::new(), call.key.len());
+            let phase = Phase::CatchingUp { call, until, scope, round: Box::default() };
+            let waiting = Waiting { answering, shard, requirement, phase, fallback_nodes, size };
+            self.catch_up(cx, Box::new(waiting));
+        }
+    }
+
+    /// Asks enough other owners for what is missing here.
+    pub(super) fn catch_up(&mut self, cx: &mut Context, mut waiting: Box<Waiting>) {
+        let (shard, requirement) = (waiting.shard, &mut waiting.requirement);
+        requirement.answered(cx.config.me);
+        if !requirement.can_be_met(|node| cx.is_reachable(node)) {
+            let error = waiting.refusal(|node| cx.is_reachable(node));
+            cx.fail(waiting.answering.client, error);
+            return;
+        }
+        let request = cx.new_request();
+        if let Phase::CatchingUp { call, scope, round, .. } = &mut waiting.phase {
+            **round = self.calls.new_round(cx, shard, *scope, &waiting.requirement);
+            round.held = held_near(cx, shard, call);
+        }
+        self.calls.budget.asked();
+        self.wait(cx, request, waiting);
+        for owner in self.calls.asked(request) {
+            self.calls.ask_for(cx, Fetch::new(owner, shard, request));
+        }
+    }
+
+    /// Asks those again who held the same as was here, if other versions of the keys are here now.
+    /// Returns the call when nobody has to be asked.
+    pub(super) fn ask_exactly(
+        &mut self,
+        cx: &mut Context,
+        mut waiting: Box<Waiting>,
+    ) -> Option<Box<Waiting>> {
+        let shard = waiting.shard;
+        let Phase::CatchingUp { call, scope: Scope::Keys, round, .. } = &mut waiting.phase else {
+            return Some(waiting);
+        };
+        let equal = std::mem::take(&mut round.equal);
+        let is_same = equal.is_empty() || round.held == held_near(cx, shard, call);
+        if is_same || cx.is_mutated(Mutation::EqualForEver) {
+            return Some(waiting);
+        }
+        let others = cx.topology.other_readers(shard).into_iter();
+        let is_left = |node: &NodeId| !waiting.requirement.is_answered_by(*node);
+        let rest: Nodes = others.filter(is_left).collect();
+        let rest_at = (!rest.is_empty()).then(|| cx.now.plus(last_resort_ms(cx)));
+        let (asked, asked_at) = (equal.clone(), cx.steady_time());
+        **round = Round { asked, asked_at, rest, rest_at, is_exact: true, ..Round::default() };
+        equal.iter().for_each(|node| waiting.requirement.unanswered(*node));
+        let request = cx.new_request();
+        self.calls.insert(request, waiting);
+        for owner in equal {
+            self.calls.ask_for(cx, Fetch::new(owner, shard, request));
+        }
+        None
+    }
+
+    /// Goes on with a call when an owner has answered its read.
+    pub(crate) fn read_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
+        let Fetch { peer, request, .. } = fetch;
+        match fetched {
+            Fetched::Partly => self.calls.ask_for(cx, fetch),
+            Fetched::Completely { was_empty } => {
+                if was_empty {
+                    self.calls.note_equal(peer, request);
+                }
+                self.calls.note_latency(peer, request, cx.steady_time());
+                self.owner_answered(cx, peer, request);
+            }
+            Fetched::Failed => self.calls.ask_rest(cx, request),
+            Fetched::SnapshotNeeded => self.read_elsewhere(cx, request),
+        }
+    }
+
+    /// Notes whether a read of this replica alone would have been stale.
+    pub(crate) fn measure_staleness(
+        &self,
+        cx: &mut Context,
+        request: wire::RequestId,
+        given: &GroupsGiven,
+    ) {
+        if let Some(CatchingUp { call, is_exact: false, .. }) = self.calls.catching_up(request)
+            && let GroupsGiven::Groups { groups, .. } = given
+        {
+            cx.ledger.reads.compared(cx.time(), &call.key, groups);
+        }
+    }
+}
+
+/// How many owners a call looks at before it is carried out here.
+///
+/// A write that acts on what it sees looks at as many as it writes to: then what was written
+/// at that level is there to be removed, extended or counted, whoever carries the call out.
+///
+/// A primary has everything that a majority of its datacenter has, so it looks at others only
+/// for levels that go beyond that.
+fn level_looked_at(cx: &Context, shard: u16, call: &Call, counting: Counting) -> Level {
+    if call.operation.is_blind() {
+        return Level::One;
+    }
+    let level = read_level(cx, shard, call);
+    let is_had = |level| is_had_by_primary(cx, shard, level);
+    let is_write = call.operation.is_write();
+    if counting == Counting::Led && is_had(level) && (!is_write || is_had(call.write)) {
+        return Level::One;
+    }
+    if !call.operation.is_write() || cx.is_mutated(Mutation::RemovalLooksHereOnly) {
+        return level;
+    }
+    let owners = cx.topology.owners(shard);
+    let [read, write] = [level, call.write].map(|level| Requirement::new(level, &owners));
+    if read.implies(&write) || is_cut_off(cx, shard, call) {
+        return level;
+    }
+    let implies_both = |level: &Level| {
+        let both = Requirement::new(*level, &owners);
+        both.implies(&read) && both.implies(&write)
+    };
+    let levels = [call.write, Level::EachQuorum];
+    levels.into_iter().find(implies_both).unwrap_or(Level::All)
+}
+
+/// Fallback nodes let a write go on where too few owners can be asked; what it acts on is then
+/// what a few of them have.
+fn is_cut_off(cx: &Context, shard: u16, call: &Call) -> bool {
+    if !cx.is_sloppy() || !call.operation.is_write() || call.operation.is_blind() {
+        return false;
+    }
+    let looks = Requirement::new(call.write, &cx.topology.owners(shard));
+    !looks.can_be_met(|node| cx.is_reachable(node))
+}
+
+/// Whether a primary has what a level asks for, so that it need not look at other owners.
+fn is_had_by_primary(cx: &Context, shard: u16, level: Level) -> bool {
+    if matches!(level, Level::One | Level::LocalOne | Level::LocalQuorum) {
+        return true;
+    }
+    let owners = cx.topology.owners(shard);
+    let had = Requirement::new(Level::LocalQuorum, &owners);
+    had.implies(&Requirement::new(level, &owners))
+}
+
+/// Returns how many owners must be asked before a read: all of them when the answer from here
+/// could be staler than the call allows.
+fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
+    let is_stale = |bound: u64| cx.time().minus(cx.complete_until(cx.now, shard).0).0 > bound;
+    match call.staleness {
+        Some(bound) if is_stale(bound.0) => Level::All,
+        _ => call.read,
+    }
+}

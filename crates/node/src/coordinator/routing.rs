@@ -1,0 +1,173 @@
+//! Where a call enters, from a client or a peer: it runs here, is forwarded, or waits for a
+//! primary.
+
+use api::{Call, CallError, Operation};
+use causality::NodeId;
+
+use super::call::Asked;
+use super::envelope::{Handed, Way};
+use super::forwards::{TAKEN_BIT, Taken};
+use super::open_transactions::Span;
+use super::sessions::Needs;
+use super::{Coordinator, Parked, counting_near, envelope};
+use crate::cluster::levels::Counting;
+use crate::context::Context;
+use crate::event::RequestId;
+use crate::mutation::Mutation;
+use crate::primaries::route::Route;
+
+/// For how long a call waits for a primary; then it is carried out as if there were none.
+const PATIENCE_MS: u64 = 1_500;
+
+impl Coordinator {
+    /// Takes a client's call.
+    pub(crate) fn called(&mut self, cx: &mut Context, client: RequestId, call: Call) {
+        let Some(shard) = shard_of_call(cx, &call) else {
+            cx.fail(client, CallError::EmptyKey);
+            return;
+        };
+        let asked = Asked { client, call, needs: Needs::Nothing, deadline: cx.deadline() };
+        self.dispatch(cx, shard, asked);
+    }
+
+    /// Returns where a call on a shard is carried out.
+    fn route(&self, cx: &Context, shard: u16, call: &Call) -> Route {
+        match self.primaries.route_to_primary(cx, shard, call) {
+            Route::Here if self.is_held_up() => Route::Later,
+            route => route,
+        }
+    }
+
+    /// Has a call carried out where it belongs.
+    fn dispatch(&mut self, cx: &mut Context, shard: u16, mut asked: Asked) {
+        let route = self.route(cx, shard, &asked.call);
+        let is_here = match route {
+            Route::Here => true,
+            Route::Near => cx.serves(shard),
+            Route::Primary(_) | Route::Through(_) | Route::Later => false,
+        };
+        // What a peer's session needs came with the call.
+        if asked.call.session.is_some() {
+            asked.needs = self.sessions.needs_of(cx, asked.call.session, shard, is_here);
+        }
+        match route {
+            Route::Here => self.called_here(cx, shard, asked, Counting::Led),
+            Route::Near if is_here => {
+                let counting = counting_near(cx, &asked.call);
+                self.called_here(cx, shard, asked, counting);
+            }
+            Route::Near => self.forward(cx, shard, asked),
+            Route::Primary(node) => {
+                self.primaries.counts.passed_on += 1;
+                self.hand_on(cx, node, shard, (asked, Way::Primary), Vec::new());
+            }
+            Route::Through(node) => {
+                self.primaries.counts.passed_on += 1;
+                self.hand_on(cx, node, shard, (asked, Way::Through), Vec::new());
+            }
+            Route::Later => self.park(cx, shard, asked),
+        }
+    }
+
+    /// Goes on with the calls that have waited for a primary.
+    fn go_on_with_parked(&mut self, cx: &mut Context) {
+        for Parked { shard, mut asked, mut since } in std::mem::take(&mut self.parked) {
+            if self.is_held_up() {
+                // The time behind a script does not count.
+                (asked.deadline, since) = (cx.deadline(), cx.now);
+            }
+            if self.whole_commands.span == Span::TooLong {
+                cx.fail(asked.client, CallError::HeldUp);
+            } else if asked.deadline <= cx.now {
+                cx.fail(asked.client, CallError::NoPrimary);
+            } else if self.route(cx, shard, &asked.call) != Route::Later {
+                self.dispatch(cx, shard, asked);
+            } else if since.plus(PATIENCE_MS) <= cx.now && cx.serves(shard) {
+                self.called_here(cx, shard, asked, Counting::Unled);
+            } else {
+                self.parked.push(Parked { shard, asked, since });
+            }
+        }
+    }
+
+    /// Carries out a call for a peer. Bytes that are no call are dropped: the peer's deadline ends
+    /// the wait.
+    pub(crate) fn take_forward(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        request: wire::RequestId,
+        bytes: &[u8],
+    ) {
+        let Ok(handed) = envelope::read_ask(bytes) else { return };
+        let Handed { call, way, needs, wants_seen, patience_ms } = handed;
+        let Some(patience_ms) = cx.patience_left(patience_ms) else { return };
+        let shard = shard_of_call(cx, &call);
+        let here = RequestId(TAKEN_BIT | self.forwards.next_taken);
+        self.forwards.next_taken += 1;
+        let seen_of = shard.filter(|_| wants_seen);
+        self.forwards.taken.insert(here, Taken { from, request, seen_of });
+        let deadline = cx.deadline().min(cx.now.plus(patience_ms));
+        let asked = Asked { client: here, call, needs, deadline };
+        if cx.is_mutated(Mutation::ForwardedTwice)
+            && let Some(shard) = shard.filter(|shard| cx.serves(*shard))
+        {
+            let (call, needs) = (asked.call.clone(), asked.needs.clone());
+            let again = Asked { client: RequestId(here.0 | (1 << 62)), call, needs, deadline };
+            self.called_here(cx, shard, again, Counting::All);
+        }
+        match shard {
+            None => cx.fail(here, CallError::EmptyKey),
+            Some(shard) if way.is_ordered() => {
+                self.take_forward_as_primary(cx, shard, asked, way);
+            }
+            Some(shard) if cx.serves(shard) => {
+                let counting = counting_near(cx, &asked.call);
+                self.called_here(cx, shard, asked, counting);
+            }
+            // Not whole yet: it is no fallback node for itself, and others may be whole.
+            Some(shard) if cx.topology.is_owner(shard, cx.config.me) => {
+                cx.fail(here, CallError::NoOwner);
+            }
+            // Never forwarded twice: two nodes that disagree would play ball with it.
+            Some(shard) => self.visit_for(cx, shard, &asked),
+        }
+    }
+
+    /// Carries a call out that a peer takes to be this node's as primary.
+    fn take_forward_as_primary(&mut self, cx: &mut Context, shard: u16, asked: Asked, way: Way) {
+        match self.route(cx, shard, &asked.call) {
+            Route::Here => self.called_here(cx, shard, asked, Counting::Led),
+            Route::Later => self.park(cx, shard, asked),
+            Route::Primary(node) if way == Way::Through => {
+                self.hand_on(cx, node, shard, (asked, Way::Primary), Vec::new());
+            }
+            // Whoever asks knows more, or will soon.
+            Route::Primary(_) | Route::Through(_) | Route::Near => {
+                cx.fail(asked.client, CallError::NoPrimary);
+            }
+        }
+    }
+
+    /// Runs elections and claims when they are due, and routes the calls that wait for a primary.
+    pub(crate) fn look_after_primaries(&mut self, cx: &mut Context) {
+        if !self.primaries.is_due(cx.now) {
+            return;
+        }
+        let busy = match self.is_held_up() {
+            true => (0..cx.topology.shard_count()).collect(),
+            false => self.calls.led_shards().collect(),
+        };
+        self.primaries.run_elections(cx, &busy);
+        self.go_on_with_parked(cx);
+        self.primaries.schedule(cx.now, !self.parked.is_empty());
+    }
+}
+
+/// Returns the shard that a call is about; nothing when it names no key where it must.
+pub(super) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
+    match call.operation {
+        Operation::OnShard { shard, .. } => Some(shard),
+        _ => (!call.key.is_empty()).then(|| cx.topology.shard_of(&call.key)),
+    }
+}

@@ -1,0 +1,77 @@
+//! Chooses the reads at one owner that trigger read repair in the background.
+
+use api::Call;
+
+use super::read_plan::keys_of;
+use crate::anti_entropy::read_repair::THOUSAND;
+use crate::config::ReadRepair;
+use crate::context::Context;
+use crate::effect::Effect;
+
+/// Chooses the reads at one owner that are compared with the other owners in the background.
+#[derive(Debug, Default)]
+pub(crate) struct Sampler {
+    /// How much of the next sample has come together, in thousandths.
+    sample: u32,
+}
+
+impl Sampler {
+    /// Counts a read, unless its turn has come.
+    fn count(&mut self, part: u32) -> bool {
+        let counted = self.sample + part.min(THOUSAND);
+        let is_next = counted >= THOUSAND;
+        if !is_next {
+            self.sample = counted;
+        }
+        is_next
+    }
+
+    /// Says whether the turn of one of so many reads has come.
+    fn is_sampled(&mut self, part: u32) -> bool {
+        let is_sampled = self.count(part);
+        if is_sampled {
+            self.sample = self.sample + part.min(THOUSAND) - THOUSAND;
+        }
+        is_sampled
+    }
+
+    /// Counts a read that looks at one owner, unless its turn to be compared has come: then it is
+    /// left to [`Self::sample`].
+    pub(super) fn is_sampled_next(&mut self, cx: &Context, shard: u16) -> bool {
+        let part = sampled_part(cx);
+        part > 0 && !cx.topology.others(shard).is_empty() && self.count(part)
+    }
+
+    /// Compares the keys of a read that looks at one owner with the others, if its turn has come.
+    pub(super) fn sample(&mut self, cx: &mut Context, shard: u16, call: &Call) {
+        if !call.operation.is_write()
+            && self.is_sampled(sampled_part(cx))
+            && let Some(keys) = keys_of(call)
+        {
+            let keys = keys.into_iter().map(|key| (key.keyspace, key.key.into())).collect();
+            cx.emit(Effect::ReadSampled { shard, keys });
+        }
+    }
+}
+
+/// How many of a thousand reads that look at one owner are compared.
+const fn sampled_part(cx: &Context) -> u32 {
+    match cx.config.coordination.read_repair {
+        ReadRepair::Off => 0,
+        _ => cx.config.coordination.read_repair_per_mille,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn samples_are_the_part_that_was_asked_for() {
+        for (part, expected) in [(0, 0), (1, 10), (100, 1_000), (THOUSAND, 10_000)] {
+            let mut sampler = Sampler::default();
+            let sampled = (0..10_000).filter(|_| sampler.is_sampled(part)).count();
+            assert_eq!(sampled, expected);
+        }
+    }
+}

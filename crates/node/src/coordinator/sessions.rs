@@ -1,0 +1,219 @@
+//! Sessions: what a client has seen of each shard, so that it never sees less.
+//!
+//! A session's own writes and everything it has read stay visible to it, whichever owner answers:
+//! a call is carried out only where everything is that the session has seen of the shard. What an
+//! owner has applied only grows, so for the shards of this node it is enough to know that the
+//! session was here: what is here then goes with the calls that are handed on while the shard is
+//! not served. Of other shards the clock of the owner that answered is kept. A write is
+//! minted on top of what its session has seen, so every replica orders it after that.
+//!
+//! Bounds: clocks of [`SEEN_MAX`] shards are kept; for shards forgotten since, the session asks a
+//! quorum first.
+
+mod token;
+pub(crate) mod wait;
+
+use std::collections::BTreeMap;
+
+use api::SessionId;
+use causality::Clock;
+use hashbrown::HashMap;
+use replica::Replica;
+
+use crate::context::Context;
+use crate::mutation::Mutation;
+use crate::shard_set::ShardSet;
+
+/// The most shards of which a session keeps a clock.
+const SEEN_MAX: usize = 1_024;
+
+/// What an owner must hold before it carries out a call.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Needs {
+    /// Nothing: no session, or it has seen nothing of the shard.
+    #[default]
+    Nothing,
+    /// Everything in this clock.
+    Clock(Clock),
+    /// More than is remembered: what a quorum holds.
+    Forgotten,
+}
+
+/// What a session did with a shard of this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Touch {
+    Read,
+    Written,
+}
+
+/// The open sessions.
+#[derive(Debug, Default)]
+pub(crate) struct Sessions {
+    /// Found by a hash, since every call looks; nobody walks them.
+    open: HashMap<SessionId, Session>,
+}
+
+#[derive(Debug, Default)]
+struct Session {
+    /// Shards of this node where the session has seen something.
+    touched: ShardSet,
+    /// Shards where it has written something that not every owner is known to have.
+    written: ShardSet,
+    seen: BTreeMap<u16, Seen>,
+    uses: u64,
+    has_forgotten: bool,
+}
+
+#[derive(Debug)]
+struct Seen {
+    clock: Clock,
+    last_use: u64,
+}
+
+impl Session {
+    /// Returns what the owner of a shard must hold for the session.
+    fn needs(&self, shard: u16) -> Needs {
+        match self.seen.get(&shard) {
+            Some(seen) => Needs::Clock(seen.clock.clone()),
+            None if self.needs_nothing(shard) => Needs::Nothing,
+            None => Needs::Forgotten,
+        }
+    }
+
+    fn needs_nothing(&self, shard: u16) -> bool {
+        !self.seen.contains_key(&shard) && (!self.has_forgotten || self.touched.contains(shard))
+    }
+
+    /// Adds to what has been seen of a shard; the shard used longest ago makes room.
+    fn saw(&mut self, shard: u16, clock: &Clock) {
+        self.uses += 1;
+        let last_use = self.uses;
+        let seen = self.seen.entry(shard).or_insert_with(|| Seen { clock: Clock::new(), last_use });
+        seen.clock.union(clock);
+        seen.last_use = last_use;
+        if self.seen.len() > SEEN_MAX {
+            let oldest = self.seen.iter().min_by_key(|(_, seen)| seen.last_use);
+            let oldest = oldest.map(|(shard, _)| *shard).expect("more than none is kept");
+            self.seen.remove(&oldest);
+            self.has_forgotten = true;
+        }
+    }
+}
+
+impl Sessions {
+    /// Forgets a session.
+    pub(crate) fn end(&mut self, session: SessionId) {
+        self.open.remove(&session);
+    }
+
+    /// Notes that a session looks at a shard of this node, unless it needs what may not be here.
+    pub(crate) fn enter(&mut self, session: SessionId, shard: u16) -> bool {
+        let session = self.open.entry(session).or_default();
+        let has_all = session.needs_nothing(shard);
+        if has_all {
+            session.touched.insert(shard);
+        }
+        has_all
+    }
+
+    /// Notes that everything the session needs of a shard of this node is here.
+    pub(crate) fn touch(&mut self, session: Option<SessionId>, shard: u16, touch: Touch) {
+        let Some(session) = session else { return };
+        let session = self.open.entry(session).or_default();
+        session.touched.insert(shard);
+        if touch == Touch::Written {
+            session.written.insert(shard);
+        }
+        if !session.seen.is_empty() {
+            session.seen.remove(&shard);
+        }
+    }
+
+    /// Notes that the session has written to a shard of other nodes, or to one that it entered.
+    pub(crate) fn wrote(&mut self, session: Option<SessionId>, shard: u16) {
+        let Some(session) = session else { return };
+        self.open.entry(session).or_default().written.insert(shard);
+    }
+
+    /// Notes what the owner of a shard of other nodes had when it answered.
+    pub(crate) fn saw(&mut self, session: SessionId, shard: u16, clock: &Clock) {
+        self.open.entry(session).or_default().saw(shard, clock);
+    }
+
+    /// Returns what whoever carries out a call of a session on a shard must hold. `is_here` says
+    /// whether that is this node.
+    pub(super) fn needs_of(
+        &self,
+        cx: &Context,
+        session: Option<SessionId>,
+        shard: u16,
+        is_here: bool,
+    ) -> Needs {
+        let session = session.and_then(|session| self.open.get(&session));
+        let Some(session) = session.filter(|_| !cx.is_mutated(Mutation::SessionForgotten)) else {
+            return Needs::Nothing;
+        };
+        let needs = session.needs(shard);
+        if is_here || !session.touched.contains(shard) {
+            return needs;
+        }
+        // Some of what the session has seen is here, and others are asked: they may have less.
+        let Some(held) = cx.replicas.get(shard).map(Replica::whole_clock) else { return needs };
+        match needs {
+            Needs::Nothing => Needs::Clock(held),
+            Needs::Clock(mut clock) => {
+                clock.union(&held);
+                Needs::Clock(clock)
+            }
+            Needs::Forgotten => Needs::Forgotten,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use causality::{Actor, Dot};
+
+    use super::*;
+
+    const ME: Option<SessionId> = Some(SessionId(1));
+
+    fn needs(sessions: &Sessions, session: u64, shard: u16) -> Needs {
+        let session = sessions.open.get(&SessionId(session));
+        session.map_or(Needs::Nothing, |session| session.needs(shard))
+    }
+
+    fn clock(counter: u64) -> Clock {
+        let mut clock = Clock::new();
+        clock.insert(Dot::new(Actor::from_bits(7), counter));
+        clock
+    }
+
+    #[test]
+    fn what_was_seen_elsewhere_is_needed_until_it_is_here() {
+        let mut sessions = Sessions::default();
+        assert_eq!(needs(&sessions, 1, 3), Needs::Nothing);
+        sessions.saw(SessionId(1), 3, &clock(1));
+        sessions.saw(SessionId(1), 3, &clock(2));
+        let Needs::Clock(needed) = needs(&sessions, 1, 3) else { panic!("a clock is needed") };
+        assert!(needed.covers(&clock(1)) && needed.covers(&clock(2)));
+        assert_eq!(needs(&sessions, 2, 3), Needs::Nothing, "another's");
+        sessions.touch(ME, 3, Touch::Read);
+        assert_eq!(needs(&sessions, 1, 3), Needs::Nothing);
+    }
+
+    #[test]
+    fn what_was_forgotten_is_asked_of_a_quorum_and_nothing_else_is() {
+        let mut sessions = Sessions::default();
+        sessions.touch(ME, 9_000, Touch::Read);
+        for shard in 0..=u16::try_from(SEEN_MAX).unwrap() {
+            assert_eq!(needs(&sessions, 1, 5_000), Needs::Nothing);
+            sessions.saw(SessionId(1), shard, &clock(1));
+        }
+        assert_eq!(needs(&sessions, 1, 0), Needs::Forgotten, "the oldest made room");
+        assert!(matches!(needs(&sessions, 1, 1), Needs::Clock(_)));
+        assert_eq!(needs(&sessions, 1, 9_000), Needs::Nothing, "the session was here");
+        sessions.end(SessionId(1));
+        assert_eq!(needs(&sessions, 1, 0), Needs::Nothing);
+    }
+}

@@ -1,0 +1,170 @@
+//! Session tokens: what a session has seen, in bytes that any node of the cluster takes.
+//!
+//! ```text
+//! format 1 B | forgotten 1 B | count varint | count x (shard varint | clock) | hash 8 B
+//! ```
+//!
+//! The hash is keyed with the cluster's secret, because a token that names operations of the
+//! future would keep its bearer waiting for them. Decoders are total.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use api::{SessionId, Token, TokenError};
+use causality::format::{put_clock, read_clock};
+use causality::{Clock, ContextKey};
+use codec::{DecodeError, Reader, put_varint};
+
+use super::Sessions;
+use crate::context::Context;
+
+const FORMAT: u8 = 1;
+const MAC_SIZE: usize = 8;
+const LABEL: &str = "session token";
+
+/// The most shards that a token names; of the others it says that they are forgotten.
+const SHARDS_MAX: usize = 64;
+
+/// What a token says.
+#[derive(Debug, PartialEq, Eq)]
+struct Contents {
+    shards: Vec<(u16, Clock)>,
+    has_forgotten: bool,
+}
+
+impl Contents {
+    fn seal(&self, key: &ContextKey, cluster: u64) -> Vec<u8> {
+        let mut out = vec![FORMAT, u8::from(self.has_forgotten)];
+        put_varint(&mut out, self.shards.len() as u64);
+        for (shard, clock) in &self.shards {
+            put_varint(&mut out, u64::from(*shard));
+            put_clock(&mut out, clock);
+        }
+        let mac = mac(key, cluster, &out);
+        out.extend_from_slice(&mac.to_le_bytes());
+        out
+    }
+
+    fn open(bytes: &[u8], key: &ContextKey, cluster: u64) -> Result<Self, TokenError> {
+        let Some((body, held)) = bytes.split_last_chunk::<MAC_SIZE>() else {
+            return Err(TokenError::Malformed);
+        };
+        let token = Self::decode(body).map_err(|_| TokenError::Malformed)?;
+        if mac(key, cluster, body) == u64::from_le_bytes(*held) {
+            Ok(token)
+        } else {
+            Err(TokenError::Foreign)
+        }
+    }
+
+    fn decode(body: &[u8]) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(body);
+        if reader.byte()? != FORMAT {
+            return Err(DecodeError::Unknown("token format"));
+        }
+        let has_forgotten = match reader.byte()? {
+            0 => false,
+            1 => true,
+            _ => return Err(DecodeError::Unknown("flag")),
+        };
+        let mut shards: Vec<(u16, Clock)> = Vec::new();
+        for _ in 0..reader.count("shards", SHARDS_MAX)? {
+            let shard = u16::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
+            if shards.last().is_some_and(|(last, _)| *last >= shard) {
+                return Err(DecodeError::Inconsistent("order of shards"));
+            }
+            shards.push((shard, read_clock(&mut reader)?));
+        }
+        reader.finish()?;
+        Ok(Self { shards, has_forgotten })
+    }
+}
+
+impl Sessions {
+    /// Returns a token whose clocks take at most so many bytes. Shards that the session has used at
+    /// this node, and then those it has used last, are the last to be left out.
+    pub(crate) fn session_token_within(
+        &self,
+        cx: &Context,
+        session: SessionId,
+        size_max: usize,
+    ) -> Token {
+        let mut token = Contents { shards: Vec::new(), has_forgotten: false };
+        if let Some(session) = self.open.get(&session) {
+            let here =
+                |shard: u16| Some((shard, (u64::MAX, cx.replicas.get(shard)?.whole_clock())));
+            let mut shards: BTreeMap<_, _> = session.touched.iter().filter_map(here).collect();
+            for (shard, seen) in &session.seen {
+                shards.entry(*shard).or_insert((seen.last_use, Clock::new())).1.union(&seen.clock);
+            }
+            let mut shards: Vec<_> = shards.into_iter().collect();
+            shards.sort_by_key(|(_, (last_use, _))| Reverse(*last_use));
+            let (count, mut bytes) = (shards.len(), Vec::new());
+            let fits = |(_, clock): &(u16, Clock)| {
+                put_clock(&mut bytes, clock);
+                bytes.len() <= size_max
+            };
+            let clocks = shards.into_iter().map(|(shard, (_, clock))| (shard, clock));
+            token.shards.extend(clocks.take(SHARDS_MAX).take_while(fits));
+            token.shards.sort_by_key(|(shard, _)| *shard);
+            token.has_forgotten = session.has_forgotten || token.shards.len() < count;
+        }
+        Token(token.seal(&cx.config.secret, cx.config.cluster))
+    }
+
+    /// Makes a session need everything that a token names.
+    pub(crate) fn adopt_token(
+        &mut self,
+        cx: &Context,
+        session: SessionId,
+        token: &Token,
+    ) -> Result<(), TokenError> {
+        let token = Contents::open(&token.0, &cx.config.secret, cx.config.cluster)?;
+        let session = self.open.entry(session).or_default();
+        session.has_forgotten |= token.has_forgotten;
+        for (shard, clock) in &token.shards {
+            session.saw(*shard, clock);
+        }
+        Ok(())
+    }
+}
+
+fn mac(key: &ContextKey, cluster: u64, body: &[u8]) -> u64 {
+    let mut bound = Vec::with_capacity(body.len() + 8);
+    bound.extend_from_slice(&cluster.to_le_bytes());
+    bound.extend_from_slice(body);
+    key.mac(LABEL, &bound)
+}
+
+#[cfg(test)]
+mod tests {
+    use causality::{Actor, Dot};
+
+    use super::*;
+
+    fn token() -> Contents {
+        let mut clock = Clock::new();
+        for counter in [1, 2, 3, 9] {
+            clock.insert(Dot::new(Actor::from_bits(5), counter));
+        }
+        Contents { shards: vec![(3, clock.clone()), (700, clock)], has_forgotten: true }
+    }
+
+    #[test]
+    fn a_token_comes_back_and_nothing_near_it_does() {
+        let key = ContextKey::new([7; 16]);
+        let bytes = token().seal(&key, 1);
+        assert_eq!(Contents::open(&bytes, &key, 1), Ok(token()));
+        assert_eq!(Contents::open(&bytes, &key, 2), Err(TokenError::Foreign), "another cluster");
+        let other = ContextKey::new([8; 16]);
+        assert_eq!(Contents::open(&bytes, &other, 1), Err(TokenError::Foreign), "another secret");
+        for at in 0..bytes.len() {
+            assert!(Contents::open(&bytes[..at], &key, 1).is_err(), "cut at {at}");
+            for bit in 0..8 {
+                let mut changed = bytes.clone();
+                changed[at] ^= 1 << bit;
+                assert!(Contents::open(&changed, &key, 1).is_err(), "bit {bit} of byte {at}");
+            }
+        }
+    }
+}

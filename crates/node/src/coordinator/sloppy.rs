@@ -1,0 +1,140 @@
+//! Calls that run on a fallback replica, because no owner of their shard can be reached.
+
+use api::{Call, CallError, Level, Operation, Outcome};
+use causality::NodeId;
+use cells::OwnedOp;
+use wire::Ops;
+
+use super::call::{Asked, Phase, Waiting};
+use super::fallback_nodes::fallback_nodes;
+use super::sessions::Needs;
+use super::writes::{lack_of_room, refusal};
+use super::{Coordinator, counting_near};
+use crate::cluster::levels::{FallbackNode, Requirement};
+use crate::context::Context;
+use crate::event::Answering;
+use crate::execute::execute;
+use crate::execute::outcomes::replica_error;
+use crate::fallbacks::{Named, Place};
+use crate::mutation::Mutation;
+
+impl Coordinator {
+    /// Carries a call out for owners of whom none can be reached, if the call allows that.
+    pub(super) fn visit_for(&mut self, cx: &mut Context, shard: u16, asked: &Asked) {
+        let (client, call) = (asked.client, &asked.call);
+        if self.is_full(cx) {
+            cx.fail(client, CallError::Busy);
+            return;
+        }
+        // A write is taken all the same: it is kept beside what its session has seen.
+        if !call.operation.is_write() && !visit_has(cx, shard, &asked.needs) {
+            cx.fail(client, CallError::SessionAhead);
+            return;
+        }
+        let fallback = self.fallback(cx, shard, call);
+        if let (Ok(_), Some(session), Some(fallback)) =
+            (&fallback, call.session, cx.fallbacks.replica(shard))
+        {
+            self.sessions.saw(session, shard, &fallback.whole_clock());
+        }
+        match fallback {
+            Err(error) => cx.fail(client, error),
+            Ok((outcome, ops)) if ops.is_empty() => {
+                cx.out.sloppy.push(client);
+                cx.reply(client, outcome);
+            }
+            Ok((outcome, ops)) => {
+                self.sessions.wrote(call.session, shard);
+                self.spread_fallback(cx, shard, asked, outcome, ops.into());
+            }
+        }
+    }
+
+    fn fallback(
+        &self,
+        cx: &mut Context,
+        shard: u16,
+        call: &Call,
+    ) -> Result<(Outcome, Vec<OwnedOp>), CallError> {
+        let is_write = call.operation.is_write();
+        let is_of_shard = matches!(call.operation, Operation::OnShard { .. });
+        let is_allowed = cx.is_sloppy() || (is_write && call.write == Level::Any);
+        let is_allowed = is_allowed && !is_of_shard;
+        if !is_allowed || (!is_write && cx.fallbacks.replica(shard).is_none()) {
+            return Err(CallError::NoOwner);
+        }
+        if let Some(error) = lack_of_room(cx, call) {
+            return Err(error);
+        }
+        if is_write {
+            if cx.fallbacks.bytes() > cx.config.coordination.hint_bytes_max {
+                return Err(CallError::Busy);
+            }
+            if call.write != Level::Any {
+                let fallback_nodes = fallback_nodes_with_me(cx, shard);
+                if let Some(error) = refusal(cx, shard, call, &fallback_nodes) {
+                    return Err(error);
+                }
+            }
+            let (time, is_new) = (cx.time(), cx.fallbacks.replica(shard).is_none());
+            if is_new && cx.is_mutated(Mutation::FallbackNameReused) {
+                cx.fallbacks.repeat_names();
+            }
+            let fallback = cx.fallbacks.fallback(&mut cx.store, shard, time);
+            fallback.map_err(|error| replica_error(&error))?;
+        }
+        execute(cx, &self.primaries, (shard, Place::Fallback), call)
+    }
+
+    fn spread_fallback(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        Asked { client, call, deadline, .. }: &Asked,
+        outcome: Outcome,
+        ops: Ops,
+    ) {
+        let owners = cx.topology.owners(shard);
+        let nodes: Vec<NodeId> = owners.iter().map(|owner| owner.node).collect();
+        for op in ops.iter() {
+            let named = Named::of(op, shard, Place::Fallback);
+            cx.fallbacks.owe(named, nodes.clone(), None);
+        }
+        let mut requirement = Requirement::new(call.write, &owners);
+        let mut fallback_nodes = Vec::new();
+        if call.write == Level::Any {
+            nodes.first().into_iter().for_each(|owner| requirement.answered(*owner));
+        } else {
+            fallback_nodes = fallback_nodes_with_me(cx, shard);
+            let mine =
+                fallback_nodes.iter().filter(|fallback_node| fallback_node.node == cx.config.me);
+            mine.for_each(|fallback_node| requirement.answered(fallback_node.owner));
+        }
+        let (client, deadline, counting) = (*client, *deadline, counting_near(cx, call));
+        let answering = Answering { client, deadline, is_sloppy: true, counting };
+        let (phase, size) = (Phase::Replicating(outcome), 0);
+        let waiting = Waiting { answering, shard, requirement, phase, fallback_nodes, size };
+        self.spread(cx, Place::Fallback, ops, Box::new(waiting));
+    }
+}
+
+/// Says whether what is kept here of a shard has all that a session has seen of it.
+fn visit_has(cx: &Context, shard: u16, needs: &Needs) -> bool {
+    match needs {
+        Needs::Nothing => true,
+        Needs::Clock(clock) => {
+            cx.fallbacks.replica(shard).is_some_and(|replica| replica.covers(clock))
+        }
+        Needs::Forgotten => false,
+    }
+}
+
+/// The fallback nodes when this node, which owns nothing of the shard, is one of them.
+fn fallback_nodes_with_me(cx: &Context, shard: u16) -> Vec<FallbackNode> {
+    let mut fallback_nodes = fallback_nodes(cx, shard);
+    let is_in = fallback_nodes.iter().any(|fallback_node| fallback_node.node == cx.config.me);
+    if let (false, Some(last)) = (is_in, fallback_nodes.last_mut()) {
+        last.node = cx.config.me;
+    }
+    fallback_nodes
+}

@@ -1,0 +1,121 @@
+//! Commands about several keys, or in several rounds, as one moment: the driver carries all of a
+//! command out in one turn of the node that is primary of everything, call by call, and its reply
+//! waits until enough owners have whatever it has written.
+//!
+//! Without a majority in reach there is no primary, and the node that is asked does the same for
+//! itself, as far as levels allow.
+
+use std::collections::BTreeMap;
+
+use api::{Call, CallError, Level, Outcome};
+use cells::OwnedOp;
+use wire::{Message, ShardOps};
+
+use super::Coordinator;
+use super::open_transactions::{Open, PART_BIT, Span};
+use super::routing::shard_of_call;
+use super::sessions::Touch;
+use super::writes::admit_call;
+use crate::context::Context;
+use crate::event::{Answering, Outbox, RequestId, WholeCommand};
+use crate::execute::execute;
+use crate::fallbacks::Place;
+
+/// What one command may write: it is held until the end. Removals may take four times as much.
+const WRITTEN_SIZE_MAX: usize = 256 << 20;
+
+/// What a command may have written for it to travel as one message.
+const MESSAGE_SIZE_MAX: usize = 16 << 20;
+
+impl Coordinator {
+    /// Carries one call of a command out, here and now.
+    pub(crate) fn carry_out_part(&mut self, cx: &mut Context, call: &Call) -> Outcome {
+        let Some(shard) = shard_of_call(cx, call) else {
+            return Outcome::Failed(CallError::EmptyKey);
+        };
+        if !cx.serves(shard) {
+            return Outcome::Failed(CallError::NoOwner);
+        }
+        let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
+        if self.whole_commands.written_size > size_max && call.operation.is_write() {
+            return Outcome::Failed(CallError::TooLarge {
+                what: "what a transaction writes".into(),
+            });
+        }
+        if let Err(error) = admit_call(cx, shard, call) {
+            return Outcome::Failed(error);
+        }
+        match execute(cx, &self.primaries, (shard, Place::Owned), call) {
+            Ok((outcome, ops)) => {
+                if !ops.is_empty() {
+                    self.whole_commands.written_size += ops.iter().map(size_of_op).sum::<usize>();
+                    self.whole_commands.level = Some(call.write);
+                    self.whole_commands.written.entry(shard).or_default().extend(ops);
+                }
+                outcome
+            }
+            Err(error) => Outcome::Failed(error),
+        }
+    }
+
+    /// Notes that a command needs more than this turn: nobody else's calls on its keys come
+    /// between. Other nodes are still answered, and get what it has written when it ends.
+    pub(crate) fn prolong_whole(&mut self, cx: &mut Context, span: Span) {
+        self.forwards.keep_forwards_waiting(cx);
+        self.whole_commands.span = span;
+    }
+
+    /// Replicates what a command has written; says whether its shards are to travel as one message.
+    pub(crate) fn commit(
+        &mut self,
+        cx: &mut Context,
+        WholeCommand { answering, session, .. }: WholeCommand,
+        reply: Vec<u8>,
+    ) -> bool {
+        if self.is_held_up() {
+            self.whole_commands.span = Span::Short;
+            self.primaries.hurry();
+        }
+        let written = std::mem::take(&mut self.whole_commands.written);
+        let fits = std::mem::take(&mut self.whole_commands.written_size) <= MESSAGE_SIZE_MAX;
+        let is_joined = written.len() > 1 && fits;
+        let level = self.whole_commands.level.take().unwrap_or(Level::One);
+        let (client, outcome) = (answering.client, Outcome::Value(reply));
+        if written.is_empty() {
+            cx.reply(client, outcome);
+        } else {
+            self.whole_commands.last += 1;
+            let part = RequestId(PART_BIT | self.whole_commands.last);
+            self.whole_commands
+                .open
+                .insert(part, Open { client, left: written.len(), is_sloppy: false, outcome });
+            for (shard, ops) in written {
+                self.sessions.touch(session, shard, Touch::Written);
+                // It may have taken longer than whoever asked would wait for owners.
+                let deadline = answering.deadline.max(cx.deadline());
+                let answering = Answering { client: part, deadline, ..answering };
+                self.replicate(cx, answering, shard, level, (Outcome::Done, ops));
+            }
+        }
+        is_joined
+    }
+}
+
+fn size_of_op(op: &OwnedOp) -> usize {
+    size_of::<OwnedOp>() + op.cell.key.len() + op.cell.column.len() + op.payload_size()
+}
+
+/// Makes one message for each owner of the writes from the `first` message on, so that a primary
+/// that dies leaves all of a transaction with an owner, or none of it.
+pub(crate) fn join_shards(first: usize, out: &mut Outbox) {
+    let mut by_owner: BTreeMap<_, Vec<ShardOps>> = BTreeMap::new();
+    for (to, message) in out.sends.split_off(first) {
+        match message {
+            Message::Replicate { shard, request, ops } => {
+                by_owner.entry(to).or_default().push(ShardOps { shard, request, ops });
+            }
+            other => out.sends.push((to, other)),
+        }
+    }
+    out.sends.extend(by_owner.into_iter().map(|(to, parts)| (to, Message::Transaction { parts })));
+}

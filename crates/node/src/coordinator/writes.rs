@@ -1,0 +1,180 @@
+//! Carrying calls out on a replica here, and sending what a write minted to whom it concerns.
+//!
+//! Invariants: a write whose level cannot be met by those who can be reached is refused before
+//! anything is minted; an operation that was minted is on its way to every owner, or hinted for it.
+
+use api::{Call, CallError, Level, Operation, Outcome};
+use causality::Instant;
+use storage::StoreError;
+use wire::{Batch, Message, Ops, ShardId};
+
+use super::Coordinator;
+use super::call::{Phase, Waiting};
+use super::fallback_nodes::fallback_nodes;
+use super::fast_path::carry_out_point_operation;
+use super::sessions::Touch;
+use crate::cluster::levels::{FallbackNode, Requirement};
+use crate::context::Context;
+use crate::effect::{Effect, Write};
+use crate::event::{Answering, WholeCommand};
+use crate::execute::execute;
+use crate::execute::outcomes::Executed;
+use crate::fallbacks::{Named, Place};
+use crate::ledger::tracking::watch;
+use crate::mutation::Mutation;
+use crate::mutation::calls::promised_level;
+
+impl Coordinator {
+    /// Carries a call out on the replica of an owner.
+    pub(super) fn carry_out(
+        &mut self,
+        cx: &mut Context,
+        answering: Answering,
+        shard: u16,
+        call: &Call,
+    ) {
+        if let Operation::Whole { command, is_write, spans_all } = &call.operation {
+            // Which shards it needs is not known before, and half of it could not be taken back.
+            let mut shards = 0..cx.topology.shard_count();
+            if *is_write && *spans_all && !shards.all(|shard| cx.serves(shard)) {
+                return cx.fail(answering.client, CallError::NoOwner);
+            }
+            return cx.out.commands.push(WholeCommand::new(
+                command.clone(),
+                call.session,
+                answering,
+            ));
+        }
+        if let Err(error) = admit_call(cx, shard, call) {
+            self.sessions.touch(call.session, shard, Touch::Read);
+            cx.fail(answering.client, error);
+            return;
+        }
+        // A node that is alone has tried this before the command became a call.
+        let is_shared = !cx.topology.others(shard).is_empty();
+        let plainly = is_shared.then(|| carry_out_point_operation(cx, shard, call)).flatten();
+        let done = plainly.unwrap_or_else(|| {
+            let done = execute(cx, &self.primaries, (shard, Place::Owned), call);
+            done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()))
+        });
+        let is_changed = !done.1.is_empty();
+        let touch = if is_changed { Touch::Written } else { Touch::Read };
+        self.sessions.touch(call.session, shard, touch);
+        self.replicate(cx, answering, shard, call.write, done);
+    }
+
+    /// Sends what a call has written to the other owners. It is answered when enough of them have
+    /// that.
+    pub(super) fn replicate(
+        &mut self,
+        cx: &mut Context,
+        answering: Answering,
+        shard: u16,
+        level: Level,
+        (outcome, ops): Executed,
+    ) {
+        let Answering { client, is_sloppy, .. } = answering;
+        let is_changed = !ops.is_empty();
+        let fallback_nodes = if is_changed { fallback_nodes(cx, shard) } else { Vec::new() };
+        let is_alone = cx.topology.others(shard).is_empty() && fallback_nodes.is_empty();
+        if is_changed {
+            cx.unstable.insert(shard);
+        }
+        if is_changed && is_alone {
+            let request = cx.new_request();
+            watch(cx, shard, request, &ops);
+        }
+        if !is_changed || is_alone {
+            // Nobody else has to have it. That the level can be met by one was asked before.
+            cx.out.sloppy.extend(is_sloppy.then_some(client));
+            cx.reply(client, outcome);
+            return;
+        }
+        let level = promised_level(cx, level);
+        let mut requirement = Requirement::across(level, cx.write_sets(shard));
+        requirement.answered(cx.config.me);
+        let (phase, size) = (Phase::Replicating(outcome), 0);
+        let waiting = Waiting { answering, shard, requirement, phase, fallback_nodes, size };
+        self.spread(cx, Place::Owned, ops.into(), Box::new(waiting));
+    }
+
+    /// Has operations replicated; the call waits until enough owners have applied them.
+    pub(super) fn spread(
+        &mut self,
+        cx: &mut Context,
+        place: Place,
+        ops: Ops,
+        mut waiting: Box<Waiting>,
+    ) {
+        let (shard, request) = (waiting.shard, cx.new_request());
+        if place == Place::Owned {
+            watch(cx, shard, request, &ops);
+        }
+        if cx.is_mutated(Mutation::HintCountsAsOwner) {
+            let absent = cx.topology.everyone(shard).iter().filter(|node| !cx.is_reachable(**node));
+            absent.for_each(|node| waiting.requirement.answered(*node));
+        }
+        waiting.size = ops.iter().map(|op| Named::of(op, shard, place).size as usize).sum();
+        let batch = Batch { shard: ShardId(shard), request };
+        let (fallback_nodes, deadline) =
+            (waiting.fallback_nodes.clone(), waiting.answering.deadline);
+        cx.emit(Effect::Replicate(Write { batch, place, ops, fallback_nodes, deadline }));
+        self.wait(cx, request, waiting);
+    }
+
+    /// Says whether a message holds only what this node has written as primary. It need not wait
+    /// for the disk: no later process uses these names, and no reply leaves before the flush.
+    pub(crate) fn is_written_as_primary(
+        &self,
+        cx: &Context,
+        now: Instant,
+        message: &Message,
+    ) -> bool {
+        let is_own = |ShardId(shard), ops: &Ops| {
+            let actor = cx.replicas.get(shard).map(replica::Replica::actor);
+            self.primaries.leads(now, shard) && ops.iter().all(|op| Some(op.dot.actor) == actor)
+        };
+        match message {
+            Message::Replicate { shard, ops, .. } => is_own(*shard, ops),
+            Message::Transaction { parts } => parts.iter().all(|one| is_own(one.shard, &one.ops)),
+            _ => false,
+        }
+    }
+}
+
+/// Refuses a write whose level cannot be met, or for which there is no room.
+pub(super) fn admit_call(cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
+    if !call.operation.is_write() {
+        return Ok(());
+    }
+    let refusal = refusal(cx, shard, call, &fallback_nodes(cx, shard));
+    refusal.or_else(|| lack_of_room(cx, call)).map_or(Ok(()), Err)
+}
+
+/// Why the store takes no call like this now. Repair and removals have a reserve.
+pub(super) fn lack_of_room(cx: &mut Context, call: &Call) -> Option<CallError> {
+    if !call.operation.needs_room() {
+        return None;
+    }
+    match cx.store.admit() {
+        Ok(()) => None,
+        Err(StoreError::Full { what }) => Some(CallError::Full { what: what.into() }),
+        Err(error) => Some(CallError::Storage(error.to_string())),
+    }
+}
+
+/// Says why a write cannot be carried out: too few can be reached.
+pub(super) fn refusal(
+    cx: &Context,
+    shard: u16,
+    call: &Call,
+    fallback_nodes: &[FallbackNode],
+) -> Option<CallError> {
+    let requirement = Requirement::across(call.write, cx.write_sets(shard));
+    let has_part = |node| {
+        cx.is_reachable(node)
+            || cx.is_mutated(Mutation::HintCountsAsOwner)
+            || fallback_nodes.iter().any(|fallback_node| fallback_node.owner == node)
+    };
+    (!requirement.can_be_met(has_part)).then(|| requirement.missed(has_part))
+}

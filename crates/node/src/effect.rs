@@ -1,0 +1,65 @@
+//! What one component of the node asks of the others.
+//!
+//! A component emits an effect instead of calling into its neighbours. The router delivers effects
+//! in order as soon as the component returns; those that they cause come before the next one.
+
+use causality::{Instant, NodeId};
+use wire::{Batch, Ops, Outcome, RequestId};
+
+use crate::cluster::levels::FallbackNode;
+use crate::event::KeyOf;
+use crate::fallbacks::Place;
+
+/// Something that has happened in one component and concerns another.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// A client's write was applied here, and goes to the other owners.
+    Replicate(Write),
+    /// A background task has written. No hints are kept: the exchange brings what is lost.
+    Broadcast { batch: Batch, ops: Ops },
+    /// Operations of other nodes were applied: calls and operations may have waited for them.
+    Applied { shard: u16 },
+    /// A coordinator gets its acknowledgement, after those of the writes that waited for its write.
+    Acknowledge { origin: NodeId, batch: Batch, outcome: Outcome },
+    /// Operations have waited long for those that they supersede.
+    DependenciesMissing { origin: NodeId, shard: u16, ops: Ops },
+    /// A read at one owner was chosen for read repair in the background.
+    ReadSampled { shard: u16, keys: Vec<KeyOf> },
+    /// A stream has trimmed entries whose rows can be reclaimed.
+    StreamTrimmed(KeyOf),
+    /// Rows of a shard could not be read or decoded.
+    DamageSuspected { shard: u16 },
+    /// A replica takes a snapshot, and cannot be read meanwhile.
+    SyncBegan { shard: u16 },
+    /// Snapshot syncs have ended: messages may have waited for that.
+    SyncsEnded,
+    /// A replica was handed off and deleted.
+    ShardDropped { shard: u16 },
+    /// A node is no member any more.
+    MemberRemoved(NodeId),
+    /// Shards have other owners.
+    OwnersChanged,
+    /// This node acts by another view.
+    ViewChanged,
+    /// A peer has said that it acts by this node's view, so its answers count.
+    ViewConfirmed,
+    /// This node gives up being primary of a shard that it owns no more.
+    Released { shard: u16 },
+    /// This node is primary of a shard no more.
+    Deposed { shard: u16 },
+    /// Another node was voted out as primary, and may never answer what was forwarded to it.
+    PrimaryReplaced { former: NodeId, shard: u16 },
+    /// An owner has all that this primary had at a claim, and has acknowledged these writes since.
+    FollowerInSync { owner: NodeId, shard: u16, claim: RequestId, acknowledged: Vec<RequestId> },
+}
+
+/// The operations of one call, on their way to the other owners.
+#[derive(Debug)]
+pub(crate) struct Write {
+    pub(crate) batch: Batch,
+    pub(crate) place: Place,
+    pub(crate) ops: Ops,
+    pub(crate) fallback_nodes: Vec<FallbackNode>,
+    /// What is not acknowledged by then becomes a hint.
+    pub(crate) deadline: Instant,
+}

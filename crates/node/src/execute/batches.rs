@@ -1,0 +1,110 @@
+//! Batches: several operations on keys of one shard, with nothing between them.
+//!
+//! A batch is carried out in one turn of its coordinator. An operation that fails changes nothing
+//! by itself and does not undo the others, as in a transaction of Redis.
+
+use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome};
+use cells::types::key;
+use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::execute;
+use super::outcomes::Executed;
+use crate::context::Context;
+use crate::fallbacks::Place;
+use crate::primaries::Primaries;
+
+/// Cells that a version of a key is made of; of a larger key it is the shard's.
+const CELLS_MAX: usize = 4_096;
+
+/// What one batch may write, in bytes, before nothing more is begun; it travels as one message.
+const WRITTEN_SIZE_MAX: usize = 64 << 20;
+
+/// Carries a batch out here: `Nothing` when a key is not as it was.
+pub(super) fn execute_batch(
+    cx: &mut Context,
+    primaries: &Primaries,
+    (shard, place): (u16, Place),
+    call: &Call,
+    batch: &Batch,
+) -> Result<Executed, CallError> {
+    for check in &batch.checks {
+        let key = KeyAddress { keyspace: check.keyspace, key: &check.key };
+        if version(cx, shard, place, key)? != check.version {
+            return Ok((Outcome::Nothing, Vec::new()));
+        }
+    }
+    let (mut outcomes, mut ops) = (Vec::with_capacity(batch.parts.len()), Vec::new());
+    let (mut size, mut written) = (0, 0);
+    for part in &batch.parts {
+        let outcome = match &part.operation {
+            Operation::Batch(_) | Operation::OnShard { .. } => Err(CallError::EmptyKey),
+            _ if part.key.is_empty() => Err(CallError::EmptyKey),
+            // Each change of a long string is all of it, and they travel in one message.
+            operation if written > WRITTEN_SIZE_MAX && operation.needs_room() => {
+                Err(CallError::TooLarge { what: "what a transaction writes".into() })
+            }
+            operation if size > ANSWER_SIZE_MAX && !operation.is_write() => {
+                Err(CallError::TooLarge { what: "the answer".into() })
+            }
+            _ if cx.topology.shard_of(&part.key) != shard => Err(CallError::NoOwner),
+            operation => {
+                let (keyspace, key) = (part.keyspace, part.key.clone());
+                let call = Call { keyspace, key, operation: operation.clone(), ..*call };
+                execute(cx, primaries, (shard, place), &call)
+            }
+        };
+        outcomes.push(match outcome {
+            Ok((outcome, minted)) => {
+                size += outcome.size();
+                written += minted.iter().map(OwnedOp::payload_size).sum::<usize>();
+                ops.extend(minted);
+                outcome
+            }
+            Err(error) => Outcome::Failed(error),
+        });
+    }
+    Ok((Outcome::Batch(outcomes), ops))
+}
+
+/// Returns a number that changes whenever the key does: 0 when there is no such key.
+pub(super) fn version(
+    cx: &mut Context,
+    shard: u16,
+    place: Place,
+    key: KeyAddress<'_>,
+) -> Result<i64, CallError> {
+    let time = cx.time();
+    let replica = match place {
+        Place::Owned => cx.replicas.get(shard),
+        Place::Fallback => cx.fallbacks.replica(shard),
+    };
+    let replica = replica.ok_or(CallError::NoOwner)?;
+    let mut reader = replica.reader(&mut cx.store, time);
+    // Cells may outlive their key: counters that were reset, and what has expired.
+    if !key::exists(&mut reader, key).map_err(|error| CallError::Storage(error.to_string()))? {
+        return Ok(0);
+    }
+    let (mut sum, mut count) = (0_u64, 0);
+    let mut bytes = Vec::new();
+    let read = reader.scan(key, &[], &mut |column, cell| {
+        // Readers of streams write these.
+        if column.first() == Some(&(Family::StreamMark as u8)) {
+            return ReadControl::Continue;
+        }
+        for version in &cell.live {
+            bytes.clear();
+            bytes.extend_from_slice(&version.dot.actor.bits().to_le_bytes());
+            bytes.extend_from_slice(&version.dot.counter.to_le_bytes());
+            bytes.extend_from_slice(column);
+            sum = sum.wrapping_add(xxh3_64(&bytes));
+        }
+        count += 1;
+        if count < CELLS_MAX { ReadControl::Continue } else { ReadControl::Stop }
+    });
+    read.map_err(|error| CallError::Storage(error.to_string()))?;
+    if count >= CELLS_MAX {
+        sum = replica::clock_hash(&replica.whole_clock());
+    }
+    Ok(i64::from_le_bytes(sum.max(1).to_le_bytes()))
+}

@@ -1,0 +1,117 @@
+//! What the operations of all data types share: their outcomes and errors, and minting a draft.
+
+use api::{CallError, Outcome};
+use causality::Millis;
+use cells::types::key::Kind;
+use cells::types::{Draft, TypeError, key};
+use cells::{KeyAddress, OwnedOp, ReadCells};
+use replica::{Replica, ReplicaError};
+use smallvec::SmallVec;
+use storage::Store;
+
+/// What a call came to, and the operations that it minted.
+pub(crate) type Executed = (Outcome, Vec<OwnedOp>);
+
+/// Mints a draft: the clear first, if it asks for one, then every change.
+pub(crate) fn mint(
+    replica: &mut Replica,
+    store: &mut dyn Store,
+    time: Millis,
+    key: KeyAddress<'_>,
+    draft: Draft,
+) -> Result<Vec<OwnedOp>, ReplicaError> {
+    // All or nothing: what was written before a change that does not fit would stay.
+    draft.changes().iter().try_for_each(|change| replica.check_size(key, change))?;
+    let count = draft.changes().len() + usize::from(draft.clears_key());
+    let mut ops = Vec::with_capacity(count);
+    replica.write_after(draft.after());
+    if draft.clears_key() {
+        ops.push(replica.mint_clear(store, time, key)?);
+    } else if let Some(range) = draft.cleared_range() {
+        ops.push(replica.mint_range_clear(store, time, key, range.clone())?);
+    }
+    for change in draft.into_changes() {
+        ops.push(replica.mint(store, time, key, change)?);
+    }
+    Ok(ops)
+}
+
+/// What stopped a call before it changed anything.
+pub(super) enum Stop {
+    Type(TypeError),
+    WrongType,
+    NotAScore,
+    NotASketch,
+    NoSuchKey,
+    BadContext,
+}
+
+impl From<TypeError> for Stop {
+    fn from(error: TypeError) -> Self {
+        Self::Type(error)
+    }
+}
+
+pub(super) type Ran = Result<Outcome, Stop>;
+
+/// Stops a command on a key that shows another type.
+pub(super) fn expect_kind<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    kind: Kind,
+) -> Result<(), Stop> {
+    if key::is_at_most(cells, key, kind)? {
+        return Ok(());
+    }
+    match key::kinds(cells, key)? {
+        Some(kinds) if kinds.shown != kind => Err(Stop::WrongType),
+        _ => Ok(()),
+    }
+}
+
+/// Each item once: a draft changes a cell at most once.
+pub(super) fn each_once(items: &[Vec<u8>]) -> SmallVec<[&[u8]; 4]> {
+    let mut items: SmallVec<[&[u8]; 4]> = items.iter().map(Vec::as_slice).collect();
+    items.sort_unstable();
+    items.dedup();
+    items
+}
+
+pub(super) fn integer(is: bool) -> Outcome {
+    Outcome::Integer(i64::from(is))
+}
+
+pub(super) fn count(count: u64) -> Outcome {
+    Outcome::Integer(i64::try_from(count).unwrap_or(i64::MAX))
+}
+
+pub(super) fn call_error(stop: Stop) -> CallError {
+    match stop {
+        Stop::WrongType => CallError::WrongType,
+        Stop::NotAScore => CallError::NotAScore,
+        Stop::NotASketch => CallError::NotASketch,
+        Stop::NoSuchKey => CallError::NoSuchKey,
+        Stop::BadContext => CallError::BadContext,
+        Stop::Type(TypeError::NotAnInteger) => CallError::NotAnInteger,
+        Stop::Type(TypeError::Overflow) => CallError::Overflow,
+        Stop::Type(TypeError::NotANumber) => CallError::NotANumber,
+        Stop::Type(TypeError::NotFinite) => CallError::NotFinite,
+        Stop::Type(TypeError::NoSuchIndex) => CallError::NoSuchIndex,
+        Stop::Type(TypeError::PositionTooLong) => CallError::PositionTooLong,
+        Stop::Type(TypeError::Siblings { count, limit }) => {
+            CallError::TooManySiblings { count, limit }
+        }
+        Stop::Type(TypeError::Stream(error)) => CallError::Stream(error),
+        Stop::Type(TypeError::TooLong) => CallError::StringTooLong,
+        Stop::Type(TypeError::Read(error)) => CallError::Storage(error.to_string()),
+        Stop::Type(other) => CallError::Storage(other.to_string()),
+    }
+}
+
+pub(crate) fn replica_error(error: &ReplicaError) -> CallError {
+    match error {
+        ReplicaError::Fetching | ReplicaError::Frozen { .. } => CallError::Busy,
+        ReplicaError::TooLarge { what, .. } => CallError::TooLarge { what: (*what).into() },
+        other => CallError::Storage(other.to_string()),
+    }
+}

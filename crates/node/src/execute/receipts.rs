@@ -1,0 +1,75 @@
+//! Idempotency keys: a batch that names one is carried out once, and answered alike when repeated.
+//!
+//! Its receipt, a hash of the batch and the outcome, is a string that expires, in the cluster's own
+//! keyspace and in the batch's shard. It is replicated in one message with what the batch wrote, so
+//! the next primary knows it.
+
+use api::{Batch, Call, CallError, Lifetime, Operation, Outcome, SetCondition};
+use cells::Keyspace;
+use codec::put_slice;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+
+use super::batches::execute_batch;
+use super::execute;
+use super::outcomes::Executed;
+use crate::context::Context;
+use crate::fallbacks::Place;
+use crate::format::{batch_format, outcome_format};
+use crate::primaries::Primaries;
+
+/// How long a receipt is kept after it was last asked for.
+const LIFETIME_MS: u64 = 3_600_000;
+
+/// The largest outcome that a receipt holds. Repeats of a batch with a larger one are refused.
+const OUTCOME_SIZE_MAX: usize = 1 << 20;
+
+/// Carries a batch out unless there is a receipt for its idempotency key.
+pub(super) fn execute_once(
+    cx: &mut Context,
+    primaries: &Primaries,
+    at: (u16, Place),
+    call: &Call,
+    batch: &Batch,
+    idempotency_key: &[u8],
+) -> Result<Executed, CallError> {
+    let key = receipt_key(cx, call, idempotency_key);
+    let on_receipt =
+        |operation| Call { keyspace: Keyspace::OWN, key: key.clone(), operation, ..*call };
+    let hash = hash_of(batch);
+    let (outcome, mut ops) = match execute(cx, primaries, at, &on_receipt(Operation::Get))?.0 {
+        Outcome::Value(receipt) => {
+            let kept = receipt.strip_prefix(&hash).ok_or(CallError::IdempotencyKeyReused)?;
+            let outcome = outcome_format::decode(kept);
+            (outcome.map_err(|error| CallError::Storage(error.to_string()))?, Vec::new())
+        }
+        _ => execute_batch(cx, primaries, at, call, batch)?,
+    };
+    let lost = Outcome::Failed(CallError::AnswerNotKept);
+    let kept = if outcome.size() <= OUTCOME_SIZE_MAX { &outcome } else { &lost };
+    // A repeat writes it again, and so waits for its level: the first try may not have met it.
+    let write = Operation::Set {
+        value: [&hash[..], &outcome_format::encode(kept)].concat(),
+        lifetime: Lifetime::Until(cx.time().plus(LIFETIME_MS)),
+        condition: SetCondition::Always,
+    };
+    ops.extend(execute(cx, primaries, at, &on_receipt(write))?.1);
+    Ok((outcome, ops))
+}
+
+/// Returns a key in the shard of the call's key that belongs to it and the idempotency key.
+fn receipt_key(cx: &Context, call: &Call, idempotency_key: &[u8]) -> Vec<u8> {
+    let mut name = call.keyspace.0.to_be_bytes().to_vec();
+    put_slice(&mut name, &call.key);
+    name.extend_from_slice(idempotency_key);
+    let shard = cx.topology.shard_of(&call.key);
+    let mut tags = (0..u32::MAX).map(u32::to_be_bytes).filter(|tag| !tag.contains(&b'}'));
+    let tag = tags.find(|tag| cx.topology.shard_of(tag) == shard);
+    let tag = tag.expect("four bytes reach every slot");
+    [&b"receipt{"[..], &tag, b"}", &xxh3_128(&name).to_be_bytes()].concat()
+}
+
+fn hash_of(batch: &Batch) -> [u8; 8] {
+    let mut bytes = Vec::new();
+    batch_format::put_batch(&mut bytes, batch);
+    xxh3_64(&bytes).to_be_bytes()
+}

@@ -1,0 +1,75 @@
+//! Requests for the operations that a peer has and this node lacks.
+//!
+//! The exchange, reads above one owner, read repair and new primaries all send them. The answer is
+//! applied in one place, and the component that asked learns how far it got: [`Fetched`].
+
+use causality::{Instant, NodeId};
+use replica::SealedDetail;
+use wire::shard::KeySum;
+use wire::{Message, Repair, RequestId, ShardId};
+
+use crate::context::Context;
+
+/// The request id of messages whose answer no call waits for.
+pub(crate) const UNAWAITED: RequestId = RequestId(0);
+
+/// How many bytes of operations the exchange takes at a time for a shard. It is large, because the
+/// peer looks through all that is missing each time.
+const EXCHANGE_BUDGET: u32 = 1024 * 1024;
+
+/// How many bytes of operations any other request takes at a time.
+const CALL_BUDGET: u32 = 256 * 1024;
+
+/// One request for missing operations.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fetch {
+    pub(crate) peer: NodeId,
+    pub(crate) shard: u16,
+    pub(crate) request: RequestId,
+    /// How much is said of retired actors: their hash, until the request is repeated.
+    pub(crate) sealed: SealedDetail,
+}
+
+impl Fetch {
+    pub(crate) const fn new(peer: NodeId, shard: u16, request: RequestId) -> Self {
+        Self { peer, shard, request, sealed: SealedDetail::Hash }
+    }
+}
+
+/// What came of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fetched {
+    /// The peer has more, and must be asked again.
+    Partly,
+    /// Everything that the peer had is applied here.
+    Completely { was_empty: bool },
+    /// Some of it could not be applied.
+    Failed,
+    /// The peer offers a snapshot instead.
+    SnapshotNeeded,
+}
+
+/// Asks a peer for all that is missing of a shard.
+pub(crate) fn fetch_shard(cx: &mut Context, fetch: Fetch) {
+    let Fetch { peer, shard, request, sealed } = fetch;
+    let Some(replica) = cx.replicas.get(shard) else { return };
+    let budget = if request == UNAWAITED { EXCHANGE_BUDGET } else { CALL_BUDGET };
+    let wanted = replica.want_groups(budget, sealed);
+    cx.send(peer, Message::Wanted { shard: ShardId(shard), request, wanted });
+}
+
+/// Asks a peer for all that is missing of some keys; `repair` says what it does if it is behind.
+pub(crate) fn fetch_keys(
+    cx: &mut Context,
+    fetch: Fetch,
+    keys: Vec<KeySum>,
+    repair: Repair,
+    deadline: Instant,
+) {
+    let Fetch { peer, shard, request, sealed } = fetch;
+    let Some(replica) = cx.replicas.get(shard) else { return };
+    let wanted = replica.want_groups(CALL_BUDGET, sealed);
+    let (shard, patience_ms) = (ShardId(shard), deadline.since(cx.now));
+    let message = Message::KeysWanted { shard, request, repair, patience_ms, keys, wanted };
+    cx.send(peer, message);
+}

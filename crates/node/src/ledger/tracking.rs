@@ -1,0 +1,119 @@
+//! Where the node's life meets the ledger.
+
+use std::collections::BTreeMap;
+
+use causality::{Clock, Dot, NodeId};
+use cells::OwnedOp;
+use wire::RequestId;
+
+use super::histogram::Micros;
+use super::open::Minted;
+use crate::cluster::liveness::Liveness;
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// Watches what a request has minted. Own dots have no gaps and follow each other.
+pub(crate) fn watch(cx: &mut Context, shard: u16, request: RequestId, ops: &[OwnedOp]) {
+    let (Some(first), Some(last)) = (ops.first(), ops.last()) else { return };
+    if cx.is_mutated(Mutation::WritesUnwatched) {
+        return;
+    }
+    let owners = cx.topology.others(shard);
+    let owners = owners.iter().map(|owner| owner.node);
+    let (first, last, at) = (first.dot, last.dot.counter, cx.steady_time());
+    let minted = Minted { request, first: first.counter, last, at };
+    cx.ledger.minted((shard, first.actor), owners, minted);
+}
+
+/// Notes that so much was minted in a shard that nobody else owns.
+pub(crate) fn watch_alone(cx: &mut Context, count: u64) {
+    if !cx.is_mutated(Mutation::WritesUnwatched) {
+        cx.ledger.minted_alone(count);
+    }
+}
+
+/// Takes up what earlier incarnations of this node have minted and not seen converge.
+pub(crate) fn watch_again(cx: &mut Context) {
+    for (shard, replica) in cx.replicas.iter() {
+        let mine = replica.clock().iter().filter(|(actor, _)| actor.node() == cx.config.me);
+        for (actor, counters) in mine {
+            let floor = replica.floor(actor);
+            for run in counters.spans().filter(|run| run.last > floor) {
+                let (first, last) = (run.first.max(floor + 1), run.last);
+                let dot = Dot::new(actor, first);
+                // A log that cannot be read has other ways to say so; here the moment is lost.
+                let time = replica.time_of(&mut cx.store, dot).ok().flatten();
+                let age_ms = time.map_or(0, |time| cx.time().minus(time.millis().0).0);
+                let at = Micros::from_millis(cx.now.minus(age_ms));
+                let minted = Minted { request: RequestId(0), first, last, at };
+                let owners = cx.topology.other_owners(shard);
+                cx.ledger.minted((shard, actor), owners.iter().copied(), minted);
+            }
+        }
+    }
+}
+
+pub(crate) fn note_level_met(cx: &mut Context, shard: u16, request: RequestId) {
+    cx.ledger.level_met(cx.steady_time(), shard, request);
+}
+
+pub(crate) fn note_covered(cx: &mut Context, from: NodeId, shard: u16, clock: &Clock) {
+    let now = cx.steady_time();
+    cx.ledger.covered(now, shard, from, clock);
+}
+
+/// Closes the writes of a shard that is given up, by what its owners have said they hold:
+/// nobody compares it with this node from now on.
+pub(crate) fn note_dropped(cx: &mut Context, shard: u16, heard: &BTreeMap<NodeId, Clock>) {
+    let owners = cx.topology.final_owners(shard);
+    cx.ledger.restate(cx.steady_time(), shard, &owners);
+    heard.iter().for_each(|(owner, clock)| note_covered(cx, *owner, shard, clock));
+}
+
+/// Follows changes of owners. An earlier incarnation that is retired is in no clock any more:
+/// all owners have what it minted, or it could not have been retired.
+///
+/// What an earlier incarnation minted can also be lost, with all disks that had it: then it is
+/// in no owner's clock, and nobody will ever say that it has it.
+pub(crate) fn restate_ledger(cx: &mut Context) {
+    let now = cx.steady_time();
+    cx.ledger.tidy_up();
+    for (shard, actor) in cx.ledger.open_actors() {
+        let Some(replica) = cx.replicas.get(shard) else { continue };
+        let Some(counters) = replica.sealed().get(actor) else {
+            let is_lost = actor != replica.actor() && replica.clock().get(actor).is_none();
+            if is_lost && is_equal_everywhere(cx, shard) {
+                cx.ledger.lost((shard, actor));
+            }
+            continue;
+        };
+        let mut clock = Clock::new();
+        clock.insert_all(actor, counters);
+        for owner in cx.topology.other_owners(shard) {
+            cx.ledger.covered(now, shard, owner, &clock);
+        }
+    }
+    for shard in cx.ledger.open_shards() {
+        let owners = cx.topology.other_owners(shard);
+        cx.ledger.restate(now, shard, &owners);
+    }
+}
+
+/// Whether this replica is whole, and every other owner is up and has the same.
+fn is_equal_everywhere(cx: &Context, shard: u16) -> bool {
+    let is_equal = |owner: &NodeId| {
+        let peer = cx.peers.get(owner).filter(|peer| peer.shards_differing == 0);
+        peer.is_some() && cx.liveness(*owner) == Liveness::Up
+    };
+    !cx.transfers.lacks(shard)
+        && !cx.is_damaged(shard)
+        && cx.topology.other_owners(shard).iter().all(is_equal)
+}
+
+/// Notes what an owner is known to have: the log is pruned by that, and writes are closed.
+pub(crate) fn note_held_by(cx: &mut Context, from: NodeId, shard: u16, clock: &Clock) {
+    if let Some(replica) = cx.replicas.get_mut(shard) {
+        replica.report(from, clock.clone());
+        note_covered(cx, from, shard, clock);
+    }
+}

@@ -1,0 +1,68 @@
+//! Maintenance: removes what has expired or is needed no more, a little at a time.
+
+mod expiry;
+mod leftovers;
+mod retiring;
+pub(crate) mod sealing;
+pub(crate) mod tasks;
+mod trees;
+mod trimmed;
+
+use causality::Instant;
+
+use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
+use crate::context::Context;
+use crate::mutation::calls::expiry_time;
+use expiry::Ended;
+use leftovers::Walk;
+use retiring::Retiring;
+use sealing::Rounds;
+use tasks::Works;
+use trees::Trees;
+use trimmed::TrimmedStreams;
+
+/// Where each task of maintenance stands.
+#[derive(Debug, Default)]
+pub(crate) struct Maintenance {
+    retiring: Retiring,
+    pub(crate) rounds: Rounds,
+    pub(crate) walk: Walk,
+    pub(crate) ended: Ended,
+    pub(crate) trees: Trees,
+    pub(crate) trimmed: TrimmedStreams,
+    pub(crate) works: Works,
+}
+
+impl Maintenance {
+    pub(crate) fn next_deadline(&self) -> Instant {
+        let next = self.ended.next_end().min(self.trees.next_tree());
+        self.trimmed.next_deadline().map_or(next, |due| due.min(next))
+    }
+
+    /// Does what is due once in an exchange round.
+    pub(crate) fn begin_round(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
+        self.rounds.close_fallbacks(cx);
+        self.retiring.retire_actors(cx, snapshot_syncs, &mut self.rounds);
+        self.walk.remove_leftovers(cx, snapshot_syncs);
+    }
+}
+
+/// Drops what is over: expired versions, log entries that every owner has, clears.
+pub(crate) fn maintain(cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
+    let (time, expired_by) = (cx.time(), expiry_time(cx));
+    let may_expire = cx.may_remove_by_time();
+    for (shard, replica) in cx.replicas.iter_mut() {
+        // A snapshot is of the horizon with which it was asked for.
+        if may_expire && !snapshot_syncs.has(shard) {
+            let _ = replica.expire(&mut cx.store, expired_by);
+        }
+        if !cx.unstable.contains(shard) {
+            continue;
+        }
+        replica.forget_recent(time);
+        let owners = cx.topology.everyone(shard);
+        if replica.prune_log(&mut cx.store, owners).is_ok() && replica.is_log_pruned() {
+            cx.unstable.remove(shard);
+        }
+    }
+}

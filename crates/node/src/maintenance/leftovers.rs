@@ -1,0 +1,320 @@
+//! What deleted and ended keys leave behind goes, once nothing on its way could need it.
+//!
+//! A key of many cells that has ended is hidden by a record; a counter that was reset is hidden by
+//! floors. Both must stay for as long as something that they hide may still come:
+//!
+//! - What a record hides is removed when everything that any owner had minted until the end, and a
+//!   margin for clocks that differ, is here: by then, nobody can have prolonged the key in a way
+//!   that is not known here. The record itself stays until no member keeps anything older for
+//!   owners, or for a day longer while some member cannot say so.
+//! - The entry of a counter is removed when its floor hides all of it: by its owner, which alone
+//!   writes to it, or by any owner once its owner is retired.
+//! - The floor of this node's own births is removed when every owner has everything that was
+//!   minted until the entry was seen gone: no copy of the entry can come then, under any name.
+//!   Floors of retired actors stay: decision 0015.
+//!
+//! Everything goes by ordinary operations, so that owners agree at every moment. The walk over the
+//! keys never ends, a few with each round.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use causality::{Actor, Dot, Instant, Millis, NodeId, SKEW_BOUND_MS};
+use cells::types::counter::{Fate, orphans, sweep};
+use cells::types::key::{ReapLimits, reap};
+use cells::{Draft, KeyAddress};
+use replica::Leftover;
+use wire::ShardId;
+
+use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::execute::outcomes::mint;
+use crate::ledger::tracking::watch;
+use crate::mutation::Mutation;
+
+/// The most keys that are looked at with one round.
+const KEYS_PER_ROUND: usize = 256;
+
+/// The most shards.
+const SHARDS_PER_ROUND: usize = 16;
+
+/// The most cells that are emptied with one round, and the most of a key that are looked at; the
+/// rest follows with the next.
+const EMPTIED_MAX: usize = 256;
+const LOOKED_AT_MAX: usize = 4_096;
+
+/// A key with more entries and floors of counters than this is left as it is.
+const COUNTERS_MAX: u64 = 16_384;
+
+/// Walks over all keys begin no sooner than this after each other.
+const WALK_PERIOD_MS: u64 = 60_000;
+
+/// By how much clocks may differ, and more.
+const MARGIN_MS: u64 = 10_000;
+
+/// For how long the record of a key that has ended stays after everything that it hides is gone.
+const RECORD_KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// Members say that they keep nothing for owners every now and then; who has not for longer than
+/// this is not waited for.
+const SOON_MS: u64 = 60_000;
+
+/// The most births of one shard that wait for their floors to go.
+const ORPHANS_MAX: usize = 1_024;
+
+/// Where the walk stands.
+#[derive(Debug, Default)]
+pub(crate) struct Walk {
+    due: Instant,
+    shard: u16,
+    at: Place,
+    orphans: BTreeMap<u16, Orphans>,
+}
+
+/// A place in a shard: a key to go on with and a column of it, or the beginning of either.
+#[derive(Clone, Debug, Default)]
+struct Place {
+    key: Option<Vec<u8>>,
+    column: Option<Vec<u8>>,
+}
+
+/// Own births of one shard of which only floors were left when it was walked last.
+#[derive(Debug, Default)]
+struct Orphans {
+    births: BTreeSet<u64>,
+    /// How much this node had minted by then.
+    minted: u64,
+    /// Those of the present walk, and how much was minted when it began.
+    next: BTreeSet<u64>,
+    minted_next: u64,
+}
+
+/// What decides about a birth.
+struct Known {
+    me: Actor,
+    settled: BTreeSet<u64>,
+    is_leader: bool,
+    is_careless: bool,
+}
+
+impl Known {
+    fn fate(&self, birth: Dot, is_retired: bool) -> Fate {
+        if self.is_careless && (birth.actor == self.me || is_retired) {
+            Fate::Settled
+        } else if birth.actor == self.me {
+            if self.settled.contains(&birth.counter) { Fate::Settled } else { Fate::Owned }
+        } else if is_retired && self.is_leader {
+            Fate::Owned
+        } else {
+            Fate::Kept
+        }
+    }
+}
+
+impl Orphans {
+    fn begin(&mut self, minted: u64) {
+        (self.next, self.minted_next) = (BTreeSet::new(), minted);
+    }
+
+    fn note(&mut self, births: impl Iterator<Item = u64>) {
+        let room = ORPHANS_MAX.saturating_sub(self.next.len());
+        self.next.extend(births.take(room));
+    }
+
+    /// The walk has come to its end; says whether nothing is left.
+    fn end(&mut self) -> bool {
+        self.births = std::mem::take(&mut self.next);
+        self.minted = self.minted_next;
+        self.births.is_empty()
+    }
+}
+
+impl Walk {
+    /// Looks at the next few keys, and removes what nobody needs any more.
+    pub(crate) fn remove_leftovers(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
+        if cx.now < self.due || !cx.may_remove_by_time() {
+            return;
+        }
+        let mut left = KEYS_PER_ROUND;
+        for _ in 0..SHARDS_PER_ROUND {
+            let at = std::mem::take(&mut self.at);
+            let Some(shard) = cx.replicas.first_from(self.shard) else {
+                self.shard = 0;
+                self.due = self.due.plus(WALK_PERIOD_MS).max(cx.now);
+                return;
+            };
+            let at = if shard == self.shard { at } else { Place::default() };
+            let (passed, next) = self.walk_shard(cx, snapshot_syncs, shard, at, left);
+            left -= passed.min(left);
+            cx.counts.leftovers.passed += passed as u64;
+            self.shard = if next.is_some() { shard } else { shard + 1 };
+            if let Some(next) = next {
+                self.at = next;
+                return;
+            }
+        }
+    }
+
+    /// Returns how many keys were passed, and where to go on in the shard.
+    fn walk_shard(
+        &mut self,
+        cx: &mut Context,
+        snapshot_syncs: &SnapshotSyncs,
+        shard: u16,
+        at: Place,
+        count_max: usize,
+    ) -> (usize, Option<Place>) {
+        if !cx.serves(shard) || !snapshot_syncs.is_comparable(cx, shard) {
+            return (0, None);
+        }
+        let Some(replica) = cx.replicas.get(shard) else { return (0, None) };
+        if at.key.is_none() {
+            let minted = replica.next_dot().counter - 1;
+            self.orphans.entry(shard).or_default().begin(minted);
+        }
+        // Rows that cannot be read are the business of verification.
+        let Ok(found) = replica.find_leftovers(&mut cx.store, at.key.as_deref(), count_max) else {
+            return (0, None);
+        };
+        let (mut column, mut minted) = (at.column, 0);
+        for leftover in &found.keys {
+            let from = column.take().filter(|_| at.key.as_ref() == Some(&leftover.place));
+            let (more, next) = self.tidy_key(cx, shard, leftover, from.as_deref());
+            minted += more;
+            if minted >= EMPTIED_MAX || next.is_some() {
+                // Enough for this round; the walk comes back to this key.
+                let key = Some(leftover.place.clone());
+                return (count_max, Some(Place { key, column: next }));
+            }
+        }
+        if found.next.is_none() {
+            self.end_walk_of(shard);
+        }
+        (found.passed, found.next.map(|key| Place { key: Some(key), column: None }))
+    }
+
+    fn end_walk_of(&mut self, shard: u16) {
+        let orphans = &mut self.orphans;
+        if orphans.get_mut(&shard).is_some_and(Orphans::end) {
+            orphans.remove(&shard);
+        }
+    }
+
+    /// Removes what is left of one key, as far as that is safe. Returns how many operations that
+    /// took, and the column to go on from when there is more to look at.
+    pub(super) fn tidy_key(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        found: &Leftover,
+        from: Option<&[u8]>,
+    ) -> (usize, Option<Vec<u8>>) {
+        let key = KeyAddress { keyspace: found.keyspace, key: &found.key };
+        if found.has_marks {
+            cx.emit(Effect::StreamTrimmed((key.keyspace, key.key.to_vec())));
+        }
+        let limits = reap_limits(cx, shard);
+        let known = Known {
+            me: Actor::new(cx.config.me, cx.config.incarnation),
+            settled: match found.counter_count {
+                0 => BTreeSet::new(),
+                _ => self.settled_births(cx, shard),
+            },
+            is_leader: cx.leads(shard),
+            is_careless: cx.is_mutated(Mutation::FloorsForgotten),
+        };
+        let Some(replica) = cx.replicas.get_mut(shard) else { return (0, None) };
+        let mut draft = Draft::new(replica.next_dot());
+        let mut stored = replica.stored_reader(&mut cx.store);
+        let mut next = None;
+        // Cells that make no sense are left to a person.
+        if found.has_end && known.is_leader {
+            match reap(&mut stored, key, from, limits, &mut draft) {
+                Ok(more) => next = more,
+                Err(_) => return (0, None),
+            }
+        }
+        if (1..=COUNTERS_MAX).contains(&found.counter_count) && draft.is_empty() {
+            let sealed = replica.sealed();
+            let fate = |birth: Dot| known.fate(birth, sealed.is_retired(birth.actor));
+            let alone = orphans(&mut stored, key);
+            let swept = sweep(&mut stored, key, fate, &mut draft);
+            let (Ok(alone), Ok(())) = (alone, swept) else { return (0, None) };
+            let mine = alone.into_iter().filter(|birth| birth.actor == known.me);
+            if let Some(orphans) = self.orphans.get_mut(&shard) {
+                orphans.note(mine.map(|birth| birth.counter));
+            }
+        }
+        if draft.is_empty() {
+            return (0, next);
+        }
+        let count = mint_unawaited(cx, shard, key, draft);
+        (count, next.filter(|_| count > 0))
+    }
+
+    /// Own births of which only floors are left, and of which no copy can come any more.
+    fn settled_births(&self, cx: &Context, shard: u16) -> BTreeSet<u64> {
+        let (Some(orphans), Some(replica)) = (self.orphans.get(&shard), cx.replicas.get(shard))
+        else {
+            return BTreeSet::new();
+        };
+        let everyone = cx.topology.everyone(shard);
+        let everywhere = replica.stable_base(replica.actor(), everyone);
+        if everywhere >= orphans.minted { orphans.births.clone() } else { BTreeSet::new() }
+    }
+}
+
+/// Mints what no client waits for and sends it to the other owners; returns how many operations
+/// that took.
+pub(super) fn mint_unawaited(
+    cx: &mut Context,
+    shard: u16,
+    key: KeyAddress<'_>,
+    draft: Draft,
+) -> usize {
+    let time = cx.time();
+    let Some(replica) = cx.replicas.get_mut(shard).filter(|_| !draft.is_empty()) else {
+        return 0;
+    };
+    // What could not be minted is found again.
+    let Ok(ops) = mint(replica, &mut cx.store, time, key, draft) else { return 0 };
+    let count = ops.len();
+    cx.counts.leftovers.removed += count as u64;
+    cx.unstable.insert(shard);
+    let request = cx.new_request();
+    watch(cx, shard, request, &ops);
+    cx.emit(Effect::Broadcast {
+        batch: wire::Batch { shard: ShardId(shard), request },
+        ops: ops.into(),
+    });
+    count
+}
+
+fn reap_limits(cx: &Context, shard: u16) -> ReapLimits {
+    let time = cx.time();
+    let complete_until = if cx.is_mutated(Mutation::ReapedByClock) {
+        time
+    } else {
+        cx.complete_until(cx.now, shard).min(time).minus(MARGIN_MS)
+    };
+    let settled_until = settled_until(cx, shard);
+    let forget_before = complete_until.minus(RECORD_KEPT_MS).max(settled_until);
+    // A little later the record can go too, and all of it costs one operation.
+    let is_soon = complete_until.minus(settled_until.0).0 < SOON_MS;
+    let complete_until = match is_soon && !cx.is_mutated(Mutation::ReapedByClock) {
+        true => complete_until.min(settled_until.minus(SKEW_BOUND_MS)),
+        false => complete_until,
+    };
+    ReapLimits { complete_until, forget_before, count_max: EMPTIED_MAX, visit_max: LOOKED_AT_MAX }
+}
+
+/// Nothing that was written to a shard before this moment can come any more, whoever kept it.
+pub(super) fn settled_until(cx: &Context, shard: u16) -> Millis {
+    let members = cx.membership.roster.view.members().filter(|member| !member.state.is_out());
+    let others = members.map(|member| NodeId(member.id.0)).filter(|id| *id != cx.config.me);
+    let handed_over = others
+        .map(|id| cx.peers.get(&id).map_or(Millis(0), |peer| peer.handed_over))
+        .chain([cx.handed_over_until(cx.time())]);
+    let complete = cx.complete_until(cx.now, shard).min(cx.time());
+    handed_over.fold(complete, Millis::min).minus(MARGIN_MS)
+}

@@ -1,0 +1,86 @@
+//! Retiring actors that mint no more: those of members that were removed, and of earlier
+//! incarnations.
+//!
+//! An actor that is not retired stays in every clock for ever. The owner of a shard with the lowest
+//! id leads the rounds ([`crate::sealing`]), so that no two lead at once; rounds need every owner,
+//! so there is nobody to takes the place of it. A few shards are looked at with each round.
+//!
+//! What proves that an actor mints no more: its node was removed, which is for ever; or the node
+//! has said itself that it is in a later incarnation. A fallback replica's actors end with the
+//! fallback replica.
+//!
+//! What an actor minted may be with nodes that keep it for absent owners. Retired before it is
+//! handed over, it would be minted anew by whoever gets it, and a removal that was made meanwhile
+//! would not know the new name. So the rounds wait until no member keeps anything of incarnations
+//! that are over; each says so to everybody, and takes nothing more of them from then on.
+
+use causality::Actor;
+
+use super::sealing::Rounds;
+use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
+use crate::cluster::gossiping::{keeps_of_the_past, others_keep_nothing_of_the_past};
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// The most shards looked at with one round.
+const SHARDS_PER_ROUND: usize = 128;
+
+/// The most rounds under way at once.
+const ROUNDS_MAX: usize = 16;
+
+/// Where the look at the shards stands.
+#[derive(Debug, Default)]
+pub(crate) struct Retiring {
+    /// The next shard to look at.
+    next: u16,
+}
+
+impl Retiring {
+    /// Begins to retire actors that mint no more, in the next few shards.
+    pub(crate) fn retire_actors(
+        &mut self,
+        cx: &mut Context,
+        snapshot_syncs: &SnapshotSyncs,
+        rounds: &mut Rounds,
+    ) {
+        if cx.is_mutated(Mutation::ActorsNeverRetired) {
+            return;
+        }
+        let shards = self.shards_to_look_at(cx);
+        for shard in shards {
+            if rounds.open_count(cx.now) >= ROUNDS_MAX {
+                return;
+            }
+            self.next = shard + 1;
+            if let Some(actor) = actor_to_retire(cx, snapshot_syncs, shard) {
+                if !is_past_handed_over(cx) {
+                    return;
+                }
+                rounds.start_sealing(cx, shard, actor);
+            }
+        }
+        self.next = 0;
+    }
+
+    fn shards_to_look_at(&self, cx: &Context) -> Vec<u16> {
+        let from = self.next;
+        cx.replicas.shards().skip_while(|shard| *shard < from).take(SHARDS_PER_ROUND).collect()
+    }
+}
+
+/// An actor of a shard that this node should retire.
+fn actor_to_retire(cx: &Context, snapshot_syncs: &SnapshotSyncs, shard: u16) -> Option<Actor> {
+    let owners = cx.topology.owners(shard);
+    let leader = owners.iter().map(|owner| owner.node).min()?;
+    if leader != cx.config.me || !snapshot_syncs.is_comparable(cx, shard) {
+        return None;
+    }
+    let replica = cx.replicas.get(shard)?;
+    replica.clock().iter().map(|(actor, _)| actor).find(|actor| cx.is_over(*actor))
+}
+
+/// Whether no member keeps anything of incarnations that are over.
+fn is_past_handed_over(cx: &Context) -> bool {
+    let is_here = keeps_of_the_past(cx);
+    (!is_here && others_keep_nothing_of_the_past(cx)) || cx.is_mutated(Mutation::KeptUnasked)
+}

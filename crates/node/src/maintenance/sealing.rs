@@ -1,0 +1,168 @@
+//! Retiring an actor of a shard: the rounds by which its owners agree what it minted.
+//!
+//! What the steps mean is the replica's business; here they travel. A promise that a replica makes
+//! in a round leaves this node only after a checkpoint holds it. A round that stands still is
+//! begun again under a higher ballot by whoever wanted it; and by an owner that has promised its
+//! part and hears no more, because the last step may be lost and its leader may be gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use causality::{Actor, Instant, NodeId};
+use replica::{Ballot, RoundStep, SealingRound};
+use wire::shard::Sealing;
+use wire::{Message, ShardId};
+
+use crate::context::Context;
+use crate::fetch::UNAWAITED;
+use crate::mutation::Mutation;
+
+/// How long a round may take at least before it is begun again.
+const PATIENCE_MS: u64 = 5_000;
+
+/// How many comparisons of clocks a round is given: what was agreed on comes with them, and a round
+/// that begins anew lets nothing in until it has come as far.
+const COMPARISONS: u64 = 3;
+
+/// For how many rounds an owner that has done its part waits for the end, before it leads one
+/// itself; and for one more for each owner before it, so that they do not lead against each other.
+const OWNER_PATIENCE_ROUNDS: u64 = 3;
+
+/// The rounds that this node leads, or takes part in.
+#[derive(Debug, Default)]
+pub(crate) struct Rounds {
+    open: BTreeMap<(u16, Actor), Round>,
+    /// Since when actors have been waiting here for their rounds to end.
+    frozen: BTreeMap<(u16, Actor), Instant>,
+}
+
+#[derive(Debug)]
+struct Round {
+    round: SealingRound,
+    deadline: Instant,
+}
+
+impl Rounds {
+    /// How many rounds are under way; those that stand still are not.
+    pub(crate) fn open_count(&self, now: Instant) -> usize {
+        self.open.values().filter(|round| now < round.deadline).count()
+    }
+
+    /// Begins to retire an actor, unless that is under way or some owner cannot be reached.
+    pub(super) fn start_sealing(&mut self, cx: &mut Context, shard: u16, actor: Actor) {
+        let is_open = self.open.get(&(shard, actor)).is_some_and(|r| cx.now < r.deadline);
+        let Some(owners) = owners_at_rest(cx, shard) else { return };
+        // Ballots are moments: one from the future would keep out all that follow.
+        if is_open
+            || !cx.clock.is_agreed()
+            || owners.is_empty()
+            || !owners.iter().all(|owner| cx.is_reachable(*owner))
+        {
+            return;
+        }
+        let (round, first) = SealingRound::start(actor, Ballot(cx.time().0), owners);
+        let deadline = cx.now.plus(round_ms(cx));
+        self.open.insert((shard, actor), Round { round, deadline });
+        self.tell_owners(cx, shard, &first);
+    }
+
+    /// Takes a step of a round, as one of its replicas or as its leader.
+    pub(crate) fn take_sealing(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        shard: u16,
+        step: &Sealing,
+    ) {
+        match step {
+            Sealing::Freeze { .. } | Sealing::Allow { .. } | Sealing::Seal { .. } => {
+                let Some(replica) = cx.replicas.get_mut(shard) else { return };
+                // A replica that cannot follow now is asked again, or learns it by exchange.
+                let answer = replica.take_sealing(&mut cx.store, step).ok().flatten();
+                cx.out.is_checkpoint_due = true;
+                if let Some(answer) = answer {
+                    self.tell(cx, shard, from, answer);
+                }
+            }
+            Sealing::Frozen { actor, .. } | Sealing::Complete { actor, .. } => {
+                let owners = owners_at_rest(cx, shard);
+                let Some(held) = self.open.get_mut(&(shard, *actor)) else { return };
+                if owners.as_ref() != Some(held.round.replicas()) {
+                    // Who owns the shard since has promised nothing: the round is void.
+                    self.open.remove(&(shard, *actor));
+                    return;
+                }
+                if let RoundStep::Broadcast(next) = held.round.answered(from, step) {
+                    self.tell_owners(cx, shard, &next);
+                    if matches!(next, Sealing::Seal { .. }) {
+                        self.open.remove(&(shard, *actor));
+                        cx.fallbacks.sealed(shard, *actor);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Leads the rounds that have stood still for long.
+    pub(crate) fn finish_sealing(&mut self, cx: &mut Context) {
+        let held = cx.replicas.iter();
+        let frozen =
+            held.flat_map(|(shard, one)| one.frozen_actors().map(move |actor| (shard, actor)));
+        let before = std::mem::take(&mut self.frozen);
+        let since = |at| (at, before.get(&at).copied().unwrap_or(cx.now));
+        self.frozen = frozen.map(since).collect();
+        let is_late = |&((shard, _), since): &(&(u16, Actor), &Instant)| {
+            let owners = cx.topology.owners(*shard);
+            let before_me = owners.iter().filter(|owner| owner.node < cx.config.me).count();
+            let rounds = OWNER_PATIENCE_ROUNDS + before_me as u64;
+            cx.now.0.saturating_sub(since.0) >= rounds * round_ms(cx)
+        };
+        let late = self.frozen.iter().filter(is_late);
+        let late: Vec<(u16, Actor)> = late.map(|(at, _)| *at).collect();
+        for (shard, actor) in late {
+            self.start_sealing(cx, shard, actor);
+        }
+    }
+
+    fn tell_owners(&mut self, cx: &mut Context, shard: u16, step: &Sealing) {
+        for owner in cx.topology.owners(shard).iter() {
+            self.tell(cx, shard, owner.node, step.clone());
+        }
+    }
+
+    fn tell(&mut self, cx: &mut Context, shard: u16, to: NodeId, sealing: Sealing) {
+        if to == cx.config.me {
+            self.take_sealing(cx, to, shard, &sealing);
+        } else {
+            let (shard, request) = (ShardId(shard), UNAWAITED);
+            cx.send(to, Message::Sealing { shard, request, sealing });
+        }
+    }
+
+    /// Goes on ending the fallback replicas whose operations have all been delivered.
+    pub(crate) fn close_fallbacks(&mut self, cx: &mut Context) {
+        for shard in cx.fallbacks.delivered() {
+            let time = cx.time();
+            let unsealed = cx.fallbacks.unsealed(shard);
+            let Some(actor) = unsealed.filter(|_| !cx.is_mutated(Mutation::FallbackNotSealed))
+            else {
+                cx.fallbacks.close(&mut cx.store, shard);
+                continue;
+            };
+            if cx.fallbacks.stop_minting(&mut cx.store, shard, actor, time).is_ok() {
+                self.start_sealing(cx, shard, actor);
+            }
+        }
+    }
+}
+
+/// The owners of a shard; nothing while it moves: then those who hold it are more.
+fn owners_at_rest(cx: &Context, shard: u16) -> Option<BTreeSet<NodeId>> {
+    let owners = cx.topology.owners(shard);
+    let owners: BTreeSet<NodeId> = owners.iter().map(|owner| owner.node).collect();
+    (cx.topology.everyone(shard).len() == owners.len()).then_some(owners)
+}
+
+/// How long a round may take.
+fn round_ms(cx: &Context) -> u64 {
+    PATIENCE_MS.max(COMPARISONS * cx.config.exchange_interval_ms)
+}

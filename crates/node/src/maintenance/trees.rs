@@ -1,0 +1,42 @@
+//! Hash trees grow with their shards, a little in each turn.
+
+use causality::Instant;
+
+use crate::context::Context;
+
+/// Cells that are summed in one turn, and the rest before the next ones.
+const CELLS_PER_TURN: usize = 2_048;
+const REST_MS: u64 = 4;
+
+/// Which tree is looked at next, and when.
+#[derive(Debug, Default)]
+pub(crate) struct Trees {
+    due: Instant,
+    shard: u16,
+}
+
+impl Trees {
+    /// When trees are looked at next.
+    pub(crate) const fn next_tree(&self) -> Instant {
+        self.due
+    }
+
+    /// Goes on fitting the hash trees to their shards.
+    pub(crate) fn fit_trees(&mut self, cx: &mut Context) {
+        if cx.now < self.due {
+            return;
+        }
+        let mut from = self.shard;
+        while let Some(shard) = cx.replicas.first_from(from) {
+            let Some(replica) = cx.replicas.get_mut(shard) else { break };
+            // Rows that cannot be read are the business of verification.
+            if replica.fit_tree(&mut cx.store, CELLS_PER_TURN).unwrap_or(true) {
+                from = shard + 1;
+                continue;
+            }
+            *self = Trees { due: cx.now.plus(REST_MS), shard };
+            return;
+        }
+        *self = Trees { due: cx.next_round, shard: 0 };
+    }
+}

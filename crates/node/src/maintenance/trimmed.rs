@@ -1,0 +1,60 @@
+//! The rows of trimmed stream entries are reclaimed in the background, one range in a turn.
+//!
+//! The node that trimmed goes on at once. When it stops or is primary no more, the walk over all
+//! keys ([`super::leftovers`]) finds the stream again.
+
+use std::collections::BTreeSet;
+
+use causality::Instant;
+use cells::types::stream::{Stream, leaves_trimmed};
+use cells::{Draft, KeyAddress};
+
+use super::leftovers::mint_unawaited;
+use crate::context::Context;
+use crate::event::KeyOf;
+use crate::primaries::Primaries;
+
+/// The rest between two ranges.
+const REST_MS: u64 = 10;
+
+/// The streams that may have rows to reclaim.
+#[derive(Debug, Default)]
+pub(crate) struct TrimmedStreams {
+    due: Instant,
+    keys: BTreeSet<KeyOf>,
+}
+
+impl TrimmedStreams {
+    pub(crate) fn insert(&mut self, key: KeyOf) {
+        self.keys.insert(key);
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        (!self.keys.is_empty()).then_some(self.due)
+    }
+
+    /// Reclaims the next range, if that is due.
+    pub(crate) fn reclaim_trimmed(&mut self, cx: &mut Context, primaries: &Primaries) {
+        if cx.now < self.due {
+            return;
+        }
+        let Some((keyspace, key)) = self.keys.pop_first() else { return };
+        self.due = cx.now.plus(1);
+        let (shard, time) = (cx.topology.shard_of(&key), cx.time());
+        let key = KeyAddress { keyspace, key: &key };
+        if !cx.serves(shard) || cx.has_primaries() && !primaries.leads(cx.now, shard) {
+            return;
+        }
+        let Some(replica) = cx.replicas.get(shard) else { return };
+        let mut draft = Draft::new(replica.next_dot());
+        let mut reader = replica.reader(&mut cx.store, time);
+        // Rows that cannot be read are the business of verification.
+        if Stream::open(&mut reader, key).and_then(|mut one| one.reclaim(&mut draft)).is_ok() {
+            let is_more = leaves_trimmed(&draft);
+            if mint_unawaited(cx, shard, key, draft) > 0 && is_more {
+                self.insert((keyspace, key.key.to_vec()));
+                self.due = cx.now.plus(REST_MS);
+            }
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! What a driver may do for its clients besides [`Event::Called`](crate::Event::Called): the fast
+//! path, transactions and sessions.
+
+use api::{Call, Consistency, Outcome, SessionId, Token, TokenError};
+use causality::{Instant, NodeId};
+use cells::KeyAddress;
+use cells::types::Item;
+use storage::Store;
+use wire::Message;
+
+use super::Node;
+use crate::coordinator::open_transactions::Span;
+use crate::coordinator::sessions::wait::{Written, holds, owners_of};
+use crate::coordinator::transactions::join_shards;
+use crate::event::{Outbox, WholeCommand};
+
+impl Node<dyn Store> {
+    /// Answers a command with what the surface has written, once enough owners have what it wrote.
+    pub fn finish_whole(
+        &mut self,
+        now: Instant,
+        command: WholeCommand,
+        reply: Vec<u8>,
+        out: &mut Outbox,
+    ) {
+        self.cx.now = now;
+        let first_send = out.sends.len();
+        self.with_outbox(out, |node| {
+            let is_joined = node.coordinator.commit(&mut node.cx, command, reply);
+            node.run_effects();
+            if is_joined {
+                join_shards(first_send, &mut node.cx.out);
+            }
+        });
+    }
+
+    /// Says whether a message holds only what this node has written as primary. It need not wait
+    /// for the disk: no later process uses these names, and no reply leaves before the flush.
+    #[must_use]
+    pub fn is_written_as_primary(&self, now: Instant, message: &Message) -> bool {
+        self.coordinator.is_written_as_primary(&self.cx, now, message)
+    }
+
+    /// Carries one call of a command out, here and now.
+    pub fn carry_out_part(&mut self, now: Instant, call: &Call) -> Outcome {
+        self.cx.now = now;
+        self.coordinator.carry_out_part(&mut self.cx, call)
+    }
+
+    /// Notes that a command needs more than this turn: nobody else's calls on its keys come
+    /// between. Other nodes are still answered, and get what it has written when it ends.
+    pub fn prolong_whole(&mut self, span: Span, out: &mut Outbox) {
+        self.with_outbox(out, |node| node.coordinator.prolong_whole(&mut node.cx, span));
+    }
+
+    /// Shows `see` a value, or that there is none, as one owner has it; nothing when this node is
+    /// none, somebody else has to be asked, or it takes a closer look.
+    pub fn point_read<T>(
+        &mut self,
+        now: Instant,
+        at: (KeyAddress<'_>, Item<'_>),
+        consistency_and_session: (Consistency, SessionId),
+        see: impl FnOnce(Option<&[u8]>) -> T,
+    ) -> Option<T> {
+        self.cx.now = now;
+        self.coordinator.point_read(&mut self.cx, at, consistency_and_session, see)
+    }
+
+    /// Writes a value without an end where this node is the only owner, and says whether there was
+    /// none before; nothing when it did not. What rests on it may be told once the store has
+    /// written its turn.
+    pub fn overwrite(
+        &mut self,
+        now: Instant,
+        at_and_value: ((KeyAddress<'_>, Item<'_>), &[u8]),
+        consistency_and_session: (Consistency, SessionId),
+    ) -> Option<bool> {
+        self.cx.now = now;
+        self.coordinator.overwrite(&mut self.cx, at_and_value, consistency_and_session)
+    }
+
+    /// Adds to a string where this node is the only owner, as [`Self::overwrite`] writes; returns
+    /// the sum.
+    pub fn add(
+        &mut self,
+        now: Instant,
+        key_and_by: (KeyAddress<'_>, i64),
+        consistency_and_session: (Consistency, SessionId),
+    ) -> Option<i64> {
+        self.cx.now = now;
+        self.coordinator.add(&mut self.cx, key_and_by, consistency_and_session)
+    }
+
+    /// Carries a call out that concerns nobody but this node; nothing when it may concern others.
+    /// As with [`Self::overwrite`], what rests on it has to wait for the store.
+    pub fn carry_out_alone(&mut self, now: Instant, call: &Call) -> Option<Outcome> {
+        self.cx.now = now;
+        let outcome = self.coordinator.carry_out_alone(&mut self.cx, call);
+        // Nothing is replicated, so no effect needs an outbox.
+        self.run_effects();
+        outcome
+    }
+
+    /// Forgets a session whose client is gone.
+    pub fn end_session(&mut self, session: SessionId) {
+        self.coordinator.sessions.end(session);
+    }
+
+    /// Returns what a session has seen, for use at another node or in another session.
+    ///
+    /// Of the shards of this node the token names everything that is here now, which is at least
+    /// what the session saw.
+    #[must_use]
+    pub fn session_token(&self, session: SessionId) -> Token {
+        self.session_token_within(session, usize::MAX)
+    }
+
+    /// Returns a token whose clocks take at most so many bytes. Shards that the session has used at
+    /// this node, and then those it has used last, are the last to be left out.
+    #[must_use]
+    pub fn session_token_within(&self, session: SessionId, size_max: usize) -> Token {
+        self.coordinator.sessions.session_token_within(&self.cx, session, size_max)
+    }
+
+    /// Makes a session need everything that a token names.
+    ///
+    /// # Errors
+    /// The token is none, or not of this cluster; the session is as it was.
+    pub fn adopt_token(&mut self, session: SessionId, token: &Token) -> Result<(), TokenError> {
+        self.coordinator.sessions.adopt_token(&self.cx, session, token)
+    }
+
+    /// Returns where a session has written something that not every owner was known to have when
+    /// it was asked last.
+    #[must_use]
+    pub fn session_writes(&self, session: SessionId) -> Vec<Written> {
+        self.coordinator.sessions.session_writes(&self.cx, session)
+    }
+
+    /// Notes that every owner has what the session wrote to a shard so far.
+    pub fn session_spread(&mut self, session: SessionId, shard: u16) {
+        self.coordinator.sessions.session_spread(session, shard);
+    }
+
+    /// Says whether everything in a clock is applied here; false where this node owns nothing, and
+    /// for what is no clock.
+    #[must_use]
+    pub fn holds(&self, shard: u16, clock: &[u8]) -> bool {
+        holds(&self.cx, shard, clock)
+    }
+
+    /// Returns who owns a shard.
+    #[must_use]
+    pub fn owners_of(&self, shard: u16) -> Vec<NodeId> {
+        owners_of(&self.cx, shard)
+    }
+}

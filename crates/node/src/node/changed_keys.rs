@@ -1,0 +1,45 @@
+//! The keys that have changed, for client-side caching.
+//!
+//! They are told by the node that answers reads of them, whoever wrote. Were another owner to tell,
+//! a client might read again before the primary has the write, and keep the old value.
+
+use causality::{Instant, Millis, NodeId};
+use storage::Store;
+
+use super::Node;
+use crate::event::KeyOf;
+
+impl Node<dyn Store> {
+    /// Returns the keys that have changed since the last call, in the shards of which no other node
+    /// is primary, and notes them from now on. The empty key stands for any key.
+    pub fn take_changes(&mut self, now: Instant) -> Vec<KeyOf> {
+        let all =
+            self.cx.replicas.iter_mut().map(|(shard, replica)| (shard, replica.take_changes()));
+        let mut changed: Vec<_> = all.filter(|(_, keys)| !keys.is_empty()).collect();
+        changed.retain(|(shard, _)| {
+            self.coordinator
+                .primaries
+                .primary_of(now, *shard)
+                .is_none_or(|one| one == self.cx.config.me)
+        });
+        changed.into_iter().flat_map(|(_, keys)| keys).collect()
+    }
+
+    /// Notes changes no more.
+    pub fn ignore_changes(&mut self) {
+        self.cx.replicas.iter_mut().for_each(|(_, replica)| replica.ignore_changes());
+    }
+
+    /// Notes as changed what has expired after one moment and until another.
+    pub fn note_expired(&mut self, from: Millis, until: Millis) {
+        for (_, replica) in self.cx.replicas.iter_mut() {
+            replica.note_expired(&mut self.cx.store, from, until);
+        }
+    }
+
+    /// Says whether a node is in this node's datacenter.
+    #[must_use]
+    pub fn is_near(&self, node: NodeId) -> bool {
+        self.cx.topology.is_near(node)
+    }
+}

@@ -1,0 +1,47 @@
+//! Known-wrong rules and damaged rows, for the test suite.
+
+use storage::Store;
+use wire::shard::LostVersion;
+
+use super::Node;
+use crate::mutation::Mutation;
+
+impl Node<dyn Store> {
+    /// Breaks one rule.
+    pub const fn mutate(&mut self, mutation: Option<Mutation>) {
+        self.cx.mutation = mutation;
+    }
+
+    /// Loses a version with everything that tells of it: only another owner can notice.
+    pub fn lose_unnoticed(
+        &mut self,
+        shard: u16,
+        cell: cells::CellAddress<'_>,
+        dot: causality::Dot,
+    ) {
+        let replica = self.cx.replicas.get_mut(shard).expect("it is held here");
+        replica.lose_unnoticed(&mut self.cx.store, cell, dot);
+    }
+
+    /// Loses a version's row behind its replica's back.
+    pub fn lose_row(&mut self, shard: u16, cell: cells::CellAddress<'_>, dot: causality::Dot) {
+        replica::lose_version(&mut self.cx.store, shard, cell, dot);
+    }
+
+    /// Makes a row senseless, behind its replica's back.
+    pub fn garble(&mut self, shard: u16, row: &LostVersion) {
+        replica::garble(&mut self.cx.store, shard, row.cell.borrow());
+    }
+
+    /// The live versions of a shard.
+    pub fn live_versions(&mut self, shard: u16) -> Vec<LostVersion> {
+        let mut live = Vec::new();
+        let Some(replica) = self.cx.replicas.get(shard) else { return live };
+        let fallback = replica.for_each_cell(&mut self.cx.store, &mut |cell, held| {
+            let dots = held.live.iter().map(|version| version.dot);
+            live.extend(dots.map(|dot| LostVersion { cell: cell.into(), dot }));
+        });
+        fallback.expect("a store in memory");
+        live
+    }
+}

@@ -1,0 +1,80 @@
+//! Delivers each [`Effect`] to the components that it concerns.
+
+use storage::Store;
+
+use super::Node;
+use crate::effect::Effect;
+use crate::replication::apply::tell_outcome;
+
+impl Node<dyn Store> {
+    /// Delivers the effects that were emitted, each with those that it causes.
+    #[inline]
+    pub(super) fn run_effects(&mut self) {
+        if self.cx.effects.is_empty() {
+            return;
+        }
+        let mut effects = std::mem::take(&mut self.cx.effects);
+        for effect in effects.drain(..) {
+            self.deliver(effect);
+        }
+        self.cx.effects = effects;
+    }
+
+    fn deliver(&mut self, effect: Effect) {
+        let Self { coordinator, replication, anti_entropy, maintenance, cx, .. } = self;
+        match effect {
+            Effect::Replicate(write) => replication.send_write(cx, &write),
+            Effect::Broadcast { batch, ops } => replication.broadcast(cx, batch, &ops),
+            Effect::Applied { shard } => {
+                if !anti_entropy.snapshot_syncs.is_under_way(shard) {
+                    replication.waiting_ops.apply_explained(cx, &mut coordinator.primaries, shard);
+                }
+                coordinator.operations_arrived(cx, shard);
+            }
+            Effect::Acknowledge { origin, batch, outcome } => {
+                tell_outcome(cx, origin, batch, outcome);
+            }
+            Effect::DependenciesMissing { origin, shard, ops } => {
+                if !anti_entropy.is_catching_up(shard) {
+                    anti_entropy.repairs.fetch_dependencies(cx, origin, shard, &ops);
+                }
+            }
+            Effect::ReadSampled { shard, keys } => {
+                anti_entropy.repairs.compare_keys(cx, shard, keys);
+            }
+            Effect::StreamTrimmed(key) => maintenance.trimmed.insert(key),
+            Effect::DamageSuspected { shard } => anti_entropy.verification.suspect(shard),
+            Effect::SyncBegan { shard } => coordinator.read_shard_elsewhere(cx, shard),
+            Effect::SyncsEnded => {
+                for (from, message) in anti_entropy.snapshot_syncs.take_delayed() {
+                    self.received(from, message);
+                }
+            }
+            Effect::ShardDropped { shard } => {
+                anti_entropy.verification.give_up_check(cx, shard);
+                anti_entropy.snapshot_syncs.forget(shard);
+            }
+            Effect::MemberRemoved(node) => replication.hints.forget(node),
+            Effect::OwnersChanged => replication.hints.retarget_hints(cx),
+            Effect::ViewChanged => {
+                coordinator.primaries.fit_primaries(cx);
+                self.run_effects();
+                self.coordinator.follow_calls(&mut self.cx);
+            }
+            Effect::ViewConfirmed => coordinator.recheck_calls(cx),
+            Effect::Released { shard } => coordinator.calls.lead_no_more(shard),
+            Effect::Deposed { shard } => coordinator.abandon_led_calls(cx, shard),
+            Effect::PrimaryReplaced { former, shard } => {
+                coordinator.lose_forwards_of(cx, former, shard);
+            }
+            Effect::FollowerInSync { owner, shard, claim, acknowledged } => {
+                for request in
+                    coordinator.led_writes_before(shard, claim).into_iter().chain(acknowledged)
+                {
+                    coordinator.owner_answered(cx, owner, request);
+                }
+            }
+        }
+        self.run_effects();
+    }
+}

@@ -1,0 +1,100 @@
+//! Keys that go by themselves: which have ended of late, and which may go to make room.
+//!
+//! Both are for one owner of a shard to say: the first that can be reached. While owners cannot
+//! reach each other, each side has its own. What goes to make room goes by an ordinary removal,
+//! which is for the caller to ask for: nothing vanishes in silence.
+
+use std::collections::BTreeSet;
+
+use api::Leaving;
+use causality::{Instant, Millis};
+use cells::types::key;
+use cells::{KeyAddress, Keyspace};
+use fastrand::Rng;
+use storage::Store;
+
+use super::Node;
+use crate::event::KeyOf;
+
+/// The most ended keys of one shard that are told of at once.
+const ENDED_MAX: usize = 4_096;
+
+/// How much this node's shards hold.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Holding {
+    /// Keys of all keyspaces; those whose time is over count until their rows are gone.
+    pub key_count: u64,
+    /// Names and values.
+    pub bytes: u64,
+}
+
+impl Node<dyn Store> {
+    /// Returns the keys that have ended after one moment and until another, of the shards that this
+    /// node speaks for.
+    pub fn ended(&mut self, from: Millis, until: Millis) -> Vec<KeyOf> {
+        let mut ended = Vec::new();
+        for shard in self.led_shards() {
+            let Some(replica) = self.cx.replicas.get(shard) else { continue };
+            // Rows that cannot be read are the business of verification.
+            let found = replica.ended(&mut self.cx.store, (from, until), ENDED_MAX);
+            ended.extend(found.into_iter().flatten().filter(|(of, _)| *of != Keyspace::OWN));
+        }
+        ended
+    }
+
+    /// Returns how much this node's shards hold.
+    #[must_use]
+    pub fn holding(&self) -> Holding {
+        self.cx.replicas.values().fold(Holding::default(), |sum, replica| Holding {
+            key_count: sum.key_count + replica.key_count(),
+            bytes: sum.bytes + replica.data_bytes(),
+        })
+    }
+
+    /// Returns how many keys of a keyspace this node's shards hold, counted as in [`Holding`].
+    #[must_use]
+    pub fn key_count_of(&self, keyspace: Keyspace) -> u64 {
+        self.cx.replicas.values().map(|replica| replica.key_count_of(keyspace)).sum()
+    }
+
+    /// Chooses about so many keys to go, out of the shards that this node speaks for; nothing when
+    /// none may.
+    pub fn choose_leaving(
+        &mut self,
+        now: Instant,
+        leaving: Leaving,
+        (seed, count): (u64, usize),
+    ) -> BTreeSet<KeyOf> {
+        let (shards, time) = (self.led_shards(), self.cx.time_at(now));
+        if leaving == Leaving::Ending {
+            return self.next_to_end(time, &shards, count);
+        }
+        let mut rng = Rng::with_seed(seed);
+        let looks = if let Leaving::Oldest(looks) = leaving { looks } else { 1 };
+        // Some look where nothing is.
+        let tries = 0..count + shards.len();
+        let chosen = tries.filter_map(|_| {
+            let replica = self.cx.replicas.get(*rng.choice(&shards)?)?;
+            let found = replica.some_keys(&mut self.cx.store, time, rng.u64(..), looks).ok()?;
+            let mut reader = replica.reader(&mut self.cx.store, time);
+            found.into_iter().min_by_key(|(keyspace, key)| {
+                key::written_about(&mut reader, KeyAddress { keyspace: *keyspace, key }).ok()
+            })
+        });
+        chosen.take(count).collect()
+    }
+
+    fn next_to_end(&mut self, time: Millis, shards: &[u16], count: usize) -> BTreeSet<KeyOf> {
+        let mut next = Vec::new();
+        for replica in shards.iter().filter_map(|shard| self.cx.replicas.get(*shard)) {
+            next.extend(replica.next_to_end(&mut self.cx.store, time, count).into_iter().flatten());
+        }
+        next.sort_unstable();
+        next.into_iter().take(count).map(|(_, keyspace, key)| (keyspace, key)).collect()
+    }
+
+    fn led_shards(&self) -> Vec<u16> {
+        let led = |shard: &u16| self.cx.serves(*shard) && self.cx.leads(*shard);
+        self.cx.replicas.shards().filter(led).collect()
+    }
+}

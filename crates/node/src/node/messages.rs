@@ -1,0 +1,199 @@
+//! Routes each message of a peer, and each change of a link, to the components that it concerns.
+
+use causality::{Incarnation, Instant, NodeId};
+use replica::SealedDetail;
+use storage::Store;
+use wire::shard::GroupsGiven;
+use wire::{Batch, Message, News, Outcome};
+
+use super::Node;
+use crate::anti_entropy::exchange::round_to;
+use crate::cluster::clock_sync::{Told, ask_for_clock, take_clock, take_clock_wanted};
+use crate::cluster::gossiping::gossip_event;
+use crate::cluster::shard_reports::{ask_newcomer, take_reports, take_reports_wanted};
+use crate::cluster::views::{take_roster, take_views, tell_view};
+use crate::fetch::{Fetch, UNAWAITED};
+use crate::mutation::Mutation;
+use crate::replication::hints::replay::hint_patience_ms;
+use crate::startup::take_known_wanted;
+
+impl Node<dyn Store> {
+    /// Takes a peer's message. Answers of steps long over are ignored.
+    pub(super) fn received(&mut self, from: NodeId, message: Message) {
+        let Self { coordinator, replication, anti_entropy, maintenance, cx, .. } = self;
+        let Some(peer) = cx.peers.get_mut(&from) else { return };
+        peer.last_heard = cx.now;
+        let Some(message) = anti_entropy.snapshot_syncs.delay(from, message) else { return };
+        let primaries = &mut coordinator.primaries;
+        match message {
+            Message::Replicate { shard, request, ops } => {
+                replication.take_replicated(cx, primaries, from, Batch { shard, request }, &ops);
+            }
+            Message::Transaction { parts } => {
+                parts.into_iter().for_each(|part| self.received(from, part.into()));
+            }
+            Message::Relay { shard, request, targets, ops } => {
+                replication.take_relay(
+                    cx,
+                    primaries,
+                    from,
+                    Batch { shard, request },
+                    (&targets, ops),
+                );
+            }
+            Message::Relayed { shard, request, origin, ops } => {
+                replication.take_replicated(cx, primaries, origin, Batch { shard, request }, &ops);
+            }
+            Message::Keep { shard, request, target, ops } => {
+                replication.take_keep(cx, from, Batch { shard, request }, target, &ops);
+            }
+            Message::Acknowledged { shard, request, outcome, .. } => {
+                self.take_acknowledged(from, Batch { shard, request }, outcome);
+            }
+            Message::Sealing { shard, sealing, .. } => {
+                maintenance.rounds.take_sealing(cx, from, shard.0, &sealing);
+            }
+            Message::Given { shard, request, given } => {
+                self.take_given(from, Batch { shard, request }, given);
+            }
+            Message::Forward { request, bytes } => {
+                coordinator.take_forward(cx, from, request, &bytes);
+            }
+            Message::Forwarded { request, bytes } if bytes.is_empty() => {
+                coordinator.forwards.wait_longer(cx, request);
+            }
+            Message::Forwarded { request, bytes } => {
+                coordinator.take_forwarded(cx, from, request, &bytes);
+            }
+            Message::Gossip(bytes) => self.take_news(from, &bytes),
+            Message::Primaries(bytes) => primaries.take_primaries(cx, from, &bytes),
+            other => anti_entropy.receive(cx, from, other),
+        }
+        self.run_effects();
+    }
+
+    fn take_acknowledged(&mut self, from: NodeId, batch: Batch, outcome: Outcome) {
+        let Batch { shard, request } = batch;
+        let Self { coordinator, replication, cx, .. } = self;
+        let is_applied = matches!(outcome, Outcome::Applied | Outcome::Unordered);
+        if !is_applied && !cx.is_mutated(Mutation::BusyCounts) {
+            return replication.hints.refused(cx.now, from, request);
+        }
+        let last = replication.settle_write(cx, from, request);
+        if let Some(last) = last.filter(|_| outcome == Outcome::Applied) {
+            coordinator.primaries.note_acknowledged(from, shard.0, last);
+        }
+        coordinator.count_acknowledgement(cx, from, batch, outcome != Outcome::Unordered);
+        if cx.is_mutated(Mutation::RelayCountsForAll) {
+            for owner in replication.relays.behind(from, request) {
+                coordinator.count_acknowledgement(cx, owner, batch, true);
+            }
+        }
+        cx.ledger.acknowledged(cx.steady_time(), shard.0, request, from);
+    }
+
+    /// Has the answer to a fetch applied, and tells the component that asked.
+    fn take_given(&mut self, from: NodeId, Batch { shard, request }: Batch, given: GroupsGiven) {
+        let fetch = Fetch { peer: from, shard: shard.0, request, sealed: SealedDetail::Whole };
+        self.coordinator.measure_staleness(&mut self.cx, request, &given);
+        let Some((fetched, count)) = self.anti_entropy.apply_given(
+            &mut self.cx,
+            &mut self.coordinator.primaries,
+            fetch,
+            given,
+        ) else {
+            return;
+        };
+        self.run_effects();
+        if request == UNAWAITED {
+            self.anti_entropy.exchange.exchange_fetched(&mut self.cx, fetch, fetched);
+        } else if self.anti_entropy.repairs.is_open(request) {
+            self.anti_entropy.repairs.repair_fetched(&mut self.cx, fetch, fetched, count);
+        } else if self.coordinator.primaries.is_asked(request) {
+            self.coordinator.primaries.answered_primaries(&mut self.cx, fetch, fetched);
+        } else {
+            self.coordinator.read_fetched(&mut self.cx, fetch, fetched);
+        }
+    }
+
+    /// Takes a peer's news. What makes no sense is dropped: gossip lives with loss.
+    fn take_news(&mut self, from: NodeId, bytes: &[u8]) {
+        let Self { replication, anti_entropy, startup, cx, .. } = self;
+        let Ok(news) = News::decode(bytes) else { return };
+        match news {
+            News::Rumours(message) => {
+                if message.sender.node.0 == from.0 {
+                    gossip_event(cx, gossip::Event::Received(message));
+                }
+            }
+            News::Views { view, roster } => take_views(cx, from, view, roster),
+            News::Roster(roster) => take_roster(cx, from, &roster),
+            News::ReportsWanted { view, shards } => {
+                take_reports_wanted(cx, from, view, &shards);
+            }
+            News::Reports { view, reports } if view == cx.view_hash() => {
+                anti_entropy.verification.note_standing(cx, from, &reports);
+                take_reports(cx, from, reports);
+            }
+            News::Reports { .. } => {}
+            News::ClockWanted { asked } => take_clock_wanted(cx, from, asked),
+            News::Clock { asked, time, wall, trust } => {
+                let told = Told { asked: Instant(asked), time, wall, trust };
+                take_clock(cx, from, told);
+            }
+            News::KnownWanted { .. } => take_known_wanted(cx, &replication.waiting_ops, from),
+            News::Known { incarnation, minted } => {
+                startup.take_known(cx, from, Incarnation(incarnation), &minted);
+            }
+            News::Passed { from, to, news } => {
+                self.take_passed(NodeId(from), NodeId(to), news);
+            }
+        }
+    }
+
+    /// Takes news that came through another node, or passes them on.
+    fn take_passed(&mut self, from: NodeId, to: NodeId, news: Box<[u8]>) {
+        if to != self.cx.config.me {
+            let passed = News::Passed { from: from.0, to: to.0, news };
+            self.cx.send(to, Message::Gossip(passed.encode()));
+            return;
+        }
+        // What else is said on a link is about that link.
+        if let Ok(News::ReportsWanted { .. } | News::Reports { .. }) = News::decode(&news) {
+            self.take_news(from, &news);
+        }
+    }
+
+    pub(super) fn link_up(&mut self, peer: NodeId) {
+        let Self { coordinator, replication, startup, cx, .. } = self;
+        // It may be somebody of whom this node has not heard: its links are made for those who know
+        // the cluster's secret only, and the two tell each other who the members are.
+        let held = cx.peers.entry(peer).or_default();
+        held.is_linked = true;
+        (held.linked_since, held.last_heard) = (cx.now, cx.now);
+        ask_for_clock(cx, peer);
+        startup.ask_what_is_known(cx, peer);
+        tell_view(cx, peer);
+        coordinator.primaries.tell_terms(cx, peer);
+        coordinator.primaries.reconcile(cx, peer);
+        replication.hints.link_up(cx.now, peer, hint_patience_ms(cx));
+        round_to(cx, peer);
+        ask_newcomer(cx, peer);
+    }
+
+    pub(super) fn link_down(&mut self, peer: NodeId) {
+        let Self { coordinator, replication, anti_entropy, cx, .. } = self;
+        if let Some(held) = cx.peers.get_mut(&peer) {
+            held.is_linked = false;
+            held.view = None;
+        }
+        cx.clock.forget(peer);
+        coordinator.primaries.forget_follower(cx.now, peer);
+        anti_entropy.exchange.asks.forget(peer);
+        cx.transfers.doubt(peer);
+        replication.relays.replace_relay(cx, &replication.hints, peer);
+        coordinator.calls.ask_without(cx, peer);
+        coordinator.lose_forwards(cx, peer);
+        anti_entropy.snapshot_syncs.give_up_snapshot_syncs_from(cx, peer);
+    }
+}

@@ -1,0 +1,186 @@
+//! Opening a node over its store, and saving what the next process needs.
+
+use std::collections::BTreeSet;
+
+use causality::{Actor, Instant, Millis, NodeId};
+use replica::{ENTRIES_AHEAD, Replica, ReplicaError, Settings, prefetch_entries};
+use storage::{ByShard, Entry, Store};
+
+use super::Node;
+use crate::anti_entropy::AntiEntropy;
+use crate::cluster::bootstrap::resume_transfers;
+use crate::cluster::gossiping::known;
+use crate::cluster::membership::Membership;
+use crate::cluster::peer::Peer;
+use crate::cluster::roster::Known;
+use crate::cluster::topology::Topology;
+use crate::cluster::transfers::Transfers;
+use crate::config::Config;
+use crate::context::{Context, Counts};
+use crate::coordinator::Coordinator;
+use crate::error::OpenError;
+use crate::event::Outbox;
+use crate::fallbacks::Fallbacks;
+use crate::ledger::Ledger;
+use crate::ledger::tracking::watch_again;
+use crate::maintenance::Maintenance;
+use crate::mutation::Mutation;
+use crate::replication::Replication;
+use crate::startup::Startup;
+use crate::time::Clocks;
+use crate::time::cluster_clock::ClusterClock;
+
+impl<S: Store + 'static> Node<S> {
+    /// Opens a node over its store, and replays the log since the store's last checkpoint.
+    ///
+    /// # Errors
+    /// [`OpenError`] says which setting or shard is to blame.
+    pub fn open(config: Config, mut store: S, clocks: Clocks) -> Result<Self, OpenError> {
+        let (now, started) = (clocks.now, clocks.started());
+        let kept = Known::read(&mut store, config.shard_count).map_err(OpenError::Config)?;
+        let bootstrapping = kept.as_ref().map(|kept| kept.bootstrapping.clone());
+        let known = kept.map(|kept| (kept.roster, kept.base));
+        let membership =
+            Membership::new((now, started), &config, known).map_err(OpenError::Config)?;
+        let topology = membership.topology(&config).map_err(OpenError::Config)?;
+        let me = Actor::new(config.me, config.incarnation);
+        let mut replicas = ByShard::default();
+        for shard in held_shards(&mut store, &topology, config.me)? {
+            replicas.insert(shard, open_shard(&mut store, shard, me)?);
+        }
+        let at = started.max(latest(&replicas).unwrap_or_default());
+        let fallback = replay(&mut replicas, &mut store, (me, config.shard_count), at)?;
+        let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
+        let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
+        let whose = (config.me, config.incarnation, config.shard_count);
+        let (fallbacks, left_over) = Fallbacks::open(whose, owners, &mut store, &fallback, at)?;
+        let peers = membership.others(config.me);
+        let peers = peers.into_iter().map(|peer| (peer, Peer::default())).collect();
+        let unstable = replicas.shards().collect();
+
+        let cx = Context {
+            now,
+            out: Outbox::default(),
+            effects: Vec::new(),
+            clock,
+            steady: None,
+            waited_ms: 0,
+            next_round: now,
+            next_request: first_request(started),
+            membership,
+            topology,
+            peers,
+            replicas,
+            fallbacks,
+            transfers: Transfers::default(),
+            unstable,
+            ledger: Ledger::default(),
+            counts: Counts::default(),
+            mutation: None,
+            config,
+            store,
+        };
+        let mut node = Self {
+            coordinator: Coordinator::new(&cx),
+            replication: Replication::default(),
+            anti_entropy: AntiEntropy::default(),
+            maintenance: Maintenance::default(),
+            startup: Startup::new(now),
+            looked_after: Instant(0),
+            cx,
+        };
+        let cx = &mut node.cx;
+        resume_transfers(cx, bootstrapping);
+        for (owner, named) in left_over {
+            node.replication.hints.hint(cx, owner, named);
+        }
+        watch_again(cx);
+        node.anti_entropy.verification.take_stock(cx);
+        node.coordinator.primaries.fit_primaries(cx);
+        Ok(node)
+    }
+}
+
+impl Node<dyn Store> {
+    /// Writes every shard's state, so that a checkpoint of the store covers it.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn save_states(&mut self) -> Result<(), ReplicaError> {
+        for replica in self.cx.replicas.iter_mut().map(|(_, replica)| replica) {
+            replica.save_state(&mut self.cx.store)?;
+        }
+        known(&self.cx).write(&mut self.cx.store, self.cx.config.shard_count)?;
+        if self.cx.is_mutated(Mutation::FallbacksForgotten) {
+            return self.cx.fallbacks.save_names(&mut self.cx.store);
+        }
+        self.cx.fallbacks.save(&mut self.cx.store)
+    }
+}
+
+fn open_shard(store: &mut dyn Store, shard: u16, me: Actor) -> Result<Replica, OpenError> {
+    let opened = Replica::open(shard, me, Settings::default(), store);
+    opened.map_err(|source| OpenError::Shard { shard, source })
+}
+
+/// Does again what the store's last checkpoint does not cover, and opens shards of which only that
+/// is left. Returns what is of no shard but of fallback replicas.
+fn replay(
+    replicas: &mut ByShard<Replica>,
+    store: &mut dyn Store,
+    (me, shard_count): (Actor, u16),
+    now: Millis,
+) -> Result<Vec<Entry>, OpenError> {
+    let (mut part, mut fallback) = (Vec::new(), Vec::new());
+    while store.replay(&mut part)? {
+        for entries in part.chunks(ENTRIES_AHEAD) {
+            prefetch_entries(store, replicas, entries);
+            for entry in entries {
+                let shard = entry.shard;
+                if shard >= shard_count {
+                    fallback.push(entry.clone());
+                    continue;
+                }
+                if !replicas.contains(shard) {
+                    replicas.insert(shard, open_shard(store, shard, me)?);
+                }
+                let replica = replicas.get_mut(shard).expect("it is open");
+                let replayed = replica.replay(store, now, entry);
+                replayed.map_err(|source| OpenError::Shard { shard, source })?;
+            }
+        }
+        part.clear();
+    }
+    Ok(fallback)
+}
+
+/// The shards that are owned, and those whose state is here.
+fn held_shards(
+    store: &mut dyn Store,
+    topology: &Topology,
+    me: NodeId,
+) -> Result<BTreeSet<u16>, OpenError> {
+    let mut held: BTreeSet<u16> = topology.shards_of(me).into_iter().collect();
+    for shard in 0..topology.shard_count() {
+        let state = store
+            .state(shard)
+            .map_err(|source| OpenError::Shard { shard, source: source.into() })?;
+        if state.is_some() {
+            held.insert(shard);
+        }
+    }
+    Ok(held)
+}
+
+/// When a node wrote last, if it ever did.
+fn latest(replicas: &ByShard<Replica>) -> Option<Millis> {
+    let times = replicas.values().map(|replica| replica.last_time().millis());
+    times.max().filter(|latest| *latest > Millis(0))
+}
+
+/// Where the numbers of requests begin. Peers may still answer what an earlier process of this
+/// node has asked, and must not be taken to answer this one: numbers go with the clock, and take
+/// five bytes at most for the first hours.
+const fn first_request(started: Millis) -> u64 {
+    (started.0 % (1 << 25)) << 10
+}

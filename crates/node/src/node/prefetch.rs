@@ -1,0 +1,56 @@
+//! Looking ahead: what the next events look at is fetched from memory for all of them at once.
+
+use cells::KeyAddress;
+use cells::types::Item;
+use replica::{Ahead, prefetch};
+use storage::Store;
+use wire::Message;
+
+use super::Node;
+use crate::coordinator::fast_path::point_operation_of;
+use crate::event::Event;
+
+impl Node<dyn Store> {
+    /// Tells which events will be handed in next. They are handled as without, only sooner.
+    pub fn prefetch<'a>(&self, events: impl Iterator<Item = &'a Event>) {
+        prefetch(&self.cx.store, &self.cx.replicas, events.flat_map(|event| self.ahead_of(event)));
+    }
+
+    /// Tells which items of keys will be looked at next, and whether each will be written.
+    pub fn prefetch_items<'a>(
+        &self,
+        items: impl Iterator<Item = (KeyAddress<'a>, Item<'a>, bool)>,
+    ) {
+        let ahead = items.map(|(key, item, is_write)| {
+            (self.cx.topology.shard_of(key.key), Ahead::Item { key, item, is_write })
+        });
+        prefetch(&self.cx.store, &self.cx.replicas, ahead);
+    }
+
+    /// What an event is mostly about, each with its shard.
+    fn ahead_of<'a>(&self, event: &'a Event) -> impl Iterator<Item = (u16, Ahead<'a>)> + use<'a> {
+        let called = match event {
+            Event::Called { call, .. } if !call.key.is_empty() => Some(call),
+            _ => None,
+        };
+        let called = called.map(|call| {
+            let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+            let operation = point_operation_of(&call.operation);
+            let (item, is_write) =
+                operation.map_or((Item::String, true), |(item, value)| (item, value.is_some()));
+            (self.cx.topology.shard_of(key.key), Ahead::Item { key, item, is_write })
+        });
+        let (shard, ops) = match event {
+            Event::Received {
+                message:
+                    Message::Replicate { shard, ops, .. }
+                    | Message::Relay { shard, ops, .. }
+                    | Message::Relayed { shard, ops, .. },
+                ..
+            } => (shard.0, &ops[..]),
+            _ => (0, &[][..]),
+        };
+        let written = ops.iter().map(move |op| (shard, Ahead::Cell(op.cell.borrow())));
+        called.into_iter().chain(written)
+    }
+}

@@ -1,0 +1,107 @@
+//! The background tasks: which there are, and when each is due.
+
+use causality::Instant;
+use storage::Store;
+
+use super::Node;
+use crate::cluster::{clock_sync, gossiping, shard_reports, views};
+use crate::ledger::tracking;
+use crate::maintenance;
+use crate::maintenance::tasks::WorkKind;
+
+type Task = fn(&mut Node<dyn Store>);
+
+/// What runs once in an exchange round, in this order.
+const EACH_ROUND: &[Task] = &[
+    |Node { coordinator, cx, .. }| coordinator.age_latencies(cx.now),
+    |Node { anti_entropy, cx, .. }| anti_entropy.begin_round(cx),
+    |Node { anti_entropy, cx, .. }| {
+        anti_entropy.verification.follow_damage(cx, &mut anti_entropy.snapshot_syncs);
+    },
+    |Node { replication, cx, .. }| replication.hints.shed_hints(cx),
+    |Node { maintenance, anti_entropy, cx, .. }| {
+        maintenance.begin_round(cx, &anti_entropy.snapshot_syncs);
+    },
+    |Node { cx, .. }| tracking::restate_ledger(cx),
+    |Node { maintenance, cx, .. }| maintenance.rounds.finish_sealing(cx),
+    |Node { anti_entropy, cx, .. }| maintenance::maintain(cx, &anti_entropy.snapshot_syncs),
+    Node::note_works,
+    |Node { cx, .. }| views::advance_view(cx),
+    |Node { cx, .. }| shard_reports::move_shards(cx),
+];
+
+/// What has deadlines of its own; [`Node::next_deadline`] is the earliest.
+const BY_DEADLINE: &[Task] = &[
+    |Node { maintenance, cx, .. }| maintenance.ended.remove_ended(cx, &mut maintenance.walk),
+    |Node { maintenance, coordinator, cx, .. }| {
+        maintenance.trimmed.reclaim_trimmed(cx, &coordinator.primaries);
+    },
+    |Node { maintenance, cx, .. }| maintenance.trees.fit_trees(cx),
+    Node::finish_startup,
+    |Node { coordinator, cx, .. }| gossiping::gossip(cx, coordinator.calls.len()),
+    |Node { replication, cx, .. }| replication.relays.replace_slow_relays(cx, &replication.hints),
+    |Node { coordinator, cx, .. }| coordinator.hedge_forwards(cx),
+    |Node { coordinator, cx, .. }| coordinator.calls.ask_late(cx),
+    |Node { replication, cx, .. }| replication.hints.replay_hints(cx),
+    |Node { anti_entropy, coordinator, cx, .. }| {
+        anti_entropy.verification.verify(cx, &anti_entropy.snapshot_syncs, coordinator.calls.len());
+    },
+    |Node { replication, cx, .. }| replication.waiting_ops.look_after_waiting_ops(cx),
+    |Node { coordinator, cx, .. }| coordinator.look_after_primaries(cx),
+    |Node { coordinator, cx, .. }| coordinator.give_up_late(cx),
+    |Node { coordinator, cx, .. }| coordinator.forwards.give_up_forwards(cx),
+];
+
+impl Node<dyn Store> {
+    /// Returns when the node wants to be woken.
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let deadlines = [
+            Some(self.cx.next_round),
+            Some(self.cx.membership.next_deadline()),
+            Some(self.anti_entropy.verification.next_verification()),
+            Some(self.maintenance.next_deadline()),
+            self.coordinator.next_deadline(),
+            self.replication.next_deadline(),
+            self.is_starting().then(|| self.startup.deadline()),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Runs the tasks that are due.
+    pub(super) fn look_after(&mut self) {
+        let cx = &mut self.cx;
+        if cx.now >= cx.next_round {
+            cx.clock.look(cx.now, cx.next_round);
+            clock_sync::compare_clocks(cx);
+            cx.next_round = cx.now.plus(cx.config.exchange_interval_ms);
+            self.run_tasks(EACH_ROUND);
+        }
+        self.run_tasks(BY_DEADLINE);
+    }
+
+    fn run_tasks(&mut self, tasks: &[Task]) {
+        for task in tasks {
+            task(self);
+            self.run_effects();
+        }
+    }
+
+    fn finish_startup(&mut self) {
+        for (request, call) in self.startup.follow_startup(&mut self.cx) {
+            self.coordinator.called(&mut self.cx, request, call);
+            self.run_effects();
+        }
+    }
+
+    fn note_works(&mut self) {
+        let (progress, cx) = (self.progress(), &self.cx);
+        let left = progress.shards_total.saturating_sub(progress.shards_done);
+        let differing = cx.peers.iter().map(|(id, peer)| (Some(*id), peer.shards_differing as u64));
+        let exchanges = differing.map(|(peer, count)| (WorkKind::Exchange, peer, count));
+        let hints = self.replication.hints.waiting_for();
+        let hints = hints.map(|(owner, count)| (WorkKind::Hints, Some(owner), count as u64));
+        let all = [(WorkKind::Fetching, None, left)].into_iter().chain(exchanges).chain(hints);
+        self.maintenance.works.note_all(cx.now, cx.config.exchange_interval_ms, all);
+    }
+}

@@ -1,0 +1,113 @@
+//! What drives primaries: messages of peers, new links, the timer, and changes of owners.
+
+use std::collections::BTreeMap;
+
+use causality::NodeId;
+use wire::RequestId;
+
+use super::messages::{Shards, Term, Told};
+use super::{Primaries, Vacancy, is_sole, near, tell_primaries};
+use crate::context::Context;
+use crate::mutation::Mutation;
+use crate::shard_set::ShardSet;
+
+impl Primaries {
+    /// Takes news about primaries. What makes no sense is dropped: all of it is told again.
+    pub(crate) fn take_primaries(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
+        let Ok(told) = Told::decode(bytes) else { return };
+        if !cx.has_primaries() || !cx.topology.is_near(from) {
+            return;
+        }
+        match told {
+            Told::VoteWanted { count, shards } => {
+                self.take_vote_wanted(cx, from, count, shards);
+            }
+            Told::Voted { count, shards, highest } => {
+                self.take_votes(cx, from, count, &shards, highest);
+            }
+            Told::Claimed { number, terms, clocks } => {
+                self.take_claims(cx, from, number, terms, clocks);
+            }
+            Told::Confirmed { number, lost } => {
+                self.take_confirmed(cx, from, RequestId(number), &lost);
+            }
+            Told::Covered { number, shards } => {
+                self.take_covered(cx, from, RequestId(number), &shards);
+            }
+            Told::Known { terms } => self.take_known_terms(cx, from, terms),
+            Told::Released { count, to, shards } => {
+                self.take_released(cx.now, Term { count, node: from }, to, &shards);
+            }
+        }
+    }
+
+    /// Hands shards over, apart from the `busy` ones, stands for election, and renews claims.
+    pub(crate) fn run_elections(&mut self, cx: &mut Context, busy: &ShardSet) {
+        self.hand_over(cx, busy);
+        self.stand_for_election(cx);
+        if self.next_claim <= cx.now {
+            self.claim(cx);
+        }
+    }
+
+    /// Follows whom a peer follows. When all owners have said so, this node has heard of every
+    /// primary that it may have voted for.
+    fn take_known_terms(&mut self, cx: &mut Context, from: NodeId, terms: Vec<(Term, Shards)>) {
+        if cx.is_mutated(Mutation::VotesForgotten) {
+            return;
+        }
+        for (term, shards) in terms {
+            self.highest = self.highest.max(term.count);
+            for shard in shards {
+                if self.post(shard).is_some_and(|post| term > post.term) {
+                    self.follow(cx, shard, term);
+                }
+            }
+        }
+        self.told_by.insert(from);
+        let me = cx.config.me;
+        let owned = cx.topology.shards_of(me);
+        let mut others = owned.iter().flat_map(|shard| near(cx.topology.all_owners(*shard)));
+        if others.all(|node| node == me || self.told_by.contains(&node)) {
+            self.sure_from = self.sure_from.min(cx.now);
+            self.hurry();
+        }
+    }
+
+    /// Tells a peer whom this node follows: it may have just started.
+    pub(crate) fn tell_terms(&self, cx: &mut Context, peer: NodeId) {
+        if !cx.has_primaries() || !cx.topology.is_near(peer) {
+            return;
+        }
+        let mut terms: BTreeMap<Term, Shards> = BTreeMap::new();
+        for (shard, post) in self.numbered() {
+            if post.holder(cx.now).is_some() {
+                terms.entry(post.term).or_default().push(shard);
+            }
+        }
+        tell_primaries(cx, peer, &Told::Known { terms: terms.into_iter().collect() });
+    }
+
+    /// Sets who is primary where there is nobody to vote, and follows a change of owners.
+    pub(crate) fn fit_primaries(&mut self, cx: &mut Context) {
+        let mut given_up = Shards::new();
+        for shard in 0..u16::try_from(self.posts.len()).unwrap_or(u16::MAX) {
+            let is_sole = is_sole(cx, shard);
+            let is_reader = cx.topology.is_reader(shard, cx.config.me);
+            let highest = self.highest + 1;
+            let me = cx.config.me;
+            let Some(post) = self.post_mut(shard) else { return };
+            if is_sole && !post.is_primary() {
+                post.term = Term { count: highest, node: me };
+                (post.heard, post.vacancy) = (cx.now, Vacancy::No);
+                let now = cx.now;
+                self.lead(cx, shard, now);
+            } else if !is_reader && post.is_primary() {
+                given_up.push(shard);
+            }
+        }
+        self.release(cx, &given_up);
+        self.fit_leases(cx);
+        self.hurry();
+    }
+}

@@ -1,0 +1,124 @@
+//! Handing shards over to another node without an error: the primary begins nothing new, answers
+//! what it has begun, and says who is to follow.
+//!
+//! The first owner in the order of candidates gets its shards back when it has been there for a
+//! while, and a node that stops gives all of them away.
+
+use std::collections::BTreeMap;
+
+use causality::{Instant, NodeId};
+
+use super::messages::{Shards, Term, Told};
+use super::{Post, Primaries, Role, Vacancy, has_one_primary, near_peers, tell_primaries};
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::shard_set::ShardSet;
+
+/// How long an owner must have been linked before it gets its shards back.
+const RETURN_MS: u64 = 10_000;
+
+impl Primaries {
+    /// Gives every shard to another node from now on, since this one is about to stop.
+    pub(crate) const fn resign(&mut self) {
+        self.is_leaving = true;
+        self.hurry();
+    }
+
+    /// Whether calls of others still rest on this node as their primary, and somebody could follow.
+    pub(crate) fn is_awaited_as_primary(&self, cx: &Context) -> bool {
+        let mut led = self.numbered().filter(|(_, post)| post.is_primary());
+        led.any(|(shard, _)| self.successor(cx, shard, Instant(u64::MAX)).is_some())
+    }
+
+    /// The owner that should be primary of a shard in this node's place.
+    fn successor(&self, cx: &Context, shard: u16, now: Instant) -> Option<NodeId> {
+        let is_well = |node: &&NodeId| {
+            let peer = cx.peers.get(node).filter(|peer| peer.is_linked);
+            peer.is_some_and(|peer| peer.linked_since.plus(RETURN_MS) <= now)
+                && self.in_step.contains(&(**node, shard))
+        };
+        let (me, candidates) = (cx.config.me, cx.topology.candidates(shard));
+        if self.is_leaving {
+            return candidates.iter().filter(|node| **node != me).find(is_well).copied();
+        }
+        candidates.iter().take_while(|node| **node != me).find(is_well).copied()
+    }
+
+    /// Gives away what others should have, once everything is answered.
+    pub(super) fn hand_over(&mut self, cx: &mut Context, busy: &ShardSet) {
+        let led = self.numbered().filter(|(_, post)| post.is_primary());
+        let led: Shards = led.map(|(shard, _)| shard).collect();
+        // Commands about several shards wait while those that belong together have two primaries.
+        let is_of_other =
+            |post: &Post| post.holder(cx.now).is_some_and(|node| node != cx.config.me);
+        let is_split = !led.is_empty() && self.posts.iter().any(is_of_other) && has_one_primary(cx);
+        let at = if self.is_leaving || is_split { Instant(u64::MAX) } else { cx.now };
+        let mut released: BTreeMap<(u64, NodeId), Shards> = BTreeMap::new();
+        for shard in led {
+            let successor = self.successor(cx, shard, at);
+            let Some(post) = self.post_mut(shard) else { continue };
+            let Role::Primary { leaves_for, .. } = &mut post.role else { continue };
+            if *leaves_for != successor {
+                *leaves_for = successor;
+                self.fit_lease(cx, shard);
+            }
+            let Some(to) = successor else { continue };
+            if busy.contains(shard) {
+                continue;
+            }
+            let Some(post) = self.post_mut(shard) else { continue };
+            let count = post.term.count;
+            post.vacancy = Vacancy::Released(cx.now, Some(to));
+            post.role = Role::Owner;
+            self.counts.handed_over += 1;
+            released.entry((count, to)).or_default().push(shard);
+        }
+        if released.is_empty() {
+            return;
+        }
+        self.fit_tenure_end(cx);
+        self.in_step.retain(|(_, shard)| {
+            !released.values().any(|shards| shards.binary_search(shard).is_ok())
+        });
+        for ((count, to), shards) in released {
+            for peer in near_peers(cx) {
+                let shards = shards.clone();
+                let told = Told::Released { count, to: Some(to), shards };
+                tell_primaries(cx, peer, &told);
+            }
+        }
+    }
+
+    /// Gives up shards that others own now, at once. What this node has written as their primary is
+    /// answered when enough owners have it who follow nobody else yet.
+    pub(super) fn release(&mut self, cx: &mut Context, shards: &[u16]) {
+        for shard in shards {
+            cx.emit(Effect::Released { shard: *shard });
+            let to = cx.topology.candidates(*shard).first().copied();
+            let Some(post) = self.post_mut(*shard) else { continue };
+            let count = post.term.count;
+            post.vacancy = Vacancy::Released(cx.now, to);
+            self.leave(cx, *shard);
+            for peer in near_peers(cx) {
+                let told = Told::Released { count, to, shards: vec![*shard] };
+                tell_primaries(cx, peer, &told);
+            }
+        }
+    }
+
+    /// A primary has given shards up.
+    pub(super) fn take_released(
+        &mut self,
+        now: Instant,
+        term: Term,
+        to: Option<NodeId>,
+        shards: &[u16],
+    ) {
+        for shard in shards {
+            if let Some(post) = self.post_mut(*shard).filter(|post| post.term == term) {
+                post.vacancy = Vacancy::Released(now, to);
+            }
+        }
+        self.hurry();
+    }
+}

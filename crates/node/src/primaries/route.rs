@@ -1,0 +1,108 @@
+//! Where a call is carried out: at the primary of its shard, or at any owner while there is none.
+//!
+//! Between two primaries calls wait. They are not refused, and not carried out twice: a write that
+//! a lost primary had begun is answered with an error that says so.
+
+use api::streams::StreamOperation;
+use api::{Call, CallOrder, Operation, Staleness};
+use causality::NodeId;
+
+use super::{Primaries, SILENCE_MS, is_majority, near};
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// After how long without a claim calls wait for the next one, or for another primary.
+const DOUBT_MS: u64 = 450;
+
+/// For how long after its link broke no call is sent to a primary through others.
+const BROKEN_MS: u64 = 100;
+
+/// Where a call is carried out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// Here: this node is the primary.
+    Here,
+    /// At any owner: the caller wants that, or there is nobody to agree with.
+    Near,
+    /// At the primary.
+    Primary(NodeId),
+    /// At the primary, which only another node can reach.
+    Through(NodeId),
+    /// Nowhere yet.
+    Later,
+}
+
+impl Primaries {
+    /// Returns where a call is carried out, by what is known of its shard's primary.
+    pub(crate) fn route_to_primary(&self, cx: &Context, shard: u16, call: &Call) -> Route {
+        let is_bounded_read =
+            matches!(call.staleness, Some(Staleness(_))) && !call.operation.is_write();
+        let is_near = call.order == CallOrder::Near || is_bounded_read;
+        if !cx.has_primaries() || is_near || cx.is_mutated(Mutation::PrimaryPassedOver) {
+            return Route::Near;
+        }
+        if let Some(StreamOperation::Fence { beside, .. }) = call.operation.on_stream()
+            && !cx.topology.is_near(*beside)
+        {
+            // Whoever is not the primary of that datacenter refuses it.
+            return if cx.is_reachable(*beside) { Route::Through(*beside) } else { Route::Near };
+        }
+        let is_whole = matches!(call.operation, Operation::Whole { spans_all: true, .. });
+        if self.leads(cx.now, shard) {
+            return match cx.serves(shard) {
+                // While shards are handed over, one by one, there is no such moment.
+                true if is_whole && !self.leads_all(cx.now) => Route::Later,
+                true if is_whole && self.is_reconciling(cx.now) => Route::Later,
+                true => Route::Here,
+                false => Route::Near,
+            };
+        }
+        let me = cx.config.me;
+        let post = self.post(shard);
+        let holder = post.and_then(|post| post.holder(cx.now));
+        let is_claimed = post.is_some_and(|post| cx.now < post.heard.plus(DOUBT_MS));
+        match holder {
+            Some(holder) if holder == me => return Route::Later,
+            Some(holder) if is_claimed && cx.is_reachable(holder) => {
+                return Route::Primary(holder);
+            }
+            _ if !is_majority(cx, shard, |node| node == me || is_heard(cx, node)) => {
+                return Route::Near;
+            }
+            _ => {}
+        }
+        // The way to the primary may be cut, and another owner may know it.
+        let owners = cx.topology.owners(shard);
+        let is_other = |node: &NodeId| *node != me && Some(*node) != holder;
+        let mut others = near(&owners).filter(|node| is_other(node) && is_heard(cx, *node));
+        let is_late = post.is_some_and(|post| post.heard.plus(DOUBT_MS + SILENCE_MS) <= cx.now);
+        // A process that has ended is soon known to be gone, and others have not noticed yet.
+        let broken = holder.and_then(|holder| self.unlinked.get(&holder));
+        let is_fresh = broken.is_some_and(|at| cx.now < at.plus(BROKEN_MS));
+        match others.next().filter(|_| !is_fresh && (holder.is_some() || is_late)) {
+            Some(other) => Route::Through(other),
+            None => Route::Later,
+        }
+    }
+
+    /// The owners of every shard, in the order in which clients should try them: the primary in
+    /// this node's datacenter, the others there, and those of other datacenters.
+    pub(crate) fn owners_for_clients(&self, cx: &Context) -> Vec<Vec<NodeId>> {
+        let owners = |shard| {
+            let candidates = cx.topology.candidates(shard);
+            let primary = self.last_primary_of(shard).filter(|node| candidates.contains(node));
+            let others = candidates.iter().copied().filter(|node| Some(*node) != primary);
+            let far = cx.topology.owners(shard);
+            let far = far.iter().filter(|owner| !owner.is_local).map(|owner| owner.node);
+            primary.into_iter().chain(others).chain(far).collect()
+        };
+        (0..cx.topology.shard_count()).map(owners).collect()
+    }
+}
+
+/// Whether a node has said something lately.
+fn is_heard(cx: &Context, node: NodeId) -> bool {
+    let pause_ms = cx.config.exchange_interval_ms.max(cx.config.gossip.interval_ms);
+    let peer = cx.peers.get(&node).filter(|peer| peer.is_linked);
+    peer.is_some_and(|peer| cx.now < peer.last_heard.plus(2 * pause_ms))
+}

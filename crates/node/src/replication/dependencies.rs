@@ -1,0 +1,156 @@
+//! Operations that come before what they supersede: they wait for it.
+//!
+//! A session's later write supersedes its earlier one, and what it had read. Another way through
+//! the network, another relay or a hint may bring the later one first; applied alone, it would
+//! stand beside what the earlier one has superseded. So it waits, unacknowledged. Mostly the
+//! earlier one is on its way; when it does not come for a while, this node asks the coordinator
+//! for the keys: operations come from there with everything that is missing on their cells,
+//! applied as one.
+//!
+//! Invariants: what waits is bounded and never for longer than a request; what does not fit, or is
+//! not explained in time, is refused as by a busy owner, and comes by hint or exchange. An owner
+//! that is not read, because it is being filled or is damaged, lets nothing wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use causality::{Clock, Dot, Instant, NodeId};
+use cells::OwnedOp;
+use wire::{Batch, Ops, Outcome};
+
+use super::apply::{take_in_order, tell_outcome};
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::mutation::Mutation;
+use crate::primaries::Primaries;
+
+/// The most batches that wait at once.
+const WAITING_MAX: usize = 1_024;
+
+/// Which part of a request's time what is missing may be on its way, before it is asked for.
+const PATIENCE_PART: u64 = 4;
+
+/// The batches that wait, by their shards, in the order in which they came.
+#[derive(Debug, Default)]
+pub(crate) struct WaitingOps {
+    waiting: BTreeMap<u16, Vec<Waiting>>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    origin: NodeId,
+    batch: Batch,
+    ops: Ops,
+    /// When the coordinator is asked; nothing when it has been.
+    asks_at: Option<Instant>,
+    deadline: Instant,
+}
+
+impl WaitingOps {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        let waiting = self.waiting.values().flatten();
+        waiting.map(|held| held.asks_at.unwrap_or(held.deadline)).min()
+    }
+
+    /// What waits.
+    pub(crate) fn clocks(&self) -> impl Iterator<Item = (u16, Clock)> + '_ {
+        self.waiting.iter().map(|(shard, waiting)| {
+            let mut clock = Clock::new();
+            for op in waiting.iter().flat_map(|held| held.ops.iter()) {
+                clock.insert(op.dot);
+            }
+            (*shard, clock)
+        })
+    }
+
+    fn holds(&self, origin: NodeId, batch: Batch) -> bool {
+        let mut of_shard = self.waiting.get(&batch.shard.0).into_iter().flatten();
+        of_shard.any(|held| (held.origin, held.batch.request) == (origin, batch.request))
+    }
+
+    fn push(&mut self, waiting: Waiting) {
+        self.waiting.entry(waiting.batch.shard.0).or_default().push(waiting);
+    }
+
+    fn len(&self) -> usize {
+        self.waiting.values().map(Vec::len).sum()
+    }
+
+    /// Takes a batch that must wait; says whether it does. A batch that cannot is refused.
+    pub(super) fn wait_for_dependencies(
+        &mut self,
+        cx: &mut Context,
+        origin: NodeId,
+        batch: Batch,
+        ops: &Ops,
+    ) -> bool {
+        if !lacks_dependencies(cx, batch.shard.0, ops) {
+            return false;
+        }
+        if self.holds(origin, batch) {
+            return true;
+        }
+        if self.len() >= WAITING_MAX {
+            tell_outcome(cx, origin, batch, Outcome::Busy);
+            return true;
+        }
+        let timeout_ms = cx.config.request_timeout_ms;
+        let asks_at = Some(cx.now.plus(timeout_ms / PATIENCE_PART));
+        let (ops, deadline) = (ops.clone(), cx.now.plus(timeout_ms));
+        self.push(Waiting { origin, batch, ops, asks_at, deadline });
+        true
+    }
+
+    /// Applies what has waited for operations that have come now.
+    pub(crate) fn apply_explained(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        shard: u16,
+    ) {
+        while let Some(of_shard) = self.waiting.get(&shard)
+            && let Some(place) =
+                of_shard.iter().position(|held| !lacks_dependencies(cx, shard, &held.ops))
+            && let Some(of_shard) = self.waiting.get_mut(&shard)
+        {
+            let Waiting { origin, batch, ops, .. } = of_shard.remove(place);
+            let outcome = take_in_order(cx, primaries, origin, shard, &ops);
+            tell_outcome(cx, origin, batch, outcome);
+        }
+    }
+
+    /// Asks for what is missing, and refuses what has waited for too long.
+    pub(crate) fn look_after_waiting_ops(&mut self, cx: &mut Context) {
+        if self.next_deadline().is_none_or(|deadline| cx.now < deadline) {
+            return;
+        }
+        let waiting = std::mem::take(&mut self.waiting);
+        for mut held in waiting.into_values().flatten() {
+            if held.deadline <= cx.now {
+                tell_outcome(cx, held.origin, held.batch, Outcome::Busy);
+                continue;
+            }
+            if held.asks_at.is_some_and(|at| at <= cx.now) {
+                held.asks_at = None;
+                let (origin, shard, ops) = (held.origin, held.batch.shard.0, held.ops.clone());
+                cx.emit(Effect::DependenciesMissing { origin, shard, ops });
+            }
+            self.push(held);
+        }
+    }
+}
+
+/// Whether some operation names, as superseded, what has not come and may still come.
+fn lacks_dependencies(cx: &Context, shard: u16, ops: &[OwnedOp]) -> bool {
+    if !cx.will_serve(shard) || cx.is_mutated(Mutation::EarlyApplied) {
+        return false;
+    }
+    let Some(replica) = cx.replicas.get(shard) else { return false };
+    let mut with: BTreeSet<Dot> = BTreeSet::new();
+    ops.iter().any(|op| {
+        if ops.len() > 1 {
+            with.insert(op.dot);
+        }
+        let is_missing = |dot: &Dot| !with.contains(dot) && replica.may_come(*dot);
+        !replica.is_applied(op.dot) && op.removed.iter().any(is_missing)
+    })
+}

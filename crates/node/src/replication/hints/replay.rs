@@ -1,0 +1,252 @@
+//! Handing hints over: one replayer for each owner, at a bounded rate.
+
+use std::collections::BTreeMap;
+
+use causality::{Instant, NodeId};
+use cells::OwnedOp;
+use wire::{Message, Outcome, ShardId};
+
+use super::{Flight, Hint, Hints, PAUSE_MS, Queue};
+use crate::cluster::liveness::Liveness;
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::fallbacks::{Named, Place};
+use crate::mutation::Mutation;
+use crate::replication::apply::take_hints;
+
+/// How many bytes of operations are under way to one owner.
+const BATCH_SIZE_MAX: u64 = 256 * 1024;
+
+/// What an exchange takes besides waiting for its turn: clocks are compared as they were a moment
+/// ago, and told again when the operations have arrived.
+const EXCHANGE_MS: u64 = 2_000;
+
+/// How long hints wait at most for clocks to be compared.
+const PATIENCE_MS_MAX: u64 = 10_000;
+
+/// How many operations are.
+const BATCH_COUNT_MAX: usize = 1_024;
+
+/// What is to be done with the oldest hint of an owner.
+enum Fate {
+    Send,
+    Covered,
+    Expired,
+}
+
+impl Hints {
+    /// The owners to whom something is due; what is under way for too long has failed.
+    fn due(&mut self, now: Instant) -> Vec<NodeId> {
+        let mut due = Vec::new();
+        for (owner, queue) in &mut self.queues {
+            if queue.flight.as_ref().is_some_and(|flight| flight.deadline <= now) {
+                queue.failed(now);
+            }
+            let is_due = queue.flight.is_none() && queue.not_before <= now;
+            if is_due && !queue.hints.is_empty() {
+                due.push(*owner);
+            }
+        }
+        due
+    }
+
+    fn postpone(&mut self, now: Instant, owner: NodeId) {
+        if let Some(queue) = self.queues.get_mut(&owner) {
+            queue.not_before = now.plus(PAUSE_MS);
+        }
+    }
+
+    /// Turns what was not acknowledged in time into hints, and hands over those that are due.
+    pub(crate) fn replay_hints(&mut self, cx: &mut Context) {
+        for (named, owners) in self.overdue(cx.now) {
+            let is_mutated = cx.is_mutated(Mutation::TimeoutNotHinted);
+            for owner in owners.into_iter().filter(|_| !is_mutated) {
+                named.iter().for_each(|named| self.hint(cx, owner, *named));
+            }
+        }
+        for owner in self.due(cx.now) {
+            self.shed(cx, owner);
+            if cx.liveness(owner) == Liveness::Up {
+                self.replay_to(cx, owner);
+            } else {
+                self.postpone(cx.now, owner);
+            }
+        }
+    }
+
+    /// Notes an operation for an owner.
+    pub(crate) fn hint(&mut self, cx: &Context, owner: NodeId, named: Named) {
+        let bytes_max = cx.config.coordination.hint_bytes_max;
+        self.store(cx.now, owner, named, (bytes_max, hint_patience_ms(cx)));
+    }
+
+    /// Drops the hints that are over, of owners that are down too.
+    pub(crate) fn shed_hints(&mut self, cx: &mut Context) {
+        let owners: Vec<NodeId> = self.queues.keys().copied().collect();
+        for owner in owners {
+            self.shed(cx, owner);
+        }
+    }
+
+    fn shed(&mut self, cx: &mut Context, owner: NodeId) {
+        if self.queues.get(&owner).is_some_and(|queue| queue.flight.is_none()) {
+            self.next_wanted(cx, owner, 0);
+        }
+    }
+
+    /// The first hint that an owner needs, from a place in its queue on; those before it that it
+    /// does not need are dropped. It would refuse the whole batch for a shard that it has lost.
+    fn next_wanted(&mut self, cx: &mut Context, owner: NodeId, at: usize) -> Option<Named> {
+        loop {
+            let hint = *self.queues.get(&owner)?.hints.get(at)?;
+            match fate(cx, owner, &hint) {
+                Fate::Send => return Some(hint.named),
+                Fate::Covered => self.counts.covered += 1,
+                Fate::Expired => self.counts.expired += 1,
+            }
+            settle(cx, owner, hint.named);
+            self.queues.get_mut(&owner)?.remove(at);
+        }
+    }
+
+    fn replay_to(&mut self, cx: &mut Context, owner: NodeId) {
+        let (mut count, mut size) = (0, 0);
+        let mut by_shard: BTreeMap<u16, Vec<OwnedOp>> = BTreeMap::new();
+        while size < BATCH_SIZE_MAX
+            && count < BATCH_COUNT_MAX
+            && let Some(named) = self.next_wanted(cx, owner, count)
+        {
+            count += 1;
+            size += u64::from(named.size);
+            if let Some(op) = named_op(cx, named) {
+                by_shard.entry(named.shard).or_default().push(op);
+            }
+        }
+        if owner == cx.config.me {
+            self.replay_here(cx, by_shard, count);
+            return;
+        }
+        let mut requests = std::collections::BTreeSet::new();
+        for (shard, ops) in by_shard {
+            let request = cx.new_request();
+            requests.insert(request);
+            let (shard, target, ops) = (ShardId(shard), owner, ops.into());
+            cx.send(owner, Message::Keep { shard, request, target, ops });
+        }
+        let rate = cx.config.coordination.hint_bytes_per_second.max(1);
+        let deadline = cx.now.plus(2 * cx.config.request_timeout_ms);
+        if cx.is_mutated(Mutation::HintDroppedWhenSent) {
+            self.end_hints(cx, owner, count);
+            return;
+        }
+        let Some(queue) = self.queues.get_mut(&owner) else { return };
+        queue.not_before = cx.now.plus(size * 1_000 / rate);
+        if requests.is_empty() {
+            // The log has forgotten them all: every owner has them, or fetches state.
+            for _ in 0..count {
+                queue.pop();
+            }
+            self.counts.covered += count as u64;
+        } else {
+            queue.flight = Some(Flight { requests, count, deadline });
+        }
+    }
+
+    /// What this node kept for itself, while it did not hold a shard of its own whole, it takes.
+    fn replay_here(
+        &mut self,
+        cx: &mut Context,
+        by_shard: BTreeMap<u16, Vec<OwnedOp>>,
+        count: usize,
+    ) {
+        let me = cx.config.me;
+        for (shard, ops) in by_shard {
+            if take_hints(cx, shard, &ops) != Outcome::Applied {
+                self.queues.entry(me).or_default().failed(cx.now);
+                return;
+            }
+            cx.emit(Effect::Applied { shard });
+        }
+        self.end_hints(cx, me, count);
+        self.counts.replayed += count as u64;
+    }
+
+    /// Takes the first hints of an owner away: it has their operations.
+    fn end_hints(&mut self, cx: &mut Context, owner: NodeId, count: usize) {
+        for _ in 0..count {
+            let queue = self.queues.get_mut(&owner);
+            if let Some(hint) = queue.and_then(Queue::pop) {
+                settle(cx, owner, hint.named);
+            }
+        }
+    }
+
+    /// What was kept for a node that is no owner any more goes to the owners of today; what owners
+    /// have in their logs they compare anyway.
+    pub(crate) fn retarget_hints(&mut self, cx: &mut Context) {
+        let topology = &cx.topology;
+        let hints = cx.fallbacks.retarget(|shard| topology.everyone(shard).to_vec());
+        hints.into_iter().for_each(|(owner, named)| self.hint(cx, owner, named));
+    }
+}
+
+/// How long it takes until the comparison of clocks has usually brought what is missing.
+pub(crate) fn hint_patience_ms(cx: &Context) -> u64 {
+    (2 * cx.config.exchange_interval_ms + EXCHANGE_MS).min(PATIENCE_MS_MAX)
+}
+
+fn fate(cx: &Context, owner: NodeId, hint: &Hint) -> Fate {
+    let Named { shard, dot, place, .. } = hint.named;
+    let has_expired = hint.since.plus(cx.config.coordination.hint_ttl_ms) <= cx.now;
+    match place {
+        Place::Owned => match cx.replicas.get(shard) {
+            _ if !cx.topology.is_owner(shard, owner) => Fate::Covered,
+            Some(replica) if replica.is_reported(owner, dot) => Fate::Covered,
+            Some(_) if has_expired => Fate::Expired,
+            Some(_) => Fate::Send,
+            None => Fate::Covered,
+        },
+        Place::Fallback if !cx.fallbacks.owes(shard, dot, owner) => Fate::Covered,
+        Place::Fallback if has_expired && may_expire(cx, hint) => Fate::Expired,
+        Place::Fallback => Fate::Send,
+    }
+}
+
+/// What no owner is known to have never expires: none that is up, in the incarnation in which
+/// it took it, and was still there when the hint's time was over. One that seems to be up may
+/// have died before that, and one that is down may have lost its disk.
+fn may_expire(cx: &Context, Hint { named, since }: &Hint) -> bool {
+    let end = since.plus(cx.config.coordination.hint_ttl_ms);
+    let is_presumed = cx.is_mutated(Mutation::HolderPresumed);
+    let has_lived =
+        |node| is_presumed || cx.peers.get(&node).is_some_and(|peer| end <= peer.lived_until);
+    let is_there = |(node, incarnation)| {
+        cx.incarnation_of(node) == incarnation
+            && cx.liveness(node) == Liveness::Up
+            && has_lived(node)
+    };
+    cx.fallbacks.is_held(named.shard, named.dot, is_there) || cx.is_mutated(Mutation::UnheldExpires)
+}
+
+pub(crate) fn named_op(cx: &mut Context, named: Named) -> Option<OwnedOp> {
+    let replica = match named.place {
+        Place::Owned => cx.replicas.get(named.shard)?,
+        Place::Fallback => cx.fallbacks.replica(named.shard)?,
+    };
+    replica.logged(&mut cx.store, named.dot).ok().flatten()
+}
+
+/// An owner has an operation.
+pub(crate) fn note_held(cx: &mut Context, owner: NodeId, named: Named) {
+    if named.place == Place::Fallback {
+        let holder = (owner, cx.incarnation_of(owner));
+        cx.fallbacks.note_held(named.shard, named.dot, holder);
+    }
+}
+
+/// An owner no longer needs an operation from here.
+pub(crate) fn settle(cx: &mut Context, owner: NodeId, named: Named) {
+    if named.place == Place::Fallback {
+        cx.fallbacks.settle(named.shard, named.dot, owner);
+    }
+}

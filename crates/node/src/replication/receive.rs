@@ -1,0 +1,110 @@
+//! Receives writes: from their coordinator, through a relay, or as hints.
+
+use causality::NodeId;
+use cells::OwnedOp;
+use wire::{Batch, Message, Ops, Outcome};
+
+use super::Replication;
+use super::apply::{has_room_for, take_hints, take_in_order};
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::fallbacks::{Named, Place};
+use crate::mutation::Mutation;
+use crate::primaries::Primaries;
+
+impl Replication {
+    /// Applies operations that a coordinator has sent, whichever way, and tells it what became of
+    /// them.
+    pub(crate) fn take_replicated(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        origin: NodeId,
+        batch: Batch,
+        ops: &Ops,
+    ) {
+        if self.waiting_ops.wait_for_dependencies(cx, origin, batch, ops) {
+            return;
+        }
+        let outcome = take_in_order(cx, primaries, origin, batch.shard.0, ops);
+        cx.emit(Effect::Applied { shard: batch.shard.0 });
+        cx.emit(Effect::Acknowledge { origin, batch, outcome });
+    }
+
+    /// Takes a write to pass on.
+    pub(crate) fn take_relay(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        origin: NodeId,
+        batch: Batch,
+        (targets, ops): (&[NodeId], Ops),
+    ) {
+        let Batch { shard, request } = batch;
+        let targets: Vec<NodeId> = targets.iter().copied().filter(|to| *to != origin).collect();
+        let is_mutated = cx.is_mutated(Mutation::RelayKeepsToItself);
+        for target in targets.iter().filter(|_| !is_mutated) {
+            let ops = ops.clone();
+            cx.send(*target, Message::Relayed { shard, request, origin, ops });
+        }
+        self.take_replicated(cx, primaries, origin, batch, &ops);
+    }
+
+    /// Takes operations that were kept for somebody: for this node, or for this node to keep.
+    pub(crate) fn take_keep(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        batch: Batch,
+        target: NodeId,
+        ops: &Ops,
+    ) {
+        let shard = batch.shard;
+        let outcome = if target == cx.config.me {
+            // Another owner can tell what is missing; a fallback node may know no more than this.
+            let is_of_owner = cx.topology.owners(shard.0).iter().any(|owner| owner.node == from);
+            if is_of_owner && self.waiting_ops.wait_for_dependencies(cx, from, batch, ops) {
+                return;
+            }
+            let outcome = take_hints(cx, shard.0, ops);
+            cx.emit(Effect::Applied { shard: shard.0 });
+            outcome
+        } else {
+            self.keep_ops(cx, shard.0, target, ops)
+        };
+        cx.emit(Effect::Acknowledge { origin: from, batch, outcome });
+    }
+
+    fn keep_ops(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        target: NodeId,
+        ops: &[OwnedOp],
+    ) -> Outcome {
+        let time = cx.time();
+        let owners = cx.topology.owners(shard);
+        let is_owner = |node: NodeId| owners.iter().any(|owner| owner.node == node);
+        let is_of_the_past = ops.iter().any(|op| cx.is_over(op.dot.actor));
+        if !is_owner(target) || is_owner(cx.config.me) || is_of_the_past {
+            return Outcome::Refused;
+        }
+        let is_full = cx.fallbacks.bytes() > cx.config.coordination.hint_bytes_max;
+        if is_full || !has_room_for(cx, ops) {
+            return Outcome::Busy;
+        }
+        for op in ops {
+            let Ok(replica) = cx.fallbacks.fallback(&mut cx.store, shard, time) else {
+                return Outcome::Busy;
+            };
+            if replica.apply(&mut cx.store, time, &op.borrow()).is_err() {
+                return Outcome::Busy;
+            }
+            let named = Named::of(op, shard, Place::Fallback);
+            let minter = (op.dot.actor.node(), op.dot.actor.incarnation());
+            cx.fallbacks.owe(named, vec![target], is_owner(minter.0).then_some(minter));
+            self.hints.hint(cx, target, named);
+        }
+        Outcome::Applied
+    }
+}

@@ -1,0 +1,174 @@
+//! One copy of a write for each remote datacenter: a relay there passes it on.
+//!
+//! The coordinator sends a write once over the long link, to one owner of each remote datacenter,
+//! and names the others that are to have it from there. Every owner answers the coordinator itself:
+//! an acknowledgement says what its sender has applied and nothing about anybody else, so levels
+//! count as they do without relays, whichever view each owner acts by.
+//!
+//! Invariants: whom a relay has not reached within its patience, or when its link is lost, is sent
+//! the write by the coordinator, under the same request; what does not arrive after all is hinted
+//! as any write. An owner may get a write twice and applies it once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use causality::{Instant, NodeId};
+use wire::{Batch, Message, Ops, RequestId, ShardId};
+
+use super::hints::Hints;
+use super::hints::replay::named_op;
+use crate::cluster::levels::Owner;
+use crate::cluster::liveness::Liveness;
+use crate::context::Context;
+use crate::mutation::Mutation;
+use crate::mutation::calls::sent_ops;
+
+/// How much of a request's time a relay has, as a divisor.
+const PATIENCE_PART: u64 = 4;
+
+/// What relays have done for this node's writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RelayCounts {
+    /// Copies that did not cross a long link, because a relay passed them on.
+    pub saved: u64,
+    /// Copies that were sent after all: the relay was lost or too slow.
+    pub resent: u64,
+}
+
+/// The writes that relays pass on.
+#[derive(Debug, Default)]
+pub(crate) struct Relays {
+    due: BTreeSet<(Instant, RequestId)>,
+    by_relay: BTreeSet<(NodeId, RequestId)>,
+    open: BTreeMap<RequestId, Relayed>,
+    pub(crate) counts: RelayCounts,
+}
+
+#[derive(Debug)]
+struct Relayed {
+    due: Instant,
+    /// Each relay, and whom it passes the write on to.
+    legs: Vec<Leg>,
+}
+
+/// One copy over a long link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Leg {
+    relay: NodeId,
+    others: Vec<NodeId>,
+}
+
+impl Relays {
+    fn insert(&mut self, request: RequestId, due: Instant, legs: Vec<Leg>) {
+        self.due.insert((due, request));
+        self.by_relay.extend(legs.iter().map(|leg| (leg.relay, request)));
+        self.open.insert(request, Relayed { due, legs });
+    }
+
+    fn remove(&mut self, request: RequestId) -> Vec<Leg> {
+        let Some(relayed) = self.open.remove(&request) else { return Vec::new() };
+        self.due.remove(&(relayed.due, request));
+        relayed.legs.iter().for_each(|leg| _ = self.by_relay.remove(&(leg.relay, request)));
+        relayed.legs
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.due.first().map(|(due, _)| *due)
+    }
+
+    /// Forgets a write that everybody has.
+    pub(crate) fn settled(&mut self, hints: &Hints, request: RequestId) {
+        if self.open.contains_key(&request) && hints.lacking(request).is_none() {
+            self.remove(request);
+        }
+    }
+
+    /// Those who were to have a write from a relay.
+    pub(crate) fn behind(&self, relay: NodeId, request: RequestId) -> Vec<NodeId> {
+        let legs = self.open.get(&request).into_iter().flat_map(|relayed| &relayed.legs);
+        legs.filter(|leg| leg.relay == relay).flat_map(|leg| leg.others.clone()).collect()
+    }
+
+    /// Sends a write to owners that can be reached: to those nearby one by one, to each remote
+    /// datacenter once.
+    pub(super) fn send_to_owners(
+        &mut self,
+        cx: &mut Context,
+        hints: &Hints,
+        Batch { shard, request }: Batch,
+        owners: &[Owner],
+        ops: &Ops,
+    ) {
+        let mut by_datacenter: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
+        for owner in owners {
+            if owner.is_local || !cx.config.coordination.relays || !hints.has_room() {
+                replicate_to(cx, owner.node, Batch { shard, request }, ops);
+            } else {
+                by_datacenter.entry(owner.datacenter).or_default().push(owner.node);
+            }
+        }
+        let mut legs = Vec::new();
+        for nodes in by_datacenter.into_values() {
+            let relay = relay_of(cx, &nodes, request);
+            let others: Vec<NodeId> = nodes.into_iter().filter(|node| *node != relay).collect();
+            if others.is_empty() {
+                replicate_to(cx, relay, Batch { shard, request }, ops);
+                continue;
+            }
+            self.counts.saved += others.len() as u64;
+            let (targets, ops) = (others.clone(), sent_ops(cx, ops));
+            cx.send(relay, Message::Relay { shard, request, targets, ops });
+            legs.push(Leg { relay, others });
+        }
+        if !legs.is_empty() {
+            let due = cx.now.plus(cx.config.request_timeout_ms / PATIENCE_PART);
+            self.insert(request, due, legs);
+        }
+    }
+
+    /// Sends to everybody whom relays have not reached in time.
+    pub(crate) fn replace_slow_relays(&mut self, cx: &mut Context, hints: &Hints) {
+        while let Some((due, request)) = self.due.first().copied()
+            && due <= cx.now
+        {
+            self.replace_relays(cx, hints, request);
+        }
+    }
+
+    /// A relay can no longer be reached.
+    pub(crate) fn replace_relay(&mut self, cx: &mut Context, hints: &Hints, relay: NodeId) {
+        let all = (relay, RequestId(0))..=(relay, RequestId(u64::MAX));
+        let lost: Vec<RequestId> = self.by_relay.range(all).map(|(_, request)| *request).collect();
+        lost.into_iter().for_each(|request| self.replace_relays(cx, hints, request));
+    }
+
+    fn replace_relays(&mut self, cx: &mut Context, hints: &Hints, request: RequestId) {
+        let legs = self.remove(request);
+        if cx.is_mutated(Mutation::LostRelayNotReplaced) {
+            return;
+        }
+        let Some((named, lacking)) = hints.lacking(request) else { return };
+        let Some(shard) = named.first().map(|named| ShardId(named.shard)) else { return };
+        let others: Vec<NodeId> = legs.into_iter().flat_map(|leg| leg.others).collect();
+        let is_due = |to: &NodeId| lacking.contains(to) && cx.is_reachable(*to);
+        let others: Vec<NodeId> = others.into_iter().filter(is_due).collect();
+        let ops: Ops = named.into_iter().filter_map(|of| named_op(cx, of)).collect();
+        for owner in others.into_iter().filter(|_| !ops.is_empty()) {
+            self.counts.resent += 1;
+            replicate_to(cx, owner, Batch { shard, request }, &ops);
+        }
+    }
+}
+
+/// The owner of a remote datacenter that passes a write on: they take turns, as far as they
+/// seem well.
+fn relay_of(cx: &Context, nodes: &[NodeId], request: RequestId) -> NodeId {
+    let well: Vec<NodeId> =
+        nodes.iter().copied().filter(|node| cx.liveness(*node) == Liveness::Up).collect();
+    let able = if well.is_empty() { nodes } else { &well };
+    able[usize::try_from(request.0 % able.len() as u64).expect("less than a length")]
+}
+
+fn replicate_to(cx: &mut Context, owner: NodeId, Batch { shard, request }: Batch, ops: &Ops) {
+    let ops = sent_ops(cx, ops);
+    cx.send(owner, Message::Replicate { shard, request, ops });
+}

@@ -1,0 +1,59 @@
+//! Everything a node can say of itself, as plain data: the one reading path of all surfaces.
+
+use causality::{Instant, NodeId};
+use placement::MemberId;
+use replica::Meeting;
+use storage::Store;
+
+use super::status::Status;
+use crate::ledger::report::LedgerReport;
+use crate::node::Node;
+
+/// The most meetings of values that are told.
+const MEETINGS_COUNT_MAX: usize = 100;
+
+/// A node at this moment, with what it has measured since it started.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Introspection {
+    /// What it is and whom it sees.
+    pub status: Status,
+    /// How long ago clocks are compared, so that writes under way do not look missing.
+    pub lag_ms: u64,
+    /// The convergence of its writes.
+    pub ledger: LedgerReport,
+    /// Values that met others on this node which their writers had not seen.
+    pub conflicts: u64,
+    /// Of those, the losers that a later write has removed.
+    pub losers_removed: u64,
+}
+
+impl Node<dyn Store> {
+    /// Tells where values met others lately that their writers had not seen, latest first.
+    #[must_use]
+    pub fn last_meetings(&self) -> Vec<Meeting> {
+        let all = self.cx.replicas.values().flat_map(replica::Replica::last_meetings);
+        let mut all: Vec<Meeting> = all.cloned().collect();
+        let latest = |one: &Meeting| one.versions.iter().map(|(_, time)| *time).max();
+        all.sort_by_key(|one| std::cmp::Reverse(latest(one)));
+        all.truncate(MEETINGS_COUNT_MAX);
+        all
+    }
+
+    /// Looks at everything; this changes nothing.
+    #[must_use]
+    pub fn introspect(&self, now: Instant) -> Introspection {
+        let members = &self.cx.membership.roster.view;
+        let datacenter_of =
+            |node: NodeId| members.get(MemberId(node.0)).map(|member| member.datacenter.clone());
+        let conflicts = self.cx.replicas.values().map(replica::Replica::conflicts);
+        let (conflicts, losers_removed) =
+            conflicts.fold((0, 0), |sum, one| (sum.0 + one.met, sum.1 + one.losers_removed));
+        Introspection {
+            status: self.status(),
+            lag_ms: self.cx.ledger.lag.lag_ms(),
+            ledger: self.cx.ledger.report(self.cx.steady_time_at(now), datacenter_of),
+            conflicts,
+            losers_removed,
+        }
+    }
+}

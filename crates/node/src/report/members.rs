@@ -1,0 +1,100 @@
+//! The members and the clocks, as this node sees them.
+
+use causality::NodeId;
+use placement::{Epoch, Member, MemberState};
+use storage::Store;
+use wire::Roster;
+
+use crate::cluster::gossiping::has_view;
+use crate::cluster::liveness::Liveness;
+use crate::cluster::roster;
+use crate::node::Node;
+use crate::time::cluster_clock::ClockStatus;
+
+/// A member, as this node sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberStatus {
+    /// Which node.
+    pub id: NodeId,
+    /// How far it is on its way in or out.
+    pub state: MemberState,
+    /// The datacenter it stands in.
+    pub datacenter: String,
+    /// The rack it stands in.
+    pub rack: String,
+    /// Where clients connect, if known.
+    pub redis: String,
+    /// Where peers connect, if known.
+    pub peers: String,
+    /// How it seems to be.
+    pub liveness: Liveness,
+    /// Whether it acts by the view of this node.
+    pub agrees: bool,
+}
+
+impl Node<dyn Store> {
+    /// Returns every member that ever was, by rising id; this node too.
+    #[must_use]
+    pub fn members(&self) -> Vec<MemberStatus> {
+        let roster = &self.cx.membership.roster;
+        let member = |one: &Member| {
+            let id = NodeId(one.id.0);
+            let contact = roster::contact(roster, id).cloned().unwrap_or_default();
+            MemberStatus {
+                id,
+                state: one.state,
+                datacenter: one.datacenter.clone(),
+                rack: one.rack.clone(),
+                redis: contact.redis,
+                peers: contact.peers,
+                liveness: self.cx.liveness(id),
+                agrees: has_view(&self.cx, id),
+            }
+        };
+        roster.view.members().map(member).collect()
+    }
+
+    /// Returns a number that grows with every change of what is known of the members.
+    #[must_use]
+    pub const fn members_version(&self) -> u64 {
+        self.cx.membership.version
+    }
+
+    /// Returns what this node knows of the members, for one that is admitted.
+    #[must_use]
+    pub fn roster(&self) -> Roster {
+        self.cx.membership.roster.clone()
+    }
+
+    /// Returns how often the view has changed.
+    #[must_use]
+    pub const fn view_epoch(&self) -> Epoch {
+        self.cx.membership.roster.view.epoch()
+    }
+
+    /// The owners of every shard whom reads ask, by rising shard.
+    #[must_use]
+    pub fn owners(&self) -> Vec<Vec<NodeId>> {
+        let owners = |shard| self.cx.topology.owners(shard).iter().map(|one| one.node).collect();
+        (0..self.cx.topology.shard_count()).map(owners).collect()
+    }
+
+    /// Whether everybody who owned shards before the last change is known to have heard of it: who
+    /// has may be stopped for good.
+    #[must_use]
+    pub fn is_heard_by_all(&self) -> bool {
+        self.cx.topology.is_settled()
+    }
+
+    /// By how much most wall clocks are ahead of cluster time.
+    #[must_use]
+    pub const fn calendar_ahead_ms(&self) -> i64 {
+        self.cx.clock.calendar_ahead_ms()
+    }
+
+    /// Says how this node's clocks stand to those of the others.
+    #[must_use]
+    pub fn clock_status(&self) -> ClockStatus {
+        self.cx.clock.status()
+    }
+}

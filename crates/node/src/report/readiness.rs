@@ -1,0 +1,100 @@
+//! Whether a node can be relied on: it has everything that it should have, so that another one may
+//! be taken down.
+
+use causality::{Instant, Millis};
+use placement::MemberState;
+use storage::Store;
+use thiserror::Error;
+
+use crate::context::shard_state::Soundness;
+use crate::node::Node;
+
+/// Why a node cannot be relied on yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum NotReady {
+    /// It does not serve yet.
+    #[error("the node asks the others whether it has the latest data")]
+    Starting,
+    /// It is no member with all rights yet.
+    #[error("the node joins the cluster, and owns nothing before it has fetched it")]
+    Joining,
+    /// It lacks shards.
+    #[error("the node still fetches {left} of its {total} shards")]
+    Fetching {
+        /// How many.
+        left: usize,
+        /// How many it owns.
+        total: usize,
+    },
+    /// It is no member any more.
+    #[error("the node was removed from the cluster: once it has given up its shards, delete it")]
+    Removed,
+    /// It has lost something that others may have.
+    #[error("the node has lost rows of {0} shards and is getting them back")]
+    Mending(usize),
+    /// Too few others have been reached since it started to know what it lacks.
+    #[error("the node has not reached enough other owners since it started to know what it lacks")]
+    Alone,
+    /// It has just started, and does not count for writes yet.
+    #[error("the node does not know yet which primaries the others follow")]
+    Voteless,
+    /// Others that can be reached have more.
+    #[error("the node may lack what others have held for {behind_ms} ms")]
+    Behind {
+        /// For how long.
+        behind_ms: u64,
+    },
+}
+
+impl Node<dyn Store> {
+    /// Says whether this node has what it should have, as far as the others of its datacenter that
+    /// can be reached know, up to so many milliseconds ago. Who cannot be reached any more is no
+    /// reason to doubt it: what it lacks then, it lacks because of them.
+    ///
+    /// # Errors
+    /// [`NotReady`] says what it lacks.
+    pub fn check_ready(&self, now: Instant, lag_max_ms: u64) -> Result<Millis, NotReady> {
+        if self.cx.is_starting() {
+            return Err(NotReady::Starting);
+        }
+        if self.cx.own_state().is_out() {
+            return Err(NotReady::Removed);
+        }
+        let owned = self.cx.topology.shards_of(self.cx.config.me);
+        let left = owned.iter().filter(|shard| self.cx.transfers.lacks(**shard)).count();
+        if left > 0 {
+            return Err(NotReady::Fetching { left, total: owned.len() });
+        }
+        let is_mending = |shard: &&u16| self.cx.soundness(**shard) != Some(Soundness::Sound);
+        let mending = owned.iter().filter(is_mending).count();
+        if mending > 0 {
+            return Err(NotReady::Mending(mending));
+        }
+        if self.cx.own_state() == MemberState::Joining {
+            return Err(NotReady::Joining);
+        }
+        if !self.coordinator.primaries.has_vote(&self.cx, now) {
+            return Err(NotReady::Voteless);
+        }
+        if !owned.iter().all(|shard| self.is_compared(*shard)) {
+            return Err(NotReady::Alone);
+        }
+        match self.cx.behind(now) {
+            None => Err(NotReady::Alone),
+            Some(Millis(behind_ms)) if behind_ms > lag_max_ms => {
+                Err(NotReady::Behind { behind_ms })
+            }
+            Some(behind) => Ok(behind),
+        }
+    }
+
+    /// Whether a shard has been compared with so many owners since the start that, with this node,
+    /// they are most.
+    fn is_compared(&self, shard: u16) -> bool {
+        let others = self.cx.topology.other_owners(shard);
+        let compared =
+            others.iter().filter(|owner| self.cx.complete_from(**owner, shard) > Millis(0));
+        (compared.count() + 1) * 2 > others.len() + 1
+    }
+}

@@ -1,0 +1,184 @@
+//! What a node says about itself: one path for every surface that shows it.
+
+use causality::{Actor, Clock, Dot, Instant, NodeId};
+use storage::Store;
+use wire::shard::Summary;
+
+use crate::anti_entropy::exchange::ExchangeCounts;
+use crate::anti_entropy::read_repair::RepairCounts;
+use crate::anti_entropy::verification::report::VerificationStatus;
+use crate::cluster::liveness::Liveness;
+use crate::context::{Delivered, LeftoverCounts};
+use crate::coordinator::forwards::HedgeCounts;
+use crate::node::Node;
+use crate::primaries::PrimaryCounts;
+use crate::replication::hints::HintCounts;
+use crate::replication::relays::RelayCounts;
+
+/// What a node keeps for others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Kept {
+    /// What became of hints since the node started.
+    pub hints: HintCounts,
+    /// Hints that wait for their owners.
+    pub hint_count: usize,
+    /// The bytes of their operations.
+    pub hint_bytes: u64,
+    /// Shards of others of which this node holds operations.
+    pub fallback_count: usize,
+    /// The bytes of those operations.
+    pub fallback_bytes: u64,
+}
+
+/// A node at this moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// Which node.
+    pub id: NodeId,
+    /// Where it stands.
+    pub datacenter: String,
+    /// How many shards it owns.
+    pub shard_count: usize,
+    /// How many live versions it holds.
+    pub element_count: u64,
+    /// How many calls wait for other owners.
+    pub waiting_count: usize,
+    /// How what came from others has come.
+    pub delivered: Delivered,
+    /// What comparing clocks has brought.
+    pub exchange: ExchangeCounts,
+    /// What is kept here for others.
+    pub kept: Kept,
+    /// How far equal clocks are proven to mean equal rows.
+    pub verification: VerificationStatus,
+    /// What relays have done for writes of this node.
+    pub relays: RelayCounts,
+    /// Reads that were handed to a second owner.
+    pub hedges: HedgeCounts,
+    /// What has happened to primaries.
+    pub primaries: PrimaryCounts,
+    /// Shards on whose keys this node carries out the calls.
+    pub led_count: usize,
+    /// Requests of peers that were left undone, because nobody waited for them any more.
+    pub late_count: u64,
+    /// Incarnations begun since the node started, each because peers knew more of the one before.
+    pub incarnations_begun: u64,
+    /// What reads have repaired.
+    pub repairs: RepairCounts,
+    /// What was removed of what deleted and ended keys leave behind.
+    pub leftovers: LeftoverCounts,
+    /// The other nodes.
+    pub peers: Vec<PeerStatus>,
+}
+
+/// A peer, as this node sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PeerStatus {
+    /// Which node.
+    pub id: NodeId,
+    /// Can messages be sent?
+    pub is_linked: bool,
+    /// How it seems to be.
+    pub liveness: Liveness,
+    /// When it was last heard.
+    pub last_heard: Instant,
+    /// How many shared shards differed when clocks were compared last.
+    pub shards_differing: usize,
+}
+
+impl Node<dyn Store> {
+    /// Looks at the node; this changes nothing.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        let elements = self.cx.replicas.values().map(|replica| replica.summary().element_count);
+        let known = self.cx.peers.iter();
+        let known = known.filter(|(id, peer)| peer.is_linked || self.cx.is_member(**id));
+        let peers = known.map(|(id, peer)| PeerStatus {
+            id: *id,
+            is_linked: peer.is_linked,
+            liveness: self.cx.liveness(*id),
+            last_heard: peer.last_heard,
+            shards_differing: peer.shards_differing,
+        });
+        Status {
+            id: self.cx.config.me,
+            datacenter: self.cx.config.datacenter.clone(),
+            shard_count: self.cx.replicas.values().count(),
+            element_count: elements.sum(),
+            waiting_count: self.coordinator.calls.len(),
+            delivered: self.cx.counts.delivered,
+            exchange: self.anti_entropy.exchange.counts,
+            kept: self.kept(),
+            verification: self.anti_entropy.verification.verification(&self.cx),
+            relays: self.replication.relays.counts,
+            hedges: self.coordinator.forwards.counts,
+            primaries: self.coordinator.primaries.counts,
+            led_count: self.coordinator.primaries.led_count(),
+            late_count: self.cx.counts.late_count,
+            incarnations_begun: self.cx.counts.incarnations_begun,
+            repairs: self.anti_entropy.repairs.counts,
+            leftovers: self.cx.counts.leftovers,
+            peers: peers.collect(),
+        }
+    }
+
+    /// Which node it is.
+    #[must_use]
+    pub const fn id(&self) -> NodeId {
+        self.cx.config.me
+    }
+
+    /// How many writes of this node some owner is not known to have.
+    #[must_use]
+    pub const fn open_writes(&self) -> u64 {
+        self.cx.ledger.open_writes()
+    }
+
+    /// How many writes of this node a peer is not known to have.
+    #[must_use]
+    pub fn writes_behind(&self, peer: NodeId) -> u64 {
+        self.cx.ledger.writes_behind(peer)
+    }
+
+    /// Returns the clock of each shard without its retired actors: those that may still mint.
+    #[must_use]
+    pub fn open_clocks(&self) -> Vec<(u16, Clock)> {
+        self.cx.replicas.iter().map(|(shard, replica)| (shard, replica.clock().clone())).collect()
+    }
+
+    /// Says whether an operation of a shard of this node has been applied here.
+    #[must_use]
+    pub fn has_applied(&self, shard: u16, dot: Dot) -> bool {
+        self.cx.replicas.get(shard).is_some_and(|replica| replica.is_applied(dot))
+    }
+
+    /// Says whether an actor mints no more in a shard of this node, as its owners have agreed.
+    #[must_use]
+    pub fn has_retired(&self, shard: u16, actor: Actor) -> bool {
+        self.cx.replicas.get(shard).is_some_and(|replica| replica.sealed().is_retired(actor))
+    }
+
+    /// Says whether this node is still fetching a shard that it owns.
+    #[must_use]
+    pub fn is_fetching(&self, shard: u16) -> bool {
+        self.cx.transfers.is_bootstrapping(shard)
+    }
+
+    fn kept(&self) -> Kept {
+        let (hint_count, hint_bytes) = self.replication.hints.waiting();
+        let (fallback_count, fallback_bytes) = (self.cx.fallbacks.len(), self.cx.fallbacks.bytes());
+        Kept {
+            hints: self.replication.hints.counts,
+            hint_count,
+            hint_bytes,
+            fallback_count,
+            fallback_bytes,
+        }
+    }
+
+    /// Returns what two owners of a shard must agree on, shard by shard.
+    #[must_use]
+    pub fn shard_summaries(&self) -> Vec<(u16, Summary)> {
+        self.cx.replicas.iter().map(|(shard, replica)| (shard, replica.summary())).collect()
+    }
+}
