@@ -23,11 +23,11 @@ const ID_BIT: u64 = 1 << 62;
 pub(crate) struct Answered {
     pub(crate) request: RequestId,
     pub(crate) outcome: Outcome,
-    /// Fallback nodes for owners took part.
+    /// Fallback nodes took part.
     pub(crate) is_sloppy: bool,
 }
 
-/// Who waits for which outcome.
+/// The callers waiting for outcomes.
 pub(crate) struct Caller {
     inbox: Rc<Inbox>,
     asked: RefCell<BTreeMap<RequestId, oneshot::Sender<Answered>>>,
@@ -45,7 +45,7 @@ impl Caller {
         Self { inbox, asked: RefCell::default(), last_id: Cell::new(ID_BIT) }
     }
 
-    /// A number that nobody else at this node uses, for a request or a session.
+    /// A number unique on this node, for a request or a session.
     pub(crate) fn new_id(&self) -> u64 {
         self.last_id.set(self.last_id.get() + 1);
         self.last_id.get()
@@ -67,7 +67,7 @@ impl Caller {
             return Some(answered);
         }
         if let Some(waiting) = self.asked.borrow_mut().remove(&answered.request) {
-            // Whoever asked may have left.
+            // The caller may be gone.
             let _ = waiting.send(answered);
         }
         None

@@ -1,4 +1,4 @@
-//! Everything on the client side: who is connected, and which call belongs to whom.
+//! The client side: the connections, and which call belongs to which.
 //!
 //! Invariant: every open call is in one table, from the moment it is in the inbox until its
 //! outcome; a client that has left is no longer waited for.
@@ -71,7 +71,7 @@ pub(crate) struct Clients {
     last_id: Cell<u64>,
     asked: RefCell<Asked>,
     left: Notify,
-    /// Those who have sent something since the last turn.
+    /// Clients that have sent something since the last turn.
     queue: RefCell<Vec<Rc<Client>>>,
     called: Notify,
     carrying: RefCell<Carrying>,
@@ -210,7 +210,7 @@ impl Clients {
         }
     }
 
-    /// Takes no more commands and waits until all clients have their replies, or `patience` ends.
+    /// Takes no more commands and waits until all clients have their replies, or the timeout.
     pub(crate) async fn drain(&self, patience: Duration) {
         for client in self.connected.borrow().values() {
             client.close();
@@ -293,7 +293,7 @@ impl Clients {
         }
     }
 
-    /// Wakes whoever waits longest for a key.
+    /// Wakes the client that has waited longest for a key.
     fn feed(&self, key: &Fed) {
         self.hub.feed(self.view().me, key, clock::now());
     }
@@ -386,7 +386,7 @@ impl Clients {
     fn admit(self: &Rc<Self>, socket: TcpStream) {
         let is_full = self.count() + self.greetings.count() >= self.clients_count_max;
         if is_full && !self.greetings.make_place() && !self.part_with_stranger() {
-            // Whoever is turned away is told once, if that is possible without waiting.
+            // A rejected client gets one error, if it can be sent without blocking.
             let _ = socket.try_write(b"-ERR max number of clients reached\r\n");
             return;
         }
@@ -401,7 +401,7 @@ impl Clients {
         }
     }
 
-    /// Ends the oldest connection that still has to say who it is; false when there is none.
+    /// Closes the oldest unauthenticated connection; false if there is none.
     fn part_with_stranger(&self) -> bool {
         let connected = self.connected.borrow();
         let stranger = connected.values().find(|client| client.is_stranger());

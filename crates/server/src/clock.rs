@@ -30,8 +30,8 @@ pub(crate) fn steady() -> Micros {
     Micros(START.0 + since_start)
 }
 
-/// Returns what the wall clock shows; one set before 1970 shows 1970. It jumps when somebody sets
-/// it, so it is only for people, certificates, and the node to compare with those of the others.
+/// Returns what the wall clock shows; one set before 1970 shows 1970. It jumps when it is set, so
+/// it is only for people, certificates, and the node to compare with those of the others.
 pub(crate) fn wall() -> Millis {
     #[expect(clippy::disallowed_methods, reason = "the driver is where time comes from")]
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

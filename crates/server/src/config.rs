@@ -5,7 +5,7 @@
 //! Settings::into_config -> Config                          every value parsed, nothing left open
 //! ```
 //!
-//! Invariant: a [`Config`] can be served; whatever is wrong was said in one sentence before.
+//! Invariant: a [`Config`] is valid; any error was reported earlier, in one sentence.
 
 mod check;
 mod error;
@@ -130,7 +130,7 @@ impl Config {
         self.listen.redis
     }
 
-    /// Returns what contexts and session tokens are hashed with: known to whoever knows the secret.
+    /// Returns the key that contexts and session tokens are hashed with, derived from the secret.
     #[must_use]
     pub fn context_key(&self) -> ContextKey {
         ContextKey::new(xxh3_128(self.secret.as_bytes()).to_le_bytes())

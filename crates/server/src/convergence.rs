@@ -1,4 +1,4 @@
-//! How far a node's writes have come, as JSON: a part of `STARLING STATUS`.
+//! How far a node's writes have replicated, as JSON: a part of `STARLING STATUS`.
 
 use node::{Histogram, Introspection, PeerLag};
 use serde_json::{Map, Value, json};

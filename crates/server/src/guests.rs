@@ -1,7 +1,7 @@
-//! Connections whose other end has not shown who it is, or has nothing to say: they give way.
+//! Unauthenticated or idle connections, which are evicted first.
 //!
-//! Where there is no place for one more, the oldest ends of the address that has most of them. So
-//! nobody is kept out by those who only hold connections.
+//! When a port is full, the oldest one from the address that has the most is closed. So merely
+//! holding connections cannot lock clients out.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use tokio::sync::Notify;
 
-/// Everybody on one port who may have to leave.
+/// The evictable connections of one port.
 #[derive(Debug, Default)]
 pub(crate) struct Guests {
     present: RefCell<BTreeMap<u64, (IpAddr, Rc<Notify>)>>,
@@ -72,7 +72,7 @@ impl Drop for Guest<'_> {
     }
 }
 
-/// Who has one address of version 6 mostly has all that begin with the same 64 bits.
+/// A host with one IPv6 address usually controls the whole /64.
 fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

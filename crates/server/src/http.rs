@@ -1,7 +1,7 @@
 //! The HTTP side of a node: connections in, calls into the inbox, responses out.
 //!
 //! Invariants: connections, the bytes of requests, and the time each step may take are bounded;
-//! nobody is served who may not ask: see `access`.
+//! only authorised requests are served: see `access`.
 
 mod access;
 mod answers;
@@ -113,7 +113,7 @@ impl Http {
         }
     }
 
-    /// Takes no more requests and waits until all are answered, or `patience` ends.
+    /// Takes no more requests and waits until all are answered, or the timeout.
     pub(crate) async fn drain(&self, patience: Duration) {
         self.is_closing.set(true);
         self.closing.notify_waiters();

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Invariant: every start takes a new incarnation, durably, before anything is minted. The store
-//! may be an old copy that was put back, or have lost its end, and no two operations may have one
-//! name. Incarnations begin as moments, so that a directory that was lost is not repeated either.
+//! may be a restored old copy, or have lost its log tail, and no two operations may have one name.
+//! Incarnations start from a timestamp, so they do not repeat even if the directory is lost.
 
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, Write as _};
@@ -170,7 +170,7 @@ impl Identity {
     }
 }
 
-/// Makes a directory that nobody else reads: passwords and what clients store are in it.
+/// Creates a directory that only its owner can read: it holds passwords and client data.
 fn make_private(directory: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let mode = fs::metadata(directory)?.permissions().mode();

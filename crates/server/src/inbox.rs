@@ -1,7 +1,7 @@
 //! What has arrived for the node since its last turn.
 //!
-//! Bound: whoever reads from a socket waits for room first, so that a busy node slows its clients
-//! and peers down instead of growing.
+//! Bound: a socket reader waits for room first, so that a busy node slows its clients and peers
+//! down instead of growing.
 
 use std::cell::{Cell, RefCell};
 use std::mem::swap;
@@ -40,7 +40,7 @@ impl Inbox {
     /// Adds an event that arrived a moment ago, together with others.
     pub(crate) fn push_at(&self, arrived: Micros, event: Event) {
         let mut events = self.events.borrow_mut();
-        // Whoever waits does so because there is nothing.
+        // The consumer waits only when the queue is empty.
         if events.is_empty() {
             self.arrived.notify_one();
         }

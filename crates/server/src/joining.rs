@@ -1,4 +1,4 @@
-//! Asking a cluster to be let in: one question to the clients' port of any of its nodes.
+//! Joining a cluster: one request to the client port of any of its nodes.
 //!
 //! The secret is not sent: the request carries a proof made with it.
 
@@ -24,12 +24,12 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const ATTEMPTS: usize = 120;
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Whom to ask, and whose place to take.
+/// Where to ask to join, and which member to replace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
     /// The address for clients of a node of the cluster, as host:port.
     pub address: String,
-    /// Whose place to take, if anybody's.
+    /// The member to replace, if any.
     pub replaces: Option<u32>,
 }
 
@@ -37,7 +37,7 @@ pub struct Join {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum JoinError {
-    /// Nobody answers there.
+    /// No node answers at the address.
     #[error("no node answers at {address}: {cause}")]
     Unreachable {
         /// Where.

@@ -4,8 +4,8 @@
 //! DIR/clock.toml   which start of the machine, the distance, and whether it is certain
 //! ```
 //!
-//! The monotonic clock begins anew with the machine, so what was kept before is of no use then. A
-//! node that has nothing of use asks the others, and a file that was lost costs no more than that.
+//! The monotonic clock restarts with the machine, so what was kept before is of no use then. A node
+//! that has nothing of use asks the others, and a file that was lost costs no more than that.
 
 use std::fs;
 use std::io;

@@ -1,4 +1,5 @@
-//! The node's log: one line per thing a person must know, on standard error, as text or as JSON.
+//! The node's log: one line per event that an operator must know, on standard error, as text or as
+//! JSON.
 //!
 //! ```text
 //! 2031-05-04T07:08:09.123Z info  link to node 2 is up
@@ -71,7 +72,7 @@ pub struct Logging {
     pub node: NodeId,
 }
 
-/// Where lines go; copied to whoever has something to say.
+/// Where lines go; copied to each component that logs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Log(Logging);
 

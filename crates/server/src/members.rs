@@ -1,4 +1,4 @@
-//! What operators ask and order about the members: the words behind `STARLING NODE`.
+//! The membership subcommands of `STARLING NODE`.
 //!
 //! ```text
 //! LIST                                  the members, and how far this node's shards are
@@ -21,7 +21,7 @@ use crate::status::Describer;
 /// How fast shards are taken to travel when nothing is known better, in bytes a second.
 const BYTES_PER_SECOND: u64 = 20_000_000;
 
-/// What a change takes however little there is to move: everybody must hear of it, twice.
+/// What a change takes however little there is to move: every member must hear of it, twice.
 const SECONDS_MIN: u64 = 5;
 
 /// How a refusal begins that is over in a moment.

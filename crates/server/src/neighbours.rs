@@ -1,8 +1,8 @@
-//! What nodes tell each other for people to see: reports, over the links that they have.
+//! Status reports that nodes exchange over their links, for operators.
 //!
-//! A page, a terminal and a scraper each ask one node; that node asks the others. So a page needs
-//! one address, a node that cannot be reached is shown as this node sees it, and nothing is sent
-//! while nobody looks. Invariants: a question waits for a bounded time; the questions under way
+//! The dashboard, a terminal and a scraper each ask one node; that node asks the others. So a
+//! client needs one address, a node that cannot be reached is shown as this node sees it, and
+//! nothing is sent while no client watches. Invariants: requests have a timeout; requests in flight
 //! are bounded; an answer changes nothing but what is shown.
 
 use std::cell::{Cell, RefCell};
@@ -23,7 +23,7 @@ use crate::clock;
 use crate::records::Answer;
 use crate::status::Describer;
 
-/// Questions under way; one more is answered with nothing.
+/// The most requests in flight; further ones get an empty answer.
 const OPEN_COUNT_MAX: usize = 256;
 /// The largest answer that is taken.
 const ANSWER_SIZE_MAX: usize = 8 * 1024 * 1024;
@@ -31,7 +31,7 @@ const ANSWER_SIZE_MAX: usize = 8 * 1024 * 1024;
 const REPORT_PATIENCE: Duration = Duration::from_millis(700);
 /// Round trips to each peer that are remembered.
 const TRIPS_COUNT: usize = 64;
-/// How often reports are gathered while somebody watches.
+/// How often reports are gathered while a client watches.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The other nodes, as they describe themselves.
@@ -43,11 +43,11 @@ pub(crate) struct Neighbours {
     trips: RefCell<BTreeMap<NodeId, VecDeque<Duration>>>,
     watchers_count: Cell<usize>,
     watched: Notify,
-    /// Wakes everyone who watches: there are new reports.
+    /// Wakes all watchers: there are new reports.
     gathered: Notify,
 }
 
-/// A question under way.
+/// A request in flight.
 struct Open {
     asked: Instant,
     missing: BTreeSet<NodeId>,
@@ -61,7 +61,7 @@ struct Heard {
     report: Value,
 }
 
-/// Somebody watches while this lives.
+/// Counts as a watching client until dropped.
 pub(crate) struct Watcher {
     neighbours: Rc<Neighbours>,
 }
@@ -90,7 +90,7 @@ impl Neighbours {
         Rc::clone(&self.describer)
     }
 
-    /// Takes a peer's question or answer.
+    /// Handles a peer's request or reply.
     pub(crate) fn take(&self, from: NodeId, message: Message) {
         match message {
             Message::Describe { bytes, .. } if bytes.first() == Some(&RUMOUR) => {
@@ -126,7 +126,7 @@ impl Neighbours {
         }
     }
 
-    /// Answers a question, or passes it on to a node that the asker has no link to.
+    /// Answers a request, or forwards it to a node that the requester has no link to.
     fn answer(&self, from: NodeId, request: RequestId, question: &Value) -> (NodeId, Message) {
         let me = self.describer.config.me;
         if let Some(to) = node_of(&question["to"]).filter(|to| *to != me) {
@@ -218,7 +218,7 @@ impl Neighbours {
         closed.map(|open| open.answers).unwrap_or_default()
     }
 
-    /// Gathers reports for as long as somebody watches, for ever.
+    /// Runs for ever, gathering reports while a client watches.
     pub(crate) async fn run(self: Rc<Self>) {
         loop {
             while self.watchers_count.get() == 0 {
@@ -248,8 +248,8 @@ impl Neighbours {
         trips.push_back(trip);
     }
 
-    /// The round trips of the last questions: rows of the peer, the median and the 99th of 100, in
-    /// milliseconds.
+    /// The round trips of the last requests: rows of the peer, the median and the 99th percentile,
+    /// in milliseconds.
     fn trips(&self) -> Value {
         let row = |(peer, trips): (&NodeId, &VecDeque<Duration>)| {
             let mut sorted: Vec<Duration> = trips.iter().copied().collect();

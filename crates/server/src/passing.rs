@@ -1,9 +1,8 @@
-//! Keys that go by themselves: those whose time is over are told of, and where a limit is set,
-//! others go to make room.
+//! Expiry and eviction: publishes events for expired keys, and evicts keys when a limit is set.
 //!
-//! Both are done by the node that speaks for a shard, so that each key is told of once, and no two
-//! owners choose different ones. What goes to make room is removed as a client would remove it, is
-//! counted and told of: nothing vanishes in silence.
+//! Both are done by the node responsible for a shard, so that each key is reported once, and no two
+//! owners evict different ones. An evicted key is deleted as a client would delete it, and is
+//! counted and reported.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -19,7 +18,7 @@ use crate::caller::Caller;
 use crate::clients::Clients;
 use crate::clock;
 
-/// How often is looked; an end is told of no sooner.
+/// The polling interval; an expiry is reported no sooner.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The most keys that are removed at once.
 const BATCH_MAX: u128 = 256;

@@ -1,11 +1,10 @@
-//! Links to all other members: made, kept and made again, whatever happens to them.
+//! Links to all other members: connecting, and reconnecting after any failure.
 //!
-//! Who the members are and where they are reached is what the node knows at the moment; the
-//! configuration fills gaps. The node with the lower id connects; when it does not, because it has
-//! lost its disk or looks at an old address, the other one does. A link that cannot be made is
-//! tried again and again with growing waits. Whoever reaches our port has a moment to prove that it
-//! is of this cluster, also one of whom this node has not heard: the two then tell each other who
-//! the members are. A new connection of a peer takes the place of its old one, which must be dead.
+//! Members and their addresses come from the node's current view; the configuration fills gaps. The
+//! node with the lower id connects; when it does not, because it has lost its disk or looks at an
+//! old address, the other one does. Failed connections are retried with backoff. A connecting node,
+//! known or not, has a short time to prove that it belongs to this cluster; the two then exchange
+//! their membership views. A new connection of a peer replaces its old one, which must be dead.
 
 mod backoff;
 mod cuts;
@@ -69,16 +68,16 @@ pub(crate) struct Peers {
     known: RefCell<BTreeMap<NodeId, Known>>,
     /// Whether this node itself was removed.
     is_removed: Cell<bool>,
-    /// Whether everybody who can reach this node may do everything, for all the configuration says.
+    /// Whether the configuration gives full access to any client that can reach this node.
     is_on_loopback: bool,
     users: Rc<redis::Guard>,
-    /// Who has connected and not proved yet who it is.
+    /// Connections that have not authenticated yet.
     guests: Guests,
-    /// Wakes whoever has to stop this process, because another one runs as the same node.
+    /// Signals this process to stop, because another one runs as the same node.
     displaced: Notify,
     /// Without it, everything is said plainly.
     tls: Option<Rc<Tls>>,
-    /// Why somebody was turned away last, so that a crowd at the door fills no log.
+    /// The last reason for refusing a connection, so that repeats do not flood the log.
     last_refusal: RefCell<String>,
 }
 
@@ -178,7 +177,7 @@ impl Peers {
         Known { link, addresses, is_removed: false, is_dialled: false }
     }
 
-    /// Lets a task connect to everyone to whom this node connects.
+    /// Starts a task for each peer that this node dials.
     fn dial_all(self: &Rc<Self>) {
         for (id, known) in self.known.borrow_mut().iter_mut() {
             if self.connects_to(known) && !known.is_dialled {
@@ -189,7 +188,7 @@ impl Peers {
         }
     }
 
-    /// A node that was removed connects to everyone, until it has handed over what it holds.
+    /// A node that was removed connects to all members, until it has handed over what it holds.
     fn connects_to(&self, known: &Known) -> bool {
         !known.addresses.is_empty() && (self.is_removed.get() || !known.is_removed)
     }
@@ -332,7 +331,7 @@ impl Peers {
         }
     }
 
-    /// Says once in a row why somebody was turned away.
+    /// Logs why a connection was refused, unless the reason repeats.
     fn note_refusal(&self, error: &GreetError) {
         let reason = error.to_string();
         let line = format!("a peer was turned away: {reason}");
@@ -349,8 +348,8 @@ impl Peers {
         self.introduction.greet(socket, Side::Accepts, expect).await
     }
 
-    /// Whether a node of which nobody has heard may be let in. Without a secret everybody can say
-    /// that it is one, so nothing may be forbidden to those who reach this machine.
+    /// Whether an unknown node may join. Without a secret any process can pose as one, so local
+    /// clients must already have full access.
     pub(crate) fn lets_nodes_join(&self) -> bool {
         let is_open = || self.is_on_loopback && self.users.nobody().is_some();
         self.introduction.has_secret() || is_open()

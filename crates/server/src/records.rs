@@ -1,4 +1,4 @@
-//! What the cluster keeps for itself, in itself: its users, and how calls on keyspaces are made.
+//! Metadata that the cluster stores in itself: users, and the default consistency of keyspaces.
 //!
 //! ```text
 //! keyspace 0, key `users`: a map of name -> rules           clients reach keyspaces from 1 on
@@ -6,9 +6,9 @@
 //! DIR/users, DIR/keyspaces                                  what was known last, for a start alone
 //! ```
 //!
-//! A change is written at LOCAL_QUORUM, counts here at once, and everywhere when the other nodes
-//! look: they are told, and look every few seconds anyway. Of two changes to one field at the same
-//! time the later one stays. Invariant: a node that cannot look goes on with what it knew last.
+//! A change is written at LOCAL_QUORUM, applies here at once, and on other nodes when they reload:
+//! they are notified, and also poll every few seconds. Of two concurrent changes to one field the
+//! later wins. Invariant: a node that cannot reload keeps its last known records.
 
 mod accounts;
 mod keyspaces;
@@ -42,7 +42,7 @@ const INTERVAL_FIRST: Duration = Duration::from_millis(200);
 /// How long other nodes may take to hear of a change; they look anyway.
 const TELL_PATIENCE: Duration = Duration::from_secs(1);
 
-/// What a question came to.
+/// The result of a request.
 pub(crate) enum Answer {
     /// Whether the password is the user's.
     Login(bool),
@@ -53,15 +53,15 @@ pub(crate) enum Answer {
     Refused(String),
 }
 
-/// All records, and whoever follows them.
+/// All records, and their change notifications.
 pub(crate) struct Records {
     pub(crate) accounts: Accounts,
     keyspaces: Keyspaces,
     /// Whether the cluster has said what it knows since the node started.
     are_known: Cell<bool>,
-    /// Wakes whoever follows: another node has changed something.
+    /// Signals that another node has changed a record.
     changed_elsewhere: Notify,
-    /// Wakes whoever tells others: this node has changed something.
+    /// Wakes the task that notifies peers: this node has changed something.
     changed_here: Rc<Notify>,
 }
 
@@ -91,7 +91,7 @@ impl Records {
         self.are_known.get()
     }
 
-    /// How calls on each keyspace are made by those who do not say.
+    /// The default consistency of each keyspace.
     pub(crate) fn usual_consistency(&self) -> Rc<KeyspaceConsistency> {
         self.keyspaces.usual_consistency()
     }

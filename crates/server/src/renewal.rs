@@ -1,4 +1,4 @@
-//! New certificates without a restart: their files are looked at while the node runs.
+//! New certificates without a restart: their files are polled while the node runs.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::tls::Tls;
 
 /// How often the files are looked at.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// How long before its end a certificate is worth a warning, and how often.
+/// How long before its expiry a certificate is worth a warning, and how often.
 const WARNING_SECONDS: u64 = 14 * 24 * 3600;
 const WARNING_INTERVAL_SECONDS: u64 = 24 * 3600;
 

@@ -1,4 +1,4 @@
-//! One node from its first breath to its last: open, listen, serve, drain, save.
+//! The lifecycle of a node: open, listen, serve, drain, save.
 
 use std::cell::RefCell;
 use std::io;
@@ -123,7 +123,7 @@ pub fn serve(
 ) -> Result<(), ServeError> {
     let log = Log::new(config.log);
     let identity = Rc::new(RefCell::new(Identity::open(config, clock::wall())?));
-    // Whoever is let in is counted on: it has to be able to serve.
+    // Bind before joining: an admitted node must be able to serve.
     let ports = Ports::bind(config)?;
     let origin = origin(config, &identity.borrow(), join)?;
     identity.borrow().begin()?;
@@ -135,7 +135,7 @@ pub fn serve(
     Ok(())
 }
 
-/// How the node comes to be a member. Whoever was let in before has kept what it needs, and starts
+/// How the node comes to be a member. A node admitted before has kept what it needs, and starts
 /// also when the cluster cannot be asked again.
 fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Origin, JoinError> {
     let Some(join) = join else { return Ok(Origin::Founder) };
@@ -189,7 +189,7 @@ async fn live(
     Ok(Rc::clone(&turns.node))
 }
 
-/// Waits until other nodes are primary of everything in this one's place, or patience ends.
+/// Waits, with a timeout, until other nodes have replaced this one as primary.
 async fn hand_over(turns: &Turns) {
     if !turns.node.borrow().is_awaited_as_primary() {
         return;
@@ -200,16 +200,16 @@ async fn hand_over(turns: &Turns) {
         }
         sleep(HAND_OVER_REST).await;
     };
-    // Whoever is asked then has to find out that this one is gone.
+    // After a timeout, peers must detect for themselves that this node is gone.
     let _ = timeout(HAND_OVER_PATIENCE, handed_over).await;
 }
 
-/// Waits until everyone has what they asked for, or patience ends.
+/// Waits, with a timeout, until all open requests are answered.
 async fn drain(turns: &Turns) {
     tokio::join!(turns.clients.drain(DRAIN_PATIENCE), turns.http.drain(DRAIN_PATIENCE));
 }
 
-/// Ends the node's life in order: the next start finds everything as it was, and doubts nothing.
+/// Shuts the node down cleanly, so that the next start finds its store intact.
 fn close(node: Rc<RefCell<Node<Body>>>) -> Result<(), ServeError> {
     let node = Rc::into_inner(node).expect("the tasks that shared the node ended with their set");
     let mut node = node.into_inner();
@@ -307,7 +307,7 @@ fn node_config(config: &Config, identity: &Identity, origin: Origin) -> node::Co
     }
 }
 
-/// The ports of a node. They are taken before anybody can connect.
+/// The ports of a node. They are bound before any connection is accepted.
 struct Ports {
     redis: Port,
     peers: Port,

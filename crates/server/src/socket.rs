@@ -1,8 +1,8 @@
-//! One connection of this node: plain or encrypted, with the same few verbs.
+//! One connection of this node: plain or encrypted, behind one interface.
 //!
-//! Nothing here waits but what says so. Encrypted bytes that the system did not take yet are kept,
-//! about 64 KiB at most: [`Socket::has_unsent`] says that there are, and every write and
-//! [`Socket::flush`] tries again. A task that waits for a socket has to care for them.
+//! Methods do not wait unless documented to. Encrypted bytes that the system did not take yet are
+//! kept, about 64 KiB at most: [`Socket::has_unsent`] says that there are, and every write and
+//! [`Socket::flush`] tries again. A task that waits for a socket must flush them.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future as _, poll_fn};
@@ -23,7 +23,7 @@ use crate::tls::{self, BINDING_LABEL, Subject};
 /// Room made for decrypted bytes at a time.
 const CHUNK_SIZE: usize = 16 * 1024;
 
-/// What both ends of one connection can derive and nobody between them.
+/// A value that only the two ends of a connection can derive.
 pub(crate) type Binding = [u8; 32];
 
 /// A connection.
@@ -42,7 +42,7 @@ impl From<TcpStream> for Socket {
 }
 
 impl Socket {
-    /// Encrypts a connection that somebody made to us; plain without a configuration.
+    /// Encrypts an incoming connection; plain without a configuration.
     pub(crate) async fn accept(
         tcp: TcpStream,
         config: Option<Arc<ServerConfig>>,
@@ -64,7 +64,7 @@ impl Socket {
         match config {
             None => Ok(tcp.into()),
             Some(config) => {
-                // Nobody compares it: see `tls::verifier`.
+                // The name is not checked: see `tls::verifier`.
                 let name = ServerName::IpAddress(IpAddr::from(tcp.peer_addr()?.ip()));
                 let connection = ClientConnection::new(config, name).map_err(io::Error::other)?;
                 Self::begin(tcp, connection.into()).await
@@ -146,8 +146,8 @@ impl Socket {
         }
     }
 
-    /// Appends what the system has. A read that leaves room has taken all of it, and the system
-    /// tells what comes later: nobody needs to ask it in vain until then.
+    /// Appends what the system has. A short read has drained the socket, so no further read is
+    /// needed until it is reported ready.
     fn read_plain(&self, input: &mut Vec<u8>) -> io::Result<usize> {
         let count = self.tcp.try_read_buf(input)?;
         if count > 0 && input.len() < input.capacity() {
@@ -264,7 +264,7 @@ impl Socket {
     fn say_goodbye(&self) {
         if let Some(tls) = &self.tls {
             tls.borrow_mut().send_close_notify();
-            // Whoever does not listen any more misses nothing.
+            // A failure is harmless: the other end has stopped reading.
             let _ = self.flush();
         }
     }

@@ -1,5 +1,4 @@
-//! How long the disk will last: free space is noted now and then, and what has gone of it lately
-//! says when too little will be left.
+//! Forecasts when the disk will be full, from periodic samples of free space.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

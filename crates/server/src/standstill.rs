@@ -1,7 +1,7 @@
-//! Whether the process has stood still: stopped by a signal, or frozen with its machine.
+//! Whether the process has stalled: stopped by a signal, or frozen with its machine.
 //!
-//! What clients have sent meanwhile, and then hung up on, nobody waits for any more. To carry it
-//! out late could undo what they have done at another node since.
+//! Requests of clients that disconnected during the stall are abandoned. Executing them late could
+//! undo what the clients have done at another node since.
 
 use std::cell::Cell;
 

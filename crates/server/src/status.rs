@@ -32,7 +32,7 @@ pub(crate) struct Describer {
     pub(crate) config: Config,
     pub(crate) node: Rc<RefCell<Node<Body>>>,
     pub(crate) peers: Rc<Peers>,
-    /// Whom the description is for; they hold the describer.
+    /// The clients that the description is for; they hold the describer.
     pub(crate) clients: Weak<Clients>,
     /// Wakes the node when it was told something.
     pub(crate) inbox: Rc<Inbox>,
@@ -126,9 +126,9 @@ impl Describer {
         }
     }
 
-    /// The node in few bytes, for whoever shows the whole cluster: peers are rows of their id,
-    /// link, silence, differing shards, dropped messages, liveness, how many writes of this node
-    /// they lack, and for how long.
+    /// A compact report of the node, for cluster overviews: peers are rows of their id, link,
+    /// silence, differing shards, dropped messages, liveness, how many writes of this node they
+    /// lack, and for how long.
     pub(crate) fn report(&self) -> Value {
         let status = self.status();
         let row = |peer: PeerReport| {

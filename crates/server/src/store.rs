@@ -39,7 +39,7 @@ pub(crate) fn open(config: &Config) -> Result<Body, ServeError> {
     Ok(store)
 }
 
-/// Starts a thread for what takes the system long and nobody waits for. It ends with the store.
+/// Starts a thread for slow background system calls. It ends with the store.
 #[expect(clippy::disallowed_methods, reason = "a thread of its own that only serves the disk")]
 fn start_helper() -> Sender<Chore> {
     let (helper, chores) = channel::<Chore>();

@@ -5,9 +5,9 @@
 //! clients         the node shows its own; `tls_clients` says whether clients show one too
 //! ```
 //!
-//! Invariant: files are read and checked as a whole, at the start and whenever they change; what
-//! is in use stays in use until everything new makes sense. Between nodes no host name is looked
-//! for: who the other node is, it proves with the cluster's secret, bound to this very connection.
+//! Invariant: files are read and checked as a whole, at the start and whenever they change; the old
+//! ones stay in use until all new ones are valid. Between nodes no host name is checked: the peer
+//! proves its identity with the cluster's secret, bound to this very connection.
 
 mod client;
 mod files;
@@ -35,7 +35,7 @@ use verifier::AnyName;
 /// Both sides of a link prove to be on the same connection with what this label derives.
 pub(crate) const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
-/// Where certificates are, and who has to show one.
+/// Where certificates are, and which side must present one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
     /// What other nodes' certificates, and those of clients, are signed by.
@@ -75,7 +75,7 @@ pub enum TlsError {
         /// What is wrong.
         what: String,
     },
-    /// The certificate would be accepted by nobody.
+    /// No peer would accept the certificate.
     #[error("`tls_certificate` is {path}: {what}")]
     Unusable {
         /// The file.
@@ -221,7 +221,7 @@ fn clients(
         .with_single_cert(own.chain, own.key)?)
 }
 
-/// Says in our words why a connection was refused; `subject` is who the other side is.
+/// Explains why a connection was refused.
 pub(crate) fn explain(error: &rustls::Error) -> String {
     use rustls::{AlertDescription as Alert, CertificateError as Wrong, Error};
     match error {

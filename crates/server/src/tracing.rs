@@ -16,13 +16,13 @@ use crate::clock;
 use crate::neighbours::Neighbours;
 use crate::status::Describer;
 
-/// How long each of the two questions is waited for.
+/// The timeout of each of the two requests.
 const PATIENCE: Duration = Duration::from_millis(1500);
 /// The most dots that are asked about at once.
 const DOTS_COUNT_MAX: usize = 1024;
 
 impl Describer {
-    /// Answers a question about a key: its live versions here, or which of some it has applied.
+    /// Answers a request about a key: its live versions here, or which of some it has applied.
     pub(super) fn trace_here(&self, question: &Value) -> Value {
         match question["what"].as_str() {
             Some("trace") => self.versions_here(question),

@@ -1,14 +1,14 @@
-//! The node's turns: everything that arrived goes in, the disk gets its due, everything goes out.
+//! The node's turns: handle all input, write to the store, send all output.
 //!
 //! ```text
 //! wait -> take commands -> handle each event -> write the store's turn -> say what is flushed
 //!                                                     flush elsewhere -^
 //! ```
 //!
-//! Invariants: nothing is promised before the store has what it rests on, as durably as the
-//! flush policy says; when the store fails, nothing of what is held is promised to anyone and the
-//! node stops. A disk without space holds the node up, it does not stop it. No turn waits for a
-//! flush of the log: that runs on another thread, one at a time, and serves all turns before it.
+//! Invariants: nothing is promised before the store has the data it depends on, as durably as the
+//! flush policy says; when the store fails, no held output is sent and the node stops. A full disk
+//! stalls the node but does not stop it. No turn waits for a flush of the log: that runs on another
+//! thread, one at a time, and serves all turns before it.
 
 mod held;
 mod profile;
@@ -53,7 +53,7 @@ const TURN_MICROS: u64 = 1_000;
 const PREFETCH_COUNT: usize = 16;
 /// Messages and replies that wait for the disk before nothing more is taken in.
 const HELD_COUNT_MAX: usize = 65_536;
-/// Who had nothing to do for so long does work in the background.
+/// Background work starts after this much idle time.
 const REST: Duration = Duration::from_millis(1);
 /// How long a full disk is left alone before the turn is written again.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
@@ -97,7 +97,7 @@ pub(crate) struct Turns {
 }
 
 impl Turns {
-    /// Puts a node between those who talk with it.
+    /// Connects a node to its clients and peers.
     pub(crate) fn new(
         inbox: Rc<Inbox>,
         clients: Rc<Clients>,
@@ -160,7 +160,7 @@ impl Turns {
             self.profile.pass(Part::Upkeep);
             self.profile.end();
             // The sockets get their turn too, however much has arrived. When nothing has, they get
-            // it while this waits, with one question less to the system.
+            // it while this waits, which saves a system call.
             if !self.inbox.is_empty() || self.clients.is_called() || self.clients.is_carrying() {
                 tokio::task::yield_now().await;
             }
@@ -168,13 +168,13 @@ impl Turns {
     }
 
     /// Whether the node may be given more to do. While changes come faster than they can be put
-    /// into tables, those who make them wait.
+    /// into tables, writers wait.
     fn may_take(&self) -> bool {
         !self.is_disk_full.get() && !self.held.borrow().is_full() && !self.is_crowded.get()
     }
 
-    /// Whether there is work in the background. Who is crowded takes nothing in, not even the time,
-    /// so that nothing else would wake it.
+    /// Whether there is work in the background. Under backpressure the node takes no events, not
+    /// even timers, so nothing else would wake it.
     fn has_work(&self) -> bool {
         self.is_crowded.get() || self.upkeep.borrow().is_more()
     }
@@ -253,7 +253,7 @@ impl Turns {
         let flushed = self.hold(node.store_mut(), words_count, (out, served));
         self.clients.held_replies.end_turn(self.is_at_rest(node.store_mut()), self.may_take());
         self.follow_members(&node);
-        // Whoever is written to may look at the node.
+        // The recipients may borrow the node.
         drop(node);
         self.say(flushed);
         described.into_iter().for_each(|(from, message)| self.neighbours.take(from, message));
@@ -436,7 +436,7 @@ impl Turns {
         }
     }
 
-    /// Lets clients know who can be reached.
+    /// Lets clients know which peers can be reached.
     fn follow_links(&self, event: &Event) {
         let (peer, liveness) = match event {
             Event::LinkUp(peer) => (*peer, Liveness::Up),

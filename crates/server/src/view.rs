@@ -1,4 +1,4 @@
-//! What clients are told about the cluster: members, their addresses, and who owns which slots.
+//! What clients are told about the cluster: members, their addresses, and slot ownership.
 
 use causality::{Instant, NodeId};
 use node::{Liveness as Seems, MemberStatus, Node};
@@ -8,7 +8,7 @@ use redis::{ClusterNode, ClusterView, Liveness, SlotRange};
 use crate::config::{Address, Config};
 use crate::store::Body;
 
-/// Describes the members, and who owns what.
+/// Describes the members, and their slots.
 pub(crate) fn of(config: &Config, started: Instant, source: &Node<Body>) -> ClusterView {
     let view = of_members(config, started, &source.members(), &source.owners_for_clients());
     ClusterView { has_one_primary: source.has_one_primary(), ..view }
@@ -48,7 +48,7 @@ pub(crate) fn with_liveness(view: &ClusterView, id: NodeId, liveness: Liveness) 
     view
 }
 
-/// A member whose address nobody has said is left out.
+/// A member with no known address is left out.
 fn node(config: &Config, member: &MemberStatus) -> Option<ClusterNode> {
     let configured = config.members.iter().find(|one| one.id() == member.id);
     let redis: Address = member.redis.parse().ok().or(configured.map(|one| one.redis.clone()))?;

@@ -1,4 +1,4 @@
-//! What a node has under way, and where values met on it, as JSON.
+//! A node's background tasks and recent conflicts, as JSON.
 
 use causality::{HybridTime, Instant};
 use http::{Response, text};
@@ -11,7 +11,7 @@ use crate::repairing::rate;
 use crate::status::Describer;
 use crate::tracing::place;
 
-/// Describes what is under way and what has ended lately, oldest first.
+/// Describes running and recently finished tasks, oldest first.
 pub(crate) fn list(describer: &Describer) -> Response {
     let (node, now) = (describer.node.borrow(), clock::now());
     let works: Vec<Value> = node.works().map(|work| describe(&work, now)).collect();

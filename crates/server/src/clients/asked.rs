@@ -1,7 +1,7 @@
-//! Which call of whom each request is.
+//! Maps each request to its client and call.
 //!
-//! Invariant: a request is known by its number from [`Asked::put`] to [`Asked::take`]; the place of
-//! one that was taken is used again under another number.
+//! Invariant: a request is known by its number from [`Asked::put`] to [`Asked::take`]; its slot is
+//! then reused under another number.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ const PLACE_BITS: u32 = 24;
 const USE_BITS: u32 = 36;
 const PLACES_COUNT_MAX: usize = 1 << PLACE_BITS;
 
-/// Whoever waits for the outcome of a call.
+/// The client waiting for the outcome of a call.
 #[derive(Debug)]
 pub(super) struct Asker {
     pub(super) client: Rc<Client>,
@@ -24,7 +24,7 @@ pub(super) struct Asker {
     pub(super) call: usize,
     /// Keys to which it may give something that others wait for.
     pub(super) fed: Vec<Fed>,
-    /// What happens to keys by it, if somebody is to be told.
+    /// Its keyspace events, if any are to be published.
     pub(super) events: Vec<KeyEvent>,
     /// From when to when the node worked on it, or waited for other owners.
     pub(super) work: Work,
@@ -69,7 +69,7 @@ struct Place {
 }
 
 impl Asked {
-    /// Keeps who asked, and names the request.
+    /// Stores the caller and returns a request id.
     pub(super) fn put(&mut self, asker: Asker) -> RequestId {
         let at = self.free.pop().unwrap_or(self.places.len());
         assert!(at < PLACES_COUNT_MAX, "every connection has a bound of open calls");
@@ -101,7 +101,7 @@ impl Asked {
         place.asker.as_mut().filter(|_| place.uses == request.0 >> PLACE_BITS)
     }
 
-    /// Hands out who asked, once.
+    /// Removes and returns the caller.
     pub(super) fn take(&mut self, request: RequestId) -> Option<Asker> {
         let at = usize::try_from(request.0).ok()? % PLACES_COUNT_MAX;
         let place = self.places.get_mut(at)?;

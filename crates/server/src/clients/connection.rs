@@ -30,7 +30,7 @@ use crate::{awaiting, clock, standstill, tracing};
 const LOOK_FIRST: Duration = Duration::from_millis(20);
 /// How often it looks again afterwards.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// How much is read from a client that waits, so that its end is noticed.
+/// How much is read from a blocked client, so that a disconnect is noticed.
 const READ_AHEAD_SIZE_MAX: usize = 64 * 1024;
 
 /// Room made for one read.
@@ -184,7 +184,7 @@ impl Client {
         self.changed.give();
     }
 
-    /// Whether it still has to say who it is.
+    /// Whether it still has to authenticate.
     pub(crate) fn is_stranger(&self) -> bool {
         let state = self.state.borrow();
         !state.is_closing && state.session.user().is_none()

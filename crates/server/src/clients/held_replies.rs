@@ -1,10 +1,10 @@
-//! Point commands are carried out as they are parsed, between two turns. Their replies stand in the
-//! outputs of their clients at once, and are held there until the turn has written what they rest
-//! on.
+//! Point commands are carried out as they are parsed, between two turns. Their replies go into the
+//! output buffers of their clients at once, and are held there until the turn has written the data
+//! they depend on.
 //!
-//! While nothing waits for the disk, what is only read rests on nothing. Then a single reply is
-//! sent at once, and several are held all the same: sent in one go with those of other clients,
-//! they cost the system less, and the client too.
+//! While no write is waiting for the disk, reads depend on nothing. Then a single reply is sent at
+//! once, and several are held all the same: sent in one go with those of other clients, they cost
+//! the system less, and the client too.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -56,7 +56,7 @@ pub(crate) struct Replies {
     /// Ticket of the front of `asked`.
     front: u64,
     open_calls_count: usize,
-    /// Who measures how long commands take.
+    /// Times commands.
     meter: Option<Meter>,
     /// What is noted of the commands that are open.
     notes: Notes,
@@ -102,7 +102,7 @@ impl Outcomes {
         let Some(place) = self.all.get_mut(call) else { return false };
         let has_come = self.missing == 0 || self.came.get(call) == Some(&true);
         if !has_come {
-            // Whoever names one large key a million times is not given all of it.
+            // Bounds the reply when a client names one large key a million times.
             if !self.came.is_empty() {
                 self.size += outcome.size();
             }
@@ -179,7 +179,7 @@ impl Replies {
 
     /// Returns also where what was written begins.
     fn write_from<T>(&mut self, write: impl FnOnce(&mut Writer<'_>) -> T) -> (T, usize) {
-        // Whoever writes sets the protocol that the connection speaks.
+        // The caller sets the protocol that the connection speaks.
         let Some(asked) = self.asked.back_mut() else {
             let before = self.output.len();
             return (write(&mut Writer::new(&mut self.output, Protocol::Resp2)), before);

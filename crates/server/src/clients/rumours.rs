@@ -1,12 +1,12 @@
-//! What nodes tell each other for their clients' sake: what was said on a channel, what is waited
-//! for, that it may have come, and which keys have changed.
+//! Messages between nodes on behalf of clients: published messages, blocked keys, wake-ups and
+//! invalidations.
 //!
 //! ```text
 //! 1 | kind 1 B | keyspace 4 B LE | moment 8 B LE | size of the name 4 B LE | name | payload
 //! ```
 //!
-//! They travel as questions that want no answer. A rumour that is lost is made good, or is lost
-//! for those who listened; bytes that do not parse are ignored.
+//! They are sent as requests that expect no reply. A lost rumour is covered by a retry, or is
+//! missed by subscribers; malformed ones are ignored.
 
 use causality::Millis;
 use cells::Keyspace;
@@ -16,7 +16,7 @@ use wire::{Message, RequestId};
 
 use super::invalidations::Notice;
 
-/// The first byte of a rumour; questions that want an answer are JSON and never begin with it.
+/// The first byte of a rumour; requests that expect a reply are JSON and never begin with it.
 pub(crate) const RUMOUR: u8 = 1;
 
 const SUBSCRIBED: u8 = 6;
@@ -26,9 +26,9 @@ const SUBSCRIBED: u8 = 6;
 pub(crate) enum Rumour {
     /// On a channel.
     Said(Said),
-    /// Somebody of the sender waits for a key, since a moment.
+    /// A client of the sender has been blocked on a key since the given time.
     Awaited(Awaited, Millis),
-    /// Whoever waits for a key at the receiver may look again.
+    /// The receiver's clients blocked on a key may retry.
     Fed(Fed),
     /// A script of the sender has run for so many milliseconds that whatever needs its keys is
     /// refused; with 0 it has ended.

@@ -1,4 +1,4 @@
-//! Taking the commands of clients: what has arrived is parsed and begun.
+//! Parses and starts the commands that clients have sent.
 //!
 //! All clients that have sent something wait in one queue for the next turn. So what they ask for
 //! is fetched from memory for many of them at once; and everything is read, then everything is
@@ -20,7 +20,7 @@ use crate::clock;
 const INPUTS_COUNT_MAX: usize = 64;
 const INPUT_SIZE_MAX: usize = 64 * 1024;
 
-/// What a client has sent and nobody has taken yet.
+/// Client input that has not been consumed yet.
 #[derive(Debug)]
 pub(super) struct Arrived {
     parser: Parser,

@@ -177,7 +177,7 @@ fn flush(text: &str) -> Result<Flush, ConfigError> {
 
 const PER_MILLE: &str = "read_repair_per_mille";
 
-/// Who carries out the calls on a shard in its datacenter.
+/// Which owner executes the calls on a shard in its datacenter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Primaries {
     /// One node for all shards, where it owns all.
@@ -321,7 +321,7 @@ fn listen(settings: &Settings, own: &mut Member) -> Result<Listen, ConfigError> 
         (None, None) => None,
         (None, Some(reached)) => Some(one("http_address", None, reached)?),
     };
-    // Whoever speaks HTTP is found there, and whoever does not is not looked for.
+    // A node advertises an HTTP address only if it serves HTTP.
     own.http = http.map(|http| own.http.take().unwrap_or_else(|| http.into()));
     Ok(Listen {
         redis: one("redis_address", settings.redis_address.as_ref(), &own.redis)?,

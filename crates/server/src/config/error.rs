@@ -50,7 +50,7 @@ pub enum ConfigError {
         /// What is possible.
         expected: &'static str,
     },
-    /// Nobody said where to listen.
+    /// No listen address is configured.
     #[error(
         "the members' list says that this node is reached at {name}: say with `{key}` where it \
          listens, like 0.0.0.0:{}", .name.port()
@@ -69,7 +69,7 @@ pub enum ConfigError {
         /// A key that is not.
         unset: &'static str,
     },
-    /// Whoever reaches a port would be taken for any node.
+    /// Any process that reaches a port could pose as any node.
     #[error(
         "a cluster of several nodes needs a `cluster_secret`, or a `cluster_secret_file`, the same \
          at all of them; it may be empty only on loopback addresses, without password and \

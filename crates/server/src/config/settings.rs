@@ -1,6 +1,6 @@
 //! The keys, each once: in the file, as a flag and as an environment variable.
 //!
-//! Invariant: a value that is absent here was not said; `default.toml` and the layers below speak
+//! Invariant: a value that is absent here was not set; `default.toml` and the layers below apply
 //! then. Flags and environment are merged by the command line parser.
 
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Misspelt keys: where they stand and what was probably meant.
+//! Misspelt keys: where they are and what was probably meant.
 
 use super::error::ConfigError;
 

@@ -1,8 +1,8 @@
-//! Who may ask what over HTTP: the users of the cluster, and the rules they have over Redis.
+//! HTTP access control: the same users and rules as over Redis.
 //!
-//! A request is as free as the commands that do the same. Invariant: what is looked at is what will
-//! be done, calls and questions, so that no path leads around it. Only health, and pages that hold
-//! no data, are for everyone.
+//! A request needs the same permissions as the equivalent commands. Invariant: the check applies to
+//! the calls and queries that will run, so no route bypasses it. Only health, and pages that hold
+//! no data, are public.
 
 use std::net::IpAddr;
 
@@ -14,7 +14,7 @@ use redis::{User, Wish};
 use super::Http;
 use crate::records::Answer;
 
-/// What a connection shows of who is at its other end.
+/// What a connection reveals about its client.
 pub(super) struct Asker {
     /// The name in its certificate, which was checked.
     pub(super) certified: Option<String>,
@@ -61,7 +61,7 @@ impl Http {
                 let database = keyspace.0.saturating_sub(1);
                 check(&user, Wish { command: "scan", database, key: None, is_write: false })
             }
-            // It names keys, whoever's they are.
+            // It reveals the key names of all users.
             Step::Ask(
                 Question::Conflicts | Question::BeginRepair { .. } | Question::AcceptLosses { .. },
             ) => check(&user, about_the_node("starling|node")),
@@ -70,7 +70,7 @@ impl Http {
         }
     }
 
-    /// Whose request it is: as its header says, as its certificate says, or whom nobody is.
+    /// The request's user: from its header, else its certificate, else the default user.
     async fn user_of(&self, request: &Request, asker: &Asker) -> Result<String, Problem> {
         if let Some(header) = request.header("authorization") {
             let wrong = || Problem::unauthorized("the credentials are wrong");

@@ -140,7 +140,7 @@ impl Http {
         }
     }
 
-    /// How calls on each keyspace are made by those who do not say.
+    /// The default consistency of each keyspace.
     fn keyspaces(&self) -> Value {
         let describe = |(keyspace, name): (Keyspace, String)| {
             let Consistency { read, write, staleness, order, streams } =

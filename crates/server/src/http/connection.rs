@@ -1,7 +1,7 @@
 //! One HTTP connection: requests in, one at a time, each with its response.
 //!
-//! Bounds: a head, a body and a response each have a time; an idle connection ends after a while;
-//! no more than one request and one response are held.
+//! Bounds: a head, a body and a response each have a timeout; an idle connection ends after a
+//! while; no more than one request and one response are held.
 
 use std::cell::Cell;
 use std::io;
@@ -82,7 +82,7 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
         };
         let mut response = http::compress(&request, response);
         if keeps && !request.is_modern {
-            // Who speaks HTTP/1.0 waits for the end of the connection otherwise.
+            // An HTTP/1.0 client waits for the end of the connection otherwise.
             response = response.with("Connection", "keep-alive");
         }
         write(&socket, &response, shape, ending).await?;

@@ -1,6 +1,6 @@
 //! What a node remembers of its last day, in two rings: every second, and every minute.
 //!
-//! Bound: so many samples of so few numbers, whatever happens.
+//! Bound: a fixed number of fixed-size samples.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};

@@ -1,7 +1,7 @@
-//! A stream of what is going on, for as long as somebody watches: server-sent events.
+//! Streams status reports to a client as server-sent events.
 //!
-//! Bound: one event is on its way at a time; who does not take it in time is left. A watcher that
-//! is slow misses reports and never delays anybody.
+//! Bound: one event is in flight at a time; a client that does not read it in time is dropped. A
+//! slow client misses reports and never delays others.
 
 use std::io;
 use std::time::Duration;
@@ -71,7 +71,7 @@ impl Http {
         now
     }
 
-    /// The cluster after asking everyone, with all of this node's history.
+    /// The cluster after asking all nodes, with all of this node's history.
     pub(super) async fn convergence(&self) -> Value {
         self.neighbours.gather().await;
         let mut now = self.neighbours.snapshot();
@@ -79,7 +79,7 @@ impl Http {
         now
     }
 
-    /// The cluster after asking everyone.
+    /// The cluster after asking all nodes.
     pub(super) async fn cluster(&self) -> Value {
         self.neighbours.gather().await;
         self.neighbours.snapshot()

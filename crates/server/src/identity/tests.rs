@@ -1,4 +1,4 @@
-//! Data directories: who may use them, and when a new incarnation is taken.
+//! Data directories: which node may use them, and when a new incarnation is taken.
 
 use tempfile::TempDir;
 

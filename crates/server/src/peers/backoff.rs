@@ -1,4 +1,4 @@
-//! How long to wait before a link is tried again: doubling, bounded, and never quite the same.
+//! Reconnection backoff: exponential, bounded, with jitter.
 
 use std::time::Duration;
 

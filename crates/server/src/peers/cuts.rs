@@ -1,5 +1,5 @@
-//! Pretended cuts: a file of node ids, read while the node runs, for trying out what a partition
-//! of the network does.
+//! Simulated cuts: a file of node ids, read while the node runs, for trying out what a partition of
+//! the network does.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use super::Peers;
 /// How often the file is read; it is tiny and its reader is only started where it is asked for.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// Cuts the links to the nodes that the file names and mends the others, for ever. A file that
+/// Cuts the links to the nodes that the file names and restores the others, for ever. A file that
 /// cannot be read cuts nothing.
 pub(super) async fn watch(path: PathBuf, peers: Rc<Peers>) {
     loop {

@@ -1,4 +1,4 @@
-//! The first words on a link: who is there, of which cluster, and does it know the secret.
+//! The handshake of a link: node identity, cluster, and proof of the secret.
 //!
 //! ```text
 //! both send       HELLO challenge           and check cluster, id and versions
@@ -6,12 +6,13 @@
 //! who accepts     HELLO challenge + proof   which the first side checks
 //! ```
 //!
-//! Who accepts proves nothing to those who have not: a stranger could take its proof to a third.
+//! The acceptor sends its proof only after the dialler's: an attacker could replay it to a third
+//! node.
 //!
-//! The secret never travels. A proof names who proves and to whom, so that it can neither be sent
+//! The secret never travels. A proof names its sender and recipient, so that it can neither be sent
 //! back to its author nor shown to a third; on an encrypted connection it also names that very
-//! connection, so that nobody can stand between two nodes and pass proofs on. Nothing but these
-//! frames is read before the proof.
+//! connection, so that a man in the middle cannot relay proofs. Nothing but these frames is read
+//! before the proof.
 
 use std::cell::Cell;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
@@ -31,7 +32,7 @@ use crate::socket::{Binding, Socket};
 /// Greetings and refusals are short.
 const GREETING_LIMIT: FrameLimit = FrameLimit(4096);
 
-/// What this node says about itself, and whom it lets in.
+/// What this node says about itself, and which peers it admits.
 #[derive(Clone, Debug)]
 pub(super) struct Introduction {
     me: NodeId,
@@ -40,7 +41,7 @@ pub(super) struct Introduction {
     secret: String,
 }
 
-/// A peer that proved who it is, and the two ends of the link to it.
+/// An authenticated peer, and the two ends of the link to it.
 #[derive(Debug)]
 pub(super) struct Greeted {
     pub(super) node: NodeId,
@@ -86,7 +87,7 @@ pub(super) enum GreetError {
 }
 
 impl GreetError {
-    /// Whether a machine says that nobody listens at the address.
+    /// Whether the host refused the connection.
     pub(super) fn is_refused_connection(&self) -> bool {
         matches!(self, Self::Socket(error) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
@@ -106,7 +107,7 @@ impl Introduction {
         !self.secret.is_empty()
     }
 
-    /// Greets whoever is at the other end; `expect` says whose link this may be.
+    /// Runs the handshake; `expect` says whose link this may be.
     pub(super) async fn greet(
         &self,
         socket: Socket,
@@ -240,7 +241,7 @@ impl Talk {
     }
 }
 
-/// Bytes that nobody can prefetch: hashes under keys that the system chose for this process.
+/// Unpredictable bytes: hashes under keys that the system chose for this process.
 fn challenge() -> Challenge {
     let random = RandomState::new();
     let halves = [random.hash_one(0), random.hash_one(1)].map(u64::to_le_bytes);

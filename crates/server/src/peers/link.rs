@@ -27,7 +27,7 @@ const READ_SIZE: usize = 64 * 1024;
 /// For how long a connection is new.
 const NEW: Duration = Duration::from_secs(1);
 
-/// The number of the question whether anybody is there; the answer is for the link alone.
+/// The request id of a liveness ping; the link itself consumes the reply.
 const IS_THERE: RequestId = RequestId(0);
 /// How often and how long the answer is waited for.
 const IS_THERE_WAITS: (u32, Duration) = (50, Duration::from_millis(10));
@@ -43,11 +43,11 @@ pub(super) struct Link {
     since: Cell<Option<Instant>>,
     is_cut: Cell<bool>,
     dropped_count: Cell<u64>,
-    /// Wakes whoever has asked whether anybody is there.
+    /// Wakes the task waiting for the reply to a ping.
     answered: Rc<Notify>,
     /// Wakes the task of the connection: it is replaced, cut, or has more to send.
     changed: Notify,
-    /// Wakes whoever waits for the link to be mended.
+    /// Wakes the task waiting for the link to be restored.
     pub(super) mended: Notify,
 }
 
@@ -285,7 +285,7 @@ impl Receiver {
             position += size;
             match message {
                 Message::Described { request: IS_THERE, .. } => self.answered.notify_waiters(),
-                // Whoever has handed a call on may have given it up while this process stood still.
+                // The forwarding node may have abandoned the call while this process was stalled.
                 Message::Forward { .. } => {
                     inbox.push_at(
                         standstill::arrived(),

@@ -1,8 +1,7 @@
 //! The users of the cluster at one node.
 //!
-//! What is written down of passwords is what [`passwords`] makes of them; comparing them is done on
-//! another thread, one at a time, and what was found once is remembered under a key of this
-//! process.
+//! Passwords are stored as hashes from [`passwords`]; they are checked on another thread, one at a
+//! time, and results are cached under a per-process key.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -26,11 +25,11 @@ const WAITING_OF_ONE_COUNT_MAX: usize = 8;
 /// Comparisons that are remembered.
 const KNOWN_COUNT_MAX: usize = 1024;
 
-/// The users, and whoever asks about them.
+/// The user accounts, and the state for checking logins.
 pub(crate) struct Accounts {
     guard: Rc<Guard>,
     record: Record,
-    /// The user of those who say nothing, unless the cluster knows another.
+    /// The user of unauthenticated clients, unless the cluster knows another.
     default: User,
     key: hmac::Key,
     /// Pairs of user and password that were found right; looked up only, never iterated.
@@ -125,7 +124,7 @@ impl Accounts {
         compared.unwrap_or(false)
     }
 
-    /// Names a user, what is kept of its passwords, and a password, to nobody but this process.
+    /// A tag of a user, its stored passwords and a password, meaningful only in this process.
     fn tag(&self, user: &str, kept: &[String], password: &[u8]) -> Vec<u8> {
         let mut context = hmac::Context::with_key(&self.key);
         let parts = kept.iter().map(String::as_bytes).chain([user.as_bytes(), password]);
@@ -176,7 +175,7 @@ impl Accounts {
         Ok(if let Outcome::Integer(count) = outcome { count } else { 0 })
     }
 
-    /// Finds out who the users are.
+    /// Loads the users.
     pub(super) async fn look(&self) -> Result<(), String> {
         if self.record.look().await? {
             self.guard.set(self.users());

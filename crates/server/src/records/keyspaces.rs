@@ -1,4 +1,4 @@
-//! How calls on each keyspace are made by clients that do not say.
+//! The default consistency of each keyspace.
 
 use std::rc::Rc;
 

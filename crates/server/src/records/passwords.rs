@@ -1,4 +1,4 @@
-//! What is kept of passwords, and the comparison, which is slow on purpose.
+//! Password hashes, and the comparison, which is slow on purpose.
 //!
 //! ```text
 //! pbkdf2-sha512:ITERATIONS:SALT:HASH     what is made here; salt and hash in hexadecimal digits
@@ -12,7 +12,7 @@ use ring::{digest, pbkdf2};
 
 /// About a tenth of a second of one core.
 const ITERATIONS: u32 = 210_000;
-/// What somebody else has chosen is not let to take minutes.
+/// Keeps an iteration count chosen elsewhere from taking minutes.
 const ITERATIONS_MAX: u32 = 10_000_000;
 const SALT_SIZE: usize = 16;
 const HASH_SIZE: usize = 32;
@@ -27,10 +27,10 @@ pub(crate) fn hash(password: &[u8]) -> String {
     format!("{METHOD}:{ITERATIONS}:{}:{}", to_hex(&salt), to_hex(&hash))
 }
 
-/// Says whether a password is one of those that are kept; whoever has none takes as long.
+/// Says whether a password matches a stored one; takes as long when none is stored.
 pub(crate) fn is_among(kept: &[String], password: &[u8]) -> bool {
     if kept.is_empty() {
-        // The result is nobody's.
+        // Only the time spent matters.
         let _ = is_same(&format!("{METHOD}:{ITERATIONS}:00:00"), password);
         return false;
     }
@@ -60,7 +60,7 @@ fn is_same(kept: &str, password: &[u8]) -> Option<bool> {
     }
 }
 
-/// Bytes that nobody can prefetch.
+/// Unpredictable bytes.
 pub(crate) fn random<const SIZE: usize>() -> [u8; SIZE] {
     let mut bytes = [0; SIZE];
     SystemRandom::new().fill(&mut bytes).expect("the system has randomness");

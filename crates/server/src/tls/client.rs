@@ -1,4 +1,4 @@
-//! The other end: a program that talks with one node, and waits.
+//! The blocking client side, for programs that talk to one node.
 
 use std::io;
 use std::net::TcpStream;

@@ -1,10 +1,10 @@
-//! What a certificate says about its holder: the common name, and until when.
+//! What a certificate says about its holder: the common name, and the expiry.
 //!
 //! ```text
 //! Certificate { tbs { [0] version, serial, algorithm, issuer, validity, subject, .. }, .. }
 //! ```
 //!
-//! Only certificates that were verified are looked at; bytes that make no sense give nothing.
+//! Only certificates that were verified are parsed; malformed bytes yield nothing.
 
 /// Object identifier 2.5.4.3.
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];

@@ -1,4 +1,4 @@
-//! Real connections between two ends in one process: who trusts whom, and what is said if not.
+//! Real connections between two ends in one process: trust, and errors without it.
 
 use std::path::Path;
 use std::rc::Rc;

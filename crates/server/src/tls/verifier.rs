@@ -11,7 +11,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 use super::{TlsError, explain, provider};
 
 /// Checks everything about a certificate but which host it names: the ordinary verifier looks at
-/// names last, so that whoever fails there has passed all else.
+/// names last, so that a certificate that fails there has passed all else.
 #[derive(Debug)]
 pub(super) struct AnyName(Arc<WebPkiServerVerifier>);
 

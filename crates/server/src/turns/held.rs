@@ -1,9 +1,8 @@
-//! What turns have to say and may not say yet: it waits, in order, for the disk to have what it
-//! rests on.
+//! The output of turns, held in order until the data it depends on is on disk.
 //!
 //! Invariant: what was held first goes first, so that messages of a link and replies of a
 //! connection keep their order; and nothing goes before its ticket is flushed. A turn that wrote
-//! nothing waits too, behind those before it: it may tell what they wrote.
+//! nothing waits too, behind those before it: it may reveal what they wrote.
 
 use std::collections::VecDeque;
 

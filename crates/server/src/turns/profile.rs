@@ -6,7 +6,7 @@ use node::{Histogram, Micros};
 
 use crate::clock;
 
-/// Whoever waits for a turn longer than this notices.
+/// A turn longer than this causes noticeable latency.
 const LONG_MICROS: u64 = 2_000;
 
 /// The parts of a turn, in their order.

@@ -1,4 +1,4 @@
-//! Greetings: who is let in, and what those are told who are not.
+//! Handshakes: which peers are admitted, and the errors that the others get.
 
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
