@@ -1,6 +1,6 @@
-//! Which keys have changed since somebody asked last: what client-side caching is told.
+//! The keys changed since the last poll, for client-side cache invalidation.
 //!
-//! Nothing is noted unless somebody asks. The empty key stands for any key.
+//! Nothing is recorded unless requested. The empty key stands for any key.
 
 use causality::Millis;
 use cells::{CellAddress, Family, Keyspace};

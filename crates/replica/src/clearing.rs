@@ -69,8 +69,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Drops all rows of a keyspace at once, when a clear covers everything that is here and there
-    /// is little else: what is left is summed up anew. Says whether it did.
+    /// Drops all rows of a keyspace at once, when a clear covers everything in this replica and
+    /// there is little else: what is left is summed up anew. Says whether it did.
     fn drop_keyspace(
         &mut self,
         store: &mut dyn Store,

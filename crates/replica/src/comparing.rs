@@ -1,8 +1,8 @@
 //! Comparing two replicas version by version, in the ranges where their hash trees differ.
 //!
 //! Invariant: nothing is judged by absence alone. A version that is known and not live at one side
-//! was removed there or lost there; what is found here are suspects, and whoever may have lost a
-//! version decides from its own log whether it takes the version back.
+//! was removed there or lost there; this module only finds suspects, and a replica that may have
+//! lost a version decides from its own log whether it takes the version back.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +55,7 @@ impl Replica {
         Ok(Names { clock: self.whole_clock(), horizon: self.horizon(), next, cells })
     }
 
-    /// Compares what is live here with what a peer has named for the same question.
+    /// Compares what is live here with what a peer has named for the same request.
     ///
     /// # Errors
     /// The store failed, or this replica cannot vouch for its rows at the moment.

@@ -1,5 +1,4 @@
-//! Values that met others which their writers had not seen: counted, and the last ones kept for
-//! people to look at.
+//! Concurrent writes: counted, and the latest kept for operators to inspect.
 
 use std::collections::VecDeque;
 
@@ -30,7 +29,7 @@ pub struct Meeting {
     pub key: Vec<u8>,
     /// Family byte and subkey.
     pub column: Vec<u8>,
-    /// Who wrote the values, and when; the one that came last is the first.
+    /// The dot and time of each value, latest arrival first.
     pub versions: Vec<(Dot, HybridTime)>,
 }
 

@@ -1,11 +1,10 @@
 //! The one funnel through which rows of cells change.
 //!
-//! Whatever changes a cell (an operation, a clear, expiry, a published state, a reinstated
+//! Whatever changes a cell (an operation, a clear, expiry, a published snapshot, a reinstated
 //! version) ends here, and here alone the derived data follows: digest and hash tree, the key's
-//! head, the expiry and gone indexes, preimages for open state snapshots. So they cannot disagree.
+//! head, the expiry and gone indexes, preimages for open snapshots. So they cannot disagree.
 //!
-//! One value in the place of another, which changes nearly nothing of that, has a short way beside
-//! this one: `overwrite`.
+//! Overwriting a single value changes little of that, and has a fast path: `overwrite`.
 
 use causality::{Dot, Dots, Millis};
 use cells::{Cell, CellAddress, CellHash, Effect, Family, element_digest};

@@ -1,9 +1,9 @@
-//! Keys that end, in the order of their ends.
+//! Expiring keys, in order of expiry.
 //!
-//! The end of a string or a field is in its versions, which the index of expiries lists. A key of
-//! many cells ends by a record; the index of ends lists the moments from which on it hides
-//! something, for as long as the key holds anything. Both serve those who want to know which keys
-//! have ended of late, without a look at the others.
+//! The expiry of a string or a field is in its versions, which the index of expiries lists. A key
+//! of many cells expires by a record; the index of ends lists the times from which it hides
+//! something, for as long as the key holds anything. Both find recently expired keys without
+//! scanning the others.
 
 use std::collections::BTreeSet;
 
@@ -121,7 +121,7 @@ impl Replica {
     }
 }
 
-/// Reads when which key ends, if it is one that an index is asked for.
+/// Reads a key and its expiry from an index row, if the row is relevant.
 type ReadEnd = fn(&[u8]) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError>;
 
 fn read_version_end(column: &[u8]) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError> {

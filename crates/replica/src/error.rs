@@ -49,7 +49,7 @@ pub enum ReplicaError {
         /// The dots left missing.
         dots: Vec<Dot>,
     },
-    /// The replica takes over another's state and changes nothing until that is done.
+    /// The replica is in a snapshot sync and changes nothing until that is done.
     #[error("the replica is taking over state")]
     Fetching,
     /// The rows do not match their digest; the replica neither answers nor counts.
@@ -69,7 +69,7 @@ pub enum ReplicaError {
     /// The sender has dropped versions as expired that are not expired by this node's clock.
     #[error("the sender's expiry horizon {0:?} lies in this node's future")]
     HorizonAhead(Millis),
-    /// A version cannot be given back: the giver knows less, or the receiver did not lose it.
+    /// A version cannot be reinstated: the source knows less, or the receiver did not lose it.
     #[error("{dot} cannot be reinstated: {why}")]
     NotReinstated {
         /// The version.
@@ -81,7 +81,7 @@ pub enum ReplicaError {
     #[error("the state snapshot is gone")]
     SnapshotGone,
     /// The cells of a snapshot do not add up to what its source said: rows were lost there. Nothing
-    /// was taken over.
+    /// was published.
     #[error("the state snapshot is damaged")]
     SnapshotDamaged,
     /// A message contradicts the protocol or the session.

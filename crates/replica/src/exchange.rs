@@ -1,7 +1,7 @@
 //! The exchange of operations: one replica names what it has, another sends what is missing.
 //!
 //! Operations travel in groups: all that the receiver misses on one cell, with the evidence for
-//! every removal. Nothing is ever inferred from absence. The giver keeps no session: a receiver
+//! every removal. Nothing is ever inferred from absence. The source keeps no session: a receiver
 //! that applied half an answer asks again with its new clock.
 
 use std::collections::BTreeMap;
@@ -26,8 +26,7 @@ pub struct Taken {
     pub applied: Vec<Dot>,
     /// Operations that had had it before.
     pub known_count: usize,
-    /// Some were refused, because it is being agreed on what their actor has minted: what is here
-    /// of the cells is not all that there is.
+    /// Some were refused because their actor is being sealed, so the local cells are incomplete.
     pub is_refused: bool,
 }
 
@@ -72,7 +71,7 @@ impl Replica {
     /// A quarantined replica answers too: every removal it sends is proven.
     ///
     /// # Errors
-    /// The store failed, or this replica takes over state.
+    /// The store failed, or this replica is in a snapshot sync.
     pub fn give_groups(
         &self,
         store: &mut dyn Store,
@@ -204,7 +203,7 @@ impl Replica {
                     taken.is_refused = true;
                     continue;
                 }
-                // A retired actor's dot that nobody else has does not count.
+                // A retired actor's dot that no other replica has does not count.
                 Err(ReplicaError::Sealed { .. }) => continue,
                 other => other?,
             }
@@ -327,8 +326,8 @@ impl Replica {
         cell: OwnedCellAddress,
         dots: &Dots,
     ) -> Result<Group, ReplicaError> {
-        // Rows that are not to be trusted say nothing: operations go as they were minted, and who
-        // takes them finds what superseded them in the same group, or has it.
+        // Untrusted rows are ignored: operations go as they were minted, and the receiver finds
+        // what superseded them in the same group, or has it.
         let is_trusted = self.condition != Condition::Quarantined;
         let row = if is_trusted { self.read_row(store, cell.borrow())? } else { vec![0] };
         let held = decode_cell(&row).map_err(|source| self.damaged("row", source))?;

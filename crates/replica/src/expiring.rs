@@ -1,10 +1,10 @@
 //! Expiry without tombstones and without disagreement: the horizon.
 //!
-//! A version whose expiry has passed is hidden by whoever reads it. It is dropped when the
-//! replica moves its horizon past it; then no version that expires up to the horizon is live
-//! here, and none is ever inserted. So the rows are a function of the clock and the horizon, and
-//! two replicas compare digests only at equal horizons: the one behind moves up first. A horizon
-//! is a point on a coarse grid, safely in the past of every clock within the skew bound.
+//! A version whose expiry has passed is hidden on read. It is dropped when the replica moves its
+//! horizon past it; then no version that expires up to the horizon is live here, and none is ever
+//! inserted. So the rows are a function of the clock and the horizon, and two replicas compare
+//! digests only at equal horizons: the one behind moves up first. A horizon is a point on a coarse
+//! grid, safely in the past of every clock within the skew bound.
 
 use causality::Millis;
 use cells::{Body, Op, OwnedCellAddress};

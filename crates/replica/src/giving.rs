@@ -1,8 +1,8 @@
-//! The source's side of a state exchange: a frozen, verified snapshot, read range by range.
+//! The source's side of a snapshot sync: a frozen, verified snapshot, read range by range.
 //!
-//! The tree of a snapshot also sums what is gone before it has come. Whoever takes the snapshot
-//! over has to get that too, wherever it is: the clock that comes with it names the operations that
-//! removed it, and nobody will send those again.
+//! The tree of a snapshot also sums the gone dots (superseded before they arrived). The receiver
+//! needs all of those too: the snapshot's clock includes the operations that superseded them, so
+//! these are never sent again.
 
 use causality::{Dots, Millis};
 use cells::{CellAddress, Family, KeyAddress, Keyspace, OwnedCellAddress, Version};
@@ -26,9 +26,9 @@ use crate::verifying::Scrubbed;
 pub(crate) type SnapshotRow = (Vec<u8>, Vec<u8>, Vec<u8>);
 
 impl Replica {
-    /// Freezes a snapshot for a replica that takes over this one's state. Absence in the snapshot
-    /// will be read as deletion, so the rows are verified first, and the taker's horizon is adopted
-    /// so that both drop the same expired versions.
+    /// Freezes a snapshot for a peer's snapshot sync. Absence in the snapshot will be read as
+    /// deletion, so the rows are verified first, and the receiver's horizon is adopted so that both
+    /// drop the same expired versions.
     ///
     /// # Errors
     /// Unverified rows quarantine this replica; a horizon ahead of this node's clock is refused.
@@ -87,14 +87,14 @@ impl Replica {
     /// Reads cells of a snapshot.
     ///
     /// # Errors
-    /// The snapshot outgrew its budget or was never opened: the taker starts again.
+    /// The snapshot outgrew its budget or was never opened: the receiver starts again.
     pub fn snapshot_cells(
         &self,
         store: &mut dyn Store,
         wanted: &StateCellsWanted,
     ) -> Result<StateCells, ReplicaError> {
-        // Two replicas may take over each other's state, so one that is fetching still gives what
-        // it has frozen.
+        // Two replicas may sync from each other, so one that is fetching still serves its frozen
+        // snapshot.
         match self.check_serving() {
             Err(ReplicaError::Fetching) => {}
             other => other?,

@@ -2,7 +2,7 @@
 //! a time, while rows go on changing.
 //!
 //! Invariant: the finer tree holds exactly the elements of the cells up to the place that was
-//! reached. What changes there is repeated in it; what changes behind is found on the way.
+//! reached. Changes up to there are applied to it too; later cells are picked up by the scan.
 
 use cells::{CellAddress, CellHash, element_digest};
 use merkle::{Depth, Digest, Rebuild};

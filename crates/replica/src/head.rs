@@ -27,7 +27,7 @@ pub(crate) struct Head {
     counts: SmallVec<[(u8, u64); 4]>,
 }
 
-/// What a head tells of its key, but for the string's register.
+/// What a head records about its key, but for the string's register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Telling {
     Nothing,

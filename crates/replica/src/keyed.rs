@@ -1,13 +1,14 @@
-//! What a replica misses on some keys alone, ahead of everything else.
+//! Fetches the missing operations of specific keys, ahead of the rest of the shard.
 //!
-//! A read that asks other owners needs one key, not the shard. The asker says which, with its clock
-//! and the sum of the hash tree's leaf around each key. Where the sums are equal, both hold the
-//! same versions of the key, whatever else they miss: nothing is sent. Otherwise all that the asker
-//! misses on the cells of the key is sent, in the groups of any exchange, and the clears that hit
-//! the key before them; so the asker's clock gets holes, and the rest of the exchange fills them.
+//! A read that asks other owners needs one key, not the shard. The requester names it, with its
+//! clock and the sum of the hash tree's leaf around each key. Where the sums are equal, both hold
+//! the same versions of the key, whatever else they miss: nothing is sent. Otherwise all that the
+//! requester misses on the cells of the key is sent, in the groups of any exchange, and the clears
+//! that hit the key before them; so the requester's clock gets holes, and the rest of the exchange
+//! fills them.
 //!
-//! Whose operations touch a key is found in the log. While few are missing they are looked at one
-//! by one; after an outage, an index that is built on the first question and follows the log.
+//! The operations on a key are found in the log. While few are missing they are read one by one;
+//! after an outage, an index is built on the first request and kept up to date.
 
 use causality::{Actor, Clock, Counters, Dot, Run};
 use cells::{CellAddress, Family, KeyAddress};
@@ -21,7 +22,7 @@ use crate::format::record_cell;
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
 
-/// After how many rounds without a question the index is dropped.
+/// After how many rounds without a request the index is dropped.
 const IDLE_ROUNDS_MAX: u8 = 10;
 
 /// No tree has this depth, so no sum is equal.
@@ -89,8 +90,8 @@ impl Replica {
         keys.into_iter().map(sum_of).collect()
     }
 
-    /// Names some keys and nothing of what is held: all that is missing of them is given, also by
-    /// who holds the same versions.
+    /// Names keys without their sums, so the peer sends all missing operations on them even if it
+    /// holds the same versions.
     #[must_use]
     pub fn key_names<'a>(keys: impl IntoIterator<Item = KeyAddress<'a>>) -> Vec<KeySum> {
         let name = |KeyAddress { keyspace, key }| KeySum {
@@ -148,7 +149,7 @@ impl Replica {
         !self.covers(&wanted.applied) && keys.iter().any(|key| !self.is_equal_near(key))
     }
 
-    /// Says whether the asker holds the same versions of a key, and of its neighbours.
+    /// Says whether the requester holds the same versions of a key, and of its neighbours.
     fn is_equal_near(&self, key: &KeySum) -> bool {
         let Ok(depth) = Depth::new(key.depth) else { return false };
         let digest = self.tree.sum_near(key.address().hash(), depth);
@@ -235,7 +236,7 @@ impl Replica {
         self.by_key = ByKey::default();
     }
 
-    /// Drops the index when nobody has asked for a while.
+    /// Drops the index when it has been unused for a while.
     pub(crate) fn age_index(&mut self) {
         self.by_key.idle_rounds = self.by_key.idle_rounds.saturating_add(1);
         if self.by_key.idle_rounds > IDLE_ROUNDS_MAX {

@@ -1,5 +1,5 @@
-//! Walking the keys of a keyspace, one visit each however many rows a key has; and looking for
-//! those that hold more than they show.
+//! Scans the keys of a keyspace, each once however many rows it has, and finds those with hidden
+//! rows.
 
 use causality::Millis;
 use cells::{Family, KeyAddress, Keyspace};
@@ -13,14 +13,14 @@ use crate::rows::{HEAD_COLUMN, Index, behind, first_group, put_group, read_end_c
 /// Rows of one key that a walk passes before it leaps to the next key.
 const ROWS_MAX: u32 = 16;
 
-/// A key that holds what only housekeeping needs: a record of its end, or floors of counters.
+/// A key that holds what only housekeeping needs: an expiry record, or floors of counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leftover {
     /// Of which keyspace.
     pub keyspace: Keyspace,
     /// The key.
     pub key: Vec<u8>,
-    /// It has a record of its end.
+    /// It has an expiry record.
     pub has_end: bool,
     /// It has marks of a stream.
     pub has_marks: bool,
@@ -86,8 +86,8 @@ impl Replica {
         failed.map(|()| found)
     }
 
-    /// Returns keys that hold what has ended, in the order of their ends, until a moment; and where
-    /// to go on when there may be more.
+    /// Returns keys with expired data, in order of expiry, up to a given time; and where to resume
+    /// if there may be more.
     ///
     /// # Errors
     /// The store failed, or an index or a head makes no sense.
@@ -125,7 +125,7 @@ impl Replica {
     }
 
     /// Visits the keys that have rows, from a key hash on, in the order of their hashes. Whether a
-    /// key shows anything is for a reader to say: its rows may all be over.
+    /// key shows anything is for a reader to say: its rows may all have expired.
     ///
     /// # Errors
     /// The store failed.

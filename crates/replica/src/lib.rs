@@ -1,12 +1,12 @@
-//! One shard replica: apply, log, exchange, state exchange, verification, sealing.
+//! One shard replica: apply, log, exchange, snapshot sync, verification, sealing.
 //!
-//! A deterministic machine over an abstract store: no clock, randomness, thread or IO inside.
-//! Only five doors change replicated state, and all end in one funnel (`edit`, with a short way in
+//! A deterministic machine over an abstract store: no clock, randomness, thread or IO inside. Only
+//! five paths change replicated state, and all end in one funnel (`edit`, with a fast path in
 //! `overwrite`): [`Replica::apply`], a whole-key clear, the expiry horizon, the publication of a
-//! state taken over from a verified source, and the reinstatement of a version that was lost here.
-//! A version is never removed for being absent elsewhere, except in that publication.
+//! snapshot from a verified source, and the reinstatement of a version that was lost here. A
+//! version is never removed for being absent elsewhere, except in that publication.
 //!
-//! It leaves to others: who the other replicas are, when to talk to them, and levels.
+//! It leaves to others: finding the other replicas, when to talk to them, and levels.
 
 mod applying;
 mod changes;

@@ -165,8 +165,8 @@ impl Replica {
     }
 }
 
-/// Whoever supersedes all that shows in a cell supersedes what has ended there as well: by another
-/// clock it may not have ended yet, and would show again.
+/// A write that supersedes all visible versions of a cell also supersedes the expired ones: by
+/// another node's clock they may not have expired, and would reappear.
 fn supersede_ended(before: &Cell<'_>, now: Millis, removed: &mut Dots) {
     let mut live = before.live.iter();
     let has_ended = live.clone().any(|version| version.is_expired(now));

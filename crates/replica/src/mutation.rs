@@ -49,11 +49,11 @@ pub enum Mutation {
     SnapshotWithoutGone,
     /// A source gives its state without verifying it.
     SourceUnverified,
-    /// A version is given back whoever offers it.
+    /// A version is reinstated from any replica that offers it.
     ReinstatedUnproven,
     /// A frozen actor's new dots are still accepted.
     FreezeIgnored,
-    /// An actor is sealed before everyone has all it minted.
+    /// An actor is sealed before every replica has all it minted.
     SealedIncomplete,
     /// A restarted node goes on counting where its surviving log ends.
     DotReused,
@@ -141,8 +141,8 @@ impl Replica {
 
 #[cfg(feature = "mutation")]
 impl Replica {
-    /// Loses a live version with everything that tells of it, as no rule allows: only a comparison
-    /// with another replica can find that.
+    /// Loses a live version with every trace of it, as no rule allows: only a comparison with
+    /// another replica can find that.
     pub fn lose_unnoticed(
         &mut self,
         store: &mut dyn storage::Store,

@@ -1,12 +1,12 @@
-//! One value in the place of another: what most writes come to.
+//! The fast path for overwriting a single value, which most writes do.
 //!
 //! A cell holds one version and nothing else, and an operation that has seen it writes the next
 //! one. Then no key comes or goes and no index changes: only the row, the digests and the size
-//! follow. That is little enough to stay in a processor's first cache for code, which the whole way
-//! of [`crate::edit`] does not.
+//! follow. That is little enough to stay in the L1 instruction cache, which the general path of
+//! [`crate::edit`] does not.
 //!
-//! Invariant: it comes to what the whole way comes to. A build with debug assertions compares them
-//! each time.
+//! Invariant: the result equals that of the general path. A build with debug assertions compares
+//! them each time.
 
 use causality::Dot;
 use cells::{Body, Cell, CellHash, Family, Insert, Op, Version};

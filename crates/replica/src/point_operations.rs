@@ -1,9 +1,9 @@
 //! Plain keys: a string that was written and nothing else, or fields or members and nothing else,
 //! which is most of what is read and written.
 //!
-//! The key of a plain string has no head, and that of a plain collection tells of one kind of
-//! cells. Whatever else a key holds takes a [`crate::Reader`] and a draft, which come to the same
-//! for a plain one. Everything here returns nothing for a key that is not plain.
+//! The key of a plain string has no head, and that of a plain collection lists one kind of cells.
+//! Other keys need a [`crate::Reader`] and a draft, which give the same result for a plain one.
+//! Everything here returns nothing for a key that is not plain.
 
 use causality::{Dot, Dots, Millis};
 use cells::types::{History, Item, counter};
@@ -53,8 +53,8 @@ impl Replica {
         Ok(seen.flatten())
     }
 
-    /// Writes a value without an end in a plain key; nothing also where there was one that ends.
-    /// `told` is told of the operation, if there is one.
+    /// Writes a value without expiry to a plain key; also `None` if the old value had an expiry.
+    /// `told` is called with the operation, if there is one.
     ///
     /// # Errors
     /// Nothing was minted; see [`ReplicaError`].
@@ -112,8 +112,8 @@ impl Replica {
         Ok(Some(Overwritten { dot: Some(dot), is_new: removed.is_empty() }))
     }
 
-    /// Adds to a string that is not there, or that nobody has written and only this replica has
-    /// added to. Returns the operation and the sum.
+    /// Adds to a string that does not exist, or that was never set and only this replica has added
+    /// to. Returns the operation and the sum.
     ///
     /// # Errors
     /// Nothing was minted; see [`ReplicaError`].

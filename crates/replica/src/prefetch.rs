@@ -1,4 +1,4 @@
-//! Looking ahead: the rows that come next are fetched from memory together.
+//! Prefetching: the rows that come next are fetched from memory together.
 
 use cells::types::Item;
 use cells::{CellAddress, KeyAddress};

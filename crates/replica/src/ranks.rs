@@ -1,11 +1,11 @@
 //! Ranks in large sorted sets without counting from the beginning.
 //!
 //! The order by score is stored without counts, so that a write costs the same however large the
-//! set is. Whoever counts members on the way to a rank leaves a mark every so often, which says how
-//! many members lie before it; the next one counts from the nearest mark on. A write only raises or
-//! lowers the number at the mark behind it.
+//! set is. A rank query leaves a mark every so often, which says how many members lie before it;
+//! the next one counts from the nearest mark on. A write only raises or lowers the number at the
+//! mark behind it.
 //!
-//! Marks are memory of this replica, nothing more: never stored, and made anew when they are gone.
+//! Marks are kept in memory only, and rebuilt on demand.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -51,7 +51,7 @@ struct Known {
     place: Option<Vec<u8>>,
 }
 
-/// Who counts members one by one, and leaves marks.
+/// Counts members one by one, and leaves marks.
 #[derive(Debug)]
 struct Count {
     rank: u64,

@@ -1,8 +1,7 @@
-//! What a data type sees of this replica: live versions that are not over at a moment.
+//! What a data type sees of this replica: live versions that have not expired at a given time.
 //!
 //! Reading changes nothing. A version is hidden when its own expiry has passed, or when its key has
-//! ended and the version is older than that: what is written to a key after its end is a new
-//! beginning.
+//! expired and the version is older than that: a write after the expiry starts the key afresh.
 
 use causality::{Clock, Millis};
 use cells::types::Life;
@@ -31,8 +30,8 @@ pub struct Reader<'a> {
     here: Option<Here>,
 }
 
-/// The group of the key that was read or written last, so that whoever comes next to the same key
-/// need not hash it again.
+/// The group of the key that was read or written last, so that the next access to the same key need
+/// not hash it again.
 #[derive(Debug)]
 pub struct LastGroup(Vec<u8>);
 
@@ -72,7 +71,7 @@ struct Hidden {
 }
 
 impl Hidden {
-    /// Whether the key's end can hide anything at all.
+    /// Whether the key's expiry can hide anything at all.
     fn hides_any(&self) -> bool {
         self.life.as_ref().is_some_and(|life| life.is_spent(self.now))
     }
@@ -108,7 +107,7 @@ impl Replica {
         self.scratch.group = group.0;
     }
 
-    /// Looks at what is stored, also where its time is over: for housekeeping.
+    /// Reads all stored data, expired or not: for housekeeping.
     pub fn stored_reader<'a>(&'a self, store: &'a mut dyn Store) -> Reader<'a> {
         Reader { shows_all: true, ..self.reader(store, Millis(0)) }
     }
@@ -154,7 +153,7 @@ impl Reader<'_> {
         let at = Row { shard: self.replica.shard, group: &self.group, column: &column };
         let Some(bytes) = self.store.get(at)? else { return Ok(None) };
         let cell = decode_cell(bytes).map_err(|s| self.replica.damaged("row", s))?;
-        // A record that makes no sense hides nothing: the key's data is worth more than its end.
+        // A malformed record hides nothing: the key's data is worth more than its expiry.
         Ok(Life::of(&cell).ok())
     }
 
@@ -206,7 +205,7 @@ impl Reader<'_> {
         if !may_expire && !self.here().hidden.hides_any() {
             return Ok(self.here().head.count(family));
         }
-        // Some of the cells may have ended: look at each.
+        // Some of the cells may have expired: look at each.
         let mut count = 0;
         let from = family.column(&[]);
         self.visit_shown(&from, Direction::Up, &mut |column, _| {

@@ -1,11 +1,11 @@
 //! Which operations are recent, so that two replicas can compare what they had a moment ago.
 //!
-//! Operations under way are on one replica and not yet on the other; comparing whole clocks would
-//! take them for missing. An actor's dots rise with their times, so "minted before a moment" is
-//! one counter per actor: below the first counter that was minted after it. Times are those of
-//! the minting node and travel with the operation, so both sides cut at the same place; the time
-//! of arrival would cut each side elsewhere. Of the past, a few seconds are remembered; what is
-//! older, or bears a time from the future, counts as settled.
+//! Operations in flight are on one replica and not yet on the other; comparing whole clocks would
+//! take them for missing. An actor's dots rise with their times, so "minted before a moment" is one
+//! counter per actor: below the first counter that was minted after it. Times are those of the
+//! minting node and travel with the operation, so both sides cut at the same place; the time of
+//! arrival would cut each side elsewhere. Of the past, a few seconds are remembered; what is older,
+//! or bears a time from the future, counts as settled.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -140,7 +140,7 @@ impl Replica {
     }
 
     /// Called now and then: forgets when operations were minted that no comparison cuts at any
-    /// more, and what was kept for questions that nobody asks any more.
+    /// more, and state kept for requests that have stopped.
     pub fn forget_recent(&mut self, now: Millis) {
         self.recent.forget_before(now.minus(CUT_GRID_MS * SLICES_MAX as u64));
         self.age_index();

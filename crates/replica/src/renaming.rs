@@ -1,15 +1,15 @@
-//! New names for what others did not count when they retired an actor.
+//! New dots for operations that peers did not count when they retired an actor.
 //!
 //! A replica that was put back from an old copy may hold operations that no other owner had when
-//! all of them agreed on what the actor minted. They count nowhere, so nobody takes them, and this
-//! replica could never be equal to the others. Each is minted anew: what it inserted and still
+//! all of them agreed on what the actor minted. They count nowhere, so no peer accepts them, and
+//! this replica could never be equal to the others. Each is minted anew: what it inserted and still
 //! stands here is inserted again and takes the old version's place, what it removed is removed,
-//! under a name that everybody takes. That name follows from the old one where it can, so that an
-//! operation which several replicas name anew stays one. The old names are then forgotten, as if
+//! under a name that all replicas accept. That name follows from the old one where it can, so that
+//! an operation which several replicas name anew stays one. The old names are then forgotten, as if
 //! they had never come.
 //!
-//! Of an operation that came with a peer's state the log has no record. What it inserted is here;
-//! what it removed nobody knows any more but its minter, who renames it too if it comes back.
+//! The log has no record of an operation that came by snapshot sync. Its inserts are in the rows;
+//! its removals are known only to its minter, which also renames it if it returns.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub struct Renamed {
 }
 
 impl Replica {
-    /// Finds what is here and does not count, by what others have retired.
+    /// Finds local dots that peers did not count when they retired their actors.
     #[must_use]
     pub fn uncounted(&self, sealed: &Sealed) -> Clock {
         let mut uncounted = Clock::new();
@@ -145,7 +145,7 @@ impl Replica {
                 superseded.push(dot);
                 Body::Insert(Insert { payload: standing.payload, expiry: standing.expiry })
             }
-            // What it inserted is gone from here, by an operation, a clear or its end.
+            // What it inserted is gone from here, by an operation, a clear or its expiry.
             (_, None) => Body::Remove,
         };
         let (time, cell) = (old.time, old.cell);

@@ -1,4 +1,4 @@
-//! One shard replica: what it holds, how it is opened, what it tells about itself.
+//! One shard replica: what it holds, how it is opened, and its status.
 //!
 //! Invariants (checked by the property suite after every step):
 //! - a dot is applied iff its complete effect is in the rows;
@@ -45,7 +45,7 @@ pub struct Settings {
     pub payload_size_max: usize,
     /// The most bytes of preimages kept for one state snapshot.
     pub snapshot_bytes_max: usize,
-    /// How many operations of the log are looked at one by one for a question about few keys;
+    /// How many operations of the log are looked at one by one for a request about few keys;
     /// beyond, they are listed by key.
     pub unlisted_max: u64,
     /// For how many elements a hash tree is made before they are counted; a larger one is grown
@@ -58,7 +58,7 @@ pub struct Settings {
 pub enum Condition {
     /// Everything.
     Serving,
-    /// It takes over another replica's state and changes nothing else.
+    /// It is in a snapshot sync and accepts no other changes.
     Fetching,
     /// Its rows do not match their digest: it waits to be rebuilt.
     Quarantined,
@@ -84,7 +84,7 @@ pub struct Replica {
     pub(crate) reported: BTreeMap<NodeId, Clock>,
     /// When operations were minted, of the last seconds.
     pub(crate) recent: Recent,
-    /// What is in the log, for questions about few keys.
+    /// What is in the log, for requests about few keys.
     pub(crate) by_key: ByKey,
     /// How many keys and bytes there are.
     pub(crate) totals: Totals,

@@ -1,4 +1,4 @@
-//! Keys by chance, and the next to end: for whoever has to let some go.
+//! Samples keys for eviction: at random, or the next to expire.
 
 use causality::Millis;
 use cells::types::key;
@@ -40,8 +40,8 @@ impl Replica {
         Ok(found)
     }
 
-    /// Returns the keys that end next, with their ends: so many at most, and fewer when some have
-    /// gone already or are listed more than once.
+    /// Returns the keys that expire next, with their expiries: so many at most, and fewer when some
+    /// have gone already or are listed more than once.
     ///
     /// # Errors
     /// The store failed.

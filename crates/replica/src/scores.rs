@@ -100,15 +100,14 @@ impl Replica {
         Ok(())
     }
 
-    /// The score as all live versions make it, whether or not the key has ended meanwhile.
+    /// The score as all live versions make it, whether or not the key has expired meanwhile.
     fn score_of(&self, store: &mut dyn Store, key: KeyAddress<'_>, member: &[u8]) -> Option<f64> {
         zset::score(&mut self.reader(store, Millis(0)), key, member).ok().flatten()
     }
 }
 
 impl Reader<'_> {
-    /// Visits the index of the key that the reader is at as it is stored: members of a key that has
-    /// ended are among them.
+    /// Visits the stored index of the reader's current key, including members of an expired key.
     pub(crate) fn visit_scores(
         &mut self,
         from: Option<&[u8]>,

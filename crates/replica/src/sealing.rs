@@ -36,7 +36,7 @@ pub struct Ballot(pub u64);
 pub struct Freeze {
     /// The highest ballot answered.
     pub ballot: Ballot,
-    /// The dots that may still be accepted, once everyone is frozen.
+    /// The dots that may still be accepted, once every replica is frozen.
     pub allowed: Option<Counters>,
     /// Others have sealed the actor with what is allowed: once all of it has come, so does this
     /// replica.
@@ -82,19 +82,19 @@ impl SealingRound {
         (round, first)
     }
 
-    /// Returns who retires.
+    /// Returns the retiring actor.
     #[must_use]
     pub const fn actor(&self) -> Actor {
         self.actor
     }
 
-    /// Returns who must agree.
+    /// Returns the replicas that must agree.
     #[must_use]
     pub const fn replicas(&self) -> &BTreeSet<NodeId> {
         &self.replicas
     }
 
-    /// Takes an answer; says what to send when everyone has answered.
+    /// Takes an answer; says what to send when every replica has answered.
     pub fn answered(&mut self, node: NodeId, answer: &Sealing) -> RoundStep {
         if !self.replicas.contains(&node) {
             return RoundStep::Wait;
@@ -245,8 +245,9 @@ impl Replica {
 
     /// Returns what may still be accepted of actors that are being retired: a replica that is new
     /// learns this too, or it could accept what the others have just agreed to refuse. Where
-    /// nothing may be accepted before the present round has come further, that is what is here: an
-    /// earlier round may have ended at others, who have sealed no more than that.
+    /// nothing may be accepted before the present round has come further, the limit is what this
+    /// replica holds: an earlier round may have ended at peers, which have sealed no more than
+    /// that.
     #[must_use]
     pub fn limits(&self) -> Sealed {
         let mut limits = Sealed::default();
@@ -257,7 +258,7 @@ impl Replica {
         limits
     }
 
-    /// Takes over the limits of a replica that was there before.
+    /// Adopts the limits of an existing replica.
     ///
     /// # Errors
     /// This replica may change nothing at the moment.
@@ -322,7 +323,7 @@ impl Replica {
         self.state.applied.remove(actor);
         self.state.sealed.insert(actor, counters.clone());
         self.state.freezes.remove(&actor);
-        // Every owner has all of it: nobody will ask the log for it.
+        // Every owner has all of it: no peer will ask the log for it.
         self.state.floors.insert(actor, counters.highest());
         store.forget(self.shard, actor.bits(), counters.highest())?;
         self.trim_clears(actor, counters);
@@ -330,7 +331,7 @@ impl Replica {
         self.drop_lost_gone(store, actor, counters)
     }
 
-    /// Drops gone dots that the sealed actor minted and nobody has: they cannot come any more.
+    /// Drops gone dots that the sealed actor minted and no replica has: they cannot come any more.
     pub(crate) fn drop_lost_gone(
         &mut self,
         store: &mut dyn Store,

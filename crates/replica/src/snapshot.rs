@@ -1,8 +1,8 @@
-//! Frozen snapshots of a replica, for those who take over its state.
+//! Frozen snapshots of a replica, for snapshot sync.
 //!
 //! A snapshot is the hash tree of one moment, and the preimages of rows that changed since. Reading
 //! a cell of the snapshot reads its preimage, or else the row itself. A snapshot that outgrows its
-//! budget is dropped and the taker starts again.
+//! budget is dropped and the receiver starts again.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! What every owner has: the matrix of reported clocks, and the pruning of the log.
 //!
-//! An operation that every owner has applied need not stay in the log. Knowledge is always old,
-//! and that is safe: clocks only grow. An owner nobody knew of falls below the floor and takes
-//! over state instead.
+//! An operation that every owner has applied need not stay in the log. Knowledge is always old, and
+//! that is safe: clocks only grow. An unknown owner falls below the floor and uses snapshot sync
+//! instead.
 
 use causality::{Actor, Clock, Counters, Dot, NodeId};
 use storage::Store;
@@ -66,8 +66,8 @@ impl Replica {
         self.state.applied.iter().all(is_pruned)
     }
 
-    /// Forgets an actor's log entries up to a counter, also when some owner still misses them:
-    /// the log has outgrown its budget, and that owner will take over state.
+    /// Forgets an actor's log entries up to a counter, also when some owner still misses them: the
+    /// log has outgrown its budget, and that owner will need a snapshot sync.
     ///
     /// # Errors
     /// The store failed; the floor has not moved.

@@ -1,4 +1,4 @@
-//! Taking over another replica's state: staged, then published as one.
+//! The receiver's side of a snapshot sync: staged, then published atomically.
 //!
 //! Used when the log no longer tells what is missing, and by replicas that start empty. While it
 //! lasts this replica changes nothing else, so what was compared stays what is published. In the
@@ -105,8 +105,8 @@ fn place(address: &OwnedCellAddress) -> (u64, OwnedCellAddress) {
 }
 
 impl Replica {
-    /// Starts to take over the state of a snapshot; nothing else changes here until it is published
-    /// or given up.
+    /// Starts a snapshot sync; nothing else changes in this replica until it is published or
+    /// aborted.
     ///
     /// # Errors The snapshot's horizon lies in this node's future; one side holds operations of an
     /// actor that was retired without them, which must be minted anew first; or the rows here are

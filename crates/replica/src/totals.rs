@@ -1,9 +1,8 @@
 //! How much a replica holds: how many keys there are, by keyspace, and how many bytes.
 //!
 //! Both follow every change, and are summed up from all rows when a replica is opened; they are
-//! never stored. A key counts as long as it would show something if time stood still. Those whose
-//! time is over are still stored for a while: `ends` finds them, and they are taken off when
-//! somebody asks.
+//! never stored. A key counts as long as it would show something if time stood still. Expired keys
+//! stay stored for a while: `ends` finds them, and they are subtracted on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +40,7 @@ pub(crate) struct Totals {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Standing {
     pub(crate) stands: bool,
-    /// It may have a record of its end.
+    /// It may have an expiry record.
     may_end: bool,
 }
 

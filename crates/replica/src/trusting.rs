@@ -1,5 +1,5 @@
-//! Rows that are taken for the truth because a person says so: the way out when every replica of a
-//! shard is damaged, and nobody can give back what was lost.
+//! Accepts rows as authoritative on the operator's order: the last resort when every replica of a
+//! shard is damaged and none can restore the loss.
 
 use cells::{Cell, CellAddress, OwnedCellAddress};
 use merkle::Tree;
@@ -13,10 +13,10 @@ use crate::snapshot::Snapshots;
 use crate::totals::Totals;
 
 impl Replica {
-    /// Takes what is left of the rows of a quarantined replica for the truth, or of one that has
-    /// lost versions: rows that make no sense go, and versions that never came; what is derived
-    /// from the rows is made anew. The log goes too, so who lacks something takes over state from
-    /// here. Returns how many versions are live. The next checkpoint must follow at once.
+    /// Accepts the remaining rows of a replica that is quarantined or has lost versions: drops
+    /// invalid rows and versions that never arrived, and rebuilds derived state. The log is dropped
+    /// too, so lagging peers need a snapshot sync. Returns how many versions are live. The next
+    /// checkpoint must follow at once.
     ///
     /// # Errors
     /// There is nothing to decide, or the store failed; then it stays as it was.

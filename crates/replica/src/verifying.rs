@@ -1,9 +1,9 @@
-//! Verification: the digest recomputed from the rows, and versions given back after a loss.
+//! Verification: the digest recomputed from the rows, and versions reinstated after a loss.
 //!
 //! Two replicas with equal clocks and horizons must have equal digests. If they do not, one has
-//! lost rows, and the repair is union, never deletion: a version that one holds live and the
-//! other does not, under equal knowledge, was removed by no operation. Knowledge need be equal of
-//! that version's cell only: the log tells which cells the operations touch that the giver lacks.
+//! lost rows, and the repair is union, never deletion: a version that one holds live and the other
+//! does not, under equal knowledge, was removed by no operation. Knowledge need be equal of that
+//! version's cell only: the log tells which cells the operations touch that the source lacks.
 
 use causality::{Clock, HybridTime, Millis};
 use cells::{CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
@@ -26,13 +26,12 @@ pub enum Scrubbed {
     /// Live versions are missing or strange; what is superseded is still known.
     VersionsLost,
     /// It is no longer known which dots are superseded, or versions are there that never came: one
-    /// may have come back to life.
-    /// Only a rebuild from other replicas helps.
+    /// may have been resurrected. Only a rebuild from other replicas helps.
     Untrusted,
 }
 
-/// The most operations unknown to a giver that are looked through for one version: who lacks more
-/// is behind, and gives it back when it is not.
+/// The most operations unknown to the source that are searched for one version: a source that lacks
+/// more must catch up first.
 const UNKNOWN_COUNT_MAX: u64 = 256;
 
 /// What the rows add up to.
@@ -67,7 +66,8 @@ impl Replica {
 
     /// Accepts the rows of a quarantined replica that has lost versions: the digest follows them.
     /// Versions that others still hold come back by reinstatement, since equal clocks will then
-    /// show unequal digests. Until [`Replica::confirm`] nobody takes over state from here.
+    /// show unequal digests. Until [`Replica::confirm`] this replica is not a source for snapshot
+    /// sync.
     ///
     /// # Errors
     /// A row cannot be read, or the rows are not to be trusted: it stays quarantined.
@@ -171,7 +171,7 @@ impl Replica {
         Ok(Reinstate { clock: self.state.whole_clock(), cell: cell.clone(), version })
     }
 
-    /// Takes back a version that was lost here. Legal only if the giver still held the version and
+    /// Reinstates a version that was lost here. Legal only if the source still held the version and
     /// knew everything that was done to its cell here: then no operation known here removed it.
     ///
     /// # Errors
@@ -210,7 +210,8 @@ impl Replica {
     }
 
     /// Says whether a version of a cell may have been removed here by an operation that is not in a
-    /// clock. What that clock holds has not: whoever told it still held the version.
+    /// clock. Operations in that clock did not remove it: the clock's sender still held the
+    /// version.
     pub(crate) fn may_be_removed(
         &self,
         store: &mut dyn Store,

@@ -173,7 +173,7 @@ fn check_times(world: &World) -> Found {
     Ok(())
 }
 
-/// A2: nobody has a dot of a sealed actor that does not count. A3: clocks name no sealed actor.
+/// A2: no replica has a dot of a sealed actor that does not count. A3: clocks name no sealed actor.
 fn check_sealed(world: &mut World) -> Found {
     for at in world.alive() {
         let replica = &world.nodes[at].replica;

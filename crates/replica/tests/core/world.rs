@@ -39,7 +39,7 @@ pub struct World {
     pub nodes: Vec<Node>,
     /// Every operation ever minted and not lost with its only holder.
     pub ops: BTreeMap<Dot, OwnedOp>,
-    /// Operations under way: to whom, and which.
+    /// Operations in flight: recipient and dot.
     pub network: Vec<(usize, Dot)>,
     /// What clients have read of each cell lately.
     pub contexts: BTreeMap<OwnedCellAddress, Vec<Dots>>,

@@ -72,7 +72,7 @@ fn pull(taker: &mut Side, giver: &mut Side) -> (usize, usize, usize) {
 }
 
 /// B5: log exchange of m missing writes costs at most 100 B + 24 B x m beside the data, and ships
-/// nothing that the taker has.
+/// nothing that the receiver has.
 #[test]
 fn a_log_exchange_costs_what_the_difference_costs() {
     println!("missing | beside the data | per write | bar");
@@ -102,7 +102,7 @@ fn a_log_exchange_costs_what_the_difference_costs() {
     }
 }
 
-/// Identical replicas: one question, one word.
+/// Identical replicas: one request, one short reply.
 #[test]
 fn nothing_missing_costs_one_question() {
     let (mut giver, mut taker) = (Side::new(1), Side::new(2));
@@ -119,7 +119,7 @@ fn nothing_missing_costs_one_question() {
     assert_eq!(tell, merkle::Tell::Same, "equal roots end a walk with its first message");
 }
 
-/// B9: an empty node takes over the whole state for at most 1.02 x the live bytes.
+/// B9: an empty node syncs a full snapshot for at most 1.02 x the live bytes.
 #[test]
 fn an_empty_replica_takes_over_for_little_more_than_the_data() {
     let (mut source, mut taker) = (Side::new(1), Side::new(2));
@@ -194,7 +194,7 @@ fn a_stale_replica_takes_over_what_differs() {
     assert!(cell_count <= 10 * 128, "{cell_count} cells for 10 differences");
 }
 
-/// A tree that never fits is made anew from all rows, each time that somebody looks.
+/// A tree that never fits is rebuilt from all rows on every access.
 #[test]
 fn a_tree_grows_beyond_what_is_expected_at_first() {
     let mut side = Side::new(1);

@@ -1,4 +1,4 @@
-//! The end of every run: no more faults, everyone talks to everyone until nothing is missing.
+//! The end of every run: no more faults, all replicas exchange until nothing is missing.
 
 use replica::Condition;
 

@@ -60,7 +60,7 @@ impl World {
         Err("asked for what is sealed again and again".into())
     }
 
-    /// What the taker had, and what the giver has on the key.
+    /// What the receiver had, and what the source has on the key.
     fn expected(&self, taker: usize, giver: usize, key: KeyAddress<'_>, mut clock: Clock) -> Clock {
         let theirs = self.nodes[giver].replica.whole_clock();
         let is_new = |dot: &&Dot| theirs.contains(**dot);

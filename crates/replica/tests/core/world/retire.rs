@@ -1,4 +1,4 @@
-//! Sealing rounds in the world: led by nobody in particular, over all live replicas.
+//! Sealing rounds in the world: without a fixed leader, over all live replicas.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ impl World {
         self.start_round()
     }
 
-    /// Replicas came, went or forgot: whoever leads starts again.
+    /// Replicas came, went or forgot: the leader starts again.
     pub fn rounds_are_void(&mut self) {
         self.rounds.clear();
     }

@@ -171,7 +171,7 @@ impl World {
         self.exchange(taker, giver, is_cut).map(|_| ())
     }
 
-    /// One request and its answer; true when the taker needs the giver's state instead.
+    /// One request and its answer; true when the receiver needs a snapshot sync instead.
     pub fn exchange(&mut self, taker: usize, giver: usize, is_cut: bool) -> Result<bool, String> {
         let budget = if is_cut { 1 } else { 1 << 20 };
         let mut wanted = self.nodes[taker].replica.want_groups(budget, SealedDetail::Hash);
@@ -532,8 +532,8 @@ impl World {
         self.verify(left, right)
     }
 
-    /// Compares two replicas; whatever the giver holds live and the other does not is offered, also
-    /// while one of them lacks operations: what those may have removed is refused.
+    /// Compares two replicas; whatever the source holds live and the other does not is offered,
+    /// also while one of them lacks operations: what those may have removed is refused.
     pub fn verify(&mut self, giver: usize, taker: usize) -> Found {
         let (mine, theirs) =
             (self.nodes[giver].replica.summary(), self.nodes[taker].replica.summary());
