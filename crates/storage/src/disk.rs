@@ -1,7 +1,7 @@
 //! What the store asks of a disk: named files in one directory that mostly grow at their end.
 //!
-//! Two bodies: [`RealDisk`] over a directory, and [`SimDisk`] in memory, which keeps what was
-//! written apart from what is durable and fails in every way that disks fail.
+//! Two implementations: [`RealDisk`] over a directory, and [`SimDisk`] in memory, which keeps what
+//! was written apart from what is durable and fails in every way that disks fail.
 //!
 //! Contract: bytes are durable after `sync` of their file, and a file's name (its creation,
 //! renaming or removal) after `sync_names`. Until then a crash may keep any part of what was
@@ -26,7 +26,7 @@ pub(crate) use spare::{WithSpare, keep_back, kept_back};
 pub enum LockOutcome {
     /// We hold the lock until the disk is dropped.
     Held,
-    /// Somebody else holds it.
+    /// Another process holds it.
     Taken,
 }
 
@@ -49,8 +49,7 @@ pub trait Disk: std::fmt::Debug {
     /// As `append`; `NotFound` when there is no such file.
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Gives a file that is written to by nobody so much space, creating it first when it is not
-    /// there.
+    /// Allocates space for a file that is not being written, creating it if needed.
     ///
     /// # Errors
     /// As `append`; the file then has no space.

@@ -1,4 +1,4 @@
-//! The durable body: the operation log, the memory table and sorted tables, as one store.
+//! The durable implementation: the operation log, the memory table and sorted tables, as one store.
 //!
 //! A write goes to the log's buffer and the memory table. A turn ends with `commit_turn`, which
 //! writes the log once. A checkpoint writes the changed rows of memory to a new table, in slices;
@@ -213,7 +213,7 @@ impl DurableStore {
         self.write_identity()?;
         let segment = self.log.segment();
         write(&mut self.log, &mut *self.disk)?;
-        // Nobody else would know of a segment that has no follower yet.
+        // Nothing else records a segment that has no successor yet.
         self.is_identity_changed |= self.log.segment() != segment;
         self.look_after_budgets()
     }

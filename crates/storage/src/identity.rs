@@ -1,8 +1,8 @@
-//! Who the directory is and what it promised, kept apart from the data.
+//! The directory's identity and what it promised, kept apart from the data.
 //!
 //! The file may live on another disk than the data, so that a restored backup or a cloned volume of
-//! the data does not bring its old promises along. It tells the run number (every opening counts it
-//! up before anything else is written), and how far the log was durable at the least.
+//! the data does not bring its old promises along. It records the run number (every opening counts
+//! it up before anything else is written), and how far the log was durable at the least.
 
 use codec::{DecodeError, Reader, put_varint};
 

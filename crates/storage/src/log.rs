@@ -2,7 +2,7 @@
 //!
 //! Records gather in a buffer and go out in one write a turn. A new segment begins at every opening
 //! and when one is long enough; all segments but the last are durable as a whole. A segment is
-//! removed when a checkpoint covers it and nobody needs an entry of it any more.
+//! removed when a checkpoint covers it and none of its entries is still needed.
 //!
 //! After a failed write or flush nothing is known about the file: the log refuses everything from
 //! then on and the store must be opened again. Only "no space left" is survived, when the half
@@ -77,7 +77,7 @@ struct Segment {
     name: String,
     /// Sound bytes; for the last segment those that were written.
     end: u32,
-    /// Entries that somebody may still ask for.
+    /// Entries that a peer may still ask for.
     entries: u64,
 }
 
@@ -388,7 +388,7 @@ impl Log {
         let synced = if self.synced.segment() == self.active { self.synced.offset() } else { 0 };
         let is_much = self.written.offset() - synced > SYNCED_AT_ONCE;
         if is_much && self.written.offset() < self.segment_bytes.saturating_mul(3) / 2 {
-            // The next flush, which nobody waits for, makes most of it durable first.
+            // The next background flush makes most of it durable first.
             self.is_flush_wanted = true;
             return Ok(());
         }

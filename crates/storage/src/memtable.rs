@@ -46,7 +46,7 @@ pub(crate) enum Below {
     Possible,
 }
 
-/// Keys the hashes of groups, so that nobody outside can make them collide.
+/// Keys the hashes of groups, so that an attacker cannot make them collide.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HashSeed(pub(crate) u64);
 

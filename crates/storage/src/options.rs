@@ -1,4 +1,4 @@
-//! What the owner of a store chooses.
+//! The options of a store.
 
 /// Milliseconds on a clock of the caller's; only differences matter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,7 @@
-//! What was dropped at once: rows of older tables that are void, without a mark for each.
+//! Range tombstones: they void rows of older tables without a tombstone for each.
 //!
-//! A floor is an age: rows in tables younger than it are void for whatever it stands for, a shard
-//! or a range of groups. It goes when no table is left that is younger.
+//! A floor is a table age: rows in earlier tables are void for its shard or range of groups. It is
+//! dropped when no earlier table is left.
 //!
 //! The drop of a shard has a record of its own in the log, so that it counts at once, whatever
 //! checkpoint is current. The drop of a range is a change of rows like any other: it is explained
@@ -37,7 +37,7 @@ impl RangeTombstones {
         self.ranges.remove_shard(shard);
     }
 
-    /// Forgets range tombstones that no table is younger than.
+    /// Forgets range tombstones that no table predates.
     pub(crate) fn forget(&mut self, oldest: u64) {
         self.shards.retain(|_, floor| *floor > oldest);
         self.ranges.forget(oldest);

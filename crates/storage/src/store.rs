@@ -31,7 +31,7 @@ pub type Opening<'a> = [Option<(&'a [u8], &'a [u8])>; 2];
 /// Name of one entry of the operation log within its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryId {
-    /// Who minted the operation.
+    /// The actor that minted the operation.
     pub actor: u64,
     /// Its place in that actor's order; entries of one actor need not arrive in order.
     pub counter: u64,
@@ -80,7 +80,7 @@ pub enum StoreError {
     /// Another process holds the directory. Nothing was changed.
     #[error("another process uses this directory")]
     Locked,
-    /// The directory belongs to somebody else. Nothing was changed.
+    /// The directory belongs to another node or cluster. Nothing was changed.
     #[error("the directory is not ours: {what}")]
     Foreign {
         /// What does not fit.

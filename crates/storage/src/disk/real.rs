@@ -1,8 +1,8 @@
-//! The real body: one directory of the operating system's file system.
+//! The real disk: one directory of the operating system's file system.
 //!
-//! Files stay open once used; the store has few of them. To hand much to the medium and to free
-//! the space of a file takes the system long: a helper may do that on another thread. The lock is
-//! a file lock on `lock`, released by the kernel when the process ends in whatever way.
+//! Files stay open once used; the store has few of them. Writeback and freeing a file's space are
+//! slow: the store may do that on another thread. The lock is a file lock on `lock`, released by
+//! the kernel when the process ends in whatever way.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -24,7 +24,7 @@ pub struct RealDisk {
     helper: Option<Sender<Chore>>,
 }
 
-/// What the medium is given so much of at a time, before anybody syncs: then a sync is short.
+/// Bytes written back at a time ahead of a sync, to keep the sync short.
 const WRITE_OUT_BYTES: u64 = 1 << 20;
 
 /// A file, and how much was written to its end that the system was not yet told to write out.
@@ -34,7 +34,7 @@ struct Opened {
     untold: u64,
 }
 
-/// Something that takes the system long and that nobody waits for.
+/// A slow system call that can run in the background.
 pub type Chore = Box<dyn FnOnce() + Send>;
 
 impl RealDisk {
@@ -48,7 +48,7 @@ impl RealDisk {
         Ok(Self { directory, files: BTreeMap::new(), lock: None, helper: None })
     }
 
-    /// Leaves what nobody waits for to a thread that carries it out, in order.
+    /// Hands background work to a thread that runs it in order.
     #[must_use]
     pub fn with_helper(self, helper: Sender<Chore>) -> Self {
         Self { helper: Some(helper), ..self }
@@ -88,15 +88,15 @@ impl RealDisk {
         Ok(())
     }
 
-    /// Opens a file once more: an error of the medium is told once to each opening, so that nobody
-    /// can hide it from somebody else.
+    /// Reopens a file: an IO error is reported once per open file, so one handle cannot hide it
+    /// from another.
     fn opened_apart(&self, name: &str) -> io::Result<File> {
         OpenOptions::new().write(true).open(self.directory.join(name))
     }
 }
 
-/// Has the system write to the medium what a file holds from an offset on. It is no sync: that
-/// would take the news of an error from the one that somebody relies on.
+/// Starts writeback of a file from an offset. It is not a sync, which would consume an error that
+/// the real sync must see.
 #[cfg(target_os = "linux")]
 fn write_out(file: &File, from: u64) {
     // The advice that what is written is not needed in memory has it written now.
@@ -174,7 +174,7 @@ impl Disk for RealDisk {
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
-        // While a file is open its space stays taken: whoever closes it frees that.
+        // While a file is open its space stays taken: closing it frees that.
         let file = match self.files.remove(name) {
             Some(held) => held.file,
             None => self.opened_apart(name)?,

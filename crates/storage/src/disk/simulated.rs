@@ -1,4 +1,4 @@
-//! The simulated body: files in memory, with what was written apart from what is durable.
+//! The simulated disk: files in memory, with what was written apart from what is durable.
 //!
 //! Every handle made by [`SimDisk::process`] sees the same files. A crash ends all handles made
 //! before it (they fail from then on, the next process needs a new one); it keeps what was synced

@@ -1,4 +1,4 @@
-//! Space that is kept back for when the disk is full.
+//! Space that is reserved for when the disk is full.
 //!
 //! A file without content holds it. When a write finds no space the file is emptied and the write
 //! is repeated: so the log, the identity and the manifest can still be written, a node goes on

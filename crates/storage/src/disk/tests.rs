@@ -1,4 +1,4 @@
-//! One suite for both bodies, and what only the simulated one can show.
+//! One suite for both disks, and what only the simulated one can show.
 
 use std::io::ErrorKind;
 

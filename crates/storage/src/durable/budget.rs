@@ -1,9 +1,9 @@
 //! Budgets: what memory is shared among, when writes have to wait, and when they are refused.
 //!
-//! Memory is never a reason to refuse: what changed goes to tables in the background, and while
-//! that is behind, the owner takes nothing in ([`DurableStore::is_crowded`]). So no state exists in
-//! which a store that has nothing to write out takes no writes. For want of disk ordinary writes
-//! are refused, before they begin ([`crate::Store::admit`]), so that no operation stops half way.
+//! Lack of memory never refuses a write: changes go to tables in the background, and while that
+//! lags, the owner accepts no input ([`DurableStore::is_crowded`]). So no state exists in which a
+//! store that has nothing to write out takes no writes. For want of disk ordinary writes are
+//! refused, before they begin ([`crate::Store::admit`]), so that no operation stops half way.
 
 use super::checkpoint::Checkpointing;
 use super::compaction::Compaction;
@@ -20,7 +20,7 @@ const ROOM_BYTES: usize = 2 << 20;
 /// A row makes room for itself in so many steps, and in one more for so many of its bytes.
 const STEPS: usize = 64;
 const BYTES_PER_STEP: usize = 16;
-/// Who looks after the budget may take longer.
+/// Budget maintenance may take more steps.
 const STEPS_OF_TURN: usize = 8192;
 /// So much disk is kept back for when it is full: this part of what has to be free, up to a bound.
 const SPARE_PART: u64 = 8;

@@ -1,7 +1,7 @@
-//! Checkpoints: the changed rows go to a new table, in slices, and the manifest makes it count.
+//! Checkpoints: the changed rows go to a new table, in slices, and the manifest commits it.
 //!
-//! Begun, a checkpoint stands for one moment: the rows, states and log position of then. What is
-//! written while it runs belongs to the next one.
+//! A checkpoint captures the rows, states and log position at its start. What is written while it
+//! runs belongs to the next one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Dropping many rows at once: a floor instead of a mark for each row.
+//! Dropping many rows at once: a range tombstone instead of a tombstone for each row.
 //!
 //! What is in memory goes at once; what tables have of the range is void from then on, and merges
 //! leave it out. The cost is that of the groups in memory.

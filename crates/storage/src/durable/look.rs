@@ -1,9 +1,9 @@
-//! The last look at a row.
+//! A cache of the last row lookup.
 //!
-//! Whoever changes a row has looked at it just before, mostly twice: to decide, and to change it.
-//! A look is a search, in a large collection a long one, so the second is answered from here.
+//! A row is read just before it changes, usually twice: to decide, and to change it. A lookup is
+//! slow in a large collection, so the second is served from this cache.
 //!
-//! Invariant: what is remembered is what the store has; every change forgets it.
+//! Invariant: the cache matches the store; every change invalidates it.
 
 use crate::store::Row;
 
@@ -19,7 +19,7 @@ pub(super) struct LastLook {
 /// What there was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// A value, which whoever looked has kept.
+    /// A value, which the caller has kept.
     Value,
     Nothing,
     /// A value, in the group of this slot.

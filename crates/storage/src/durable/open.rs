@@ -1,5 +1,4 @@
-//! Opening a directory: who is it, what does the manifest say, what does the log add, what is
-//! wrong.
+//! Opening a directory: its identity, its manifest, log replay, and damage.
 
 use std::sync::Arc;
 
@@ -133,7 +132,7 @@ fn begin_manifest(
     manifest.write(disk)
 }
 
-/// Locks the directory and reads who it is and what it holds.
+/// Locks the directory and reads its identity and contents.
 fn take_over(
     disk: &mut dyn Disk,
     identity_disk: &mut dyn Disk,
@@ -234,7 +233,7 @@ fn remove_leftovers(
     Ok(())
 }
 
-/// Opens every table that can be read; the others are told of.
+/// Opens every table that can be read; the others are reported.
 fn open_tables(
     disk: &mut dyn Disk,
     manifest: &Manifest,

@@ -1,9 +1,9 @@
 //! Zeros ahead of the log's end, so that a flush has nothing but bytes to make durable.
 //!
 //! When a file grows, a flush has its new length to write as well, in another place of the disk.
-//! Where every turn is flushed, a write that needs room therefore brings zeros along behind it, and
-//! the next turns stand in them. Zeros are no record: they say where the log ends. They never
-//! reach beyond the length at which a segment ends, so that a segment with a follower has none.
+//! Where every turn is flushed, a write that needs room therefore appends zeros, which the next
+//! turns overwrite. Zeros are no record: they say where the log ends. They never reach beyond the
+//! length at which a segment ends, so that a segment with a successor has none.
 
 use std::io;
 

@@ -1,9 +1,9 @@
-//! Flushing the log while it goes on: the owner has the flush run elsewhere and is told its end.
+//! Asynchronous log flushes: the owner runs the flush elsewhere and is notified when it ends.
 //!
-//! One flush is under way at a time. It covers what is written until it runs; what is written
-//! after that waits for the next one, so that a slow disk serves more turns with each flush. A
-//! segment that ends is flushed on the spot, so that a flush of it that ends later has nothing
-//! left to tell.
+//! One flush is under way at a time. It covers what is written until it runs; what is written after
+//! that waits for the next one, so that a slow disk serves more turns with each flush. A segment
+//! that ends is flushed on the spot, so that a flush of it that ends later has nothing left to
+//! report.
 
 use std::fmt;
 use std::io;

@@ -1,9 +1,9 @@
-//! How long a flush waits for others to join it.
+//! Group commit: how long a flush waits for more writers.
 //!
-//! Those whose replies leave when a flush ends will soon ask again. A flush that begins at once
-//! misses them, and everybody waits for two flushes instead of one: writers fall apart into groups
-//! that wait for each other. So the next flush waits until as many have come as there were, but
-//! only for a part of what a flush takes, so that waiting in vain costs little.
+//! Clients answered at the end of a flush will soon write again. A flush that begins at once misses
+//! them, and each client waits for two flushes instead of one: writers fall apart into groups that
+//! wait for each other. So the next flush waits until as many have come as there were, but only for
+//! a part of what a flush takes, so that waiting in vain costs little.
 
 use std::time::Duration;
 
@@ -25,8 +25,8 @@ impl FlushPace {
         self.patience = (took / PATIENCE_PART).min(PATIENCE_MAX);
     }
 
-    /// Returns for how long the next flush waits when so many wait for it: not at all when nobody
-    /// else is expected.
+    /// Returns for how long the next flush waits when so many wait for it: not at all when no other
+    /// writer is expected.
     #[must_use]
     pub fn patience(&self, waiting_count: usize) -> Duration {
         if waiting_count >= self.expected_count { Duration::ZERO } else { self.patience }

@@ -10,7 +10,7 @@
 //! 16  body
 //! ```
 //!
-//! Integers are little-endian. Decoding is total: anything else than a sound record is `None`.
+//! Integers are little-endian. Decoding is total: anything but a valid record is `None`.
 
 use crate::store::EntryId;
 

@@ -4,9 +4,9 @@
 //! Bytes that were durable must be sound. What was durable is known from outside the bytes in
 //! question: a segment that has a successor was flushed as a whole, later records tell how far the
 //! log was flushed, and so do the checkpoint and the identity. A hole before that is damage: it is
-//! reported, and what stands after it is still used. A hole after that is a torn tail: the log is
-//! cut there. Zeros up to the end of the last file were written ahead: there the log ends. Nothing
-//! is ever skipped without being told.
+//! reported, and what follows it is still used. A hole after that is a torn tail: the log is cut
+//! there. Zeros up to the end of the last file were written ahead: there the log ends. Nothing is
+//! ever skipped silently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -122,9 +122,9 @@ struct Scan<'a> {
 }
 
 impl Log {
-    /// Reads the log and starts a new segment, as the run given or, when the log
-    /// tells of that one already, a later one. `durable` is a position that is known from elsewhere
-    /// to have been flushed.
+    /// Reads the log and starts a new segment, as the run given or, when the log records that one
+    /// already, a later one. `durable` is a position that is known from elsewhere to have been
+    /// flushed.
     pub(crate) fn open(
         disk: &mut dyn Disk,
         options: &Options,
@@ -398,7 +398,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Tells of segments that should be there: the checkpoint's and all later ones.
+    /// Reports missing segments that should be there: the checkpoint's and all later ones.
     fn report_missing(&self, found: &BTreeSet<u32>, report: &mut Report) {
         let mut expected: BTreeSet<u32> = self.checkpoint.segments.iter().copied().collect();
         let first_later = expected.last().map_or(1, |last| last + 1);

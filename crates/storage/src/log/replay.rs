@@ -1,4 +1,4 @@
-//! Handing out the entries after the checkpoint, some at a time.
+//! Replays the entries after the checkpoint, in batches.
 //!
 //! A segment is read at once and handed out in small parts, so that what the owner is given fits
 //! into the processor's cache and its memory is used again for the next part.

@@ -1,7 +1,7 @@
-//! Bytes that lie where they are held while they are few, and elsewhere when they are many.
+//! Bytes stored inline when short, and on the heap when long.
 //!
-//! Columns and values of large groups are held so: most are short, and a look at them waits for
-//! memory once less.
+//! Columns and values of large groups are held so: most are short, and reading them saves a cache
+//! miss.
 
 use std::ops::Deref;
 

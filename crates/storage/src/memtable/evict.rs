@@ -1,12 +1,13 @@
-//! Letting clean rows go when memory is short.
+//! Evicts clean rows when memory is short.
 //!
-//! A hand goes round all groups; it spares each that was used since it last passed, and those that
-//! changed since the last checkpoint. When it has gone all the way round without finding anything
-//! it rests until a checkpoint makes rows clean: looking again for every write would cost more than
-//! it finds. It takes few steps at a time, since whoever needs the room waits for it.
+//! A clock hand goes round all groups; it spares each that was used since it last passed, and those
+//! that changed since the last checkpoint. When it has gone all the way round without finding
+//! anything it rests until a checkpoint makes rows clean: looking again for every write would cost
+//! more than it finds. It takes few steps at a time, since the caller waits for it.
 //!
-//! A large collection goes in parts, so that one that is written without end, or that is larger
-//! than memory, is no obstacle: of it, only the rows that changed stay. Each of its rows is a step.
+//! A large collection is evicted in parts, so that one that is written continuously, or that is
+//! larger than memory, is no obstacle: of it, only the rows that changed stay. Each of its rows is
+//! a step.
 
 use super::Memtable;
 
@@ -32,8 +33,8 @@ impl Eviction {
 }
 
 impl Memtable {
-    /// Lets clean groups that were not used of late go until so much memory is held at most,
-    /// nothing clean is left, or so many steps are taken.
+    /// Evicts clean groups not used recently, until memory is within `bytes_max`, nothing clean is
+    /// left, or `steps_max` is reached.
     pub(crate) fn evict(&mut self, bytes_max: usize, steps_max: usize) {
         let mut steps_left = steps_max;
         while steps_left > 0

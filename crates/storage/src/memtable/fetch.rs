@@ -1,9 +1,9 @@
-//! Fetching rows that will be looked at soon.
+//! Prefetches rows that will be read soon.
 //!
-//! In a large store a look finds its group in none of the processor's caches and waits for memory
+//! In a large store a lookup finds its group in none of the processor's caches and waits for memory
 //! three or four times, one time after the other: for the entry of its hash, for the slot, for the
-//! row. Whoever knows many rows ahead goes step by step through all of them, so that the waits
-//! of one step run at the same time.
+//! row. Given many rows in advance, prefetching goes step by step through all of them, so that the
+//! waits of one step run at the same time.
 
 use std::hint::black_box;
 

@@ -5,8 +5,8 @@
 //! epoch 4 B | column length 2 B | value length 2 B, or REMOVED | column | value
 //! ```
 //!
-//! So looking at one of them waits for memory once, and it takes little beside its bytes. What
-//! would grow larger than [`SIZE_MAX`] is held in leaves.
+//! So a lookup costs one cache miss, and the space overhead is small. What would grow larger than
+//! [`SIZE_MAX`] is held in leaves.
 
 use std::ops::{Bound, Range, RangeBounds};
 

@@ -1,4 +1,4 @@
-//! Writing out the rows as they were when a checkpoint began, and letting clean rows go.
+//! Writing out the rows as they were when a checkpoint began, and evicting clean rows.
 
 use std::cmp::Ordering;
 use std::ops::Bound;

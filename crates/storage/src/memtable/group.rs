@@ -47,10 +47,10 @@ pub(crate) enum Body {
 pub(crate) enum Known {
     /// It is here.
     Live,
-    /// It is here, and short: its value was copied to whoever asked.
+    /// It is in memory and short: its value was copied to the caller.
     Copied,
     Removed,
-    /// A collection that is here as a whole does not have it.
+    /// The collection is completely in memory and does not have it.
     Missing,
     Nothing,
 }

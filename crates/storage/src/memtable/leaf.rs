@@ -1,6 +1,6 @@
 //! Rows of a large group that are neighbours, in one allocation.
 //!
-//! Beside each row stands a byte of its column's hash, so that a look compares hardly more than one
+//! Beside each row is a byte of its column's hash, so that a lookup compares hardly more than one
 //! column.
 
 use std::hint::black_box;

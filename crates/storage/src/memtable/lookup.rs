@@ -1,7 +1,7 @@
-//! From the hash of a key to its slot: one array, so that a look touches one line of memory.
+//! From the hash of a key to its slot: one array, so that a lookup touches one cache line.
 //!
-//! An entry is the upper half of the hash beside the slot. Entries stand at or behind the place
-//! that their half hash points to, without a gap (linear probing; a removal moves followers back).
+//! An entry is the upper half of the hash beside the slot. Entries are at or after the place that
+//! their half hash points to, without a gap (linear probing; a removal moves followers back).
 //! Places rise with hashes, so that growing is one walk through old and new memory, which touches
 //! neither slots nor keys.
 
@@ -66,7 +66,7 @@ impl Lookup {
             if held == EMPTY {
                 break;
             }
-            // Whoever stands as far behind its home as behind the hole may move up to it.
+            // An entry at least as far from its home as from the hole may move into the hole.
             if self.distance(self.home(held >> 32), place) >= self.distance(hole, place) {
                 self.entries[hole] = held;
                 hole = place;

@@ -1,8 +1,8 @@
 //! The rows of one group that one allocation should not hold: found by hash, walked in order.
 //!
-//! Rows stand in leaves, in order, and a hash table tells the leaf of each. So a look at one waits
-//! for memory three times however many there are, and who knows several ahead can wait for all of
-//! them at once; a walk goes through whole leaves.
+//! Rows are stored in leaves, in order, and a hash table gives the leaf of each. So a lookup waits
+//! for memory three times at any size, and prefetching overlaps the waits of several; a scan reads
+//! whole leaves.
 
 use std::collections::{BTreeMap, btree_map};
 use std::hint::black_box;
@@ -118,7 +118,7 @@ impl Many {
         ManyRows { leaves: &self.leaves, front: front.iter(), between, back: back.iter() }
     }
 
-    /// Writes a row that is here or not, and returns the epoch of its change before.
+    /// Inserts or overwrites a row, and returns the epoch of its previous change.
     pub(super) fn set(&mut self, row: Column<'_>) -> Option<Epoch> {
         let (column, epoch, value) = row;
         let hash = self.hash(column);

@@ -1,4 +1,4 @@
-//! The column of a row in memory: short ones lie where they are compared.
+//! The column of a row in memory: short ones are stored inline.
 //!
 //! To find the place of a new row in a large collection some twenty columns are compared. Were each
 //! an allocation of its own, nearly every comparison would wait for memory, and a write would cost

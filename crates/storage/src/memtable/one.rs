@@ -4,8 +4,8 @@
 //! group length varint | column length * 2 + (removed) varint | group | column | value
 //! ```
 //!
-//! So a group takes half a line of memory beside this, and finding it compares bytes that stand in
-//! the same line as those that say how long they are.
+//! So a group takes half a cache line besides this, and a lookup finds the bytes and their length
+//! in the same line.
 
 use codec::put_varint;
 

@@ -1,4 +1,4 @@
-//! A [`Lookup`] that grows a part at a time: of many entries none must wait until all have moved.
+//! A [`Lookup`] that grows a part at a time, so that no insert waits for a full rehash.
 
 use super::lookup::Lookup;
 

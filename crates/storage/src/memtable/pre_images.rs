@@ -1,7 +1,8 @@
-//! What rows of one shard were when a checkpoint began, if they changed before it came to them.
+//! The values that a shard's rows had when a checkpoint began, if they changed before it reached
+//! them.
 //!
-//! They stand in memory one behind the other, as they came, and are found by hash: a write that
-//! leaves one here touches little beside what it copies. All go at once, with their shard.
+//! They are stored contiguously, in arrival order, and are found by hash: a write that leaves one
+//! here touches little beside what it copies. All are freed at once, with their shard.
 //!
 //! ```text
 //! slot of the group 4 B | column length 4 B | value length 4 B, or REMOVED | column | value

@@ -1,4 +1,4 @@
-//! The groups of one shard: found by hash in one step, walked in key order when somebody scans.
+//! The groups of one shard: found by hash in one step, walked in key order by scans.
 //!
 //! Groups live in numbered slots. The order of slots is tidied only when a scan needs it: new
 //! groups are sorted in, those that are gone are taken out, and only then are their slots used

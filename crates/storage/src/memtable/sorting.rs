@@ -1,8 +1,8 @@
-//! New groups on their way into the order of their shard, some at a time.
+//! Sorts new groups into the order of their shard, incrementally.
 //!
 //! Runs of them are sorted where they stand; then the runs and the order so far are merged into a
-//! new order. Those that come meanwhile wait for the next time. Whoever moves slots meanwhile ends
-//! it: it is then begun again.
+//! new order. Those that come meanwhile wait for the next time. Moving slots meanwhile restarts the
+//! sort.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

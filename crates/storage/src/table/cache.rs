@@ -1,4 +1,4 @@
-//! Blocks read of late, within a byte budget.
+//! A cache of recently read blocks, within a byte budget.
 //!
 //! Second-chance eviction: a hand goes round, spares each block that was used since it last passed
 //! and takes the others.

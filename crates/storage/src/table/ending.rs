@@ -1,8 +1,8 @@
 //! The end of a table in pieces: index and filter, twice in a row, each copy behind its checksum.
 //!
-//! It grows with the table, and nobody is to wait for all of it. The checksum stands before what it
-//! covers, so the content is gone through three times: for the checksum, and for each copy. What a
-//! whole file would be is for [`crate::sealed`] to say.
+//! It grows with the table, and no single turn should wait for all of it. The checksum stands
+//! before what it covers, so the content is gone through three times: for the checksum, and for
+//! each copy. What a whole file would be is for [`crate::sealed`] to say.
 
 use crc32fast::Hasher;
 

@@ -1,4 +1,4 @@
-//! Where the blocks of a table stand and with which row each begins; always in memory.
+//! The offset and first row of each block of a table; always in memory.
 
 use std::cmp::Ordering;
 

@@ -19,13 +19,13 @@ fn options(rng: &mut fastrand::Rng) -> Options {
     }
 }
 
-/// Where a life ends: at a change of the disk, or with the steps.
+/// Where a run ends: at a change of the disk, or with the steps.
 struct End {
     dies_at: Option<u64>,
     crash: Crash,
 }
 
-/// Lives once, dies, and returns how many moments were promised to survive.
+/// Runs once, crashes, and returns how many moments were promised to survive.
 fn live_and_die(
     disks: (&SimDisk, &SimDisk),
     options: &Options,

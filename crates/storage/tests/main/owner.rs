@@ -29,18 +29,18 @@ enum Step {
     Drop { shard: u16 },
 }
 
-/// What the owner did, life after life.
+/// What the owner did, across restarts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     /// The content after each step; the first is empty.
     moments: Vec<Moment>,
-    /// The moments that the present life has acknowledged: all before this.
+    /// The moments that the current run has acknowledged: all before this.
     tickets: Vec<Ticket>,
     lives: u64,
     counter: u64,
 }
 
-/// One life of the owner.
+/// One run of the owner.
 pub(crate) struct Owner {
     pub(crate) store: DurableStore,
     pub(crate) report: Report,

@@ -1,4 +1,4 @@
-//! Flushes that run apart from the process that asked for them, while it goes on.
+//! Flushes that run concurrently with the process that requested them.
 
 use std::io;
 use std::sync::Arc;
