@@ -1,4 +1,4 @@
-//! Outcomes into one reply.
+//! Assembles the outcomes of calls into one reply.
 //!
 //! Invariant: one reply whatever the outcomes are. A call that failed makes the whole reply its
 //! error, except where Redis answers otherwise (`MGET` over a key of another type).

@@ -210,7 +210,7 @@ impl Command {
         follows || self.categories.contains(&category)
     }
 
-    /// Says whether whoever has not said who it is may run the command.
+    /// Says whether an unauthenticated client may run the command.
     pub(crate) fn is_for_everyone(&self) -> bool {
         self.flags.contains(&Flag::NoAuth)
     }
@@ -220,7 +220,7 @@ impl Command {
         self.container.is_some() || matches!(self.name, "publish" | "spublish" | "pubsub")
     }
 
-    /// Says whether the command tells of what is stored, or changes it.
+    /// Says whether the command reads or changes stored data.
     pub(crate) fn is_about_data(&self) -> bool {
         self.flags.contains(&Flag::Write) || self.flags.contains(&Flag::Readonly)
     }

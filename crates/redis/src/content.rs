@@ -1,6 +1,7 @@
 //! Everything a key holds, as one value: what `COPY`, `RENAME`, `DUMP` and their relatives move.
 //!
-//! It is read by one batch and written by one, so that nothing comes between at the coordinator.
+//! It is read by one batch and written by one, so that no other call interleaves at the
+//! coordinator.
 
 use std::collections::BTreeMap;
 

@@ -17,7 +17,7 @@ pub(crate) struct Facts {
     pub(crate) local: String,
     pub(crate) since: Instant,
     pub(crate) name: RefCell<Vec<u8>>,
-    /// Who speaks; nobody yet where one has to say so.
+    /// The user; `None` until a required login succeeds.
     pub(crate) user: RefCell<Option<String>>,
     pub(crate) library_name: RefCell<Vec<u8>>,
     pub(crate) library_version: RefCell<Vec<u8>>,

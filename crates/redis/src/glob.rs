@@ -1,9 +1,9 @@
 //! Redis's patterns: `*`, `?`, `[a-z]`, `[^...]` and `\` before a character that means itself.
-//! In names of commands and parameters, letters fit in both sizes; in keys they do not.
+//! Matching ignores case for command and parameter names, but not for keys.
 //!
 //! Invariant: no recursion, and a bounded number of steps, whatever a client sends: only the last
-//! star is ever tried again, and where a long pattern nearly fits a long text everywhere, it is
-//! given up as one that does not fit.
+//! star is ever tried again, and where a long pattern nearly matches a long text everywhere, it
+//! counts as a mismatch.
 
 /// The steps that a pattern may take, besides some for each byte.
 const STEPS_COUNT_MAX: usize = 1 << 16;

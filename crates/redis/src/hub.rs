@@ -1,8 +1,8 @@
-//! What the connections of one node share: settings, who listens, who waits, what was counted.
+//! What the connections of one node share: settings, subscribers, blocked clients, counters.
 //!
 //! The driver makes one and hands it to every session. Nothing here is replicated, kept across a
 //! restart, or needed for an answer to be right. What has to leave the node, or reach a connection
-//! that did not ask, is an [`ClientAction`]: whoever drives takes them after every command.
+//! that did not ask, is a [`ClientAction`]: the driver takes them after every command.
 
 mod channels;
 mod cursors;
@@ -93,7 +93,7 @@ pub(crate) struct Pause {
 /// The common room of a node's connections.
 #[derive(Debug, Default)]
 pub struct ClientHub {
-    /// How calls on each keyspace are made by those who do not say.
+    /// The default consistency of each keyspace.
     pub(crate) usual_consistency: Rc<KeyspaceConsistency>,
     pub(crate) settings: RefCell<Settings>,
     pub(crate) cursors: RefCell<Cursors>,
@@ -114,7 +114,7 @@ pub struct ClientHub {
     /// Nearly always there is none.
     busy_until: Cell<Option<Instant>>,
     busy: RefCell<Option<(BusyScript, Instant)>>,
-    /// What is told of keys.
+    /// The enabled classes of keyspace events.
     classes: Cell<Classes>,
     actions: RefCell<Vec<ClientAction>>,
 }
@@ -137,7 +137,7 @@ impl ClientHub {
         if self.actions.borrow().is_empty() { Vec::new() } else { self.actions.take() }
     }
 
-    /// Lets whoever waits for a key look again, once the driver does what is left to be done.
+    /// Queues a wake-up for clients blocked on a key; the driver performs it.
     pub fn feed_later(&self, key: Fed) {
         self.add_action(ClientAction::Feed(key));
     }
@@ -146,7 +146,7 @@ impl ClientHub {
         self.actions.borrow_mut().push(action);
     }
 
-    /// Lets those who listen here hear what was said, and returns how many they are.
+    /// Delivers a message to local subscribers, and returns their number.
     pub fn hear(&self, said: &Said) -> usize {
         let heard = self.channels.borrow().hear(said);
         let count = heard.len();
@@ -180,17 +180,17 @@ impl ClientHub {
         self.add_action(ClientAction::Unblock(client, Unblocking::Timeout));
     }
 
-    /// Says whether anybody, here or elsewhere, is known to wait.
+    /// Says whether a client on any node is known to be blocked.
     pub fn is_anything_awaited(&self) -> bool {
         !self.waiters.borrow().is_empty()
     }
 
-    /// Notes that another node has somebody who waits for a key.
+    /// Notes that another node has a client blocked on a key.
     pub fn hear_awaited(&self, node: NodeId, key: Awaited, since: Millis, now: Instant) {
         self.waiters.borrow_mut().hear(node, key, since, now);
     }
 
-    /// Wakes those who wait for a key that may have something now.
+    /// Wakes clients blocked on a key that may now have data.
     pub fn feed(&self, me: NodeId, (key, wakes): &Fed, now: Instant) {
         let mut waiters = self.waiters.borrow_mut();
         let (woken, there) = match wakes {
@@ -251,30 +251,30 @@ impl ClientHub {
         u64::try_from(self.settings.borrow().number("busy-reply-threshold")).unwrap_or(u64::MAX)
     }
 
-    /// Notes that a script holds everybody up, here or elsewhere, or does so no more. Whoever tells
-    /// that tells it again and again.
+    /// Notes that a script on any node is blocking all clients, or has stopped. The report is
+    /// repeated while the script runs.
     pub fn set_busy(&self, script: Option<BusyScript>, took: Millis, now: Instant) {
         self.busy_until.set(script.is_some().then(|| now.plus(BUSY_MS)));
         self.busy.replace(script.map(|script| (script, now.minus(took.0))));
     }
 
-    /// The script that holds everybody up, and since when.
+    /// The script that blocks all clients, and since when.
     pub(crate) fn busy(&self, now: Instant) -> Option<(BusyScript, Instant)> {
         self.busy_until.get().filter(|until| now < *until)?;
         self.busy.borrow().clone()
     }
 
-    /// Says whether anything is told of keys.
+    /// Says whether any keyspace events are enabled.
     pub fn tells_events(&self) -> bool {
         self.classes.get().is_anything()
     }
 
-    /// Says whether it is told that keys end by themselves.
+    /// Says whether expiry events are enabled.
     pub fn tells_ends(&self) -> bool {
         self.classes.get().is_anything() && self.classes.get().has('x')
     }
 
-    /// Tells everybody who listens what happened to a key.
+    /// Publishes a keyspace event to its subscribers.
     pub fn tell_event(&self, event: &KeyEvent) {
         for said in self.classes.get().said(event) {
             self.hear(&said);

@@ -12,8 +12,8 @@
 //! came; a refused command has changed nothing and called nothing; the calls of one round write
 //! different keys or only read, so that a driver may make them all at once.
 //!
-//! Nothing here knows a node, a peer, a socket or a clock. What a command is stands in its row of
-//! the table and nowhere else: dispatch, `COMMAND` and the documents read it there.
+//! Nothing here knows a node, a peer, a socket or a clock. A command is defined in its row of the
+//! table and nowhere else: dispatch, `COMMAND` and the documents read it there.
 
 mod assembly;
 mod command;
@@ -80,8 +80,8 @@ pub enum Step {
         /// How to answer.
         pending: Pending,
     },
-    /// It waits, and is answered when something comes, or when its time is over. No later command
-    /// of the connection begins before.
+    /// It blocks until data arrives or it times out. No later command of the connection begins
+    /// before.
     Wait(Blocked),
     /// Only the driver can answer, once all commands before are answered.
     Ask(Question),
@@ -116,20 +116,20 @@ pub enum Question {
     /// Whether a password is a user's; [`finish_login`] writes the reply, and no later command of
     /// the connection may begin before.
     Login {
-        /// Who it says it is.
+        /// The claimed user name.
         user: String,
         /// What it says.
         password: Secret,
     },
-    /// Change how calls on a keyspace are made by those who do not say: `OK`, or an error. What is
-    /// named, and its value, were checked.
+    /// Change a keyspace's default consistency: `OK`, or an error. What is named, and its value,
+    /// were checked.
     ChangeConsistency {
         /// Which one.
         keyspace: Keyspace,
         /// What becomes different: pairs as [`api::Consistency::set`] takes them.
         changes: Vec<(String, String)>,
     },
-    /// Change who the users are: `OK` or a number, or an error.
+    /// Change the users: `OK` or a number, or an error.
     ChangeUsers(UsersChange),
     /// End the script or the function that has run for long, wherever it runs: `OK`, or an error.
     EndScript {
@@ -148,7 +148,7 @@ pub enum Question {
 pub enum UsersChange {
     /// Make one, or change it: `OK`.
     Set {
-        /// Who.
+        /// The user name.
         name: String,
         /// The words, in order; `>` and `<` stand before passwords as they were typed.
         words: Vec<String>,
@@ -157,7 +157,7 @@ pub enum UsersChange {
     Remove(Vec<String>),
 }
 
-/// Words hold passwords, so nobody prints them.
+/// The arguments hold passwords, so they are never printed.
 impl fmt::Debug for UsersChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -167,7 +167,7 @@ impl fmt::Debug for UsersChange {
     }
 }
 
-/// Bytes that nobody prints.
+/// Bytes that are never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Vec<u8>);
 
@@ -266,7 +266,7 @@ pub fn begin(
     if session.answers == Answers::SkipNext {
         session.answers = Answers::Skip;
     }
-    // Whoever wants no replies is answered where nobody reads.
+    // With replies turned off, they go to a buffer that is discarded.
     let mut unread = Vec::new();
     let mut nowhere = Writer::new(&mut unread, session.protocol);
     let step = look_up(session, args, now, view, &mut nowhere);
@@ -327,15 +327,15 @@ fn is_http(args: &[&[u8]]) -> bool {
     args.first().is_some_and(|name| turn::is_word(name, "post") || turn::is_word(name, "host:"))
 }
 
-/// What is said while a script holds everybody up.
+/// The error while a script blocks all clients.
 pub const BUSY_SCRIPT: &str =
     "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
-/// What is said while a function holds everybody up.
+/// The error while a function blocks all clients.
 pub const BUSY_FUNCTION: &str =
     "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.";
 
-/// Carries a command out, or queues it, if its user may run it. One that may not be run is told to
-/// nobody.
+/// Carries a command out, or queues it, if its user may run it. A denied command is not reported to
+/// monitors.
 fn take(
     session: &mut Session,
     found: &'static Command,

@@ -20,7 +20,7 @@ const SECRET: [&[u8]; 3] = [b"auth", b"hello", b"acl"];
 #[derive(Clone, Copy, Debug)]
 pub struct Named(pub(crate) &'static Command);
 
-/// Who measures the commands of one connection.
+/// Times the commands of one connection.
 #[derive(Clone, Debug)]
 pub struct Meter {
     pub(crate) facts: Rc<Facts>,

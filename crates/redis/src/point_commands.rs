@@ -1,7 +1,9 @@
-//! Commands that read, write or raise one value and have no options: most of what most clients ask.
+//! Commands that read, write or increment one value and have no options: the bulk of typical
+//! traffic.
 //!
 //! Such a command needs no call and no outcome. A driver that can carry it out at once does so and
-//! writes the reply; it may leave this out altogether, since [`crate::begin`] comes to the same.
+//! writes the reply; it may leave this out altogether, since [`crate::begin`] gives the same
+//! result.
 
 use api::{CallOrder, Consistency, SessionId};
 use causality::Instant;
@@ -23,7 +25,7 @@ pub struct PointCommand<'a> {
     pub operation: PointOperation<'a>,
     /// How the call would be made.
     pub consistency: Consistency,
-    /// Who asks, by the name that the node knows.
+    /// The caller's session id at the node.
     pub session: SessionId,
     command: &'static Command,
 }
@@ -95,8 +97,8 @@ impl<'a> PointOperation<'a> {
 }
 
 impl Session {
-    /// Reads a command as a point one; nothing when it is another, or when its user, a transaction
-    /// or somebody who listens or waits has a say in it.
+    /// Parses a point command; `None` for other commands, or if the user's permissions, a
+    /// transaction, a subscriber or a blocked client are involved.
     #[must_use]
     pub fn point_command<'a>(&self, args: &[&'a [u8]]) -> Option<PointCommand<'a>> {
         let [name, key, ..] = args else { return None };
@@ -115,7 +117,7 @@ impl Session {
         Some(PointCommand { key, operation, consistency, session: self.at_node(), command })
     }
 
-    /// Whether a command concerns nobody but the node and this client, which takes its reply now.
+    /// Whether a command concerns only the node and this client, which takes its reply now.
     fn is_alone(&self, is_write: bool) -> bool {
         let is_noticed = || self.hub.is_anything_awaited() || self.hub.tells_events();
         self.answers == Answers::On

@@ -1,5 +1,4 @@
-//! How a command that asks goes on once its calls have come to something: it answers, or asks
-//! again.
+//! How a command continues once its calls complete: it replies, or starts another round.
 //!
 //! Invariant: a round begins when the one before is complete, and every round but the first begins
 //! when all commands before are answered; a driver begins no later command before the last round.
@@ -84,8 +83,8 @@ pub(crate) struct Wait {
 
 /// How far the writes of a connection are to have spread, and how far they have.
 ///
-/// Only the driver knows owners: it tells what it finds out here, and ends the wait as if its time
-/// were over when it is enough. Nobody else holds this once the client waits no more.
+/// Only the driver knows the owners: it records progress here, and ends the wait like a timeout
+/// once that suffices. The driver holds the only reference once the client stops waiting.
 #[derive(Clone, Debug)]
 pub struct SpreadWanted {
     /// How many owners must have everything, the one that took a write included.
@@ -152,7 +151,7 @@ impl Blocked {
         }
     }
 
-    /// Answers that somebody else has ended it.
+    /// Replies that another client has unblocked it.
     pub fn unblock(self, how: Unblocking, writer: &mut Writer<'_>) {
         match how {
             Unblocking::Timeout => self.give_up(writer),
@@ -170,10 +169,10 @@ impl fmt::Debug for Blocked {
     }
 }
 
-/// Who asks: the same for all calls of a command.
+/// The caller: the same for all calls of a command.
 #[derive(Clone, Debug)]
 pub(crate) struct Asker {
-    /// What it may ask; nothing for whom nothing is forbidden.
+    /// Its permissions; `None` if unrestricted.
     pub(crate) rights: Option<Rc<Rights>>,
     pub(crate) keyspace: Keyspace,
     pub(crate) consistency: Consistency,

@@ -1,4 +1,4 @@
-//! What one connection has settled: protocol, keyspace, levels, names.
+//! The settings of one connection: protocol, keyspace, levels, names.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -68,7 +68,7 @@ pub struct Session {
     /// Answers in which fallback nodes took part, since the client asked for them last.
     sloppy_count: i64,
     pub(crate) guard: Rc<Guard>,
-    /// Who speaks; nobody yet where one has to say so.
+    /// The user; `None` until a required login succeeds.
     user: Option<String>,
     /// What goes on once the driver has compared a password.
     pub(crate) login: Option<Login>,
@@ -96,7 +96,7 @@ impl Session {
         session
     }
 
-    /// Starts a session beside the other ones of a node, as nobody yet.
+    /// Starts a session beside the other ones of a node, with no user yet.
     pub(crate) fn within(
         (hub, guard): (Rc<ClientHub>, Rc<Guard>),
         (id, peer, local): (ClientId, String, String),
@@ -163,7 +163,7 @@ impl Session {
         }
     }
 
-    /// Returns who measures how long the commands of the connection take.
+    /// Returns the meter that times the connection's commands.
     #[must_use]
     pub fn meter(&self) -> Meter {
         Meter { facts: Rc::clone(&self.facts), hub: Rc::clone(&self.hub) }
@@ -201,7 +201,7 @@ impl Session {
         guarded
     }
 
-    /// Lets the session speak as somebody.
+    /// Sets the session's user.
     pub(crate) fn set_user(&mut self, name: String) {
         self.speak_as(Some(name));
     }
@@ -211,7 +211,7 @@ impl Session {
         self.user = user;
     }
 
-    /// Who speaks.
+    /// The session's user.
     #[must_use]
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
@@ -231,7 +231,7 @@ impl Session {
         user.is_some_and(|user| user.may_go_on(blocked, self.database.0))
     }
 
-    /// Forgets everything but who connected; the library stays known, as in Redis.
+    /// Forgets everything but the connection's identity; the library stays known, as in Redis.
     pub(crate) fn reset(&mut self) {
         self.protocol = Protocol::Resp2;
         self.database = Database::default();

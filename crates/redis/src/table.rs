@@ -23,7 +23,7 @@ static PLACES: LazyLock<Vec<Vec<&'static Command>>> = LazyLock::new(|| {
 /// How many places names are spread over.
 const PLACES_COUNT: usize = 1 << 10;
 
-/// Redis 7.2's commands that this release does not have, so that nobody mistakes a gap for a typo.
+/// Redis 7.2's commands that this release does not have, so that a gap is not mistaken for a typo.
 const ABSENT: &str = include_str!("absent.txt");
 
 /// How much of an unknown name, and of what follows it, an error repeats.

@@ -1,4 +1,4 @@
-//! One command being carried out: what it may look at, and the words it is read with.
+//! One executing command: its context and argument parsing.
 
 use std::cmp::Reverse;
 use std::rc::Rc;
@@ -77,7 +77,7 @@ impl<'t> Turn<'t, '_> {
         crate::go_on(next, asker, self.command, protocol)
     }
 
-    /// Returns who asks.
+    /// Returns the caller.
     pub(crate) fn asker(&self) -> Asker {
         Asker {
             rights: self.rights.clone(),

@@ -1,10 +1,9 @@
-//! Who may do what: the users of a cluster, and the guard that every command passes.
+//! Access control: the users of a cluster, and the guard that every command passes.
 //!
-//! Invariants: a command is looked at before anything of it is carried out or queued, and again
-//! when a transaction carries it out; so is every call that it makes; what users may do is looked
-//! up each time, so that a change counts from the next command on, and before a message or an
-//! element that was waited for is handed over. Passwords are never here: only what the driver made
-//! of them, and it is the driver that compares.
+//! Invariants: a command is checked before it is executed or queued, and again when a transaction
+//! executes it; so is every call that it makes. Permissions are looked up each time, so a change
+//! applies from the next command on, and before a message or an awaited element is delivered. Only
+//! password hashes are kept here; the driver computes and compares them.
 
 mod checks;
 mod log;
@@ -101,7 +100,7 @@ impl Guard {
         Rc::clone(&self.users.borrow())
     }
 
-    /// Whom a connection that says nothing speaks as.
+    /// The user of a connection that has not authenticated.
     #[must_use]
     pub fn nobody(&self) -> Option<String> {
         let users = self.users.borrow();

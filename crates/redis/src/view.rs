@@ -9,7 +9,7 @@ use causality::{Instant, NodeId};
 pub struct ClusterView {
     /// The node that answers.
     pub me: NodeId,
-    /// Its process, for whoever measures what it costs.
+    /// Its process id, for tools that measure resource use.
     pub process: u32,
     /// When it started.
     pub started: Instant,
@@ -28,7 +28,7 @@ pub struct ClusterView {
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterNode {
-    /// Who.
+    /// The node's id.
     pub id: NodeId,
     /// The address that clients can reach it by.
     pub host: String,

@@ -1,9 +1,9 @@
-//! Commands about several keys, commands in several rounds, scripts: all that is one moment.
+//! Atomic execution of multi-key commands, multi-round commands and scripts.
 //!
-//! Such a command is not carried out call by call from here: it travels whole, with what its
-//! session has settled, to the node that is primary, and that node's surface carries it out in one
-//! turn. Nobody else comes between, as in one Redis. Where every shard has a primary of its own,
-//! only scripts travel, and touch one shard.
+//! Such a command is not executed call by call: it is forwarded as a unit, with its session's
+//! settings, to the primary, which executes it in one turn. No other command interleaves, as in a
+//! single Redis. Where every shard has a primary of its own, only scripts are forwarded, and touch
+//! one shard.
 
 mod carried;
 mod format;

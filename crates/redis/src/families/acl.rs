@@ -1,7 +1,7 @@
-//! `ACL`: who the users are, what they may do, and what was denied.
+//! `ACL`: users, their permissions, and what was denied.
 //!
-//! Users belong to the cluster, not to a node: the driver keeps them, and turns passwords into what
-//! is kept of them. Here words are checked before it is asked.
+//! Users belong to the cluster, not to a node: the driver keeps them, and hashes their passwords.
+//! This module validates the arguments first.
 
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::documents::help_row;

@@ -1,4 +1,4 @@
-//! Strings as rows of bits.
+//! Bit operations on strings.
 
 use api::{Bit, BitRange, BitUnit, Lifetime, Operation, Outcome, SetCondition, StringOperation};
 use resp::Writer;

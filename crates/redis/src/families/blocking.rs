@@ -1,8 +1,9 @@
-//! Pops that wait: from the first of several keys that has something, or gets it in time.
+//! Blocking pops, from the first of several keys that has an element or gets one before the
+//! timeout.
 //!
-//! A client that waits is woken when a command of any node has fed one of its keys, and looks
-//! again by itself every second. What it looks at while it waits may change its type: that is no
-//! error then. Nothing is taken for a client that has left before it was woken.
+//! A blocked client is woken when a command on any node adds to one of its keys, and also retries
+//! every second. It is not an error if a key changes type meanwhile. Nothing is popped for a client
+//! that disconnected before it was woken.
 
 use std::rc::Rc;
 use std::time::Duration;

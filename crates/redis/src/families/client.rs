@@ -1,4 +1,4 @@
-//! `CLIENT`: what a connection says about itself and others, and what it is told.
+//! `CLIENT`: inspects and configures connections.
 
 use std::fmt::Write as _;
 use std::rc::Rc;
@@ -311,7 +311,7 @@ impl<'a> Killed<'a> {
 
 fn kill(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let words = turn.args.get(2..).unwrap_or_default();
-    // The old form names an address and may mean whoever asks.
+    // The old form names an address and may match the caller.
     let (killed, is_old) = match words {
         [address] => (Killed { peer: Some(address), ..Killed::default() }, true),
         words => (Killed::parse(words)?, false),

@@ -143,8 +143,8 @@ fn nodes(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// `id host:port@peer-port flags master ping pong epoch link slots...`: who is first for no slot is
-/// a replica of whoever is first where it comes later.
+/// `id host:port@peer-port flags master ping pong epoch link slots...`: a node that is first for no
+/// slot is shown as a replica of the first owner of slots it holds.
 fn write_node_line(
     view: &ClusterView,
     node: &ClusterNode,

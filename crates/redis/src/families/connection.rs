@@ -1,7 +1,7 @@
-//! The connection itself: which protocol it speaks, which keyspace it means, when it ends.
+//! Connection commands: protocol version, keyspace selection, and closing.
 //!
-//! Who it is for: `AUTH` and `HELLO` say who speaks. The driver compares the password, which takes
-//! a while on purpose, and then [`finish_login`] goes on.
+//! `AUTH` and `HELLO` authenticate the connection. The driver compares the password, which takes a
+//! while on purpose, and then [`finish_login`] goes on.
 
 use api::KEYSPACE_COUNT;
 use resp::{Protocol, Writer};
@@ -86,7 +86,7 @@ fn hello(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     }
 }
 
-/// What `HELLO` does once it is known who speaks.
+/// What `HELLO` does after authentication.
 #[derive(Debug)]
 struct Greeting {
     protocol: Option<Protocol>,
@@ -106,7 +106,7 @@ impl Greeting {
     }
 }
 
-/// Somebody who has said a password that is being compared.
+/// A login whose password is being checked.
 #[derive(Debug)]
 pub(crate) struct Login {
     user: String,
@@ -123,7 +123,7 @@ fn log_in(
     password: &[u8],
     greeting: Option<Greeting>,
 ) -> Result<Step, Refusal> {
-    // A name that is no text is nobody's.
+    // A name that is not UTF-8 matches no user.
     let user = String::from_utf8_lossy(user).into_owned();
     let login = Login { user: user.clone(), greeting };
     let users = turn.session.guard.users();
@@ -134,7 +134,7 @@ fn log_in(
     if users.iter().all(|(_, user)| user.passwords().is_empty()) {
         return Err(WRONG);
     }
-    // Names that nobody has take as long as others: who guesses learns nothing.
+    // Unknown names take as long as known ones, so timing reveals nothing.
     turn.session.login = Some(login);
     Ok(Step::Ask(Question::Login { user, password: Secret::new(password) }))
 }

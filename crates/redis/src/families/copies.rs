@@ -2,7 +2,7 @@
 //!
 //! A key is read at one moment and written at another. Keys of one shard are renamed in one batch;
 //! of two shards, the source is removed only if it is still what was written, and otherwise the
-//! whole is done again.
+//! rename is retried.
 
 use api::{Batch, KEYSPACE_COUNT, Operation, Outcome};
 

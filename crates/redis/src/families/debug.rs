@@ -1,7 +1,7 @@
 //! `DEBUG`: what test suites ask of a server, as far as it means something here.
 //!
-//! What reloads answers `OK`, because what is stored is what a reload would bring. What would
-//! change how Redis keeps or replicates data is refused.
+//! Reload subcommands answer `OK`, because what is stored is what a reload would bring. Subcommands
+//! that change Redis's storage or replication are refused.
 
 use causality::{Instant, Millis};
 use resp::{Aggregate, Writer};
@@ -71,7 +71,7 @@ fn object(turn: &Turn<'_, '_>, key: &[u8]) -> Result<Step, Refusal> {
             Ok(Some(held)) => {
                 let (size, encoding) =
                     (dump::encode(&held.content).len(), encoding_of(&held.content, &hub));
-                // Nothing has an address that stays; the word is there for those who look for it.
+                // Values have no stable address; the field is there for clients that parse it.
                 writer.simple(format!(
                     "Value at:0x0 refcount:1 encoding:{encoding} serializedlength:{size} lru:0 \
                      lru_seconds_idle:0"

@@ -236,7 +236,7 @@ fn restore(
     Ok(())
 }
 
-/// While a function holds everybody up, this node tells what it knows.
+/// While a function blocks all clients, this node answers from its own state.
 fn statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let Some((script, since)) = turn.session.hub.busy(turn.now.instant) else {
         return manage(turn, |scripts, records, _, writer| {

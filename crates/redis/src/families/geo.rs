@@ -1,4 +1,4 @@
-//! Places: members of sorted sets whose scores say where on Earth they are.
+//! Geo commands: sorted set members whose scores encode coordinates.
 
 mod hash;
 pub(crate) mod search;

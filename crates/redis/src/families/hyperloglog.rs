@@ -1,4 +1,4 @@
-//! `HyperLogLog`s: how many different elements were added, about.
+//! `HyperLogLog`s: approximate counts of distinct elements.
 
 use api::{Operation, Outcome};
 use cells::types::sketch::Sketch;

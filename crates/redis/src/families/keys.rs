@@ -1,4 +1,4 @@
-//! Keys of any type: whether they are there, what they are, and until when.
+//! Keys of any type: existence, type and expiry.
 
 use api::{Comparison, Operation, Presence};
 

@@ -1,9 +1,8 @@
-//! A keyspace as a whole: walks over the keys of all shards, and clearing.
+//! A keyspace as a whole: scans of the keys of all shards, and clearing.
 //!
-//! A walk goes shard by shard and in each in the order of the keys' hashes, which every owner
-//! shares. So a key that is there all the time is met once, whoever answers and whatever else is
-//! written meanwhile. A cursor says how far the walk has come and nothing about the connection:
-//! any node goes on with it.
+//! A scan goes shard by shard and in each in the order of the keys' hashes, which every owner
+//! shares. So a key that exists throughout is returned once, whichever owner answers and despite
+//! concurrent writes. A cursor holds only the scan's position, so any node can continue it.
 
 use api::{KEYSPACE_COUNT, Operation, Outcome, Position, ShardOperation};
 use cells::Keyspace;

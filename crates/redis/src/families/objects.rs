@@ -1,8 +1,8 @@
-//! `TOUCH`, `OBJECT`, `MEMORY`: what is told about how keys are kept.
+//! `TOUCH`, `OBJECT`, `MEMORY`: how keys are stored.
 //!
-//! Encodings are those that Redis would choose for a key of this type and size, since programs
-//! look at them; how Starling keeps keys is its own affair. `OBJECT` tells neither age nor use:
-//! nothing is evicted, so nothing counts them.
+//! Encodings are those that Redis would choose for a key of this type and size, since programs look
+//! at them; they do not reflect Starling's storage. `OBJECT` reports neither idle time nor access
+//! frequency: neither is tracked.
 
 use std::rc::Rc;
 

@@ -69,7 +69,7 @@ fn monitor(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.ask(Vec::new(), Then::act(act))
 }
 
-/// Tells whoever monitors that a command begins; what holds passwords is not told.
+/// Reports a command to `MONITOR` clients, unless it holds passwords.
 pub(crate) fn tell_monitors(session: &Session, args: &[&[u8]], now: Now) {
     const SECRET: [&[u8]; 4] = [b"auth", b"hello", b"acl", b"monitor"];
     let monitors = session.hub.monitors.borrow();

@@ -1,4 +1,4 @@
-//! Places in a walk over all keys of a keyspace: a shard, and a place in its order of hashes.
+//! Positions in a scan of a keyspace: a shard, and a position in its hash order.
 
 use std::collections::VecDeque;
 

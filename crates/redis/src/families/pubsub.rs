@@ -1,8 +1,7 @@
-//! Publish and subscribe: what is said on a channel reaches everyone who listens at that moment,
-//! at whatever node, once at most.
+//! Publish and subscribe: a message reaches the current subscribers on all nodes, at most once.
 //!
-//! Messages are not stored. One that is said while nodes cannot reach each other is heard on this
-//! side only. In the old protocol a client that listens takes no other commands.
+//! Messages are not stored. One published during a partition is delivered on the publisher's side
+//! only. In RESP2 a subscribed client can run no other commands.
 
 use std::rc::Rc;
 
@@ -193,8 +192,7 @@ fn spublish(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     say(turn, Kind::Shard)
 }
 
-/// Says something once all commands before are answered, so that whoever hears it finds what they
-/// wrote.
+/// Publishes once all earlier commands are answered, so that subscribers see their writes.
 fn say(turn: &Turn<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let [_, channel, payload] = turn.args else {
         return Err(Refusal::Arity);

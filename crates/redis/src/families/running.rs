@@ -1,4 +1,4 @@
-//! Carrying a transaction out: its commands in order, in as few batches as that allows.
+//! Executes a transaction: its commands in order, in as few batches as that allows.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,7 +25,7 @@ impl Planned {
         match self {
             Self::Said(_) => true,
             Self::Asks(calls, pending) => {
-                // A batch cannot be a part of another one, nor can a question about a shard.
+                // A batch cannot be a part of another one, nor can a query about a shard.
                 let is_alone = |call: &Call| {
                     matches!(
                         call.operation,
@@ -107,7 +107,7 @@ impl Run {
             match crate::finish(pending, outcomes, &mut own) {
                 Step::Calls { calls, pending } => Ok(self.rounds(calls, pending)),
                 Step::Wait(blocked) => {
-                    // Nobody else gets a turn within a transaction, so nothing would come.
+                    // No other client runs within a transaction, so nothing would come.
                     blocked.give_up(&mut own);
                     self.next(writer)
                 }

@@ -123,7 +123,7 @@ fn flush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     })
 }
 
-/// A debugger would hold up everybody's writes.
+/// A debugger would block all writes.
 fn debug(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if is_word(turn.args[2], "no") {
         return turn.ok();

@@ -1,6 +1,6 @@
 //! The server as a whole: `INFO`, `TIME`.
 //!
-//! Only what is known here is told: figures of the machine and counts of requests belong to the
+//! Only known values are reported: figures of the machine and counts of requests belong to the
 //! metrics, and a line that would be made up is left out.
 
 use std::fmt::Write as _;
@@ -225,7 +225,7 @@ impl Section {
 fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let names = turn.args.get(1..).unwrap_or_default();
     let is_asked = |section: &Section| {
-        // What every command cost is told to those who ask for it.
+        // Command statistics are included only on request.
         let is_usual = !matches!(section, Section::Commandstats);
         let all = [section.name(), "all", "everything", if is_usual { "default" } else { "all" }];
         names.is_empty() && is_usual

@@ -166,7 +166,7 @@ fn smove(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
                 let asked = target.clone();
                 let then = Then::go(move |outcomes, writer| match (is_member, outcomes) {
                     (false, _) => Ok(say(0, writer)),
-                    // What is there already is not written again: nobody who watches it minds.
+                    // An existing member is not rewritten, so watches are not triggered.
                     (true, [Outcome::Integers(found)]) if found == &[1] => {
                         Ok(remove_from(source, vec![member]))
                     }

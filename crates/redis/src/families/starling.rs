@@ -1,4 +1,4 @@
-//! `STARLING`: what Redis has no word for.
+//! `STARLING`: commands with no Redis equivalent.
 
 use api::{
     Consistency, ConsistencyError, Lifetime, Operation, SealedContext, StringOperation, Token,

@@ -1,10 +1,10 @@
 //! `MULTI` and `EXEC`: commands are queued and carried out in order; `WATCH` makes that depend on
 //! keys being as they were.
 //!
-//! What asks once is carried out in batches, one for each shard, with nothing between the
-//! operations of a batch at its coordinator. A command of several rounds ends a batch and begins
-//! the next. Watched keys are checked in the batch itself when everything is in one shard, and
-//! right before otherwise.
+//! Single-round commands run in batches, one for each shard, with nothing between the operations of
+//! a batch at its coordinator. A command of several rounds ends a batch and begins the next.
+//! Watched keys are checked in the batch itself when everything is in one shard, and right before
+//! otherwise.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -145,7 +145,7 @@ fn discard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn unwatch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    // A watch that is still being answered keeps the old list, which nobody looks at any more.
+    // A watch that is still being answered keeps the old list, which is no longer read.
     turn.session.transaction.watched = Rc::default();
     turn.ok()
 }

@@ -1,9 +1,9 @@
 //! `HSCAN`, `SSCAN`, `ZSCAN`: collections page by page.
 //!
-//! Elements come in the order of their names' cells, which every owner shares: one that is there
-//! all the time is met once, whatever else is written meanwhile. A cursor stands for the element
-//! that the last page ended with. Any node goes on with it: one that does not remember the element
-//! looks for it, and one that cannot find it because it is gone begins anew.
+//! Elements come in the order of their names' cells, which every owner shares: one that exists
+//! throughout is returned once, whatever else is written meanwhile. A cursor stands for the element
+//! that the last page ended with. Any node can continue it: one that does not remember the element
+//! looks for it, and one that cannot find it because it is gone starts over.
 
 use std::rc::Rc;
 

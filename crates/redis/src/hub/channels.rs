@@ -1,4 +1,4 @@
-//! Who on this node listens to which channel, and what is to be told to whom.
+//! This node's subscriptions, and the messages to push to each client.
 //!
 //! Invariant: a client is in a channel's set exactly if the channel is in the client's. Nothing is
 //! kept of clients that have left.
@@ -42,7 +42,7 @@ pub enum Push {
         /// Which pattern fitted.
         pattern: Option<Vec<u8>>,
     },
-    /// A command was begun, for whoever monitors.
+    /// A command was begun, for `MONITOR` clients.
     Command(Vec<u8>),
     /// Keys that it may have cached have changed; without any, all may have.
     Invalidate(Option<Vec<Vec<u8>>>),
@@ -138,7 +138,7 @@ impl Channels {
         all.filter(|(kind, _)| kinds.contains(kind)).count()
     }
 
-    /// Returns what somebody listens to, with how many do.
+    /// Returns the active subscriptions with their subscriber counts.
     pub(crate) fn active(&self, kind: Kind) -> impl Iterator<Item = (&[u8], usize)> {
         let all = self.listeners.iter().filter(move |((held, _), _)| *held == kind);
         all.map(|((_, name), clients)| (name.as_slice(), clients.len()))
@@ -149,7 +149,7 @@ impl Channels {
         self.listeners.get(&(kind, name.to_vec())).map_or(0, BTreeSet::len)
     }
 
-    /// Says who is to be sent what, in order of clients.
+    /// Returns the messages to push, ordered by client.
     pub(crate) fn hear(&self, said: &Said) -> Vec<(ClientId, Push)> {
         let place = (said.kind, said.channel.clone());
         let direct = self.listeners.get(&place).into_iter().flatten();

@@ -1,9 +1,8 @@
-//! Keyspace notifications: what happened to keys, told on channels.
+//! Keyspace notifications: what happened to keys, published on channels.
 //!
-//! A change is told once, by the node whose client made it, to everybody who listens, at any node.
-//! That node's `notify-keyspace-events` decides. What reaches an owner from another one is not told
-//! again. A key that ends by itself, or goes to make room, is told of by the node that speaks for
-//! its shard.
+//! A change is published once, by the node whose client made it, to subscribers on all nodes. That
+//! node's `notify-keyspace-events` decides. Replicated operations are not published again. An
+//! expiry or eviction is published by the node responsible for the key's shard.
 
 use api::streams::{StreamOperation, StreamOutcome};
 use api::{
@@ -130,7 +129,7 @@ pub fn events_of(call: &Call) -> Vec<KeyEvent> {
 }
 
 impl KeyEvent {
-    /// A key's time is over.
+    /// A key has expired.
     #[must_use]
     pub fn expired((keyspace, key): (Keyspace, Vec<u8>)) -> Self {
         Self { keyspace, key, class: 'x', name: "expired", part: None, is_conditional: false }

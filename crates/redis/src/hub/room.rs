@@ -1,6 +1,6 @@
-//! How much the node holds, and which keys go when that is too much.
+//! Memory use and the eviction policy.
 //!
-//! Nothing goes unless `maxmemory` and `maxmemory-policy` ask for it, in Redis's words.
+//! Nothing is evicted unless `maxmemory` and `maxmemory-policy` ask for it, as in Redis.
 
 use std::cell::Cell;
 

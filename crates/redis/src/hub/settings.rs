@@ -1,8 +1,8 @@
 //! Redis's configuration parameters, by their own names, as `CONFIG` shows and takes them.
 //!
 //! Each is one line of `settings.txt`: name, kind, default. A value is checked as Redis checks it
-//! and kept in the form that Redis shows. What a parameter does, if anything, is said where it is
-//! looked at; the table in `docs/redis.md` names those.
+//! and kept in the form that Redis shows. What a parameter does, if anything, is documented where
+//! it is read; the table in `docs/redis.md` names those.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

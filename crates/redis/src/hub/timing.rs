@@ -1,9 +1,8 @@
-//! How long commands took on this node: what `SLOWLOG`, `LATENCY` and `INFO commandstats` tell.
+//! How long commands took on this node: what `SLOWLOG`, `LATENCY` and `INFO commandstats` report.
 //!
-//! A command's time runs from when the node began with it to when its reply stands: it includes the
-//! wait for other owners, and neither that behind other commands nor that for something to pop.
-//! Everything here is bounded: commands by the table, the slow log by its parameter, samples and
-//! kinds of errors by constants.
+//! A command is timed from its start until its reply is ready: this includes waiting for other
+//! owners, but not queueing or blocking on a pop. Everything here is bounded: commands by the
+//! table, the slow log by its parameter, samples and kinds of errors by constants.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -60,7 +59,7 @@ pub(crate) struct Thresholds {
     pub(crate) event_ms: u64,
 }
 
-/// Who ran a command, for its entry in the slow log.
+/// The client that ran a command, for its entry in the slow log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Runner<'a> {
     pub(crate) peer: &'a str,

@@ -1,7 +1,8 @@
 //! Client-side caching: which clients of this node may have cached which keys.
 //!
-//! A key is tracked before it is read, and a client is told behind the replies that are open. So a
-//! client may be told too often, and never too seldom. As in Redis, databases are not told apart.
+//! A key is tracked before it is read, and invalidations are sent after the pending replies. So a
+//! client may get extra invalidations, but never misses one. As in Redis, databases are not told
+//! apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

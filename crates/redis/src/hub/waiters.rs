@@ -1,9 +1,8 @@
-//! Who waits for elements of which key, on this node and on others.
+//! Clients blocked on keys, on this node and on others.
 //!
 //! Of all that wait for a key, the one that has waited longest is woken, wherever it is; once it
-//! has taken something, the next one is. What is known of other nodes is leased: a node that dies
-//! leaves nobody behind for longer than that. A wake that is lost is made good by whoever waits:
-//! it looks again by itself every second.
+//! has taken something, the next one is. Remote waiters are leased, so those of a dead node expire.
+//! A lost wake-up is harmless: each waiter retries every second.
 //!
 //! Invariant: a client waits here exactly while it is blocked.
 
@@ -22,14 +21,14 @@ pub type Awaited = (Keyspace, Vec<u8>);
 /// A key that may have something now.
 pub type Fed = (Awaited, Wakes);
 
-/// Whom a key wakes.
+/// Which waiters a key wakes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wakes {
-    /// Whoever has waited longest: an element is for one client.
+    /// The oldest waiter: an element is for one client.
     First,
-    /// Everybody: an entry of a stream is for all its readers and groups.
+    /// All waiters: an entry of a stream is for all its readers and groups.
     All,
-    /// Everybody at this node; the others have been told.
+    /// All waiters on this node; the other nodes have been notified.
     AllHere,
 }
 
@@ -76,7 +75,7 @@ const LEASE_MS: u64 = 3_000;
 /// Keys of other nodes that are remembered.
 const REMOTE_COUNT_MAX: usize = 65_536;
 
-/// Who is to be woken.
+/// A waiter to wake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wake {
     /// A client of this node.
@@ -85,7 +84,7 @@ pub(crate) enum Wake {
     At(NodeId),
 }
 
-/// Somebody of another node.
+/// A waiter on another node.
 #[derive(Clone, Copy, Debug)]
 struct Remote {
     since: Millis,
@@ -137,7 +136,7 @@ impl Waiters {
         self.of_client.len()
     }
 
-    /// Says whether anybody is known to wait for anything.
+    /// Says whether there are no known waiters.
     pub(crate) fn is_empty(&self) -> bool {
         self.here.is_empty() && self.elsewhere.is_empty()
     }
@@ -148,7 +147,7 @@ impl Waiters {
         held.flat_map(|(keys, (since, _))| keys.iter().map(|key| (key.clone(), *since))).collect()
     }
 
-    /// Notes that somebody of another node waits.
+    /// Records a waiter on another node.
     pub(crate) fn hear(&mut self, node: NodeId, key: Awaited, since: Millis, now: Instant) {
         self.elsewhere.retain(|_, nodes| {
             nodes.retain(|_, remote| remote.until > now);
@@ -160,7 +159,7 @@ impl Waiters {
         }
     }
 
-    /// Returns everybody who waits for a key; those of this node in their order.
+    /// Returns all waiters for a key; those of this node in their order.
     pub(crate) fn all(&self, key: &Awaited, now: Instant) -> Vec<Wake> {
         let here = self.here.get(key).into_iter().flatten().map(|(_, client)| Wake::Here(*client));
         let nodes = self.elsewhere.get(key).into_iter().flatten();
@@ -168,7 +167,7 @@ impl Waiters {
         here.chain(live.map(|(node, _)| Wake::At(*node))).collect()
     }
 
-    /// Chooses who is woken now that a key has something: whoever has waited longest.
+    /// Chooses the waiter to wake now that a key has data: the oldest.
     pub(crate) fn choose(&mut self, me: NodeId, key: &Awaited, now: Instant) -> Option<Wake> {
         let here = self.here.get(key).and_then(|waiting| waiting.first_key_value());
         let here = here.map(|((since, _), client)| ((*since, me), Wake::Here(*client)));

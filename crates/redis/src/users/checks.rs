@@ -1,4 +1,4 @@
-//! May this user do that? Commands, keys, channels and databases, in this order.
+//! Permission checks. Commands, keys, channels and databases, in this order.
 
 use super::User;
 use super::user::Databases;
@@ -63,7 +63,7 @@ impl User {
         if self.is_unbound() {
             return Ok(());
         }
-        // Whoever is somebody may say so, and leave.
+        // Every user may authenticate and quit.
         if !command.is_for_everyone() && !self.may_run(command) {
             return Err(Denial::Command(command.full_name()));
         }
@@ -176,7 +176,7 @@ impl User {
             (None, "flushall") => return Err(Denial::Command(command.full_name())),
             _ => {}
         }
-        // Commands without keys may tell of the whole database; those of the connection do not.
+        // Commands without keys may reveal the whole database; those of the connection do not.
         if command.is_about_data() { self.enter(database) } else { Ok(()) }
     }
 
@@ -193,7 +193,7 @@ fn is_blind(command: &Command, args: &[&[u8]]) -> bool {
 }
 
 impl Denial {
-    /// Why, as Redis says it to whoever tried.
+    /// The error, in Redis's wording.
     pub(crate) fn refusal(&self, user: &str) -> Refusal {
         match self {
             Self::Command(_) => Refusal::owned(format!("NOPERM {}", self.text(user))),

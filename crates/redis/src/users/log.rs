@@ -1,6 +1,6 @@
 //! What was denied lately, for `ACL LOG`: newest first, the same denial counted and not repeated.
 //!
-//! Bound: so many entries; the oldest make room.
+//! Bound: a fixed number of entries; the oldest are dropped.
 
 use std::collections::VecDeque;
 

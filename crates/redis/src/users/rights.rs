@@ -1,7 +1,7 @@
-//! What a user may ask of the node: every call that is made for one passes here.
+//! Permission checks on calls: every call made for a user passes here.
 //!
-//! Invariant: a call is looked at as it will be carried out, with the keys, databases and
-//! operations that it names, so no way to write a command leads around it.
+//! Invariant: a call is checked as it will be carried out, with the keys, databases and operations
+//! that it names, so no form of a command bypasses the check.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ use crate::hub::ClientHub;
 use crate::now::Now;
 use crate::refusal::Refusal;
 
-/// A user for whom something is forbidden.
+/// A user with restrictions.
 #[derive(Debug)]
 pub(crate) struct Rights {
     pub(crate) user: Rc<User>,
@@ -63,7 +63,7 @@ impl Denials {
         }
     }
 
-    /// Notes why something was denied, what it was, and to whom.
+    /// Records a denial: its reason, object and user.
     pub(crate) fn note(&self, (reason, object): (&'static str, Vec<u8>), user: String) {
         let entry = Entry {
             id: 0,
@@ -103,7 +103,8 @@ impl User {
             Operation::OnShard { operation: ShardOperation::Clear { keyspaces }, .. } => {
                 keyspaces.iter().try_for_each(|keyspace| self.check_keyspace(*keyspace))
             }
-            // Names of keys are told to whoever may run a command that lists them, as in Redis.
+            // Names of keys are visible to any user that may run a command that lists them, as in
+            // Redis.
             Operation::OnShard { .. } => self.check_keyspace(keyspace),
             Operation::Batch(batch) => {
                 let mut checks = batch.checks.iter();

@@ -1,4 +1,4 @@
-//! The words of `ACL SETUSER`: read, applied to a user, and written again.
+//! The rules of `ACL SETUSER`: parsing, applying to a user, and printing.
 //!
 //! Invariant: what [`User::rules`] writes, [`User::apply`] reads back to the same user.
 

@@ -58,7 +58,7 @@ pub(super) enum Databases {
 }
 
 impl User {
-    /// A user without a password, for whom nothing is forbidden.
+    /// An unrestricted user without a password.
     #[must_use]
     pub fn unbound() -> Self {
         Self {
@@ -72,7 +72,7 @@ impl User {
         }
     }
 
-    /// A user with a password, in the driver's form, for whom nothing is forbidden.
+    /// An unrestricted user with a password in the driver's format.
     #[must_use]
     pub fn with_password(stored: String) -> Self {
         Self { is_open: false, passwords: vec![stored], ..Self::unbound() }

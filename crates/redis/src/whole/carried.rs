@@ -1,4 +1,4 @@
-//! A command that another surface has sent whole, while it is carried out here.
+//! Executes a command that was forwarded as a unit.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -171,7 +171,7 @@ impl CarriedCommand {
         self.script.as_ref()
     }
 
-    /// What others are told of a script that holds them up.
+    /// Describes the script to the clients that it blocks.
     #[must_use]
     pub fn busy_script(&self) -> BusyScript {
         let (name, is_function) = match &self.script {

@@ -1,4 +1,4 @@
-//! A command on its way to the surface of another node.
+//! The encoding of a command forwarded to another node.
 //!
 //! ```text
 //! 1 B: + 1 in RESP3, + 2 a transaction, + 4 its reads are tracked | read level 1 B
@@ -6,7 +6,7 @@
 //! | libraries | checks, each: keyspace, key, version | commands, each a list of words
 //! ```
 //!
-//! Everything behind the levels is laid out by [`Coded`].
+//! Everything after the levels is laid out by [`Coded`].
 
 use api::{Check, Consistency, Level};
 use codec::{Coded, DecodeError, Reader, put_slice};

@@ -1,4 +1,4 @@
-//! A script or a function under way: what it calls goes the way of every command, as its user.
+//! A running script or function: its commands take the normal path, as its user.
 
 use std::cell::RefMut;
 use std::rc::Rc;
@@ -46,7 +46,7 @@ pub struct RunningScript {
     is_function: bool,
     has_written: bool,
     calls_count: u32,
-    /// That of whoever asked: a script may select another for itself.
+    /// The caller's database: a script may select another for itself.
     database: Database,
 }
 

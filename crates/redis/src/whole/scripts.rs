@@ -1,7 +1,7 @@
-//! Scripts and functions: sent to where their keys have one order, and run there in one turn.
+//! Scripts and functions: sent to the node that orders their keys, and run there in one turn.
 //!
-//! What a script calls goes the way of every command, as its user; what it writes is sent to the
-//! other owners at its end, and never the script.
+//! A script's commands take the normal path, as its user; its writes, never the script itself, are
+//! replicated when it ends.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -53,7 +53,7 @@ impl Scripts {
             let mut held = self.interpreter.libraries().values();
             if !held.any(|library| library.code == *code) {
                 self.version = None;
-                // Whoever calls what is missing is told so.
+                // A later call to a missing function reports the error.
                 let _ = self.interpreter.load(code, true, || false);
             }
         }

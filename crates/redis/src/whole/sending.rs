@@ -1,4 +1,4 @@
-//! Commands about scripts on their way to where their keys have one order.
+//! Forwards script commands to the node that orders their keys.
 //!
 //! Where every shard has a primary of its own, a script's text is looked up first and sent along:
 //! the node that runs it may not have the cluster's scripts at hand.
@@ -78,7 +78,7 @@ pub(crate) fn send_script(turn: &mut Turn<'_, '_>, begun: Begun) -> Result<Step,
     }
 }
 
-/// What a call asks that runs a script for whoever may do everything: the words of `EVAL`, in a
+/// The operation that runs a script for an unrestricted user: the arguments of `EVAL`, in a
 /// database and at levels. With a count of shards it touches that of the key alone.
 #[must_use]
 pub fn script_operation(

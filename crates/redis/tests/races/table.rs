@@ -1,4 +1,4 @@
-//! The rows of `races.txt`, read; whoever has a cluster of two datacenters plays them.
+//! Parses `races.txt`, for tests that run its rows on two datacenters.
 
 use resp::Reply;
 

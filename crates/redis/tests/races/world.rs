@@ -15,7 +15,7 @@ use crate::table::show;
 const NODES: RangeInclusive<usize> = 1..=4;
 const SHARD_COUNT: u16 = 16;
 
-/// The nodes, what is under way between them, and who is cut off from whom.
+/// The nodes, the messages in flight, and the network partitions.
 pub(crate) struct World {
     nodes: BTreeMap<NodeId, Node<MemoryStore>>,
     sessions: BTreeMap<usize, Session>,

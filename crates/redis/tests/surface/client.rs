@@ -51,7 +51,7 @@ impl Client {
             Step::Close => Begun::Closed(out),
             Step::Ask(question) => Begun::Asked(question),
             Step::Wait(blocked) => {
-                // Nobody else is there who could give anything.
+                // There is no other client that could supply data.
                 let mut writer = Writer::new(&mut out, protocol);
                 blocked.give_up(&mut writer);
                 Begun::Replied(out)

@@ -1,4 +1,4 @@
-//! Every command with numbers that nobody would choose: none may take long or answer without end.
+//! Every command with extreme numbers: none may take long or answer without end.
 
 use std::time::{Duration, Instant};
 

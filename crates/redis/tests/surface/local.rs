@@ -178,7 +178,7 @@ fn the_cluster_tells_whether_every_slot_has_an_owner_at_hand() {
              cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:3\r\n\
              cluster_size:{}\r\ncluster_current_epoch:0\r\ncluster_my_epoch:0\r\n",
             16384 - ok,
-            // Whoever is the only owner of a slot is first for it, also when it is down.
+            // The only owner of a slot is first for it, also when it is down.
             if state == "ok" { 1 } else { 2 }
         )
     };

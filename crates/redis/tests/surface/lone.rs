@@ -17,7 +17,7 @@ pub(crate) struct Lone {
     asked: u64,
     pub(crate) hub: Rc<ClientHub>,
     guard: Rc<Guard>,
-    /// What the calls carried out since somebody took this were about.
+    /// What the calls have touched since this was last taken.
     pub(crate) touched: Vec<Touched>,
 }
 

@@ -68,7 +68,7 @@ impl Allowed {
             b"a" => 0,
             b"b" => 1,
             b"c" => 2,
-            // A question about a whole shard.
+            // A query about a whole shard.
             _ => return touched.keyspace == Keyspace(1),
         };
         let (may_read, may_write) = self.0[place];
@@ -135,7 +135,7 @@ fn whoever_may_do_all_with_the_keys_is_never_refused() {
             let line = line(&mut rng);
             let reply = bound.carry_out(&line, &mut node);
             let is_elsewhere = line.contains(" DB 5") || line.starts_with("MOVE");
-            // `SORT` by a pattern reads keys that nobody names.
+            // `SORT` by a pattern reads keys that the command does not name.
             let is_refused = reply.starts_with("-NOPERM") && !line.starts_with("SORT");
             assert!(!is_refused || is_elsewhere, "seed {seed}: {line}: {reply}");
         }

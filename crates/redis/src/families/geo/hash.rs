@@ -1,5 +1,5 @@
-//! Places on Earth as numbers that lie near each other when the places do: 52 bits, longitude and
-//! latitude taking turns, as Redis keeps them in the scores of a sorted set.
+//! Geohashes: 52 bits, longitude and latitude interleaved, as Redis keeps them in the scores of a
+//! sorted set.
 
 /// Where a place is, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]

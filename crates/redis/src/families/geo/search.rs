@@ -1,4 +1,4 @@
-//! Searches around a place.
+//! Searches around a location.
 
 use api::{Operation, Order, Outcome, Score, ZsetOperation};
 use resp::Writer;
@@ -69,7 +69,7 @@ enum Dialect {
     RadiusReadOnly,
 }
 
-/// What is told of each member beside its name.
+/// What is returned for each member beside its name.
 #[derive(Clone, Copy, Debug, Default)]
 struct Details {
     distance: bool,

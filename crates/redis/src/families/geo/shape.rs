@@ -1,4 +1,4 @@
-//! What is searched around a place: a circle or a box, and the cells of the grid that cover it.
+//! The search area: a circle or a box, and the cells of the grid that cover it.
 
 use super::hash::{self, Area, Cell, Place, STEP_MAX};
 

@@ -194,7 +194,7 @@ fn ask_claim(
     turn.call_then(turn.args[1], operation.into(), then)
 }
 
-/// What is told of claimed entries.
+/// What is returned for claimed entries.
 #[derive(Clone, Copy)]
 enum Shown {
     Entries,

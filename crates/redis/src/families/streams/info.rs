@@ -1,4 +1,4 @@
-//! `XINFO` and `XPENDING`: what is told about streams, groups and pending entries.
+//! `XINFO` and `XPENDING`: information about streams, groups and pending entries.
 
 use api::Outcome;
 use api::streams::{
