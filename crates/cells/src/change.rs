@@ -1,7 +1,7 @@
 //! What a data type asks for: cells to read, and changes to make.
 //!
-//! A command on a data type reads through [`ReadCells`] and returns [`Change`]s; whoever
-//! coordinates gives each a dot and a time and applies it. So the types know no replica.
+//! A command on a data type reads through [`ReadCells`] and returns [`Change`]s; the coordinator
+//! gives each a dot and a time and applies it. So the types know no replica.
 
 use causality::{Clock, Dots, Millis};
 use thiserror::Error;

@@ -28,8 +28,8 @@ pub enum Body<'a> {
     Remove,
     /// Inserts a version.
     Insert(Insert<'a>),
-    /// Inserted a version that the sender no longer holds: whoever takes it needs evidence that
-    /// it was superseded, cleared or expired.
+    /// Inserted a version that the sender no longer holds: the receiver needs evidence that it was
+    /// superseded, cleared or expired.
     Dead {
         /// The expiry the version carried, which may be the evidence.
         expiry: Option<Millis>,

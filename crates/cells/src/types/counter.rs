@@ -315,7 +315,7 @@ pub fn has_any<R: ReadCells>(
 /// What may be deleted of a counter's birth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// Nothing: somebody else may still write to it.
+    /// Nothing: another actor may still write to it.
     Kept,
     /// The entry, once its floor hides all of it: this replica is the owner and will never write
     /// to it again, or the owner is retired and every replica has all that it minted.

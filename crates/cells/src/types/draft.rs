@@ -1,8 +1,8 @@
 //! The changes of one command, in the order in which they will be minted.
 //!
-//! Some payloads and columns name the very dot they will get (counter births, list positions), so
-//! a draft knows the first dot and counts on: whoever mints it gives its operations consecutive
-//! dots from there, the clear first, and mints nothing else in between.
+//! Some payloads and columns name the very dot they will get (counter births, list positions), so a
+//! draft knows the first dot and counts on: the replica gives its operations consecutive dots from
+//! there, the clear first, and mints nothing else in between.
 
 use causality::{Actor, Clock, Dot, Dots, Millis};
 
@@ -19,12 +19,12 @@ pub struct Draft {
     after: Millis,
 }
 
-/// Whether anybody else can have changed, or removed, what is seen.
+/// Whether another node may have changed or removed the visible data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum History {
     /// Others may have, and their changes may still come.
     Shared,
-    /// Nobody else ever had the key.
+    /// No other node ever had the key.
     Own,
 }
 
@@ -58,7 +58,7 @@ impl Draft {
         }
     }
 
-    /// Tells who can have changed the key.
+    /// Sets whether other nodes may have changed the key.
     #[must_use]
     pub const fn with_history(mut self, history: History) -> Self {
         self.history = history;
@@ -130,7 +130,7 @@ impl Draft {
         self.next
     }
 
-    /// Returns who mints.
+    /// Returns the minting actor.
     #[must_use]
     pub const fn actor(&self) -> Actor {
         self.next.actor

@@ -34,7 +34,7 @@ impl Fixed {
         if !value.is_finite() {
             return None;
         }
-        // The shortest text that means this float: 0.1 is a tenth, as whoever wrote it meant.
+        // The shortest text that means this float: 0.1 is a tenth, as the client meant.
         Self::parse(format!("{value:e}").as_bytes())
     }
 

@@ -227,9 +227,9 @@ pub fn expiry<R: ReadCells>(
     Ok(Life::read(cells, key)?.expiry(now))
 }
 
-/// Gives the key an end; says whether there is such a key. Of two concurrent ends the later one
-/// holds; a string written concurrently has its own. An end that has passed is a deletion, which
-/// is for the caller to ask for.
+/// Sets the key's expiry; says whether the key exists. Of two concurrent expiries the later one
+/// holds; a string written concurrently has its own. An expiry in the past is a deletion, which the
+/// caller must request itself.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -242,7 +242,7 @@ pub fn expire<R: ReadCells>(
     change_end(cells, key, Some(end), draft)
 }
 
-/// Takes the key's end away; says whether there is such a key and it had one.
+/// Removes the key's expiry; says whether the key exists and had one.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -257,9 +257,8 @@ pub fn persist<R: ReadCells>(
     change_end(cells, key, None, draft)
 }
 
-/// Sees to it that a draft which writes elements to a key that has ended begins a new one: what it
-/// writes is later than all that has ended, and an end that was given to a key whose last element
-/// has been removed since is taken away.
+/// Makes a draft that writes elements to an expired key start it afresh: its writes are later than
+/// all that has expired, and the expiry of a key that has since become empty is removed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -288,11 +287,11 @@ pub fn begin<R: ReadCells>(
     Ok(())
 }
 
-/// How far the leftovers of keys that have ended may be removed.
+/// How far the leftovers of expired keys may be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReapLimits {
-    /// Everything minted up to this moment is here: what had ended by then cannot have been given a
-    /// longer life by somebody who is not heard yet.
+    /// The replica has every operation minted up to this time, so no missing write can extend a key
+    /// that had expired by then.
     pub complete_until: Millis,
     /// Records of keys that ended before this moment go too: nothing older than that is still on
     /// its way, which the record would have to hide.
@@ -348,9 +347,8 @@ pub fn reap<R: ReadCells>(
     let has_seen_all = from.is_none() && next.is_none();
     let is_over = record.expiry(now).is_none() && record.ended_before(now) < limits.forget_before;
     if has_seen_all && is_over && !shows && !(removals.is_empty() && counts.is_empty()) {
-        // Nothing is to come that the record would have to hide, so it goes as well: by one clear,
-        // however many cells there are. Increments are not covered by clears; nobody adds to these
-        // any more, so that they need no floors.
+        // No write that the record must hide can still arrive, so one clear removes it and all
+        // cells. Increments are not covered by clears; these are final, so they need no floors.
         draft.clear_key();
         counts.into_iter().for_each(|removal| draft.push(removal));
         return Ok(None);
@@ -429,7 +427,7 @@ fn newest<R: ReadCells>(
 ) -> Result<HybridTime, TypeError> {
     let mut newest = HybridTime::default();
     scan_types(cells, key, &FIRST_TYPE, &mut |family, _, cell| {
-        // Floors are traces of deletions, no signs of life.
+        // Floors are traces of deletions, not live data.
         if Kind::of(family) == Some(kind) && !family.is_floor() {
             newest = newest.max(cell.newest());
         }

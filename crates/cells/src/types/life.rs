@@ -1,21 +1,21 @@
 //! The expiry of a key as a whole: one cell that hides many.
 //!
-//! A register carries its expiry in each version. What is made of many cells cannot, so such a key
-//! has a record: when it ends, and what has ended already. Whoever writes to a key that has ended
-//! for it gives the version a time of more than [`AHEAD_MS`] after the end; any earlier version is
-//! hidden from the end on. So it does not matter that clocks differ a little, and that the time of
-//! a version may be ahead of its writer's clock. Versions whose times are further ahead, as after
-//! somebody has set clocks, are named when the key is given its end.
+//! A register carries its expiry in each version. A key of many cells cannot, so it has a record:
+//! when it expires, and what has already expired. A replica that writes to a key it sees as expired
+//! stamps the version more than [`AHEAD_MS`] after the expiry; any earlier version is hidden once
+//! the key expires. So it does not matter that clocks differ a little, and that the time of a
+//! version may be ahead of its writer's clock. Versions whose times are further ahead, as after a
+//! clock change, are listed when the expiry is set.
 //!
-//! What has ended is why a spent record is never simply removed: what it hid would come back.
+//! An expired record is never simply removed: the versions it hides would reappear.
 //!
 //! ```text
 //! payload: end 8 B (all ones: never) | ended before 8 B, milliseconds, big-endian
 //!        | 1, or 2 | clock of what ends though its time is later | clock of what has ended so
 //! ```
 //!
-//! Without the last part, as earlier releases wrote it, versions end that were written before the
-//! end itself.
+//! Without the last part, as earlier releases wrote it, the record covers versions written before
+//! the expiry itself.
 
 use causality::format::{put_clock, read_clock};
 use causality::{Clock, Dots, Millis, SKEW_BOUND_MS};
@@ -33,13 +33,13 @@ const AHEAD_MS: u64 = SKEW_BOUND_MS;
 const UNNAMED: u8 = 1;
 const NAMED: u8 = 2;
 
-/// When a key ends, as one replica shows it.
+/// When a key expires, as one replica shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Life {
     end: Millis,
     /// What ends then.
     ending: Scope,
-    /// What has ended before.
+    /// What has expired before.
     ended: Scope,
     dots: Dots,
 }
@@ -69,7 +69,7 @@ impl Scope {
 }
 
 impl Life {
-    /// Joins the siblings of a record: the longest life wins, and what has ended stays ended.
+    /// Joins the siblings of a record: the latest expiry wins, and what has expired stays expired.
     ///
     /// # Errors
     /// `Malformed` payloads.
@@ -125,7 +125,7 @@ impl Life {
         moments.filter(|moment| *moment > Millis(0) && *moment != NEVER)
     }
 
-    /// Gives the key another end, or none.
+    /// Changes or removes the key's expiry.
     pub fn change<R: ReadCells>(&self, cells: &R, end: Option<Millis>, draft: &mut Draft) {
         let (end, mut ended) = (end.unwrap_or(NEVER), self.ended.clone());
         if self.end <= cells.now() {
@@ -148,13 +148,13 @@ impl Life {
         draft.remove(Family::KeyExpiry.column(&[]), self.dots.clone());
     }
 
-    /// The time that a version needs at least so as not to have ended by now.
+    /// The lowest timestamp that a version needs so as not to be expired now.
     pub(crate) fn ended_before(&self, now: Millis) -> Millis {
         if self.end <= now { self.ending.before.max(self.ended.before) } else { self.ended.before }
     }
 }
 
-/// Says whether a family's versions end with their key's record.
+/// Says whether a family's versions expire with their key's record.
 pub(crate) const fn is_governed(family: Family) -> bool {
     match family {
         Family::Clear
@@ -190,7 +190,7 @@ fn encode(end: Millis, ending: &Clock, ended: &Scope) -> Vec<u8> {
     payload
 }
 
-/// Reads when a key ends, what ends then, and what has ended before.
+/// Reads when a key expires, what expires then, and what has expired before.
 fn decode(payload: &[u8]) -> Result<(Millis, Scope, Scope), DecodeError> {
     let mut reader = Reader::new(payload);
     let mut moment = || reader.array().map(u64::from_be_bytes).map(Millis);

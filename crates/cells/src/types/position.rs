@@ -4,7 +4,7 @@
 //! "The Art of the Fugue", 2023. A node is a *run*: elements that one actor put one behind (or
 //! before) the other. An actor goes on in its own run as long as it can, so concurrent runs at one
 //! place never mix, and a thousand pushes differ in a byte or two only. Where the neighbours are
-//! somebody else's, a new run takes the next free index of the shallowest level that lies between
+//! another actor's, a new run takes the next free index of the shallowest level that lies between
 //! them, so that actors taking turns do not nest.
 //!
 //! No position is ever used twice: each holds the counter of the dot of its element.

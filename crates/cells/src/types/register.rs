@@ -18,7 +18,7 @@ use super::walk::live_dots;
 use super::{Draft, TypeError};
 use crate::{Cell, Family, KeyAddress, ReadCells, Version};
 
-/// From so many concurrent values on, whoever writes is to be warned.
+/// The number of concurrent values at which the writer is warned.
 pub const SIBLING_COUNT_WARN: usize = 10;
 /// A write that would leave more concurrent values than this is refused.
 pub const SIBLING_COUNT_MAX: usize = 100;
@@ -46,7 +46,7 @@ pub struct Sibling<'a> {
 pub enum Crowd {
     /// As usual.
     Few,
-    /// At or above [`SIBLING_COUNT_WARN`]: somebody writes without contexts.
+    /// At or above [`SIBLING_COUNT_WARN`]: a client writes without contexts.
     Many(usize),
 }
 

@@ -24,8 +24,8 @@ pub fn add<R: ReadCells>(
     Ok(is_new)
 }
 
-/// As [`add`], for a key of which the draft removes nothing: a member stays as it is when nobody
-/// else can have removed it.
+/// As [`add`], for a key of which the draft removes nothing: a member stays as it is when no other
+/// node can have removed it.
 ///
 /// # Errors
 /// Reading failed.

@@ -1,8 +1,8 @@
 //! The string: a register, and counters that add to it.
 //!
 //! Whatever changes it by its bytes (APPEND, SETRANGE, bits) writes the register and resets the
-//! increments it saw. An expiry lives in the register's version; increments end with the key's own
-//! record, so that one made by a replica that does not know the expiry ends all the same.
+//! increments it saw. An expiry lives in the register's version; increments expire with the key's
+//! own record, so that one made by a replica that does not know the expiry expires all the same.
 
 use causality::{Dot, HybridTime, Millis};
 
@@ -284,8 +284,8 @@ fn expiry_of<R: ReadCells>(
     Ok(Life::read(cells, key)?.expiry(now))
 }
 
-/// Resets the increments that are seen. A written string has its own expiry, so an end that only
-/// they had is taken back.
+/// Resets the increments that are seen. A written string has its own expiry, so one that only they
+/// had is removed.
 fn reset<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,

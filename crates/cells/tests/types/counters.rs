@@ -153,7 +153,7 @@ fn sweep_own(world: &mut World, at: usize) {
     world.run(at, |view, draft| sweep(view, KEY, fate, draft)).unwrap();
 }
 
-/// Somebody mints a copy of any entry or floor that was ever written.
+/// A replica mints a copy of any entry or floor that was ever written.
 fn name_anew(rng: &mut fastrand::Rng, world: &mut World, truth: &mut Truth, at: usize) {
     let is_counter = |column: &[u8]| !Family::from_byte(column[0]).unwrap().is_clearable();
     let inserts = world.minted.iter().enumerate().filter(|(_, minted)| {

@@ -1,4 +1,4 @@
-//! Keys that end: strings by their versions, everything else by the key's record.
+//! Keys that expire: strings by their versions, everything else by the key's record.
 
 use causality::Millis;
 use cells::Family;
@@ -124,7 +124,7 @@ fn a_collection_ends_as_a_whole_and_begins_anew() {
     assert_eq!(world.see(1, |view| set::members(view, KEY)), [b"new"]);
     assert_eq!(world.see(1, |view| set::count(view, KEY)), 1);
     assert_eq!(world.see(1, |view| key::expiry(view, KEY)), None);
-    // Another end does not bring back what the first one ended.
+    // A new expiry does not bring back what the first one hid.
     world.run(1, |v, d| key::expire(v, KEY, Millis(9_000), d)).unwrap();
     assert_eq!(world.see(1, |view| set::members(view, KEY)), [b"new"]);
     world.run(1, |v, d| key::persist(v, KEY, d)).unwrap();
@@ -193,7 +193,7 @@ fn what_was_written_by_a_clock_that_is_ahead_ends_all_the_same() {
         assert_eq!(text(&world, 0), None, "{ahead_ms} ms ahead");
         assert_eq!(world.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
         settle(&mut world);
-        // The new key has no end, and nothing of the old one comes back by another end.
+        // The new key has no expiry, and nothing of the old one comes back by another expiry.
         world.set_time(1_400);
         assert_eq!(text(&world, 1).as_deref(), Some("1"), "{ahead_ms} ms ahead");
         world.run(1, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
@@ -203,8 +203,8 @@ fn what_was_written_by_a_clock_that_is_ahead_ends_all_the_same() {
     }
 }
 
-/// For one replica the key has ended and begun anew, and for the other it has not ended yet. The
-/// times that the second gives follow those of the first.
+/// For one replica the key has expired and begun anew, and for the other it has not expired yet.
+/// The times that the second gives follow those of the first.
 #[test]
 fn what_is_added_just_before_the_end_ends_with_the_key() {
     for ahead_ms in [2, 100, 400] {

@@ -114,7 +114,7 @@ fn pushes_of_many_replicas_keep_each_ones_order_and_never_mix() {
         }
         world.settle(&mut rng);
         let end = if rng.bool() { End::Back } else { End::Front };
-        // Each pushes its own letters, in several commands, and hears nobody.
+        // Each pushes its own letters, in several commands, and receives nothing.
         for number in 0..12u8 {
             let at = rng.usize(0..3);
             let value = [b'a' + at as u8, number];

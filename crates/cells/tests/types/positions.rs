@@ -5,7 +5,7 @@ use cells::types::{TypeError, between};
 
 use crate::seed_count;
 
-/// Somebody who writes into a list: mints dots and remembers where.
+/// A list writer: mints dots and remembers where.
 struct Writer {
     actor: Actor,
     counter: u64,

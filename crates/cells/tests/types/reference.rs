@@ -1,5 +1,5 @@
-//! A naive reference: from the full history (who saw what when minting what) it computes what
-//! must be shown, without dots removed, payloads or floors.
+//! A naive reference: from the full history (what each operation had seen) it computes what must be
+//! shown, without dots removed, payloads or floors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +19,7 @@ struct History<'a> {
 }
 
 impl History<'_> {
-    /// The operations that insert into element cells and that nobody saw who wrote there again,
-    /// removed there, or cleared the key.
+    /// The inserts into element cells that no overwrite, removal or clear of the key has seen.
     fn live(&self) -> BTreeSet<usize> {
         let minted = &self.world.minted;
         let inserts = (0..minted.len()).filter(|index| {

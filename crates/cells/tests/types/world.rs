@@ -354,7 +354,7 @@ impl World {
         }
     }
 
-    /// Delivers everything to everybody, and checks that they hold the same bytes.
+    /// Delivers everything to all replicas, and checks that they hold the same bytes.
     pub(crate) fn settle(&mut self, rng: &mut fastrand::Rng) {
         let mut order: Vec<usize> = (0..self.minted.len()).collect();
         for replica in &mut self.replicas {

@@ -15,8 +15,8 @@ pub fn begin(birth: Dot, by: i64) -> Option<(Vec<u8>, Vec<u8>)> {
 }
 
 /// Adds an integer to a counter that has one entry, of which one version is known, and no floor.
-/// Writes the entry's new payload into `out`, which is cleared first, and returns the sum; nothing
-/// when the entry is somebody else's or the sum no integer, and when nothing is added.
+/// Writes the entry's new payload into `out`, which is cleared first, and returns the sum; `None`
+/// if the entry is another actor's, the sum is not an integer, or nothing is added.
 #[must_use]
 pub fn grow(
     column: &[u8],

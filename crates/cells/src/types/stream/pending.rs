@@ -29,7 +29,7 @@ pub struct Pending {
     pub delivered: Millis,
     /// How often it was.
     pub count: u64,
-    /// To whom.
+    /// The consumer it was delivered to.
     pub consumer: Vec<u8>,
 }
 coded_struct!(Pending { id, delivered, count, consumer });
@@ -61,7 +61,7 @@ coded_enum!(Deliveries { 0 => Add(count), 1 => Set(count) });
 /// How pending entries go to another consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// To whom.
+    /// The consumer it was delivered to.
     pub by: Consumer,
     /// How long ago they were delivered at least.
     pub idle_ms: u64,

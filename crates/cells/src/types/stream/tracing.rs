@@ -1,4 +1,4 @@
-//! The cells of a stream in words, for people who trace a key.
+//! Describes the cells of a stream as text, for key traces.
 
 use causality::{Dot, Millis};
 use codec::{Coded, Reader};
