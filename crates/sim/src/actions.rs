@@ -61,11 +61,11 @@ pub(crate) enum Kind {
 pub(crate) enum Action {
     /// Adds to a sum.
     Add { place: Place, by: i64 },
-    /// Puts an item in that nobody else ever puts in.
+    /// Inserts a unique item.
     Put { place: Place, item: u64, until: Option<Millis> },
-    /// Gives an item another end.
+    /// Changes an item's expiry.
     Extend { place: Place, item: u64, until: Millis },
-    /// Takes an item out that somebody has put in, or tried to.
+    /// Removes an item that a client has inserted, or tried to.
     Take { place: Place, item: u64 },
     /// Empties a place.
     Clear { place: Place },

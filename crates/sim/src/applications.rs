@@ -24,7 +24,7 @@ pub(crate) const APPLICATION_BIT: u64 = 1 << 60;
 
 const CHECKER: &str = "applications are right";
 
-/// How often a blocked command looks again before its time is over.
+/// How often a blocked command retries before it times out.
 const LOOKS_COUNT: u32 = 3;
 
 /// How often each reader may read in the end, to get what it has not seen.

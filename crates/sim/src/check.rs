@@ -104,7 +104,7 @@ impl Checkers {
         })
     }
 
-    /// Reads every place at every node, and lets everybody look.
+    /// Reads every place at every node, and runs all checkers.
     pub(crate) fn end(&mut self, world: &mut World<'_>) -> Checking {
         let places: Vec<Place> = world.history.places().collect();
         let members: Vec<usize> =

@@ -1,4 +1,4 @@
-//! Clients: what they ask, of whom, and what becomes of the answers.
+//! Clients: what they ask, of which node, and what becomes of the answers.
 
 use api::{Call, Level, Outcome};
 use fastrand::Rng;

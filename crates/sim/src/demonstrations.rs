@@ -96,7 +96,7 @@ impl<'a> Demonstration<'a> {
         up.into_iter().filter(|at| shows(*at)).count()
     }
 
-    /// Everybody comes back and becomes equal; then what is there?
+    /// Brings all nodes back, lets them converge, and reads the result.
     fn heal(&mut self) -> Outcome {
         for at in self.owners.clone() {
             self.world.boot(at).expect("it starts");

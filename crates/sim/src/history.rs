@@ -29,7 +29,7 @@ pub(crate) struct Record {
     /// How stale a read may be.
     pub(crate) staleness: Option<Staleness>,
     pub(crate) asked: Millis,
-    /// Fallback nodes for owners took part: it is kept, and promised to no reader.
+    /// Fallback nodes took part: it is kept, and promised to no reader.
     pub(crate) is_sloppy: bool,
     /// When and what was answered.
     pub(crate) answer: Option<(Millis, Outcome)>,
@@ -47,10 +47,10 @@ pub(crate) struct History {
     records: Vec<Record>,
     by_place: BTreeMap<Place, Vec<RecordId>>,
     keys: Vec<Place>,
-    /// Items that somebody tried to take out of a place.
+    /// Items that a client tried to take out of a place.
     taken: BTreeSet<(Place, u64)>,
     clears: BTreeMap<Place, Vec<RecordId>>,
-    /// Items that somebody tried to give another end, and which ones.
+    /// Items whose expiry a client tried to change, with those attempts.
     ends: BTreeMap<u64, Vec<RecordId>>,
     now: Millis,
     /// Records before this one are on every owner, as far as they are on any.
@@ -63,7 +63,7 @@ impl Record {
         self.copies.saturating_sub(u32::try_from(self.lost_by.len()).unwrap_or(u32::MAX))
     }
 
-    /// On how many owners it surely was when somebody asked.
+    /// How many owners certainly had it at the time of a request.
     pub(crate) fn copies_at(&self, asked: Millis) -> u32 {
         let next = self.settled.iter().find(|(since, _)| asked < *since);
         next.map_or(u32::MAX, |(_, before)| *before).min(self.copies())
@@ -85,7 +85,7 @@ impl Record {
         self.answered_well().is_some_and(|at| at < other.asked)
     }
 
-    /// Says whether owners stood for it when somebody asked, not others in their place.
+    /// Says whether owners, not fallback nodes, held it at the time of a request.
     pub(crate) fn is_at_owners(&self, asked: Millis) -> bool {
         let is_by_now = self.settled.first().is_some_and(|(since, _)| *since <= asked);
         is_by_now || !self.is_sloppy && self.levels.1 != Level::Any
@@ -229,7 +229,7 @@ impl History {
         self.by_place.get(&place).into_iter().flatten().map(|id| self.record(*id))
     }
 
-    /// Says whether somebody tried to take an item out that was put in.
+    /// Says whether a client tried to remove an inserted item.
     pub(crate) fn may_be_out(&self, put: &Record) -> bool {
         let Action::Put { place, item, .. } = put.action else { return false };
         // Asked before, a clear may still have been done after.
@@ -242,7 +242,7 @@ impl History {
         self.clears.get(&place).into_iter().flatten().map(|id| self.record(*id))
     }
 
-    /// Every attempt to give an item another end.
+    /// Every attempt to change an item's expiry.
     pub(crate) fn extensions(&self, item: u64) -> impl Iterator<Item = &Record> + '_ {
         self.ends.get(&item).into_iter().flatten().map(|id| self.record(*id))
     }
@@ -256,7 +256,8 @@ impl History {
         });
         let others: Vec<Millis> = others.collect();
         let earliest = others.iter().copied().chain(until).min();
-        // What is no string is given its end by an operation of its own, perhaps by another client.
+        // Types other than strings get their expiry by a separate operation, perhaps by another
+        // client.
         let is_given = |given: &Record| {
             let is_at_quorum = [put.levels.1, given.levels.0, given.levels.1] == [Level::Quorum; 3];
             is_at_quorum && given.is_promised() && put.is_promised() && put.is_before(given)

@@ -1,5 +1,5 @@
-//! Links: who can send to whom, as the nodes believe. A link breaks when a node dies or a way is
-//! cut, its ends hear of it when the setup says, and it comes back when nothing stands between.
+//! Links: which nodes are connected, as the nodes believe. A link breaks when a node dies or a way
+//! is cut, its ends hear of it when the setup says, and it comes back when nothing stands between.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ const CONNECT_MS: u64 = 20;
 /// How often nodes that do not know each other try.
 const ACQUAINT_MS: u64 = 200;
 
-/// The ends that believe in a link: who, and with whom.
+/// The links believed to be up, as (node, peer).
 pub(crate) type Believed = BTreeSet<(usize, usize)>;
 
 impl World<'_> {

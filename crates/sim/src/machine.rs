@@ -36,8 +36,8 @@ pub(crate) struct Ailment {
 pub(crate) enum Unable {
     /// The disk does not take what it must write.
     Refused,
-    /// Its data is damaged beyond what a checkpoint covers, as it may be on such a disk: somebody
-    /// has to give it an empty one.
+    /// Its data is damaged beyond what a checkpoint covers, as it may be on such a disk: the
+    /// operator has to give it an empty one.
     Damaged,
     /// It should have started.
     Broken(String),
@@ -317,8 +317,8 @@ impl Machine {
         (out, answer)
     }
 
-    /// Takes what is left here of a shard for the truth, as an operator does who has no better, and
-    /// says whether that can be read at all.
+    /// Accepts a shard's remaining rows, as an operator's last resort, and says whether they are
+    /// readable.
     pub(crate) fn accept(
         &mut self,
         now: Millis,

@@ -17,7 +17,7 @@ use crate::network::Way;
 pub enum Path {
     /// Sent by the coordinator of the write.
     Write,
-    /// Passed on by an owner of the same datacenter, to whom the coordinator had sent it.
+    /// Passed on by an owner of the same datacenter, to which the coordinator had sent it.
     Relay,
     /// Kept for the owner while it was away, and handed to it then.
     Hint,
@@ -25,7 +25,7 @@ pub enum Path {
     Read,
     /// Asked for by the regular exchange of clocks.
     Exchange,
-    /// A part of a state that was taken over.
+    /// Part of a snapshot sync.
     SnapshotSync,
 }
 
@@ -75,8 +75,8 @@ pub struct Moment {
 pub struct Measures {
     /// For every write that reached every owner: how long that took, in milliseconds.
     pub converged_ms: Vec<u64>,
-    /// For each of them: how many rounds of comparing clocks that took, none when it came to
-    /// everybody as it was written.
+    /// For each of them: how many rounds of comparing clocks that took, none when it reached all
+    /// owners as it was written.
     pub rounds: Vec<u64>,
     /// How long reads took that were answered.
     pub read_ms: Vec<u64>,
@@ -111,7 +111,7 @@ type Name = (u16, Dot);
 struct Open {
     minted: Millis,
     lacking: BTreeSet<usize>,
-    /// It came to somebody otherwise than as it was written.
+    /// Some owner missed its initial replication.
     is_late: bool,
 }
 
@@ -131,7 +131,7 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    /// Who owns what, and how often clocks are compared.
+    /// Takes the owners of each shard, and how often clocks are compared.
     pub(crate) fn new(owners: BTreeMap<u16, BTreeSet<usize>>, round_ms: u64) -> Self {
         Self { owners, round_ms: round_ms.max(1), ..Self::default() }
     }

@@ -32,7 +32,7 @@ impl Mutation {
     pub(crate) const fn of_node(self) -> Option<node::Mutation> {
         match self {
             Self::Node(mutation) => Some(mutation),
-            // Its peers know more than the old clocks say: a node that follows them mends it.
+            // Its peers know more than the old clocks say: a node that follows them repairs it.
             Self::CheckpointWithoutClocks => Some(node::Mutation::PastIgnored),
             _ => None,
         }

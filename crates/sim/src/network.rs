@@ -72,7 +72,7 @@ impl Network {
             self.held.push(arrival);
             return;
         }
-        // A request handed on is carried out once: links count their frames.
+        // A forwarded request is carried out once: links count their frames.
         let may_double = !matches!(arrival.message, Message::Forward { .. });
         if may_double && self.is_drawn(self.noise.doubled_permille) {
             self.put_under_way(now, delay, arrival.clone());

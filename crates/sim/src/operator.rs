@@ -32,10 +32,10 @@ pub(crate) enum Change {
     Remove,
 }
 
-/// Who was told to go, and what is still to be ordered.
+/// Dismissed members, and pending orders.
 #[derive(Debug, Default)]
 pub(crate) struct Orders {
-    /// Who has left, or was removed or replaced.
+    /// Members that left, or were removed or replaced.
     pub(crate) dismissed: BTreeSet<NodeId>,
     /// The machine that is lost and whose member is not dismissed yet, and whether another one is
     /// to take its place.
@@ -75,7 +75,7 @@ impl World<'_> {
         }
     }
 
-    /// Orders what has to happen to the lost machine's member, until somebody takes the order.
+    /// Orders what has to happen to the lost machine's member, until a node accepts the order.
     pub(crate) fn bury(&mut self) -> Result<(), String> {
         let Some((lost, is_replaced)) = self.orders.lost else { return Ok(()) };
         let (id, present) = (self.machines[lost].id, self.present());
@@ -88,7 +88,7 @@ impl World<'_> {
             let members = process.map(|node| node.members()).unwrap_or_default();
             let state = members.iter().find(|member| member.id == id).map(|member| member.state);
             if state.is_some_and(|state| state == MemberState::Leaving || state.is_out()) {
-                // Somebody took the order and died before it could say so.
+                // A node accepted the order and died before it could say so.
                 self.orders.dismissed.insert(id);
             } else if is_replaced && state != Some(MemberState::Joining) {
                 let seed = u64::from(id.0) << 40;
@@ -105,7 +105,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Whether everybody is up and nobody knows a member: those who let it in lost their disks
+    /// Whether all nodes are up and none knows a member: those that admitted it lost their disks
     /// before the others had heard of it.
     fn is_forgotten(&self, id: NodeId) -> bool {
         let mut machines = self.machines.iter().filter(|machine| !machine.is_lost);
@@ -115,8 +115,8 @@ impl World<'_> {
         })
     }
 
-    /// Where rows are damaged, and nobody sound has everything that is known there, a person has to
-    /// say that what is left is the truth: nodes never decide that by themselves.
+    /// Where rows are damaged, and no intact replica has everything that is known there, the
+    /// operator must accept the losses: nodes never decide that by themselves.
     pub(crate) fn decide(&mut self) {
         for shard in 0..self.setup.shards {
             let holding = |machine: &Machine| {
@@ -243,7 +243,7 @@ impl World<'_> {
         let mut present = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let is_missed = |process: &node::Node<Body>| {
             process.members().iter().any(|member| {
-                // Who was let in may not have come yet.
+                // An admitted node may not have started yet.
                 let machine = self.machines.get(self.index(member.id));
                 let is_lost = machine.is_some_and(|machine| machine.is_lost);
                 is_lost && !member.state.is_out()
@@ -281,7 +281,7 @@ impl World<'_> {
         self.boot(self.machines.len() - 1)
     }
 
-    /// Orders a removal. Who has only begun to join may be gone as soon as that is said.
+    /// Orders a removal. A node that has only begun to join may be gone at once.
     fn remove(&mut self, by: usize, id: NodeId, loss: Loss) {
         let is_news = self.orders.dismissed.insert(id);
         if self.order(by, &MemberChange::Remove(id, loss)).is_none() && is_news {

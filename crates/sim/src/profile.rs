@@ -147,8 +147,8 @@ fn true_clocks(rng: &mut Rng) -> Setup {
     Setup { faults, ..Setup { skew_ms: 0, drift_ppm: 0, ..small(rng) } }
 }
 
-/// Members come and go, while links and processes fail. Nobody loses what it has flushed but
-/// machines that are lost for good: otherwise nothing would be promised while shards move.
+/// Members come and go, while links and processes fail. Flushed data survives except on machines
+/// that are lost for good: otherwise nothing would be promised while shards move.
 fn members(rng: &mut Rng) -> Setup {
     let replication = *pick(rng, &[1, 2, 3, 3, 3]);
     let more = rng.u32(0..=1);
@@ -190,8 +190,8 @@ fn wilder(rng: &mut Rng) -> Setup {
     widened(setup, rng)
 }
 
-/// Many messages arrive twice, and disks lose what they had: states are taken over from others,
-/// and every answer may be that to an earlier question.
+/// Many messages arrive twice, and disks lose what they had: replicas use snapshot sync, and any
+/// reply may belong to an earlier request.
 fn echoes(rng: &mut Rng) -> Setup {
     Setup {
         faults: swarm(rng, &["restore", "wipe", "crash", "cut"]),
@@ -206,7 +206,7 @@ fn echoes(rng: &mut Rng) -> Setup {
     }
 }
 
-/// Whoever missed a few operations takes over state instead, as after a long outage.
+/// A replica that missed a few operations uses snapshot sync, as after a long outage.
 fn behind(rng: &mut Rng) -> Setup {
     let setup = mixed(rng);
     let ops_given_max = *pick(rng, &[0, 3, 10]);

@@ -1,6 +1,6 @@
 //! Clients' sessions: a client that has one takes its token from every node that answers it, and
-//! hands it to the next node it asks. A disk that loses what it had may leave a session that
-//! nobody can serve any more; its client then begins a new one.
+//! hands it to the next node it asks. A disk that loses what it had may leave a session that no
+//! node can serve any more; its client then begins a new one.
 
 use std::collections::BTreeMap;
 

@@ -88,7 +88,7 @@ pub struct Setup {
     pub staleness: Vec<Option<Staleness>>,
     /// How calls are coordinated, and the bounds of what that takes.
     pub coordination: CoordinationConfig,
-    /// How long the cluster has to become equal once everything is mended.
+    /// How long the cluster has to converge once all faults have ended.
     pub patience_ms: u64,
     /// How often nodes gossip.
     pub gossip_interval_ms: u64,

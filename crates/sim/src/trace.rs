@@ -1,6 +1,6 @@
 //! The trace of a run: a hash over every event, and on demand one line for each.
 //!
-//! Equal seeds must give equal hashes; lines are made only when somebody reads them.
+//! Equal seeds must give equal hashes; lines are made only when tracing is on.
 
 use std::fmt;
 
@@ -28,7 +28,7 @@ impl<'a> Trace<'a> {
         }
     }
 
-    /// Tells one event, if anybody listens.
+    /// Reports one event, if tracing is on.
     pub(crate) fn tell(&mut self, now: Millis, who: &str, what: impl FnOnce() -> String) {
         let since = now.0 - self.start.0;
         if let Some(lines) = &mut self.lines {

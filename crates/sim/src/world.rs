@@ -204,7 +204,7 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Ends a machine's process; whoever keeps it down lets it start again.
+    /// Ends a machine's process; the fault that keeps it down restarts it.
     pub(crate) fn crash(&mut self, at: usize, crash: Crash) {
         let was_up = self.machines[at].is_up();
         self.machines[at].crash(crash);

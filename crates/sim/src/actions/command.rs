@@ -53,7 +53,7 @@ fn operation(action: &Action) -> Operation {
     }
 }
 
-/// A string ends by itself; a key that holds anything else is given its end in the same batch.
+/// A string carries its own expiry; a key that holds anything else is given one in the same batch.
 fn in_key(kind: Kind, action: &Action, key: &[u8]) -> Operation {
     let put = match (action, kind) {
         (Action::Extend { .. } | Action::Take { .. }, _) | (_, Kind::String) => {

@@ -1,7 +1,7 @@
-//! Visitors leave no trace: when everything that was kept for absent owners has been handed over,
-//! no clock counts an actor of a fallback replica any more. Who has lost what it kept cannot end
-//! its fallback replica; and where old copies were put back at all owners of a shard, nobody knows
-//! any more that it has ended.
+//! Fallback replicas leave no trace: when everything that was kept for absent owners has been
+//! handed over, no clock counts an actor of a fallback replica any more. A node that lost its data
+//! cannot end its fallback replica; and where old copies were restored at all owners of a shard, no
+//! node knows any more that it has ended.
 
 use causality::Actor;
 

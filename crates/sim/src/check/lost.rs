@@ -1,5 +1,5 @@
-//! Nothing acknowledged is lost: in the end every owner shows every promised item that nobody
-//! tried to take out, sums count every promised addition, and no addition counts twice.
+//! Nothing acknowledged is lost: in the end every owner shows every promised item that no client
+//! tried to remove, sums count every promised addition, and no addition counts twice.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
-//! Nobody goes back: what a node that owns everything showed once, or what a session was shown
-//! anywhere, is shown again until somebody tries to take it out, or a disk loses what it had.
-//! While a node lacks much of a shard it hands reads on, and shows nothing of its own.
+//! Monotonic reads: what a node that owns everything showed once, or what a session was shown
+//! anywhere, is shown again until a client tries to remove it, or a disk loses what it had. While a
+//! node lacks much of a shard it forwards reads, and shows nothing of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::world::World;
 /// What was shown last, and when.
 type Last = (BTreeSet<u64>, Millis);
 
-/// Who must not see less than before.
+/// A reader that must not see less than before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Viewer {
     Node(usize),
@@ -26,7 +26,7 @@ enum Viewer {
 #[derive(Default)]
 pub(super) struct Monotonic {
     shown: BTreeMap<(Viewer, Place), Last>,
-    /// When nodes were last seen fetching, or handing a call on: what was asked before may be
+    /// When nodes were last seen fetching, or forwarding a call: what was asked before may be
     /// another node's answer.
     fetched: BTreeMap<usize, Millis>,
 }

@@ -1,5 +1,5 @@
-//! One name, one operation: while anybody has an operation, no other one with its dot reaches
-//! anybody. What was lost with every directory that held it has left its name free.
+//! One name, one operation: while any node has an operation, no other one with its dot reaches any
+//! node. What was lost with every directory that held it has left its name free.
 
 use std::collections::{BTreeMap, BTreeSet};
 

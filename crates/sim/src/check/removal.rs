@@ -1,5 +1,5 @@
 //! Removals in real time: one that is begun when a write has been answered, at levels whose owners
-//! overlap, sees the write, whoever asks and through whichever node, and removes it for good. A
+//! overlap, sees the write, from any client and through any node, and removes it for good. A
 //! removal looks at as many owners as it writes to.
 
 use std::collections::BTreeSet;
@@ -54,14 +54,13 @@ fn sees(world: &World<'_>, actor: &Record, write: &Record) -> bool {
         && (is_own || overlaps(world, (actor, actor.levels.1), write))
 }
 
-/// Says whether an item that was found and taken out stays out: somebody who gives it another end
-/// without having heard of that writes it anew.
+/// Says whether a removed item stays removed: a concurrent change of its expiry rewrites it.
 pub(super) fn is_final(world: &World<'_>, take: &Record) -> bool {
     let Action::Take { place: Place::Key(..), item } = take.action else { return true };
     world.history.extensions(item).all(|extension| sees(world, take, extension))
 }
 
-/// What must be there is found by whoever takes it out, unless somebody else may have done so.
+/// A removal finds an item that must exist, unless another client may have removed it.
 fn check_found_nothing(world: &World<'_>, removal: &Record) -> Result<(), String> {
     let place = removal.action.place();
     let answered = removal.answered_well().unwrap_or(removal.asked);

@@ -1,5 +1,5 @@
-//! Nothing comes back: an item whose removal was promised, or whose time is over, is not shown.
-//! Each item is put in once, so a removal that found it has seen all there is of it.
+//! Nothing comes back: an item whose removal was promised, or that has expired, is not shown. Each
+//! item is put in once, so a removal that found it has seen all there is of it.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ impl Checker for Resurrected {
         "nothing comes back"
     }
 
-    /// An item that was never put in, or is over, is shown to nobody at any time.
+    /// An item that was never inserted, or has expired, is never shown.
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
         let Some(record) = observed.read(world) else { return Ok(()) };
         let Some((_, outcome)) = &record.answer else { return Ok(()) };
@@ -56,7 +56,7 @@ fn check_items(world: &World<'_>, read: &Record, items: &BTreeSet<u64>) -> Resul
     let place = read.action.place();
     let over_before = read.asked.minus(world.setup.clock_error_ms(world.now));
     for record in world.history.of(place) {
-        // Strings bring their ends along; of other keys it may not have been heard.
+        // Strings carry their expiry; that of another key may not have arrived yet.
         let ends_alone = matches!(place, Place::Key(Kind::String, _));
         let is_heard = |item| {
             let given = world.history.extensions(item).chain([record]);

@@ -1,4 +1,4 @@
-//! Everybody shows the same when all is over, lists in the same order.
+//! All nodes show the same data at the end, lists in the same order.
 
 use std::collections::BTreeMap;
 

@@ -63,7 +63,7 @@ impl Sessions {
         }
     }
 
-    /// No replica shows a number beside one that was written by somebody who knew it. A fallback
+    /// No replica shows a number beside one that was written by a client that knew it. A fallback
     /// node may: it keeps what it was sent, and perhaps not the write between the two.
     fn check_replaced(&self, read: &Record) -> Result<(), String> {
         if read.is_sloppy {

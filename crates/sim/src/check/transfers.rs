@@ -1,6 +1,6 @@
-//! Moving shards is safe: a node gives its copy up only when every owner has all of it; nobody is
-//! removed but who was told to go; and when members are at rest, every node holds exactly the
-//! shards that all agree it owns.
+//! Moving shards is safe: a node gives its copy up only when every owner has all of it; only
+//! dismissed members are removed; and when members are at rest, every node holds exactly the shards
+//! that all agree it owns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ impl Checker for Transfers {
         match observed {
             // What a machine had that is lost for good, others may have heard of before.
             Observed::Wounded { at } if !world.machines[*at].is_lost => {
-                // Until it is back, nobody can know that it has less now.
+                // Until it is back, no peer can know that it has less now.
                 let lost = self.held.remove(at).unwrap_or_default().into_iter();
                 self.passed_on.extend(lost.map(|(shard, clock)| ((*at, shard), clock)));
                 Ok(())
@@ -47,8 +47,8 @@ impl Checker for Transfers {
                 nobody_was_removed_unasked(world, process)?;
                 let before = self.held.remove(at).unwrap_or_default();
                 let now = process.shard_summaries().into_iter();
-                // Who holds a shard again answers for it again, whatever it passed on before, once
-                // it has fetched it: until then those have it to whom it was passed on.
+                // A node that regains a shard is responsible for it once it has fetched it; until
+                // then, the nodes it handed the shard to are.
                 let now = now.filter(|(shard, _)| {
                     let is_back = self.passed_on.contains_key(&(*at, *shard));
                     before.contains_key(shard) || !is_back || !process.is_fetching(*shard)
@@ -130,7 +130,7 @@ impl Transfers {
     }
 }
 
-/// Who owns a shard by a view; computed anew, not taken from a node.
+/// The owners of a shard by a view; computed anew, not taken from a node.
 fn owners(world: &World<'_>, view: &View, shard: u16) -> Result<Vec<NodeId>, String> {
     let copies = Replication::Same(world.setup.replication);
     let count =

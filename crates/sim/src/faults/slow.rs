@@ -1,4 +1,4 @@
-//! Slow ways: everything one node sends to another, or to anybody, takes longer.
+//! Slow links: everything one node sends to another, or to all, takes longer.
 
 use std::rc::Rc;
 

@@ -2,7 +2,7 @@
 //!
 //! `STARLING_SEEDS=20000 cargo test --release -p sim` takes the large budget; what a failure prints
 //! runs its seed again, and `STARLING_TRACE=1` beside it tells every event. `STARLING_FIRST_SEED`
-//! begins elsewhere than at 0, for seeds that nobody has run.
+//! begins elsewhere than at 0, for seeds not yet run.
 
 use sim::{Failure, Plan, Profile, carry_out, replay, run, shrink};
 
@@ -170,10 +170,10 @@ fn named_seeds() {
         ("narrow", 270),
         // A store put back twice: the numbers that the log had left out were missing segments.
         ("true_clocks", 1),
-        // Two replicas that took over each other's state: neither gave cells while it waited.
+        // Two replicas that synced snapshots from each other: neither gave cells while it waited.
         ("narrow", 1119),
-        // A quorum read at a replica that was taking over state: what the other owners gave was
-        // refused, and the read was answered all the same.
+        // A quorum read at a replica in a snapshot sync: what the other owners gave was refused,
+        // and the read was answered all the same.
         ("narrow", 67),
         // Rounds every three seconds, and pairs of owners across datacenters that took turns every
         // second: two thirds of the pairs never compared anything.
@@ -197,20 +197,20 @@ fn named_seeds() {
         // A removal that could ask too few owners, found nothing, and did not say that it was
         // sloppy.
         ("mixed", 14_334),
-        // An owner that was not whole kept an operation for itself, and never took it.
+        // An incomplete owner kept an operation for itself, and never took it.
         ("mixed", 16_538),
         // Two ranges of a snapshot sync: the answer about the first came twice, and was taken for
         // the second's, which was then empty, so that all there was deleted.
         ("mixed", 40_663),
-        // An old copy was put back that had what nobody else had when its minter was retired: it
-        // was taken by nobody, and kept for ever.
+        // A restored old copy had an operation that no peer had when its minter was retired: no
+        // peer accepted it, and it was kept for ever.
         ("small", 1606),
         // Two writes of a session, by two relays: the later one came first, and stood beside what
         // the earlier one had superseded.
         ("mixed", 42_350),
         ("mixed", 44_264),
-        // An owner said what it had, and was put back to an old copy: who fetched from it waited
-        // for ever for what nobody had any more.
+        // An owner reported its clock and was restored from an old copy: a peer fetching from it
+        // waited for ever for lost operations.
         ("mixed", 45_340),
         // A disk with a changed byte: its owner had everything by its clock, was taken for settled,
         // and was emptied to be fetched anew. The checker was wrong.
@@ -223,17 +223,17 @@ fn named_seeds() {
         // that a new name, which a removal of before did not know.
         ("mixed", 204_518),
         // A fallback node with a full disk took a write and its third version, but not the second:
-        // who reads there is told that it is a fallback node's answer. The checker was wrong.
+        // a reader is told that it is a fallback node's answer. The checker was wrong.
         ("mixed", 207_458),
         // Hints to an owner that had been busy were tried again once a minute, and got lost twice.
         ("mixed", 201_787),
         ("mixed", 303_689),
-        // A node fetched its shards anew and handed calls on; what its sessions had written there
+        // A node fetched its shards anew and forwarded calls; what its sessions had written there
         // did not go with them.
         ("mixed", 408_149),
         // Nor did it when a fallback node had answered since.
         ("mixed", 466_786),
-        // The only owner of a shard waited for what nobody else could have.
+        // The only owner of a shard waited for what no other node could have.
         ("mixed", 407_965),
         // A read at ALL: three owners had taken a member out and held the same as the reader, which
         // then got the member from the two others.
@@ -245,7 +245,7 @@ fn named_seeds() {
         ("true_clocks", 453),
         // An owner that had lost rows and knew it was said to be fetching, and no more.
         ("mixed", 425_585),
-        // What a node had handed on while it fetched was taken for its own. The checker was wrong.
+        // What a node had forwarded while it fetched was taken for its own. The checker was wrong.
         ("mixed", 400_604),
         // A removal at TWO that writes at LOCAL_QUORUM asked an owner far away, and missed what a
         // quorum nearby had written.
@@ -259,28 +259,29 @@ fn named_seeds() {
         // What a quorum read was given was refused, since its minter was being retired, and the
         // read was answered without.
         ("mixed", 60_008_210),
-        // A member died while another was leaving: nobody could be let in for it, and the one that
-        // left waited for it.
+        // A member died while another was leaving: no replacement could join, and the one that left
+        // waited for it.
         ("members", 0),
-        // Who left held what the owners, having retired its minter, took from nobody: it kept the
-        // shard for ever.
+        // A leaving node held operations that the owners refused, having retired their minter: it
+        // kept the shard for ever.
         ("members", 274),
-        // An owner took over another one's state where it differed. What was gone there before it
-        // had come was not among that: it could come later, and stay.
+        // An owner's snapshot sync fetched only the ranges that differed. That missed the source's
+        // gone dots: their versions could arrive later, and stay.
         ("mixed", 936_714),
         // The checker let clocks drift until the last fault only, and looked later.
         ("mixed", 1_402_016),
         // A hint brought a write before the one it follows, which stood beside what that had
         // replaced.
         ("mixed", 1_406_750),
-        // One lost message cost a snapshot sync all that it had fetched: it never came to its end.
+        // One lost message cost a snapshot sync all that it had fetched: it never finished.
         ("mixed", 1_453_312),
         // The only owner was put back to a copy that named a fallback node, which had been retired
         // since.
         ("mixed", 1_443_309),
-        // The checker took a call that was handed on for what the node itself had.
+        // The checker took a forwarded call for what the node itself had.
         ("mixed", 1_465_943),
-        // A node gave a shard up, and its ledger waited for ever to hear who has its writes.
+        // A node gave a shard up, and its ledger waited for ever to hear which owners have its
+        // writes.
         ("members", 12),
         // An old copy put back on a full disk: a segment that was never begun, behind all numbers
         // known of the lost log, made those before it missing.
@@ -290,7 +291,7 @@ fn named_seeds() {
         ("narrow", 252),
         ("mixed", 872),
         // A founder whose disk was lost took itself for new, and was read before it had heard from
-        // those who knew better.
+        // its peers.
         ("mixed", 443_374),
         ("mixed", 531_068),
         // A node had dropped a shard when it was started again, took itself for its owner, as it
@@ -304,11 +305,11 @@ fn named_seeds() {
         // at that owner only. Another was let in by a member that died as it said so.
         ("members", 5090),
         ("members", 5198),
-        // An owner that was not whole yet stood in for itself, under a name that did not count.
+        // An incomplete owner acted as its own fallback node, under a name that did not count.
         ("mixed", 551_186),
         ("mixed", 554_335),
-        // A node was let in by a member that died before it had told anybody, and took itself for a
-        // member when it had waited alone for long enough.
+        // A node was let in by a member that died before it had told any peer, and took itself for
+        // a member when it had waited alone for long enough.
         ("members", 50_784),
         ("members", 60_274),
         // A machine was lost before it had taken the place of another: two members have two copies.
@@ -329,11 +330,11 @@ fn named_seeds() {
         // A shard was given up while its rows were compared with a peer's, whose answer then met
         // nothing.
         ("members", 915_191),
-        // Both members were told to leave at the same time, by different nodes, and did: nobody
-        // owned anything, and nobody could be let in.
+        // Both members were told to leave at the same time, by different nodes, and did: no owner
+        // was left, and no node could join.
         ("members", 921_837),
-        // An owner had taken over state with a write that no longer counted, so that its log had no
-        // record of it: it could not rename the write, and nobody took it.
+        // An owner had synced a snapshot with a write that no longer counted, so that its log had
+        // no record of it: it could not rename the write, and no peer accepted it.
         ("members", 951_714),
         // A member was lost when all owners had everything. What had long ago been written at one
         // of them then counted as written at two. The checker was wrong.
@@ -355,7 +356,7 @@ fn named_seeds() {
         ("narrow", 242),
         // Copies of different times were put back at all nodes: one name, two operations.
         ("echoes", 306),
-        // A snapshot was put back, and then a copy with an operation that nobody had heard of: one
+        // A snapshot was put back, and then a copy with an operation that no node had heard of: one
         // name, two operations.
         ("echoes", 960_001_441),
         ("mixed", 970_001_461),
