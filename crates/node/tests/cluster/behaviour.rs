@@ -1,4 +1,4 @@
-//! What a small cluster must do: levels, convergence, forwarding, taking over state.
+//! What a small cluster must do: levels, convergence, forwarding, snapshot sync.
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 

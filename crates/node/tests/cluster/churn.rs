@@ -1,9 +1,9 @@
 //! Members come and go under writes: joins, leaves, removals, replacements, crashes and cuts.
 //!
 //! What must hold, whatever the seed: no write that a quorum acknowledged is lost, and a quorum
-//! read that begins after it shows it; counters count every acknowledged increment once; at the
-//! end all agree on the members, every shard has its owners, they hold the same, and nobody else
-//! keeps anything; only who was told to has left. Every known-wrong rule breaks one of these.
+//! read that begins after it shows it; counters count every acknowledged increment once; at the end
+//! all agree on the members, every shard has its owners, they hold the same, and no other node
+//! keeps anything; only dismissed members have left. Every known-wrong rule breaks one of these.
 //!
 //! `STARLING_SEEDS` says how many seeds to run, `STARLING_SEED` runs one.
 

@@ -1,4 +1,4 @@
-//! Nodes whose clocks are wrong while nobody is there to tell them.
+//! Nodes whose clocks are wrong while no peer is there to correct them.
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::Millis;
@@ -25,7 +25,7 @@ fn restart_all_at(net: &mut Net, ahead_ms: u64) {
     net.heal();
 }
 
-/// A node that is cut off starts with its clock ahead: for it, the value has ended.
+/// A node that is cut off starts with its clock ahead: for it, the value has expired.
 #[test]
 fn what_seems_to_have_ended_and_is_written_over_does_not_come_back() {
     let mut net = Net::start(&[3], 1);
@@ -81,7 +81,7 @@ fn keys_live_as_long_as_they_should_after_all_clocks_were_ahead() {
     }
     net.run(HOUR_MS / 4);
     assert!(net.is_converged());
-    // Nobody has more than the others: what was removed by the wrong date is lost for all.
+    // No replica has more than the others: what was removed by the wrong date is lost for all.
     let mending = net.nodes.values().map(|node| node.status().verification.mending_count);
     assert_eq!(mending.sum::<usize>(), 0);
 }

@@ -1,5 +1,5 @@
-//! Shards whose rows are not to be trusted: nobody is told that something is not there, nothing is
-//! lost that the log still tells, and the shard is fetched again from whoever has all of it.
+//! Shards with untrusted rows: no read reports data as absent, nothing still in the log is lost,
+//! and the shard is fetched again from a complete replica.
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::Instant;
@@ -188,7 +188,7 @@ fn every_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> Found {
         let status = node.verification();
         check(status.damaged_count == 1 && status.counts.rebuilt == 0, || format!("{status:?}"))?;
     }
-    // Somebody takes what is left at one node for the truth; the others follow.
+    // The operator accepts the losses at one node; the others follow.
     let now = net.now;
     let node = net.nodes.get_mut(&id(2)).unwrap();
     check(node.accept_rows(Instant(now.0), shard + 1).is_err(), || {

@@ -1,5 +1,5 @@
 //! The exchange under load and at rest: what is shipped twice, what a round costs, how fast it
-//! mends.
+//! repairs.
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use node::ExchangeCounts;

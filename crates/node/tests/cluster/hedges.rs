@@ -1,4 +1,4 @@
-//! Calls that are handed on: to whom, and when to a second owner besides.
+//! Forwarded calls: which owner gets them, and when they are hedged to a second.
 
 use api::{Call, Level, Operation, Outcome};
 use causality::NodeId;

@@ -62,7 +62,7 @@ fn many_lives(seed: u64, mutation: Option<Mutation>) -> Found {
     net.run(20_000);
     check(net.is_converged(), || "not converged".into())?;
     let (actors, entries) = kept(&mut net);
-    // Three owners of each of 16 shards at three nodes, and nobody else.
+    // Three owners of each of 16 shards at three nodes, and no other actors.
     check(actors <= 3 * 3 * 16, || format!("{actors} actors in clocks"))?;
     check(entries == 0, || format!("{entries} log entries that everybody has"))?;
     let total: i64 = (0..8u64)
@@ -75,7 +75,7 @@ fn many_lives(seed: u64, mutation: Option<Mutation>) -> Found {
     check(total == 12 * 20, || format!("{total} of {} increments", 12 * 20))
 }
 
-/// The members change, and the actors of who is gone are retired.
+/// The members change, and the actors of departed nodes are retired.
 #[test]
 fn clocks_and_logs_do_not_grow_with_the_incarnations_of_nodes() {
     (0..2).for_each(|seed| assert_eq!(many_lives(seed, None), Ok(())));

@@ -121,7 +121,7 @@ fn again_and_again(seed: u64, mutation: Option<Mutation>) -> Found {
     all_is_there(&mut net, &acknowledged)
 }
 
-/// The copy holds a write that nobody else had when its incarnation was retired.
+/// The copy holds a write that no other node had when its incarnation was retired.
 fn the_copy_has_what_nobody_counts(seed: u64, mutation: Option<Mutation>) -> Found {
     let (mut net, mut acknowledged) = (start(seed, mutation), Acknowledged::new());
     write(&mut net, 2, 40, &mut acknowledged)?;
@@ -162,7 +162,7 @@ fn a_founder_has_lost_its_disk(seed: u64, mutation: Option<Mutation>) -> Found {
     (1..=3).try_for_each(|node| write(&mut net, node, 20, &mut acknowledged))?;
     net.run(10_000);
     net.put_back(id(2), (MemoryStore::default(), Incarnation(9)));
-    // Soon: once it takes the state from another owner, it hands its reads on in any case.
+    // Soon: once it starts a snapshot sync, it forwards its reads anyway.
     net.run(20);
     for (key, value) in &acknowledged {
         let mut read = call(key, Operation::Get);

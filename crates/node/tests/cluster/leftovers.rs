@@ -101,7 +101,7 @@ fn everything_goes(seed: u64, mutation: Option<Mutation>) -> Found {
         net.ask(node, call(&format!("k{at}"), operation));
     }
     net.run(90 * SECOND_MS);
-    // One of those that have ended, and one that was reset, begin anew.
+    // An expired key and a reset counter start afresh.
     net.ask(id(1), call("k0", add(&["again"])));
     net.ask(id(2), call("k9", Operation::Increment { by: 5 }));
     net.run(26 * HOUR_MS);
@@ -144,7 +144,7 @@ fn keys_that_end_soon_are_gone_soon() {
     assert!(net.is_converged());
 }
 
-/// A key ends on one side of a cut and is given a longer incarnation on the other, before its end.
+/// A key expires on one side of a partition, after its expiry was extended on the other.
 fn a_longer_incarnation_beyond_a_cut(seed: u64, mutation: Option<Mutation>) -> Found {
     let mut net = slow(seed, mutation);
     let owners = [1, 2, 3].map(id);
@@ -157,7 +157,7 @@ fn a_longer_incarnation_beyond_a_cut(seed: u64, mutation: Option<Mutation>) -> F
     net.isolate(id(3));
     let persisted = net.ask(id(3), at(Level::One, "a", Operation::Persist));
     check(persisted == Outcome::Integer(1), || format!("{persisted:?}"))?;
-    // An element that nobody else hears of before the key has ended there.
+    // An element that reaches no other node before the key has expired there.
     net.ask(id(3), at(Level::One, "b", add(&["late"])));
     net.run(HOUR_MS);
     check(members(&mut net, id(3), "a") == 2, || "it ended where it must not".into())?;
@@ -172,7 +172,7 @@ fn a_longer_incarnation_beyond_a_cut(seed: u64, mutation: Option<Mutation>) -> F
 }
 
 /// An increment is kept by a fallback node alone when its owner is lost and removed, and the
-/// counter is reset meanwhile. Who made it is not retired while the fallback node keeps it; but the
+/// counter is reset meanwhile. Its actor is not retired while the fallback node keeps it; but the
 /// fallback node's disk is lost, and found again later. The increment counts when it comes, and
 /// what was reset does not. Nothing when the placement does not give the roles that this takes.
 fn an_increment_outlives_its_owner(
@@ -194,7 +194,7 @@ fn an_increment_outlives_its_owner(
     let (keeper, gainer) = (strangers[keeper], strangers[1 - keeper]);
     net.ask(gone, at(Level::All, key, Operation::Increment { by: 5 }));
     net.run(2_000);
-    // Its owner sees the keeper alone, which takes the place of somebody, and is lost then.
+    // Its owner reaches only the fallback node, and is then lost.
     for other in [others[0], others[1], gainer] {
         net.cut(gone, other);
         net.cut(keeper, other);

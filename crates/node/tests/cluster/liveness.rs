@@ -1,4 +1,4 @@
-//! Who seems to be alive: links, probes, suspicion; and that nobody loses membership by it.
+//! Failure detection: links, probes, suspicion; none of it changes membership.
 
 use api::{Operation, Outcome};
 use causality::NodeId;

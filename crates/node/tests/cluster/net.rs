@@ -21,12 +21,12 @@ pub struct Net {
     /// How much longer messages from a node take.
     slow: BTreeMap<NodeId, u64>,
     forwards_sent_to: BTreeMap<NodeId, u64>,
-    /// Between whom everything is lost, with the links open.
+    /// Pairs between which everything is lost, with the links open.
     silent: BTreeSet<(NodeId, NodeId)>,
     replies: BTreeMap<RequestId, Outcome>,
     sloppy: BTreeSet<RequestId>,
     configs: BTreeMap<NodeId, Config>,
-    /// Messages that carry operations, by whom they were for.
+    /// Messages that carry operations, by recipient.
     batches_sent_to: BTreeMap<NodeId, u64>,
     /// Those of coordinators that went from one datacenter to another.
     pub batches_far: u64,
@@ -34,7 +34,7 @@ pub struct Net {
     muted: BTreeSet<NodeId>,
     /// Nodes to which everything is lost that brings operations.
     starved: BTreeSet<NodeId>,
-    /// Who asked whom for the state of a shard.
+    /// Snapshot requests: requester and source.
     pub states_asked: BTreeSet<(NodeId, NodeId)>,
     /// By how much the wall clocks of machines are ahead.
     walls_ahead_ms: BTreeMap<NodeId, u64>,
@@ -42,14 +42,14 @@ pub struct Net {
     repeats: f64,
     mutation: Option<Mutation>,
     sent: u64,
-    /// Of everything that was sent, when and between whom.
+    /// A hash of every message, with its time, sender and recipient.
     trace: u64,
     asked: u64,
     /// The part of replicated writes that gets lost.
     loss: f64,
     /// The sizes of the messages that compare clocks, by kind.
     pub sizes: BTreeMap<Kind, Vec<usize>>,
-    /// The questions of verification: when, and who asked.
+    /// Verification requests: time and requester.
     pub verifying: Vec<(Millis, NodeId)>,
     /// Which operation each name stands for, of all that coordinators have sent.
     named: BTreeMap<(ShardId, Dot), OwnedOp>,
@@ -58,7 +58,7 @@ pub struct Net {
     /// What the nodes wanted people to know.
     pub notices: Vec<(NodeId, Notice)>,
     rng: fastrand::Rng,
-    /// Whoever asks this node for what is missing gets no answer.
+    /// This node does not answer requests for missing operations.
     pub withheld: Option<NodeId>,
 }
 
@@ -255,7 +255,7 @@ impl Net {
         self.silent.clear();
     }
 
-    /// Who was asked last to pass a write on, if that is still under way.
+    /// The relay of the last write, if that is still in flight.
     pub fn relay_of_last_write(&self) -> Option<NodeId> {
         let mut flights = self.flights.values().rev();
         let relay = flights.find(|(_, _, message)| matches!(message, Message::Relay { .. }));

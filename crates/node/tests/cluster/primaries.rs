@@ -180,7 +180,7 @@ enum Fault {
     Silent,
     /// All is lost that a node says or is told, for less than the lease of a primary.
     Mute,
-    /// The same between two nodes, and one that both can reach forgets whom it has followed.
+    /// The same between two nodes, and one that both can reach forgets which primary it followed.
     Forgotten,
     /// The links of a node break, and others take its process for gone.
     TakenForGone,
@@ -307,7 +307,7 @@ fn wrong_rules_of_primaries_are_noticed() {
     }
 }
 
-/// A primary has written something that reached nobody, starts again and gives the next id, which
+/// A primary has written something that reached no peer, starts again and gives the next id, which
 /// alone reaches the others. Then it is cut off. Returns what it and the next primary answer.
 fn ids_around_a_restart(mutation: Option<Mutation>) -> [Outcome; 2] {
     let mut net = Net::start_with(&[3], 1, |config| {

@@ -9,7 +9,7 @@ use node::{Mutation, QuorumMode, RequestId};
 
 use crate::net::{Net, call, id};
 
-/// One member of a set that somebody wanted to add, and what became of that.
+/// One member of a set that a client tried to add, and what became of that.
 #[derive(Clone, Debug)]
 struct Join {
     member: Vec<u8>,
@@ -42,7 +42,7 @@ pub struct Plan {
 struct World {
     net: Net,
     plan: Plan,
-    /// What was asked whom.
+    /// Open requests, with their node and action.
     open: BTreeMap<RequestId, (NodeId, Action)>,
     /// Members whose adding was answered with success.
     promised: BTreeSet<Vec<u8>>,

@@ -76,7 +76,7 @@ fn without_relays_every_owner_is_sent_a_copy() {
     assert_eq!(net.batches_far, 3);
 }
 
-/// What relays pass on is lost: nobody far away but the relay has the write.
+/// Relayed messages are lost: in the remote datacenter only the relay has the write.
 pub fn a_relay_answers_for_itself_alone(
     seed: u64,
     mutation: Option<Mutation>,
@@ -96,7 +96,7 @@ pub fn a_relay_answers_for_itself_alone(
     Err(format!("answered after {} ms, held by {held}", net.now.0 - started.0))
 }
 
-/// Nothing fails, and nobody has to wait for a relay's patience to end.
+/// Nothing fails, and no write waits for the relay timeout.
 pub fn a_relay_passes_a_write_on(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let mut net = far(seed, mutation);
     let started = net.now;

@@ -1,4 +1,4 @@
-//! Read repair: what owners do that a read finds behind, and whom a read asks at all.
+//! Read repair: what stale owners do, and which owners a read asks.
 
 use api::{Call, Level, Lifetime, Operation, Outcome, SetCondition};
 use node::{Mutation, ReadRepair};
@@ -147,7 +147,7 @@ pub fn a_silent_owner_does_not_hold_a_read_up(
 }
 
 /// Two owners had a string, and one of them has removed it since. The reader has heard of neither:
-/// who removed it holds as little as the reader, until that finds the string at the other.
+/// the remover holds as little as the reader, until the reader finds the string at the other.
 pub fn who_holds_as_little_is_asked_again(
     seed: u64,
     mutation: Option<Mutation>,

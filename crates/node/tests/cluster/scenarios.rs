@@ -63,7 +63,7 @@ fn refused(outcome: Outcome) -> Result<(), String> {
     }
 }
 
-/// Of four nodes two are down: two cannot be four, whoever takes the place of whom.
+/// Of four nodes two are down: two cannot be four, even with fallback nodes.
 fn one_stands_in_for_one(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let sloppy = |config: &mut node::Config| config.coordination.quorum = QuorumMode::Sloppy;
     let mut net = Net::start_with(&[4], seed, sloppy);

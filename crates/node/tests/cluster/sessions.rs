@@ -1,4 +1,4 @@
-//! Session guarantees: what a session wrote or read stays visible to it, whoever answers.
+//! Session guarantees: what a session wrote or read stays visible to it, on any node.
 //!
 //! The checker knows nothing of clocks: one counter key only grows, so a session that sees it
 //! shrink has lost what it read, and one that sees less than it added has lost what it wrote.

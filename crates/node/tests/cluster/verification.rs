@@ -1,5 +1,5 @@
-//! Owners with equal clocks and different rows are found, mended by giving back, and told of; and
-//! the rules that are wrong on purpose are noticed.
+//! Owners with equal clocks and different rows are found, repaired by reinstatement, and reported;
+//! and the rules that are wrong on purpose are noticed.
 
 use api::{Level, Lifetime, Operation, SetCondition};
 use causality::{HybridTime, Millis};
@@ -127,7 +127,7 @@ fn what_is_lost_comes_back(seed: u64, mutation: Option<Mutation>) -> Found {
     check(mended == 5 && different == counts.different, || format!("{:?}", net.notices))
 }
 
-/// Everybody writes and removes all the time, and a version is lost meanwhile.
+/// Every node writes and removes all the time, and a version is lost meanwhile.
 fn under_load(seed: u64, mutation: Option<Mutation>) -> Found {
     let mut net = start(seed, mutation);
     fill(&mut net, 60);
@@ -175,7 +175,7 @@ fn questions_stay_within_the_budget(seed: u64, mutation: Option<Mutation>) -> Fo
     Ok(())
 }
 
-/// A version is offered by somebody who has not heard of its removal.
+/// A version is offered by a replica that has not heard of its removal.
 fn offers_come_late(seed: u64, mutation: Option<Mutation>) -> Found {
     let mut net = start(seed, mutation);
     fill(&mut net, 3);

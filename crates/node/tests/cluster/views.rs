@@ -1,5 +1,5 @@
-//! Members change, and some are cut off before they hear of it: whoever reads by the owners of
-//! before must find what was promised by those of today.
+//! Members change, and some are cut off before they hear of it: a read from the old owners must see
+//! what the new owners acknowledged.
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
@@ -15,7 +15,7 @@ struct Sides {
 }
 
 /// A member leaves. The owner that finds out first that others have its shards is cut off, with the
-/// newest owner, from the two of before who have not heard of it.
+/// newest owner, from the two old owners that have not heard of it.
 fn cut_while_a_member_leaves(seed: u64, mutation: Option<Mutation>) -> Sides {
     // The nodes look at the members one after the other.
     let mut net = Net::start_with(&[4], seed, |config| {
@@ -66,7 +66,7 @@ pub fn a_view_is_acted_on_when_all_have_it(
     }
 }
 
-/// Those who have not heard of the change count for as long as they may be back in a moment.
+/// Owners unaware of the change count for as long as they may be back in a moment.
 pub fn who_is_cut_off_still_counts(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let mut sides = cut_while_a_member_leaves(seed, mutation);
     sides.net.run(10_000);

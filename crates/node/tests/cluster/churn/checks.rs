@@ -1,4 +1,4 @@
-//! What must hold when everybody is at rest.
+//! What must hold when the cluster has settled.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -23,7 +23,7 @@ fn three(mutation: Option<Mutation>) -> World {
 }
 
 /// Whether the third node answers for some shard as soon as it is back and has heard, from one of
-/// the others, that somebody whom it never knew has been given up.
+/// the others, that a member it never knew has been removed by force.
 fn answers_at_once(mutation: Option<Mutation>) -> bool {
     let mut world = three(mutation);
     world.run_for(5_000).unwrap();

@@ -53,7 +53,7 @@ pub struct World {
     pub machines: Vec<Machine>,
     pub clients: Clients,
     pub tally: Tally,
-    /// Whom the operator has told to go.
+    /// Members that the operator has dismissed.
     pub dismissed: BTreeSet<NodeId>,
     flights: BTreeMap<(Millis, u64), (NodeId, NodeId, Message)>,
     arrivals: BTreeMap<(NodeId, NodeId), Millis>,
@@ -133,11 +133,11 @@ impl World {
         Ok(())
     }
 
-    /// Ends all faults and waits until everybody is at rest.
+    /// Ends all faults and waits until the cluster has settled.
     pub fn calm(&mut self) -> Result<(), String> {
         self.cuts.clear();
         for at in 0..self.machines.len() {
-            // Some who were removed when they were dead come back after all.
+            // Some nodes that were removed while dead come back.
             if self.machines[at].is_dead && self.rng.bool() {
                 self.machines[at].is_dead = false;
             }
@@ -227,7 +227,7 @@ impl World {
             let (owners, held) = (node.owners(), node.shard_summaries());
             held.iter().any(|(shard, _)| !owners[usize::from(*shard)].contains(&machine.id))
         };
-        // Who has left is still counted among the owners for a while.
+        // A departed member is still counted among the owners for a while.
         if self.machines.iter().any(is_foreign_here) {
             return false;
         }
@@ -308,7 +308,7 @@ impl World {
     }
 
     fn join(&mut self, by: usize, replaces: Option<NodeId>) {
-        // Who has not heard of a removal tells a member that was lost who the others are.
+        // A node unaware of a removal would treat the reused id as a returning member.
         let has_heard = |id: &NodeId| {
             let members = self.machines[by].process.as_ref().map(|node| node.members());
             members.into_iter().flatten().any(|one| one.id == *id && one.state.is_out())
@@ -348,7 +348,7 @@ impl World {
         answer.map(|(_, roster)| roster)
     }
 
-    /// Who is dead for good is removed, or the rest would wait for it for ever.
+    /// Removes permanently dead members, or the rest would wait for them for ever.
     fn bury_the_dead(&mut self) -> Result<(), String> {
         for _ in 0..600 {
             let Some(dead) = self.first_unburied() else { return Ok(()) };
@@ -367,8 +367,7 @@ impl World {
         Err(format!("the dead cannot be removed: {}", self.describe()))
     }
 
-    /// Somebody who is dead for good, and whom nobody has removed: also one that was told to leave
-    /// and died before it had.
+    /// A permanently dead member that is not yet removed, including one that died while leaving.
     fn first_unburied(&self) -> Option<NodeId> {
         let by = self.present().first().copied();
         let members =
