@@ -25,13 +25,13 @@ pub struct Call {
     pub session: Option<SessionId>,
     /// How stale a read may be; without it, as stale as the level allows.
     pub staleness: Option<Staleness>,
-    /// Who carries it out.
+    /// Which node executes it.
     pub order: CallOrder,
     /// What to do.
     pub operation: Operation,
 }
 
-/// Who carries a call out, and so which other calls it has an order with.
+/// Which node executes a call, and so which other calls it is ordered with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CallOrder {
     /// The primary of the key's shard in the datacenter, which carries out one call after another.
@@ -249,8 +249,8 @@ impl Operation {
         if let Self::Stream(operation) = self { Some(operation) } else { None }
     }
 
-    /// Says whether the operation is a write that comes to the same whatever is there: what other
-    /// owners have need not be here first. Every other write acts on what it sees.
+    /// Says whether the operation is a blind write: its effect does not depend on stored data, so
+    /// no other owner is read first. Every other write acts on what it sees.
     #[must_use]
     pub fn is_blind(&self) -> bool {
         match self {

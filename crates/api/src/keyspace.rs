@@ -37,7 +37,7 @@ pub struct Consistency {
     pub write: Level,
     /// How stale an answer may be; nothing when it may be as stale as the level allows.
     pub staleness: Option<Staleness>,
-    /// Who carries calls out.
+    /// Which node executes calls.
     pub order: CallOrder,
     /// Which entries readers of streams are given.
     pub streams: StreamReads,
@@ -125,7 +125,7 @@ impl Consistency {
     }
 }
 
-/// The consistency of every keyspace at one node, for all who ask there.
+/// The consistency of every keyspace at one node, shared by all its clients.
 #[derive(Default)]
 pub struct KeyspaceConsistency([Cell<Consistency>; KEYSPACE_COUNT as usize]);
 

@@ -128,7 +128,7 @@ impl ListOperation {
         self.is_write() && !takes_away
     }
 
-    /// Says whether the operation is a write that comes to the same whatever is there.
+    /// Says whether the operation is a blind write, independent of stored data.
     #[must_use]
     pub const fn is_blind(&self) -> bool {
         matches!(self, Self::Push { rule: PushRule::Always, .. })

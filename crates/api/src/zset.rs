@@ -273,7 +273,7 @@ impl ZsetOperation {
         }
     }
 
-    /// Says whether the operation is a write that comes to the same whatever is there.
+    /// Says whether the operation is a blind write, independent of stored data.
     #[must_use]
     pub fn is_blind(&self) -> bool {
         match self {

@@ -1,4 +1,4 @@
-//! Who mints dots: a node in one of its incarnations.
+//! The source of dots: a node in one of its incarnations.
 //!
 //! A node takes a new incarnation on any doubt about what it minted before, so that no dot is ever
 //! minted twice.

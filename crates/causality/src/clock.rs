@@ -137,7 +137,7 @@ impl Clock {
     }
 
     /// A shard has a handful of actors, so a branch-predictable walk is faster than a binary
-    /// search. Who builds a clock goes upwards: then the end is the place.
+    /// search. Clocks are built in ascending order, so a new actor usually goes last.
     #[inline]
     fn find(&self, actor: Actor) -> Result<usize, usize> {
         if self.entries.last().is_none_or(|(last, _)| *last < actor) {

@@ -6,10 +6,10 @@ use smallvec::SmallVec;
 
 use crate::Actor;
 
-/// The name of one operation: who minted it and where it stands in that actor's order.
+/// The name of one operation: its actor, and its position in that actor's sequence.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
-    /// Who minted the operation.
+    /// The actor that minted the operation.
     pub actor: Actor,
     /// Its place in the actor's order; the first is 1.
     pub counter: u64,

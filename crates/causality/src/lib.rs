@@ -1,4 +1,4 @@
-//! Dots, clocks, hybrid time and client contexts: who has seen what.
+//! Dots, clocks, hybrid time and client contexts: the tracking of causality.
 //!
 //! A dot names one operation for ever. A clock is the exact set of dots a replica has applied in
 //! full. Hybrid time orders only what causality leaves unordered. Nothing here knows a wall

@@ -1,5 +1,5 @@
-//! One body per decoder that takes arbitrary bytes: run by this crate's tests on stable, and by
-//! the targets under `fuzz/` for as long as somebody likes.
+//! One body per decoder that takes arbitrary bytes: run by this crate's tests on stable, and by the
+//! targets under `fuzz/` for any length of time.
 //!
 //! Invariant: a body panics if and only if the code under test is wrong: it panicked itself, or
 //! what it decoded does not encode to what it came from. Errors are what most inputs give.

@@ -145,7 +145,7 @@ impl Cluster {
         self.stop(node)
     }
 
-    /// Waits until nobody is on the way in or out.
+    /// Waits until no member is joining or leaving.
     pub(crate) fn wait_for_members(&self) -> anyhow::Result<()> {
         let is_over = || self.order(&["node", "list"]).is_ok_and(|is_over| is_over).then_some(());
         until("members are at rest", MEMBERS_PATIENCE, is_over)
@@ -422,8 +422,8 @@ fn cuts(directory: &TempDir, node: usize) -> PathBuf {
     directory.path().join(format!("n{node}.cuts"))
 }
 
-/// Addresses that nobody listens on. They lie below the ports that the system gives to connections,
-/// so a node that is started again finds its own still free.
+/// Unused addresses. They lie below the ports that the system gives to connections, so a node that
+/// is started again finds its own still free.
 fn free_addresses() -> [SocketAddr; 2] {
     static TAKEN_COUNT: AtomicU32 = AtomicU32::new(0);
     let next = || loop {

@@ -81,7 +81,7 @@ impl<'a> Writer<'a> {
         let mut due = clock::now();
         while !is_over.load(Ordering::Relaxed) {
             due += pace;
-            // Who was held up does not make up for it in a burst.
+            // A delayed writer does not catch up in a burst.
             due = due.max(clock::now() - pace);
             clock::sleep(due.saturating_duration_since(clock::now()));
             let started = clock::now();

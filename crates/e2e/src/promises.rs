@@ -1,8 +1,8 @@
 //! What one writer was promised, and what a node may therefore say.
 //!
-//! A writer owns its keys, so each has one history: a string that only grows, members that are
-//! only added, keys that are deleted for ever. The counters are everybody's: their sum must lie
-//! between what was acknowledged and that plus what was left in doubt.
+//! A writer owns its keys, so each has one history: a string that only grows, members that are only
+//! added, keys that are deleted for ever. The counters are shared: their sum must lie between what
+//! was acknowledged and that plus what was left in doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -98,7 +98,7 @@ fn path(outcome: &Outcome) -> String {
 pub(crate) fn list(scenarios: &[&Scenario]) {
     let mut out = std::io::stdout().lock();
     for scenario in scenarios {
-        // Whoever stops reading a list has seen enough.
+        // The reader may have closed the pipe.
         let _ = writeln!(out, "{:<18} {}", scenario.name, scenario.what);
     }
 }

@@ -21,7 +21,7 @@ pub struct Config {
     pub round_interval: Millis,
     /// How many random peers a round contacts.
     pub fanout: usize,
-    /// How many never-heard peers a round greets besides, so that a joiner soon knows who lives.
+    /// How many unknown peers a round also contacts, so that a joiner soon knows which are alive.
     pub greet_count_max: usize,
 
     /// Time between two probes, each of one peer; also how long a probe may take in all.
@@ -152,7 +152,7 @@ pub enum ConfigError {
     /// No peers, or no keys, is no gossip.
     #[error("fanout, node count and key count must not be zero")]
     CountZero,
-    /// The stretch is a factor, and an accuser list must hold all who confirm.
+    /// The stretch is a factor, and an accuser list must hold all confirming nodes.
     #[error("suspicion needs a stretch of at least 1 and fewer confirmations than accusers kept")]
     Suspicion,
     /// Receivers drop such messages unread.

@@ -84,7 +84,7 @@ pub struct Counters {
     pub deltas_ignored: u64,
     /// Records that had to begin afresh.
     pub resets: u64,
-    /// Probes that nobody answered.
+    /// Unanswered probes.
     pub probes_failed: u64,
     /// Claims about this node that it refuted.
     pub refutations: u64,

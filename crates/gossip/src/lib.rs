@@ -1,4 +1,4 @@
-//! What every node should know of every other, and who seems to be alive: by gossip, no leader.
+//! Node metadata and failure detection, spread by gossip without a leader.
 //!
 //! Two halves share one set of messages. *Reconciliation* (Scuttlebutt: van Renesse et al., 2008)
 //! spreads a small map per node that only this node may write. *Failure detection* (SWIM: Das et

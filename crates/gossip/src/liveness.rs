@@ -1,6 +1,6 @@
-//! Who seems to be alive: the table of peers, suspicion, local health, and rumours about it.
+//! Failure detection: the table of peers, suspicion, local health, and rumours about it.
 //!
-//! All of it is opinion. It says where to route and whom to hint, never who belongs to the cluster.
+//! All of it is opinion. It guides routing and hints, and never decides membership.
 
 mod health;
 mod peers;
@@ -21,8 +21,8 @@ pub enum Liveness {
     Unknown,
     /// It answers.
     Alive,
-    /// It did not answer somebody; it has time to refute that. Treat it as alive.
+    /// It missed a probe, and has time to refute the suspicion. Treat it as alive.
     Suspect,
-    /// It did not refute in time, or nobody could reach it.
+    /// It did not refute in time, or no node could reach it.
     Down,
 }

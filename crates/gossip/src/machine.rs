@@ -124,7 +124,7 @@ impl Gossip {
         self.timers.next().expect("the round is always due some time")
     }
 
-    /// Who this node is.
+    /// This node's identity.
     #[must_use]
     pub const fn identity(&self) -> Identity {
         self.me
@@ -210,7 +210,7 @@ impl Gossip {
     }
 
     /// A node that slept past its deadlines knows nothing about that time: the answers may wait in
-    /// a socket. It judges nobody for it, and lets every deadline begin where it stopped.
+    /// a socket. It suspects no peer for that, and extends every deadline by the stall.
     fn absorb_stall(&mut self) {
         let late = self.now.since(self.next_deadline());
         if late <= self.config.probe_interval {

@@ -88,18 +88,18 @@ pub enum Body {
         /// Of the ping.
         probe: ProbeId,
     },
-    /// Asks to ping somebody else.
+    /// Asks to ping another node.
     Relay {
         /// To be repeated in the answer.
         probe: ProbeId,
-        /// Whom to ping.
+        /// The node to ping.
         target: NodeId,
     },
     /// Answers a relay: the target gave a sign of life.
     Relayed {
         /// Of the relay.
         probe: ProbeId,
-        /// Who answered.
+        /// The node that answered.
         target: Identity,
         /// The target's incarnation.
         incarnation: Incarnation,
@@ -115,7 +115,7 @@ pub enum Body {
     Notice,
 }
 
-/// How far somebody is with one node's map.
+/// How much of one node's map a peer holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest {
     /// Whose map, in which generation.
@@ -189,7 +189,7 @@ pub struct Entry {
 /// A claim about the liveness of one node, passed on for a while.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rumor {
-    /// About whom.
+    /// The node it is about.
     pub subject: Identity,
     /// About which incarnation of it; a claim about a later one wins.
     pub incarnation: Incarnation,
@@ -207,7 +207,7 @@ pub enum Claim {
     },
     /// It did not answer.
     Suspect {
-        /// To whom; at most [`ACCUSER_COUNT_MAX`], in order of id.
+        /// The accusing nodes; at most [`ACCUSER_COUNT_MAX`], in order of id.
         accusers: Vec<NodeId>,
     },
     /// It did not refute in time.
@@ -272,7 +272,7 @@ impl Rumor {
 }
 
 impl Digest {
-    /// The position of somebody who holds nothing of this generation.
+    /// The position of a peer that holds nothing of this generation.
     pub(crate) const fn nothing(node: NodeId, generation: Generation) -> Self {
         let identity = Identity { node, generation };
         Self { identity, version: Version(0), floor: Version(0) }

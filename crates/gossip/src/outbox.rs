@@ -9,7 +9,7 @@ use crate::message::{Key, Message};
 pub enum Event {
     /// A deadline has passed.
     Woken,
-    /// A message arrived; the driver has checked that its sender is who the link says.
+    /// A message arrived; the driver has checked that its sender matches the link.
     Received(Message),
     /// Membership, or the operator, names a peer.
     PeerAdded(NodeId),
@@ -22,7 +22,7 @@ pub enum Event {
 pub enum Output {
     /// Send this; losing it is no harm.
     Send {
-        /// To whom.
+        /// The recipient.
         to: NodeId,
         /// What.
         message: Message,
@@ -44,8 +44,8 @@ pub enum Output {
         /// Which key.
         key: Key,
     },
-    /// Somebody knows this node in a way that it never was: another process runs under its id,
-    /// or a claim cannot be refuted any more. Only a start with a higher generation helps.
+    /// A peer reports a state that this node never had: another process runs under its id, or a
+    /// claim cannot be refuted any more. Only a start with a higher generation helps.
     IdentityTaken {
         /// The identity seen.
         seen: Identity,

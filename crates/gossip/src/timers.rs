@@ -16,7 +16,7 @@ pub(crate) enum Timer {
     Probe,
     /// The direct probe went unanswered so far: ask others.
     ProbeRelays,
-    /// A probe for somebody else went unanswered.
+    /// A probe for another node went unanswered.
     Relay(ProbeId),
     /// A suspect did not refute.
     Suspicion(NodeId),

@@ -1,4 +1,4 @@
-//! The header `Authorization`: who asks, and the password.
+//! The `Authorization` header: user name and password.
 //!
 //! `Basic` as in RFC 7617; `Bearer` with the same pair as it is, for programs that only know
 //! tokens.

@@ -1,7 +1,7 @@
 //! Responses made smaller for clients that take gzip.
 //!
-//! Only texts of a size that is quickly done: everything else on the node's thread waits meanwhile.
-//! Values go as they are; whoever stores large ones has compressed them.
+//! Only texts small enough to compress quickly, since this blocks the node's thread. Values are
+//! sent as stored; clients compress large ones themselves.
 
 use std::borrow::Cow;
 use std::io::{self, Write as _};

@@ -1,4 +1,4 @@
-//! The HTTP surface: requests become calls or questions about the node, answers become responses.
+//! The HTTP surface: requests become calls or queries about the node, answers become responses.
 //!
 //! ```text
 //! bytes -> Parser -> Request -> begin  -> Calls    -> the node -> outcomes -> finish --+
@@ -57,7 +57,7 @@ pub enum Step {
         /// The session they are made in, if any.
         session: Option<Session>,
     },
-    /// Whoever drives the node knows the answer.
+    /// The node's driver must answer.
     Ask(Question),
 }
 
@@ -87,7 +87,7 @@ pub enum Question {
     Metrics(TextFormat),
     /// How is this node?
     Node,
-    /// How are calls on each keyspace made by those who do not say?
+    /// The default consistency of each keyspace.
     Keyspaces,
     /// Where is a key?
     Trace {
@@ -126,7 +126,7 @@ pub enum Question {
         /// Its number.
         id: u64,
     },
-    /// What is under way, and what has ended lately?
+    /// Running and recently finished background tasks.
     Works,
     /// Where have values met that had not seen each other?
     Conflicts,

@@ -1,4 +1,4 @@
-//! Who may ask: requests that a page of another site sends through somebody's browser may not.
+//! Refuses cross-site requests from browsers.
 //!
 //! A node on loopback has no users to tell apart, so the browser of the person in front of it is
 //! the way in for any page on the web: by sending what needs no permission (a form's POST), or by

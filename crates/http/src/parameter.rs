@@ -214,7 +214,7 @@ pub(crate) fn indexes(asked: &Asked<'_>) -> Result<(i64, i64), Problem> {
     Ok((read(&START, 0)?, read(&STOP, -1)?))
 }
 
-/// Reads how long a key lives.
+/// Reads a key's time to live.
 pub(crate) fn lifetime(asked: &Asked<'_>) -> Result<Lifetime, Problem> {
     let Some(said) = asked.request.query(TTL.name) else { return Ok(Lifetime::Forever) };
     let span = parse_span(said)

@@ -15,7 +15,7 @@ pub struct ProblemKind {
     pub status: u16,
     /// What it is, in a few words.
     pub title: &'static str,
-    /// What whoever asked can do.
+    /// What the client can do about it.
     pub advice: &'static str,
 }
 
@@ -126,14 +126,14 @@ impl Problem {
         Self::new(BUSY, detail).with_header("Retry-After", "1")
     }
 
-    /// Nobody is known to ask.
+    /// The request is not authenticated.
     #[must_use]
     pub fn unauthorized(detail: &str) -> Self {
         let challenge = "Basic realm=\"starling\", charset=\"UTF-8\"";
         Self::new(UNAUTHORIZED, detail).with_header("WWW-Authenticate", challenge)
     }
 
-    /// Somebody asks who may not.
+    /// The user lacks permission.
     #[must_use]
     pub fn forbidden(detail: &str) -> Self {
         Self::new(FORBIDDEN, detail)
@@ -199,7 +199,7 @@ impl Problem {
         self.kind
     }
 
-    /// Returns the response that tells of it.
+    /// Returns the response that reports it.
     #[must_use]
     pub fn response(self) -> Response {
         let mut document = json!({

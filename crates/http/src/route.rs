@@ -73,7 +73,7 @@ impl std::fmt::Debug for Route {
 }
 
 impl Route {
-    /// Refuses a parameter that would be passed over: who sent it believes that it counts.
+    /// Refuses a parameter that would be ignored, since the client expects it to take effect.
     fn check_query(&self, request: &Request) -> Result<(), Problem> {
         let is_known = |name: &[u8]| {
             let mut known = self.parameters.iter().filter(|one| one.place == Place::Query);

@@ -15,7 +15,7 @@ const SEED: u64 = 61;
 /// How long a run goes on after the last command.
 const DRAIN_MS: u64 = 1_000;
 
-/// What the tables tell of the times: name, thousandths.
+/// The percentiles in the tables: name, thousandths.
 const SHARES: [(&str, u32); 3] = [("p50", 500), ("p95", 950), ("p99", 990)];
 
 /// A world that differs from the usual one in one thing.

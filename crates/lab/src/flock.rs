@@ -248,7 +248,7 @@ impl Flock {
         self.wheel.put(at, Due::Arrive(to, Box::new(message)));
     }
 
-    /// Lets a node write, and watches who learns of it.
+    /// Lets a node write, and watches which nodes learn of it.
     pub(crate) fn write(&mut self, at: usize, value: &[u8]) {
         self.birds[at].gossip.set("key", value).expect("it fits");
         self.watched = Some((node(at), Vec::new()));

@@ -1,4 +1,4 @@
-//! What a node must know of a large cluster before it serves: who owns what, and its peers.
+//! What a node must know of a large cluster before it serves: the placement, and its peers.
 
 use causality::{Instant, Millis, NodeId};
 use node::{Clocks, Config, Event, MemberConfig, Node, Outbox};

@@ -162,7 +162,7 @@ impl Case {
             Plan::between(now, then).expect("the shards are the same").fetch_count()
         };
         let [joined, left, replaced] = [joined, left, replaced].map(|view| self.place(&view));
-        // With no more members than copies there is nobody to fetch what the lost one had.
+        // With no more members than copies no node is left to take the lost one's shards.
         let is_full = in_each <= usize::from(COPIES);
         let left_least = if is_full { 0 } else { load(now, gone.id) };
         [

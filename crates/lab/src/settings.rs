@@ -5,7 +5,7 @@ use node::{Config, CoordinationConfig, GossipConfig, MemberConfig, Origin, Verif
 
 const COPIES: u8 = 3;
 
-/// One of the members of a cluster, which is found at addresses that nobody asks for.
+/// The configuration of one member; its addresses are never used.
 pub(crate) fn settings(me: NodeId, members: &[MemberConfig], shards: u16) -> Config {
     let own = members.iter().find(|member| member.id == me).expect("it is one of them");
     let contact = |member: &MemberConfig| {

@@ -97,7 +97,7 @@ impl Interpreter {
         }
         let (flags, code) = read_script(body)?;
         if self.scripts.len() >= SCRIPTS_COUNT_MAX {
-            // Whoever needs one again has its text.
+            // Callers have the source and can load a script again.
             self.forget_scripts();
         }
         match self.resume(Input::Compile { sha: sha.clone(), code: code.to_vec() }) {

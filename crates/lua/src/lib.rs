@@ -6,8 +6,8 @@
 //!       -> Paused         -> go_on | kill  -> ...
 //! ```
 //!
-//! A script runs on a stack of its own, so that whoever runs it can do other things while it waits
-//! or has run for long, and go on with it later. One runs at a time.
+//! A script runs on a stack of its own, so that the caller can do other things while it waits or
+//! has run for long, and resume it later. One runs at a time.
 //!
 //! Invariants: no script sees what another one has left, reaches a file or a process, or loads
 //! bytecode; what it does wrong is its own error, and the interpreter goes on with the next one.

@@ -34,7 +34,7 @@ const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
 
 type Door<'a> = &'a Yielder<Input, Output>;
 
-/// What functions of scripts change, and whoever runs them reads.
+/// State that script functions write and the interpreter reads.
 struct Shared {
     json: Rc<Cell<JsonSettings>>,
     rng: RefCell<fastrand::Rng>,
@@ -47,7 +47,7 @@ struct Shared {
 /// Does what is asked until the end.
 pub(crate) fn live(door: Door<'_>, first: Input) {
     let lived = catch_unwind(AssertUnwindSafe(|| try_live(door, first)));
-    // Whoever looked after this finds it gone, and starts anew.
+    // The caller finds the interpreter gone and starts a new one.
     drop(lived);
 }
 

@@ -10,7 +10,7 @@
 //! distinct racks when there are as many racks as copies; no member owns more than 1.12 times its
 //! fair share, or one shard above it; a single change moves little more than it must.
 //!
-//! Left to others: who is alive, when a view may be acted upon, moving the data, and deleting it.
+//! Left to others: liveness, when a view may be acted upon, moving the data, and deleting it.
 
 mod matching;
 mod member;

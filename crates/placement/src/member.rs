@@ -44,7 +44,7 @@ pub enum MemberState {
     Leaving,
     /// It is out for good; its id is never used again.
     Removed,
-    /// It is out, and so is what only it knows: nobody waits to hear from it.
+    /// It is out, and data that only it held is lost: no node waits for it.
     GivenUp,
 }
 
@@ -103,7 +103,7 @@ impl MemberState {
         self.owns_now() != self.owns_in_future()
     }
 
-    /// Whether such a member owns shards once everybody under way has arrived.
+    /// Whether such a member owns shards once all joins and leaves are complete.
     #[must_use]
     pub const fn owns_in_future(self) -> bool {
         matches!(self, Self::Joining | Self::Active)

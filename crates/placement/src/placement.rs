@@ -6,7 +6,7 @@
 //! members if there are fewer; no rack holds more of them than some rack must, so that they stand
 //! in distinct racks when there are as many racks as copies.
 //!
-//! Left to others: who of the owners is alive, and who may serve what during a transition.
+//! Left to others: which owners are alive, and which may serve what during a transition.
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::{cmp::Reverse, fmt};
@@ -54,14 +54,14 @@ struct Datacenter {
     name: String,
     /// How many owners each shard has here.
     copies: usize,
-    /// Whoever could own shards, ascending by id.
+    /// Members that could own shards, ascending by id.
     candidates: Vec<Candidate>,
     /// The owners of the first shard by preference, those of the second, and so on.
     owners: Vec<MemberId>,
 }
 
 impl Placement {
-    /// Computes who owns what today: active members, and those that are leaving.
+    /// Computes the current owners: active members, and those that are leaving.
     ///
     /// The version is [`View::placement_version`], unless another is being considered.
     ///
@@ -77,8 +77,8 @@ impl Placement {
         Self::compute_for(view, replication, shards, version, MemberState::owns_now)
     }
 
-    /// Computes who owns what once everybody under way has arrived: active members, and those
-    /// that are joining. This is what [`Placement::compute`] gives for [`View::settled`].
+    /// Computes the owners after all joins and leaves: active members, and those that are joining.
+    /// This is what [`Placement::compute`] gives for [`View::settled`].
     ///
     /// # Errors
     ///
@@ -135,7 +135,7 @@ impl Placement {
         self.datacenters.iter().map(|one| one.name.as_str())
     }
 
-    /// Returns everybody who could own shards, by datacenter and id.
+    /// Returns all members that could own shards, by datacenter and id.
     pub fn members(&self) -> impl Iterator<Item = MemberId> {
         self.datacenters.iter().flat_map(|one| one.candidates.iter().map(|candidate| candidate.id))
     }
@@ -146,8 +146,8 @@ impl Placement {
         self.home_of(member).map(|one| one.name.as_str())
     }
 
-    /// Returns the owners of a shard, in the order of preference within each datacenter; nobody
-    /// for a shard that does not exist.
+    /// Returns the owners of a shard, in the order of preference within each datacenter; none for a
+    /// shard that does not exist.
     pub fn owners(&self, shard: ShardId) -> impl Iterator<Item = MemberId> {
         self.owners_by_datacenter(shard).flat_map(|(_, owners)| owners.iter().copied())
     }
@@ -172,8 +172,8 @@ impl Placement {
         self.owners(shard).any(|owner| owner == member)
     }
 
-    /// Returns who takes the place of absent owners of a shard in a datacenter: the members there
-    /// that do not own it, in the order of preference. Take the first that are healthy.
+    /// Returns the fallback nodes of a shard in a datacenter: the members there that do not own it,
+    /// in the order of preference. Take the first that are healthy.
     ///
     /// Costs one hash per member of the datacenter, and the logarithm of that for each taken.
     #[must_use]
@@ -273,7 +273,7 @@ impl Datacenter {
     }
 }
 
-/// Members that may takes the place of the owners of a shard, by preference.
+/// The fallback nodes of a shard, by preference.
 #[derive(Clone, Debug, Default)]
 pub struct Successors<'a> {
     candidates: &'a [Candidate],

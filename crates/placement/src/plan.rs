@@ -20,9 +20,9 @@ pub enum PlanError {
 pub struct Move {
     /// The shard.
     pub shard: ShardId,
-    /// Who owns it after and not before.
+    /// Members that gain the shard.
     pub gains: Vec<MemberId>,
-    /// Who owns it before and not after.
+    /// Members that lose the shard.
     pub losses: Vec<MemberId>,
 }
 

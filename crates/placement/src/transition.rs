@@ -1,13 +1,13 @@
 //! A transition: the owners of before and of after, while members join and leave.
 //!
-//! A write satisfies its level among the owners of before and again among those of after, and
-//! not "one more": otherwise a write that only a leaving owner holds is lost with it. When
-//! nobody is under way both tables are one and the same.
+//! A write satisfies its level among the old owners and again among the new, and not "one more":
+//! otherwise a write that only a leaving owner holds is lost with it. With no join or leave in
+//! progress, both tables are the same.
 //!
-//! Members that are under way together should arrive together. If of two that join one becomes
-//! active alone, it owns for that while what the other would have taken over: more than it
-//! fetched. That is safe, because a new owner serves a shard only once it holds it; but it moves
-//! more than it had to.
+//! Concurrent joins and leaves should complete together. If of two that join one becomes active
+//! alone, it owns for that while what the other would have taken over: more than it fetched. That
+//! is safe, because a new owner serves a shard only once it holds it; but it moves more than it had
+//! to.
 
 use std::sync::Arc;
 
@@ -79,8 +79,8 @@ impl Transition {
         !self.owners(shard).all(is_in_both)
     }
 
-    /// Returns everybody who owns a shard before or after: whoever a write must reach. The old
-    /// owners come first.
+    /// Returns the old and new owners of a shard: all that a write must reach. The old owners come
+    /// first.
     pub fn owners(&self, shard: ShardId) -> impl Iterator<Item = MemberId> {
         let added = self.new.owners(shard).filter(move |id| !self.old.is_owner(shard, *id));
         self.old.owners(shard).chain(added)

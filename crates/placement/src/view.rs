@@ -1,11 +1,11 @@
-//! The view: who the members are, as a replicated set that merges from any side.
+//! The view: the membership, as a replicated set that merges from any side.
 //!
 //! Per member the report that takes precedence is kept, for ever: a removed member stays as the
 //! proof that its id was used. Merging is commutative, associative and idempotent; two nodes with
 //! equal view hashes hold equal members and compute equal placements.
 //!
-//! Left to others: who is alive (failure detection never changes a view), and when a view may be
-//! acted upon.
+//! Left to others: liveness (failure detection never changes a view), and when a view may be acted
+//! upon.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 use std::fmt;
@@ -80,7 +80,7 @@ pub enum ViewError {
     },
 }
 
-/// Who the members are, and which function places shards on them.
+/// The members, and which function places shards on them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     members: BTreeMap<MemberId, Member>,
@@ -98,13 +98,13 @@ impl View {
     ) -> Self {
         let mut view = Self { members: BTreeMap::new(), placement_version, epoch };
         for member in members {
-            // Whether a report was kept does not matter here: nobody saw the view before.
+            // Whether a report was kept does not matter here: the view is new.
             let _ = view.keep(member);
         }
         view
     }
 
-    /// Takes over what `other` knows better.
+    /// Merges the reports of `other` that take precedence.
     pub fn merge(&mut self, other: &Self) -> Change {
         let mut mine = Change::Nothing;
         for member in other.members.values() {
@@ -121,7 +121,7 @@ impl View {
         mine
     }
 
-    /// Takes over one report, unless a report of the same member takes precedence.
+    /// Merges one report, unless a report of the same member takes precedence.
     pub fn merge_member(&mut self, member: Member) -> Change {
         let change = self.keep(member);
         self.epoch = self.epoch.after(change);
@@ -191,13 +191,13 @@ impl View {
         self.members.values()
     }
 
-    /// Says whether nobody is on the way in or out.
+    /// Says whether no member is joining or leaving.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
         !self.members.values().any(|member| member.state.is_on_its_way())
     }
 
-    /// Says whether anybody owns shards once everybody under way has arrived.
+    /// Says whether any member owns shards after all joins and leaves.
     #[must_use]
     pub fn has_future_owners(&self) -> bool {
         self.members.values().any(|member| member.state.owns_in_future())
@@ -235,8 +235,8 @@ impl View {
         ViewHash(hasher.digest())
     }
 
-    /// Returns the view once everybody under way has arrived: joining members are active,
-    /// leaving members removed.
+    /// Returns the view after all joins and leaves: joining members are active, leaving members
+    /// removed.
     #[must_use]
     pub fn settled(&self) -> Self {
         let mut settled = self.clone();

@@ -43,7 +43,7 @@ impl Limits {
     }
 }
 
-/// Whether a connection has shown who it is; strangers get smaller bounds.
+/// Whether a connection has authenticated; limits are lower until then.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Trust {
     /// No password is needed, or it was given.

@@ -1,7 +1,7 @@
 //! `starling cert`: a certificate authority of the cluster's own, and what it signs.
 //!
 //! ```text
-//! DIR/ca.pem  DIR/ca.key        made once; nobody but who signs needs the key
+//! DIR/ca.pem  DIR/ca.key        made once; only the signer needs the key
 //! DIR/NAME.pem  DIR/NAME.key    one for each node, and for each user that shows one
 //! ```
 //!

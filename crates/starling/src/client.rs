@@ -12,7 +12,7 @@ use server::tls::in_words;
 
 use crate::address::{Credentials, Endpoint};
 
-/// How an answer begins of somebody who expected TLS; no reply begins so.
+/// The first byte from a server that expected TLS; no RESP reply starts with it.
 const TLS_ALERT: u8 = 0x15;
 
 /// What bytes are written to and read from.
@@ -51,7 +51,7 @@ pub(crate) fn connect(endpoint: &Endpoint, patience: Duration) -> io::Result<Box
 }
 
 impl Client {
-    /// Connects, and says who asks; connecting and each reply may take as long as `patience`.
+    /// Connects and authenticates; `patience` is the timeout for connecting and for each reply.
     pub(crate) fn connect(endpoint: &Endpoint, patience: Duration) -> anyhow::Result<Self> {
         let stream = connect(endpoint, patience)
             .with_context(|| format!("no node can be reached at {endpoint}"))?;

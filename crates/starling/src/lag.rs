@@ -43,7 +43,7 @@ pub(crate) fn is_whole(cluster: &Value) -> bool {
     nodes(cluster).all(is_fresh) && rows.into_iter().all(|is_up| is_up)
 }
 
-/// The members, as the asked node tells of them.
+/// The members, as the asked node reports them.
 pub(crate) fn nodes(cluster: &Value) -> impl Iterator<Item = &Value> {
     cluster["nodes"].as_array().into_iter().flatten()
 }

@@ -1,4 +1,4 @@
-//! `starling node`: who the members of a cluster are, and who comes and goes.
+//! `starling node`: lists and changes the members of a cluster.
 //!
 //! Nothing is changed without `--yes`: the command shows what a change would do, and stops.
 
@@ -193,7 +193,7 @@ fn arrive(path: &Path, replaces: Option<u32>, options: &ChangeOptions) -> anyhow
     if options.yes {
         let join = Join { address: node.to_string(), replaces };
         server::serve(&config, Some(join), None, |ready| {
-            // A node serves even when nobody can read that it does.
+            // The node serves even if its output is closed.
             let _ = output::line(ready);
         })?;
     }

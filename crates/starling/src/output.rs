@@ -15,7 +15,7 @@ pub(crate) fn bytes(bytes: &[u8]) -> anyhow::Result<Ending> {
     let written =
         out.write_all(bytes).and_then(|()| out.write_all(b"\n")).and_then(|()| out.flush());
     match written {
-        // Whoever reads along, like `head`, has seen enough.
+        // The reader, such as `head`, has closed the pipe.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Ending::Done),
         written => Ok(written.map(|()| Ending::Done)?),
     }

@@ -42,7 +42,7 @@ impl Serve {
         let config = self.settings.over(file).into_config()?;
         let join = self.join.map(|address| Join { address, replaces: self.replace });
         server::serve(&config, join, self.parent, |ready| {
-            // A node serves even when nobody can read that it does.
+            // The node serves even if its output is closed.
             let _ = output::line(ready);
         })?;
         Ok(Ending::Done)

@@ -140,7 +140,7 @@ impl Sim {
             return sim::carry_out(plan);
         }
         sim::replay(plan, |line| {
-            // Whoever reads along may have seen enough.
+            // The reader may have closed the pipe.
             let _ = output::line(line);
         })
     }
@@ -220,7 +220,7 @@ impl Sim {
         )
     }
 
-    /// The command, for whoever reads the report.
+    /// The command line, for the report.
     fn command_line(&self) -> String {
         let arguments: Vec<String> = std::env::args().skip(1).collect();
         format!("starling {}", arguments.join(" "))

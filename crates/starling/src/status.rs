@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::table::Table;
 use crate::{Ending, output};
 
-/// People are told of a disk that lasts no longer than a day.
+/// Warn about a disk that will be full within a day.
 const DISK_SOON_MS: u64 = 24 * 3_600 * 1_000;
 const PATIENCE: Duration = Duration::from_millis(500);
 

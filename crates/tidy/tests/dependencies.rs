@@ -1,7 +1,7 @@
 //! Rule: the rooms of the house open onto each other only where the table says so.
 //!
-//! An edge that is missing here is an absence somebody relies on ("`gossip` knows no keys"). A
-//! new one needs a decision record in `docs/decisions` and a line in `ARCHITECTURE.md`.
+//! An edge that is missing here is left out on purpose ("`gossip` knows no keys"). A new one needs
+//! a decision record in `docs/decisions` and a line in `ARCHITECTURE.md`.
 
 use crate::finding::{Finding, verdict};
 use crate::manifest;
@@ -60,7 +60,7 @@ const TABLE: &[(&str, May)] = &[
     ("bench", Use(&["api", "resp"])),
     ("e2e", Use(&["api", "resp"])),
     ("lab", AllBut("server")),
-    // For tests only: a body for arbitrary bytes per decoder, whoever owns the format.
+    // For tests only: a body for arbitrary bytes per decoder, whichever crate owns the format.
     ("decoders", All),
     ("tidy", Use(&[])),
 ];

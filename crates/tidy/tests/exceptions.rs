@@ -12,7 +12,7 @@ pub(crate) struct Exception {
     pub(crate) reason: &'static str,
 }
 
-/// The table. Prefer mending the file; then changing the rule for all; then a row here.
+/// The table. Prefer fixing the file; then changing the rule for all; then a row here.
 pub(crate) const EXCEPTIONS: &[Exception] = &[Exception {
     rule: "words",
     path: "crates/tidy/tests/words.rs",

@@ -49,7 +49,7 @@ impl Tree {
                 if entry.is_dir() {
                     folders.push((path + "/", patterns.clone()));
                 } else if let Ok(bytes) = fs::read(&entry) {
-                    // A file that vanished between listing and reading is somebody's scratch.
+                    // A file that vanished between listing and reading is a temporary file.
                     let byte_count = bytes.len() as u64;
                     files.push(File { path, byte_count, text: String::from_utf8(bytes).ok() });
                 }

@@ -106,15 +106,14 @@ const REFUSED_SIZE_MAX: usize = VERSION_AND_KIND_SIZE + 10 + 1 + 2 + TEXT_SIZE_M
 const _: () = assert!(REFUSED_SIZE_MAX <= 1040, "a handshake holds a refusal");
 
 impl FrameLimit {
-    /// Enough for a handshake: a hello, or a refusal with its text. A peer that has not proven
-    /// who it is gets no more.
+    /// Enough for a handshake: a hello, or a refusal with its text. An unauthenticated peer gets no
+    /// more.
     pub const HANDSHAKE: Self = Self(1040);
 }
 
 impl Default for FrameLimit {
     /// 256 MiB: the largest value that a replica takes has to reach the others, and so has a batch
-    /// of them. Memory is taken as bytes arrive, and only peers that have proven who they are send
-    /// that much.
+    /// of them. Memory is taken as bytes arrive, and only authenticated peers send that much.
     fn default() -> Self {
         Self(256 << 20)
     }

@@ -105,7 +105,8 @@ impl Decoder {
     }
 
     /// Reads the operations of a [`Kind::Replicate`] frame without owning their bytes, and hands
-    /// each out as soon as it is read. Those handed out before an error are whole and well-formed.
+    /// each out as soon as it is read. Those handed out before an error are complete and
+    /// well-formed.
     ///
     /// # Errors
     /// The body is malformed, or that of an earlier frame was: the link must be closed.

@@ -1,8 +1,8 @@
 //! Every message of one peer to another: a closed list.
 //!
 //! Invariant: each message has a kind of its own, whose number never means anything else, so that
-//! traces and captures of any release can be read. What a message does is decided by whoever
-//! takes it; the values that only replicas understand are in [`crate::shard`].
+//! traces and captures of any release can be read. What a message does is decided by its receiver;
+//! the values that only replicas understand are in [`crate::shard`].
 
 use causality::{Clock, HybridTime, Incarnation, Millis, NodeId};
 use merkle::{Ask, Tell};
@@ -31,7 +31,7 @@ pub enum Message {
     },
     /// News of membership and liveness, written by the gossip machine's own layout.
     Gossip(Box<[u8]>),
-    /// Who carries out the calls on which shards, written by the nodes' own layout.
+    /// The primaries of shards, in the node's own encoding.
     Primaries(Box<[u8]>),
     /// A client's request, passed on to a node that can coordinate it.
     Forward {
@@ -93,7 +93,7 @@ pub enum Message {
     Wanted {
         /// The shard.
         shard: ShardId,
-        /// Names the question.
+        /// Identifies the request.
         request: RequestId,
         /// What the sender has.
         wanted: GroupsWanted,
@@ -103,7 +103,7 @@ pub enum Message {
     KeysWanted {
         /// The shard.
         shard: ShardId,
-        /// Names the question.
+        /// Identifies the request.
         request: RequestId,
         /// What the receiver does about what it misses itself.
         repair: Repair,
@@ -118,7 +118,7 @@ pub enum Message {
     Given {
         /// The shard.
         shard: ShardId,
-        /// The question.
+        /// The request that this answers.
         request: RequestId,
         /// What it misses.
         given: GroupsGiven,
@@ -127,7 +127,7 @@ pub enum Message {
     StateWanted {
         /// The shard.
         shard: ShardId,
-        /// Names the question.
+        /// Identifies the request.
         request: RequestId,
         /// Expired versions are dropped up to here at the sender.
         horizon: Millis,
@@ -136,7 +136,7 @@ pub enum Message {
     StateOpened {
         /// The shard.
         shard: ShardId,
-        /// The question.
+        /// The request that this answers.
         request: RequestId,
         /// The snapshot.
         opened: StateOpened,
@@ -145,7 +145,7 @@ pub enum Message {
     CellsWanted {
         /// The shard.
         shard: ShardId,
-        /// Names the question.
+        /// Identifies the request.
         request: RequestId,
         /// Which cells.
         wanted: StateCellsWanted,
@@ -154,7 +154,7 @@ pub enum Message {
     CellsGiven {
         /// The shard.
         shard: ShardId,
-        /// The question.
+        /// The request that this answers.
         request: RequestId,
         /// The cells.
         cells: StateCells,
@@ -170,18 +170,18 @@ pub enum Message {
     Ask {
         /// The shard.
         shard: ShardId,
-        /// Names the question.
+        /// Identifies the request.
         request: RequestId,
         /// The snapshot whose tree is asked.
         session: StateSession,
-        /// The question.
+        /// The request.
         ask: Ask,
     },
     /// The answer to [`Message::Ask`].
     Tell {
         /// The shard.
         shard: ShardId,
-        /// The question.
+        /// The request that this answers.
         request: RequestId,
         /// The snapshot whose tree answers.
         session: StateSession,
@@ -224,7 +224,7 @@ pub enum Message {
         shard: ShardId,
         /// Names the batch; every owner answers the sender as if it had come directly.
         request: RequestId,
-        /// Whom to pass it on to.
+        /// The owners to forward it to.
         targets: Vec<NodeId>,
         /// The operations.
         ops: Ops,
@@ -235,7 +235,7 @@ pub enum Message {
         shard: ShardId,
         /// Names the batch.
         request: RequestId,
-        /// Who waits for the answer, which is that of [`Message::Replicate`].
+        /// The node that waits for the answer, which is that of [`Message::Replicate`].
         origin: NodeId,
         /// The operations.
         ops: Ops,
@@ -252,14 +252,14 @@ pub enum Message {
     /// Asks for something that the receiver knows about itself, for people to see. Drivers speak
     /// this; it changes nothing.
     Describe {
-        /// Names the question.
+        /// Identifies the request.
         request: RequestId,
-        /// The question, as the surfaces write it.
+        /// The request, as the surfaces write it.
         bytes: Box<[u8]>,
     },
     /// The answer to [`Message::Describe`].
     Described {
-        /// The question.
+        /// The request that this answers.
         request: RequestId,
         /// The answer, as the surfaces write it.
         bytes: Box<[u8]>,
@@ -277,7 +277,7 @@ pub enum Message {
     Names {
         /// The shard.
         shard: ShardId,
-        /// The question.
+        /// The request that this answers.
         request: RequestId,
         /// What is live there.
         names: Names,
@@ -286,7 +286,7 @@ pub enum Message {
     Lost {
         /// The shard.
         shard: ShardId,
-        /// Names the question.
+        /// Identifies the request.
         request: RequestId,
         /// The versions.
         versions: Vec<LostVersion>,
@@ -301,7 +301,7 @@ pub struct Hello {
     pub versions: ProtocolRange,
     /// The cluster it belongs to.
     pub cluster: ClusterId,
-    /// Who it is.
+    /// The node's id.
     pub node: NodeId,
     /// Which of its incarnations this is.
     pub incarnation: Incarnation,
@@ -365,7 +365,7 @@ numbered! {
         Busy = 2,
         /// The shard has no replica here.
         NotOwner = 3,
-        /// The replica takes over state and cannot be a source yet.
+        /// The replica is in a snapshot sync and cannot be a source yet.
         Fetching = 4,
         /// The replica is damaged and cannot be a source until it is repaired.
         Damaged = 5,

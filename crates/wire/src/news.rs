@@ -77,7 +77,7 @@ news! {
     }
     /// Asks what the receiver holds of some shards.
     4 ReportsWanted {
-        /// The view of who asks.
+        /// The requester's view.
         view: ViewHash,
         /// The shards.
         shards: Vec<ShardId>,
@@ -91,12 +91,12 @@ news! {
     }
     /// Asks what the receiver's clocks show.
     6 ClockWanted {
-        /// When it was asked, by a clock of who asks; the answer repeats it.
+        /// When it was asked, by the requester's clock; the answer repeats it.
         asked: u64,
     }
     /// What the sender's clocks show.
     7 Clock {
-        /// Which question it answers.
+        /// Which request it answers.
         asked: u64,
         /// Cluster time, in milliseconds since 1970.
         time: u64,
@@ -112,7 +112,7 @@ news! {
     }
     /// What the sender knows of the receiver.
     9 Known {
-        /// The latest incarnation that it has told of.
+        /// The latest incarnation that it has reported.
         incarnation: u32,
         /// What it has minted, by shards.
         minted: Vec<MintedIn>,
@@ -121,7 +121,7 @@ news! {
     10 Passed {
         /// Whose news they are.
         from: u32,
-        /// For whom.
+        /// The recipient.
         to: u32,
         /// The news.
         news: Box<[u8]>,

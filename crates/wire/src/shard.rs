@@ -52,7 +52,7 @@ numbered! {
     pub enum Repair {
         /// Nothing.
         No = 0,
-        /// It answers, and then takes what it misses of the keys from whoever asked.
+        /// It answers, and then takes what it misses of the keys from the requester.
         Later = 1,
         /// It takes that first, and then answers.
         First = 2,
@@ -128,7 +128,8 @@ pub struct Summary {
 pub enum Comparison {
     /// The clocks, the horizons and the rows are equal.
     Equal,
-    /// They are, but this replica knows that it has lost rows: what both have lost nobody sees.
+    /// They are, but this replica knows that it has lost rows: a loss on both sides goes
+    /// undetected.
     EqualWithLosses,
     /// The clocks or the horizons differ, which says nothing about the rows.
     Apart {
@@ -137,7 +138,7 @@ pub enum Comparison {
     },
     /// Clocks and horizons are equal and the rows are not: one of the two has lost some.
     Different,
-    /// The replica cannot say: it takes over state, or is damaged, or is not there.
+    /// The replica cannot say: it is in a snapshot sync, damaged or absent.
     Unable,
 }
 
@@ -154,7 +155,7 @@ pub struct Names {
     pub cells: Vec<StateCell>,
 }
 
-/// A version that somebody has lost: its dot is known there, its row is not.
+/// A version that a replica has lost: its dot is known there, its row is not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostVersion {
     /// The cell.
@@ -282,23 +283,23 @@ pub struct Reinstate {
 pub enum Sealing {
     /// Accept no more new dots of the actor, and say which you have.
     Freeze {
-        /// Who retires.
+        /// The retiring actor.
         actor: Actor,
         /// Higher ballots override lower ones.
         ballot: u64,
     },
     /// The answer: frozen, with these.
     Frozen {
-        /// Who retires.
+        /// The retiring actor.
         actor: Actor,
         /// The ballot answered.
         ballot: u64,
         /// The actor's dots applied here.
         counters: Counters,
     },
-    /// Everyone is frozen; accept exactly these.
+    /// Every replica is frozen; accept exactly these.
     Allow {
-        /// Who retires.
+        /// The retiring actor.
         actor: Actor,
         /// The ballot.
         ballot: u64,
@@ -307,14 +308,14 @@ pub enum Sealing {
     },
     /// The answer: everything allowed has been applied here.
     Complete {
-        /// Who retires.
+        /// The retiring actor.
         actor: Actor,
         /// The ballot.
         ballot: u64,
     },
-    /// Everyone is complete: the actor is sealed.
+    /// Every replica is complete: the actor is sealed.
     Seal {
-        /// Who retires.
+        /// The retiring actor.
         actor: Actor,
         /// All it ever minted that counts.
         counters: Counters,

@@ -69,7 +69,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Mends every cut.
+    /// Heals every cut.
     ///
     /// # Errors
     /// The cluster does not do it.

@@ -1,4 +1,4 @@
-//! The story: two datacenters are cut apart, and nobody notices much.
+//! The story: two datacenters are cut apart, and users hardly notice.
 #![allow(clippy::print_stdout, reason = "it tells a story")]
 
 use std::thread::sleep;

@@ -25,7 +25,7 @@ pub struct Post {
 }
 
 impl User {
-    /// Somebody comes to a node.
+    /// Connects a user to a node.
     ///
     /// # Errors
     /// It cannot be reached.
@@ -45,7 +45,7 @@ impl User {
         Ok(())
     }
 
-    /// Sees from now on what somebody posts.
+    /// Subscribes to an author's future posts.
     ///
     /// # Errors
     /// The node refused it.

@@ -55,7 +55,7 @@ fn deaf_clients(address: SocketAddr) -> anyhow::Result<Vec<TcpStream>> {
         let mut request = Vec::new();
         (0..1_000).for_each(|_| resp::encode_command(&mut request, ["GET", "large"]));
         match socket.write_all(&request) {
-            // The node stops reading from whoever does not read: as it should be.
+            // As intended, the node stops reading from a client that reads no replies.
             Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
             _ => Ok(socket),
         }

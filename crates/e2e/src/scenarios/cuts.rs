@@ -1,4 +1,4 @@
-//! Links that are cut, and mended.
+//! Links that are cut, and restored.
 
 use crate::cluster::Shape;
 use crate::scenario::Scenario;

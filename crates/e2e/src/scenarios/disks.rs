@@ -1,4 +1,4 @@
-//! Directories that are lost, old, damaged, or somebody else's.
+//! Directories that are lost, old, damaged, or another node's.
 
 use std::fs;
 use std::path::{Path, PathBuf};

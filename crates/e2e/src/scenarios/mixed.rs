@@ -71,8 +71,8 @@ fn episodes() -> Vec<&'static Scenario> {
     others.chain([&CRASH_BEHIND_A_CUT, &CRASH_BESIDE_A_PAUSE]).collect()
 }
 
-/// Each begins when everyone has what the one before took from somebody: then no two of them
-/// together take every copy.
+/// Each fault begins once all nodes have recovered from the last, so no two together destroy every
+/// copy.
 fn mixed(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     let (start, episodes) = (clock::now(), episodes());
     while start.elapsed() < stage.span {

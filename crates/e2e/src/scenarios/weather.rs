@@ -1,4 +1,4 @@
-//! Networks that lose, slow down and swallow what is sent, without telling anybody.
+//! Networks that silently drop, delay and black-hole traffic.
 
 use crate::cluster::Shape;
 use crate::scenario::{Scenario, Stage};
@@ -73,7 +73,7 @@ pub(crate) const FAR: Scenario = Scenario {
     name: "far-apart",
     what: "two datacenters 200 ms apart, both written to",
     shape: Shape { settings: "simulated_latency_ms = 200\n", ..Shape::TWO_BY_TWO },
-    // Nobody is killed: a client that went on in the other datacenter could delete there what has
+    // No node is killed: a client that went on in the other datacenter could delete there what has
     // not arrived yet, and LOCAL_QUORUM promises nothing about that.
     during: |stage| {
         stage.wait(1.0);

@@ -91,7 +91,7 @@ impl Hosts {
     /// The weather is good again.
     pub(crate) fn clear_up(&self) -> anyhow::Result<()> {
         (0..self.names.len()).try_for_each(|node| {
-            // Who was not slowed down has nothing that could be taken away.
+            // Fails harmlessly if the host was not slowed down.
             let _ = run("tc", &["-n", &self.names[node], "qdisc", "del", "dev", "eth0", "root"]);
             self.rule(node, &[&["flush", "chain"], &TABLE[..]].concat())
         })

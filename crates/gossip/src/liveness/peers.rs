@@ -64,7 +64,7 @@ pub(crate) struct Peers {
     reachable: Vec<NodeId>,
     unknown: Vec<NodeId>,
     down: Vec<NodeId>,
-    /// Whom to probe next, from the end; a fresh shuffle when it runs out (SWIM, section 4.3).
+    /// The peers to probe next, from the end; a fresh shuffle when it runs out (SWIM, section 4.3).
     probe_order: Vec<NodeId>,
 }
 
@@ -215,7 +215,7 @@ impl Peers {
         &self.down
     }
 
-    /// A peer that only gossip mentioned and nobody reaches, if the table must make room.
+    /// An unreachable peer known only from gossip, to evict if the table is full.
     pub(crate) fn evictable(&self) -> Option<NodeId> {
         let mut discovered = self.table.iter().filter(|(_, peer)| {
             peer.origin == Origin::Discovered && !is_reachable(peer.status.liveness())

@@ -12,7 +12,7 @@ use crate::ids::{Identity, NodeId, ProbeId};
 pub(crate) struct Probe {
     pub(crate) id: ProbeId,
     pub(crate) target: Identity,
-    /// Who was asked to probe too, and has not said that the target is out of reach.
+    /// Relays that were asked to probe and have not reported the target unreachable.
     pub(crate) relays_silent: BTreeSet<NodeId>,
 }
 
@@ -21,13 +21,13 @@ impl Probe {
         Self { id, target, relays_silent: BTreeSet::new() }
     }
 
-    /// Whether the failure may be this node's own: somebody who was asked did not answer either.
+    /// Whether the failure may be this node's own: a relay did not answer either.
     pub(crate) fn is_doubtful(&self) -> bool {
         !self.relays_silent.is_empty()
     }
 }
 
-/// A probe for somebody else.
+/// A probe on behalf of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Relayed {
     pub(crate) origin: NodeId,

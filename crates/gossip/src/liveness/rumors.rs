@@ -45,7 +45,7 @@ impl Rumors {
         }
     }
 
-    /// Picks rumours for a message to one of so many nodes; nobody needs news of itself.
+    /// Picks rumours for a message to one of so many nodes; none about the recipient.
     pub(crate) fn pick(&mut self, to: NodeId, count_max: usize, node_count: usize) -> Vec<Rumor> {
         let others = self.order.iter().map(|(_, node)| *node).filter(|node| *node != to);
         let chosen: Vec<NodeId> = others.take(count_max).collect();

@@ -12,7 +12,7 @@ use crate::message::ACCUSER_COUNT_MAX;
 /// An open suspicion.
 #[derive(Clone, Debug)]
 pub(crate) struct Suspicion {
-    /// Who did not get an answer: never more than can shorten the suspicion.
+    /// Nodes whose probes failed: never more than can shorten the suspicion.
     accusers: BTreeSet<NodeId>,
     started: Millis,
     times: SuspicionTimes,
@@ -64,7 +64,7 @@ impl SuspicionTimes {
         let doublings = log2_fixed(node_count as u64);
         let scaled = config.suspicion_per_doubling.times(doublings).0 >> FRACTION_BITS;
         let shortest = config.suspicion_base.plus(Millis(scaled));
-        // In a cluster of three only one other can confirm; of two, nobody.
+        // In a cluster of three only one other can confirm; of two, none.
         let confirmations = config.confirmation_count.min(node_count.saturating_sub(2));
         let longest = shortest.times(u64::from(config.suspicion_stretch));
         assert!(confirmations < ACCUSER_COUNT_MAX, "the settings were checked");

@@ -1,8 +1,8 @@
 //! Probing, suspecting, refuting: SWIM with Lifeguard's three amendments.
 //!
 //! Each period one peer is pinged; without an answer some others are asked to ping it too; without
-//! any sign of life it is suspected, told so, and has time to refute. Everybody's rumours and
-//! timers then agree that it is down, and only a later incarnation of its own brings it back.
+//! any sign of life it is suspected, told so, and has time to refute. Rumours and timers on all
+//! nodes then agree that it is down, and only a later incarnation of its own brings it back.
 
 use super::Gossip;
 use super::reconcile::pick;
@@ -95,7 +95,7 @@ impl Gossip {
         self.health.improve();
     }
 
-    /// Pings for somebody else, if it is a peer and the table of relays has room.
+    /// Pings for another node, if it is a peer and the table of relays has room.
     pub(super) fn relay(
         &mut self,
         origin: Identity,
@@ -123,7 +123,7 @@ impl Gossip {
         }
     }
 
-    /// Answers who asked for a relay, unless it was removed in the meantime.
+    /// Answers the node that asked for a relay, unless it was removed in the meantime.
     fn answer_origin(&mut self, relayed: Relayed, body: Body, out: &mut Outbox) {
         if self.peers.get(relayed.origin).is_some() {
             self.send(relayed.origin, body, out);
@@ -143,7 +143,7 @@ impl Gossip {
         let is_later = incarnation > peer.incarnation;
         let is_same = incarnation == peer.incarnation;
         let starts = match &mut peer.status {
-            // Who was never heard is taken for down already.
+            // A peer never heard from already counts as down.
             Status::Unknown => false,
             Status::Alive => is_same || is_later,
             Status::Suspect(suspicion) if is_same => {
@@ -162,7 +162,7 @@ impl Gossip {
         }
     }
 
-    /// Sets the deadline of a suspicion anew and tells everybody about its accusers.
+    /// Resets the deadline of a suspicion and gossips its accusers.
     fn spread_suspicion(&mut self, subject: Identity) {
         let Some(rumor) = self.claim_against(subject.node) else { return };
         let Some(peer) = self.peers.get(subject.node) else { return };

@@ -1,4 +1,4 @@
-//! Taking messages apart: who sent them, what they claim, what they ask.
+//! Handles incoming messages: their sender, claims and requests.
 //!
 //! A message is from outside: whatever it holds, it is taken in, ignored or counted as dropped.
 
@@ -30,8 +30,8 @@ impl Gossip {
             Some(reply) => self.send(sender.node, reply, out),
             // Any message refutes by its header: the sooner it leaves, the slower a node may be.
             None if has_refuted => self.send(sender.node, Body::Notice, out),
-            // Whoever is accused must learn of it to refute; never in answer to the same, or two
-            // nodes that cannot refute would talk for ever.
+            // An accused node must learn of it to refute; never in answer to a notice, or two nodes
+            // that cannot refute would talk for ever.
             None if !is_notice && self.claim_against(sender.node).is_some() => {
                 self.send(sender.node, Body::Notice, out);
             }

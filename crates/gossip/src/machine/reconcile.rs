@@ -8,9 +8,9 @@ use crate::outbox::{Outbox, Output};
 use crate::store::Applied;
 use crate::timers::Timer;
 
-/// The rounds after its start in which a node announces itself. Two rising heartbeats make it
-/// alive in the eyes of others; the third is for those who missed one. Apart, so that each
-/// spreads as a rumour of its own.
+/// The rounds after its start in which a node announces itself. Two rising heartbeats show peers
+/// that it is alive; the third covers a lost one. Apart, so that each spreads as a rumour of its
+/// own.
 const ANNOUNCING_ROUNDS: [u64; 3] = [1, 4, 7];
 
 impl Gossip {
@@ -32,9 +32,9 @@ impl Gossip {
         }
     }
 
-    /// Random peers that seem to live; others where there are too few, because a node that lost
-    /// everybody must find back. One that is down is always among them, so that a node cut off
-    /// and declared down is contacted when the cut heals.
+    /// Random peers that seem alive; others where there are too few, because an isolated node must
+    /// reconnect. One that is down is always among them, so that a node cut off and declared down
+    /// is contacted when the cut heals.
     fn pick_partners(&mut self) -> Vec<NodeId> {
         let fanout = self.config.fanout;
         let mut partners = pick(&mut self.rng, self.peers.reachable(), fanout);
@@ -115,7 +115,7 @@ impl Gossip {
         }
     }
 
-    /// Whether somebody knows more of this node than it ever wrote.
+    /// Whether a peer knows more of this node than it ever wrote.
     fn is_ahead_of_me(&self, digest: &Digest) -> bool {
         let written = self.store.contents(self.me.node).map(|contents| contents.version);
         digest.identity.node == self.me.node

@@ -1,4 +1,4 @@
-//! Who is in the table of peers: told by membership, or met by gossip; forgotten when removed.
+//! The table of peers: added by membership or gossip, dropped on removal.
 //!
 //! Gossip never adds to or removes from the membership: a node it discovers is reported, gets an
 //! opinion, and gives way to the nodes that membership names.

@@ -1,7 +1,7 @@
 //! What is held of one node's map, and the rules by which it grows.
 //!
 //! A position is (version V, floor F): complete up to V, and every deletion up to F is known even
-//! if forgotten. The owner forgets deletions and says so by raising F; nobody else may.
+//! if forgotten. The owner forgets deletions and says so by raising F; no other node may.
 //!
 //! What is published is the owner's exact map at one of its versions. A delta that was cut to fit
 //! its message leads to a state the owner never had: a key that the source knows rewritten beyond
@@ -9,9 +9,9 @@
 //! the version of every source it was built from. (Plain Scuttlebutt shows it at once, and two
 //! copies at one version may differ for ever when the owner is lost.)
 //!
-//! Who is at V may have missed a deletion that a source at floor F > V has forgotten, so it begins
+//! A node at V may have missed a deletion that a source at floor F > V has forgotten, so it begins
 //! afresh, staged likewise; until it reaches F only sources at that floor can continue it. What was
-//! published stays readable meanwhile, and a staged state that nobody continues is given up.
+//! published stays readable meanwhile, and a staged state that no source continues is given up.
 //!
 //! Invariants: entries are in order of version, one per key; the published V is never below the
 //! published F, and neither ever falls within a generation.
@@ -145,8 +145,8 @@ impl Record {
         self.staged = self.staged.take().filter(|s| s.listed_count <= STAGED_LISTED_MAX);
     }
 
-    /// How to bring somebody on; nothing when this record cannot. Without a digest of this
-    /// generation the receiver holds nothing, not even the knowledge that it exists.
+    /// Where a delta for a peer starts; `None` if this record cannot advance it. Without a digest
+    /// of this generation the receiver holds nothing, not even the knowledge that it exists.
     pub(super) fn start_for(&self, theirs: Option<&Digest>) -> Option<Start> {
         let Some(theirs) = theirs else {
             let forgotten = self.published.floor > Version(0);

@@ -109,7 +109,7 @@ impl World {
         }
         let index = self.rng.usize(..self.late.len());
         let (target, delta) = self.late.swap_remove(index);
-        // Not only late: also to somebody for whom it was not meant.
+        // Not only late: also to the wrong recipient.
         let target = if self.rng.bool() { target } else { self.rng.usize(1..5) };
         self.apply(target, &delta);
     }

@@ -1,4 +1,4 @@
-//! Messages nobody would send: the machine neither panics nor grows, and keeps its bounds.
+//! Hostile messages: the machine neither panics nor grows, and keeps its bounds.
 
 use gossip::{
     Body, Claim, Config, Delta, Digest, Entry, Event, Generation, Gossip, Heartbeat, Identity,

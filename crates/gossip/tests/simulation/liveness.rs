@@ -1,4 +1,4 @@
-//! Opinions: deaths are noticed by all, lives are not denied, errors are taken back.
+//! Failure detection: all nodes notice dead peers, live ones stay up, and mistakes are corrected.
 
 use gossip::{Liveness, Millis, NodeId};
 
@@ -125,7 +125,7 @@ fn a_node_that_lost_everybody_returns() {
 #[test]
 fn a_single_heartbeat_does_not_make_a_stranger_alive() {
     let mut world = World::cluster(2, 2);
-    // One message of node 1 gets through, again and again: an echo, not a life.
+    // One message of node 1 gets through, again and again: a replay, not proof that it is alive.
     world.tap = Some(Vec::new());
     world.cut(|node| u8::try_from(node).unwrap());
     world.run(Millis(1_500));

@@ -1,4 +1,5 @@
-//! Who is known: restarts replace, removals last, strangers give way, and gossip decides nothing.
+//! Known peers: restarts replace, removals last, non-members are evicted, and gossip decides
+//! nothing.
 
 use gossip::{
     Body, Claim, Config, Event, Generation, Heartbeat, Identity, Incarnation, Liveness, Message,
@@ -22,7 +23,7 @@ fn a_restart_replaces_the_old_generation_for_good() {
         world.start(3, 2, &peers(8));
         world.set(3, "new", b"2");
         world.opinions.clear();
-        // Messages of the first life keep arriving for a minute.
+        // Messages of the first generation keep arriving for a minute.
         world.run(Millis(90_000));
         let settled = world
             .run_until(Millis(30_000), Millis(100), |world| world.all_equal() && world.all_alive());
@@ -59,7 +60,7 @@ fn messages_of_an_older_life_count_for_nothing() {
     }
     assert_eq!(world.gossip(1).liveness(NodeId(2)), Liveness::Unknown);
     assert_eq!(world.gossip(1).snapshot().counters.dropped_stale, 10);
-    // A claim about the first life does not touch the second, whoever brings it.
+    // A claim about the first generation never affects the second.
     let claim = |generation| Rumor {
         subject: identity(generation),
         incarnation: Incarnation(90),
@@ -82,7 +83,7 @@ fn a_removed_node_is_never_taught_again() {
         world.give(NodeId(node), Event::PeerRemoved(NodeId(6)));
     }
     world.others.clear();
-    // Node 5 has not heard of the removal and tells everybody about node 6.
+    // Node 5 has not heard of the removal and gossips about node 6.
     world.tap = Some(Vec::new());
     world.run(Millis(120_000));
     let wants = |message: &Message| {
@@ -95,7 +96,7 @@ fn a_removed_node_is_never_taught_again() {
         assert!(world.gossip(node).snapshot().nodes.iter().all(|report| report.node != NodeId(6)));
     }
     assert!(!world.others.iter().any(|(_, o)| matches!(o, Output::Met(i) if i.node == NodeId(6))));
-    // Not even its own return in a new life changes that.
+    // Not even its own return in a new generation changes that.
     world.start(6, 2, &peers(6));
     world.run(Millis(30_000));
     let counters = world.gossip(1).snapshot().counters;

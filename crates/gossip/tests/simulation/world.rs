@@ -41,7 +41,7 @@ struct Machine {
     slowness: u64,
 }
 
-/// A change of opinion: when, who, about whom, what.
+/// A change of opinion: time, observer, subject and status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Opinion {
     pub(crate) at: Millis,
@@ -64,7 +64,7 @@ pub(crate) struct World {
     pub(crate) opinions: Vec<Opinion>,
     /// Everything but sends and liveness, in order.
     pub(crate) others: Vec<(NodeId, Output)>,
-    /// Messages, as they were sent, when somebody wants to see them.
+    /// Sent messages, if the test captures them.
     pub(crate) tap: Option<Vec<Message>>,
     trace: Option<DefaultHasher>,
 }

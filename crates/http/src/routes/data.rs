@@ -285,7 +285,7 @@ fn document(key: &[u8], outcomes: Vec<Outcome>) -> Result<Response, Problem> {
         return Err(no_such_key());
     };
     let Siblings { value: Some(value), expiry, versions, context } = siblings else {
-        // Who knows that there was nothing can say so, and writes over nothing that came since.
+        // With this context the client can write without replacing anything written since.
         return Err(no_such_key().with("context", siblings.context.to_string()));
     };
     let document = json!({

@@ -1,4 +1,4 @@
-//! Requests made from the OpenAPI document with values that nobody would choose.
+//! Requests made from the OpenAPI document with extreme values.
 
 use api::{KeyspaceConsistency, Outcome};
 use fastrand::Rng;

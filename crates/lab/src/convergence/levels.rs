@@ -1,5 +1,5 @@
-//! What each level costs and buys while something is down: who is answered, how fast, and how old
-//! what a read shows may be; with strict and with sloppy quorums.
+//! What each level costs and buys while something is down: availability, latency and staleness of
+//! reads, with strict and with sloppy quorums.
 
 use api::Level;
 use node::QuorumMode;

@@ -10,7 +10,7 @@ use sim::Setup;
 
 const DRAWS: usize = 20_000;
 
-/// Predicts when every owner has a write; nothing where nobody has measured anything.
+/// Predicts when every owner has a write; `None` without measurements.
 pub(super) fn predicted(setup: &Setup, nodes: &[Introspection], seed: u64) -> Option<Prediction> {
     let near = trips(nodes, |node, datacenter| node.status.datacenter == datacenter);
     let far = trips(nodes, |node, datacenter| node.status.datacenter != datacenter);
@@ -23,7 +23,7 @@ pub(super) fn predicted(setup: &Setup, nodes: &[Introspection], seed: u64) -> Op
             std::iter::repeat_n(Peer { datacenter: Datacenter(at), trips }, others)
         })
         .collect();
-    // When a write is everywhere does not depend on who answers it, or reads it.
+    // Convergence time does not depend on the write or read level.
     let any = Quorum { within: None, answers: 1 };
     let question = Question { peers: &peers, write: any, reader: Datacenter(0), read: any };
     predict(question, DRAWS, &mut fastrand::Rng::with_seed(seed))

@@ -32,7 +32,7 @@ struct Side {
 pub(super) struct Pair {
     giver: Side,
     taker: Side,
-    /// The dot of each key's value at the giver.
+    /// The dot of each key's value at the source.
     dots: Vec<Dot>,
     writes: u64,
 }
@@ -64,7 +64,7 @@ impl Pair {
         }
     }
 
-    /// Repairs by clock: the taker says what it has, the giver sends what is missing.
+    /// Repairs by clock: the receiver says what it has, the source sends what is missing.
     pub(super) fn compare_clocks(&mut self, missing: u64) -> Cost {
         let (shard, request) = (SHARD, REQUEST);
         self.start();
@@ -93,7 +93,7 @@ impl Pair {
     }
 
     /// Finds by the hash trees where the replicas differ and fetches those cells, as a snapshot
-    /// sync of state does; the taker is as it was afterwards.
+    /// sync does; the receiver is left unchanged.
     pub(super) fn compare_trees(&mut self) -> Cost {
         self.start();
         let mut taking = self.open();
@@ -104,7 +104,7 @@ impl Pair {
         self.close(&taking)
     }
 
-    /// Fetches everything; the taker is as it was afterwards.
+    /// Fetches everything; the receiver is left unchanged.
     pub(super) fn copy(&mut self) -> Cost {
         self.start();
         let mut taking = self.open();

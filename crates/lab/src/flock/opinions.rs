@@ -12,9 +12,9 @@ pub(crate) struct Opinions {
     table: Vec<Opinion>,
     suspects: Vec<u32>,
     downs: Vec<u32>,
-    /// When somebody began to suspect a node that nobody had suspected, and which.
+    /// When a node was first suspected, and which node.
     suspected: Vec<(u64, usize)>,
-    /// When somebody declared a node down that nobody had.
+    /// When a node was first declared down.
     declared_down: Vec<(u64, usize)>,
 }
 
@@ -72,7 +72,7 @@ impl Opinions {
         }
     }
 
-    /// A node that has ended thinks nothing any more.
+    /// Drops the opinions of a stopped node.
     pub(crate) fn forget_observer(&mut self, observer: usize) {
         for subject in 0..self.count {
             let held = &mut self.table[observer * self.count + subject];
@@ -91,12 +91,12 @@ impl Opinions {
         self.downs[subject] > 0
     }
 
-    /// Every suspicion: when it began, of whom.
+    /// Every suspicion: when it began, and its subject.
     pub(crate) fn suspected(&self) -> &[(u64, usize)] {
         &self.suspected
     }
 
-    /// Every death declared: when first, of whom.
+    /// Every node declared down: when first, and which.
     pub(crate) fn declared_down(&self) -> &[(u64, usize)] {
         &self.declared_down
     }

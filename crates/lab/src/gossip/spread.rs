@@ -1,10 +1,10 @@
 //! How many rounds and bytes it takes until all nodes know what one has written.
 //!
-//! The model is push and pull as one process: who knows a change meets those who do not by opening
-//! exchanges and by being opened to, f times a round each. Opened by who knows, the change needs
-//! three messages to arrive; opened by the other, four. So the share k that knows follows
-//! dk/dt = f (p^3 + p^4) k (1 - k), with p the chance of a message to arrive: logistic growth, and
-//! a time of ln(N^2) / (f (p^3 + p^4)) rounds for all N.
+//! The model is push and pull as one process: informed nodes meet uninformed ones by opening
+//! exchanges and by accepting them, f times a round each. If the informed node opens, the change
+//! needs three messages to arrive; otherwise four. So the share k that knows follows dk/dt = f
+//! (p^3 + p^4) k (1 - k), with p the chance of a message to arrive: logistic growth, and a time of
+//! ln(N^2) / (f (p^3 + p^4)) rounds for all N.
 
 use sim::{Line, Plot, Scale};
 
@@ -194,7 +194,7 @@ fn all_at_once(size: Size, section: &mut Section) {
 fn start(count: usize, fanout: usize) -> Flock {
     let mut config = defaults();
     config.fanout = fanout;
-    // Nobody dies here, and what nodes announce of themselves at a start is long over.
+    // No node dies here, and start-up announcements are long over.
     config.rumor_count_max = 0;
     let mut flock = Flock::warm(SEED, count, &config);
     flock.run(3 * ROUND_MS);

@@ -65,7 +65,7 @@ impl Matching<'_> {
         false
     }
 
-    /// What a full candidate can pass on, and to whom.
+    /// What a full candidate can pass on, and to which candidates.
     fn passing(&self, from: usize, raise: u32, holdings: &Holdings) -> Option<Passing> {
         let with_room: Vec<usize> =
             (0..self.candidates.len()).filter(|&index| self.has_room(index, raise)).collect();

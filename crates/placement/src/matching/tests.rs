@@ -111,8 +111,8 @@ enum LeftOver {
     Raised,
 }
 
-/// The same by deferred acceptance: shards propose, full candidates turn away whom they like
-/// least. Without racks, and with room for all, it must end in the one stable matching.
+/// The same by deferred acceptance: shards propose, full candidates reject their least preferred.
+/// Without racks, and with room for all, it must end in the one stable matching.
 fn owners_by_proposals(
     candidates: &[Candidate],
     limits: &Limits,
@@ -200,7 +200,7 @@ fn no_pair_would_rather_have_each_other() {
         let shards = random_shards(&mut rng);
         let limits = Limits::new(&candidates, rng.u8(1..6), shards);
         let mut matching = Matching::new(&candidates, &limits, shards);
-        // Shards that were left over would rather have anybody, but nobody would have them.
+        // Leftover shards would accept any candidate, but no candidate accepts them.
         matching.fill(shards.shards().collect(), 0);
         for shard in shards.shards() {
             let taken = &matching.taken[usize::from(shard.0)];

@@ -1,4 +1,4 @@
-//! Who owns a shard, who stands in, and what a member owns.
+//! A shard's owners and fallback nodes, and a member's shards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,7 +91,7 @@ fn every_way_to_ask_gives_the_same_answer() {
     }
 }
 
-/// With as many copies as members everybody owns everything: that shows the whole order.
+/// With as many copies as members each owns every shard: that shows the whole order.
 #[test]
 fn owners_and_successors_are_in_the_order_of_preference() {
     let shards = ShardCount::default();

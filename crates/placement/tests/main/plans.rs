@@ -1,4 +1,4 @@
-//! What moves while members come and go, and who owns meanwhile.
+//! What moves while members come and go, and the owners meanwhile.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -59,7 +59,7 @@ fn fixed_view() -> View {
 }
 
 /// These numbers never change: a build that fails here would disagree with running clusters about
-/// who owns what. A better function is a new [`PlacementVersion`], beside this one.
+/// ownership. A better function is a new [`PlacementVersion`], beside this one.
 #[test]
 fn version_1_gives_this_table_for_ever() {
     let view = fixed_view();

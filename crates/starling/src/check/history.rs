@@ -8,8 +8,8 @@
 //! A process is one session: it does one thing at a time. `op` is `write` (the value replaces what
 //! was there), `read` (the value is what was seen, null for nothing) or `add` (to a counter).
 //! `outcome` is `ok`, `failed` (nothing was done) or `unknown`. Times are of one clock. A `fault`
-//! is what was done to the cluster meanwhile: the key says what, the endpoint to whom, the times
-//! from when until when.
+//! is what was done to the cluster meanwhile: the key says what, the endpoint where, the times from
+//! when until when.
 
 use std::io::{BufRead, Write};
 

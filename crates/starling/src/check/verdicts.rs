@@ -1,4 +1,4 @@
-//! What a history says about the cluster it was taken from: each guarantee, and who broke it.
+//! What a history says about the cluster it was taken from: each guarantee, and its violations.
 //!
 //! Every key that is written has one writer, whose values rise. So of two values of a key the
 //! larger is the newer, and no order has to be guessed. A history in which that is not so is
@@ -119,7 +119,7 @@ fn monotonic_reads(processes: &BTreeMap<&str, Vec<&Record>>) -> Verdict {
     verdict
 }
 
-/// Nobody sees a value that was not written, or before it was.
+/// No read sees a value that was not written, or before it was.
 fn monotonic_writes(records: &[Record], writers: &BTreeMap<&str, Vec<&Record>>) -> Verdict {
     let mut verdict = Verdict::new("monotonic writes");
     let reads = records.iter().filter(|one| one.op == Op::Read && one.outcome == Outcome::Ok);

@@ -37,7 +37,7 @@ pub(super) struct Plan {
 /// The keys that sessions have written, for all to read.
 type Keys = Mutex<Vec<String>>;
 
-/// Whoever asks one endpoint: one session after another.
+/// The client of one endpoint: one session after another.
 struct Asker<'a> {
     plan: &'a Plan,
     name: &'static str,
@@ -99,7 +99,7 @@ pub(super) fn micros_since(begun: Instant) -> u64 {
     u64::try_from(now().saturating_duration_since(begun).as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Reads everything everywhere until it is what was written, or patience ends: what is seen then is
+/// Reads everything everywhere until it is what was written, or the timeout: what is seen then is
 /// judged like everything else.
 fn settle(plan: &Plan, begun: Instant, keys: &[String], done: &[Record]) -> Vec<Record> {
     let sure = |op| move |one: &&Record| one.op == op && one.outcome == Outcome::Ok;
@@ -193,7 +193,7 @@ impl<'a> Asker<'a> {
             Op::Read | Op::Fault => self.call(&[b"GET", key_bytes]),
         };
         let (value, outcome) = match called {
-            // Nobody was asked.
+            // No request was sent.
             None => (value, Outcome::Failed),
             Some(Ok(reply)) if op == Op::Read => match number(&reply) {
                 Ok(seen) => (seen, Outcome::Ok),

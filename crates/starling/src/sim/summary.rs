@@ -193,7 +193,7 @@ fn spread(sorted: &[u64]) -> String {
     format!("{} in {}", sorted.len(), SHARES.map(share).join(", "))
 }
 
-/// How many rounds of comparing clocks writes took to reach everybody.
+/// How many rounds of comparing clocks writes took to reach all owners.
 fn rounds(sorted: &[u64]) -> String {
     if sorted.is_empty() {
         return "none".into();

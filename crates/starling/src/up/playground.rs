@@ -34,7 +34,7 @@ impl Playground {
         others.into_iter().try_for_each(|other| self.order(&format!("cut {node} {other}")))
     }
 
-    /// Mends all links.
+    /// Restores all links.
     pub(crate) fn heal(&self) -> anyhow::Result<()> {
         self.order("heal")
     }

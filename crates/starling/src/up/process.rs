@@ -93,7 +93,7 @@ impl Process {
     fn forget(&mut self, layout: &Layout) {
         self.child = None;
         self.is_paused = false;
-        // Nobody reads it but people; a stale one misleads them no further than this run.
+        // Only operators read the pid file, and a stale one does no harm beyond this run.
         let _ = fs::remove_file(layout.directory(self.node).join("pid"));
     }
 

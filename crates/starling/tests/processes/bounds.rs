@@ -17,7 +17,7 @@ fn error(reply: &Reply) -> String {
 #[test]
 fn clients_and_requests_over_the_bounds_are_told_so() {
     let cluster = Cluster::start_with("clients_count_max = 2\nrequest_size_max = 4096");
-    // Whoever asked for the links has left, which the node may not have noticed yet.
+    // The client that asked for the links has left, which the node may not have noticed yet.
     let mut held = until("two clients are let in", PATIENCE, || {
         let mut pair = [cluster.client(1), cluster.client(1)];
         pair.iter_mut().all(|client| client.set("k", "v")).then_some(pair)

@@ -277,8 +277,8 @@ impl Drop for Cluster {
     }
 }
 
-/// Addresses that nobody listens on. They lie below the ports that the system gives to connections
-/// and to whoever asks for any, so a node that is started again finds its own still free.
+/// Unused addresses. They lie below the ephemeral port range, so a node that is started again finds
+/// its own still free.
 pub(crate) fn free_addresses() -> Vec<[SocketAddr; 3]> {
     static TAKEN_COUNT: AtomicU32 = AtomicU32::new(0);
     let next = || loop {

@@ -1,4 +1,4 @@
-//! TLS between real nodes and with real clients: who is let in, and what the others are told.
+//! TLS between real nodes and with real clients: which are admitted, and the errors.
 
 use std::fs;
 use std::process::Output;

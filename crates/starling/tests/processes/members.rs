@@ -29,7 +29,7 @@ struct Count {
     unknown: u64,
 }
 
-/// Somebody who increments counters and adds members to sets at the level quorum.
+/// A client that increments counters and adds members to sets at the level quorum.
 struct Writer {
     addresses: Mutex<Vec<SocketAddr>>,
     is_told_to_stop: AtomicBool,
@@ -105,7 +105,7 @@ fn state_of(list: &Value, node: usize) -> Option<String> {
     Some(member["state"].as_str()?.to_owned())
 }
 
-/// Waits until nobody is on the way and a node is in a state.
+/// Waits until no member is joining or leaving and a node is in a state.
 fn wait_for(address: SocketAddr, node: usize, state: &str) {
     until(&format!("node {node} is {state}"), PATIENCE, || {
         let list = list(address);

@@ -1,4 +1,4 @@
-//! Keys that go by themselves: whose time is over, and who must make room.
+//! Expiry and eviction of keys.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

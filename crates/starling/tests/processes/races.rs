@@ -36,7 +36,7 @@ pub(crate) fn cut_between(up: &Up, left: &[usize], right: &[usize]) {
     for (one, other) in left.iter().flat_map(|one| right.iter().map(move |other| (one, other))) {
         up.order(&["cut", &one.to_string(), &other.to_string()]);
     }
-    // Nodes look a few times a second whom they are cut off from.
+    // Nodes check a few times a second which peers they are cut off from.
     until("each node is linked to its neighbour only", PATIENCE, || {
         let links = |node| status(up, node)["peers"].as_array().unwrap().clone();
         let is_apart = |node| links(node).iter().filter(|peer| peer["link"] == "up").count() == 1;

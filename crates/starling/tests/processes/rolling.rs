@@ -1,4 +1,4 @@
-//! Nodes are stopped and started one after the other while somebody writes.
+//! Nodes are stopped and started one after the other while a client writes.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::cluster::{Cluster, PATIENCE};
 use crate::waiting::until;
 
-/// Somebody who writes without pause, each key through one node and, when that fails, once more
+/// A client that writes without pause, each key through one node and, when that fails, once more
 /// through the next.
 #[derive(Default)]
 struct Writer {

@@ -37,7 +37,7 @@ fn wait_counts_the_owners_that_have_a_write_and_no_others() {
     assert!(start.elapsed() >= Duration::from_millis(290), "it waits to the end");
     assert_eq!(number(&mut client, &["WAIT", "1", "0"]), 1, "that is enough");
 
-    // One that waits without an end goes on when the owner does.
+    // A wait without a timeout ends when the owner resumes.
     client.send(&["WAIT", "2", "0"]).unwrap();
     up.order(&["resume", "3"]);
     assert_eq!(client.receive().unwrap(), Reply::Integer(2));

@@ -1,5 +1,5 @@
-//! Strangers: whoever holds connections, guesses passwords or speaks for somebody else keeps nobody
-//! out and gets nowhere.
+//! Attackers that hold connections, guess passwords or impersonate others gain no access and lock
+//! no client out.
 
 use std::fs;
 use std::io::{Read as _, Write as _};

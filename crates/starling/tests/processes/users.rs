@@ -1,4 +1,4 @@
-//! Users at real nodes: who gets in, by which door, and who does not.
+//! Users at real nodes: which logins succeed, over which protocol.
 
 use std::fs;
 use std::io::{Read as _, Write as _};

@@ -1,4 +1,4 @@
-//! The questions and answers of a walk over two hash trees.
+//! The requests and replies of a walk over two hash trees.
 //!
 //! ```text
 //! ask  = 0 | root 16 B | count             tell = 0                        same

@@ -1,4 +1,4 @@
-//! Who the members are, and what owners tell each other while shards move.
+//! Membership views, and what owners tell each other while shards move.
 
 use causality::Clock;
 use causality::format::{put_clock, read_clock};
@@ -30,7 +30,7 @@ pub struct Contact {
 /// Everything that is known of the members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
-    /// Who they are.
+    /// The members.
     pub view: View,
     /// Where they are reached, by rising id; those that never said are missing.
     pub contacts: Vec<(MemberId, Contact)>,
@@ -64,7 +64,7 @@ numbered! {
     pub enum Standing {
         /// Not at all, or no longer.
         Absent = 0,
-        /// Not whole yet.
+        /// Not complete yet.
         Bootstrap = 1,
         /// Whole.
         Ready = 2,
