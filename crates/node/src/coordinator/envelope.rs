@@ -4,7 +4,8 @@
 //! asked:  how long the asking node waits, in ms, varint | way 1 B
 //!         | 0 (no session) or 1 (needs nothing) or 2, clock or 3 (needs a quorum)
 //!         | 0 or how stale in ms + 1, varint | call
-//! told:   1 B: + 1 a clock follows, + 2 fallback nodes took part | [clock of the owner] | outcome
+//! told:   1 B: + 1 a clock follows, + 2 fallback nodes took part, + 4 written shards follow
+//!         | [clock of the owner] | [count varint | count x (shard varint | clock)] | outcome
 //! ```
 
 use api::{Call, CallOrder, Outcome, Staleness};
@@ -54,18 +55,27 @@ pub(super) struct Handed {
 pub(super) struct Told {
     pub(super) outcome: Outcome,
     pub(super) seen: Option<Clock>,
+    /// The shards that a transaction wrote to, each with a clock that covers the writes.
+    pub(super) written: Vec<(u16, Clock)>,
     pub(super) is_sloppy: bool,
 }
 
 const HAS_CLOCK: u8 = 1;
 const IS_SLOPPY: u8 = 2;
+const HAS_WRITTEN: u8 = 4;
 
-pub(super) fn ask(call: &Call, way: Way, needs: &Needs, patience_ms: u64) -> Vec<u8> {
+pub(super) fn ask(
+    call: &Call,
+    way: Way,
+    needs: &Needs,
+    wants_seen: bool,
+    patience_ms: u64,
+) -> Vec<u8> {
     let mut out = Vec::new();
     put_varint(&mut out, patience_ms);
     out.push(way as u8);
     match needs {
-        Needs::Nothing => out.push(u8::from(call.session.is_some())),
+        Needs::Nothing => out.push(u8::from(wants_seen)),
         Needs::Clock(clock) => {
             out.push(2);
             put_clock(&mut out, clock);
@@ -96,11 +106,19 @@ pub(super) fn read_ask(bytes: &[u8]) -> Result<Handed, DecodeError> {
     Ok(Handed { call, way, needs, wants_seen, patience_ms })
 }
 
-pub(super) fn answer(Told { outcome, seen, is_sloppy }: &Told) -> Vec<u8> {
+pub(super) fn answer(Told { outcome, seen, written, is_sloppy }: &Told) -> Vec<u8> {
     let has_clock = if seen.is_some() { HAS_CLOCK } else { 0 };
     let mut out = vec![has_clock | if *is_sloppy { IS_SLOPPY } else { 0 }];
     if let Some(clock) = seen {
         put_clock(&mut out, clock);
+    }
+    if !written.is_empty() {
+        out[0] |= HAS_WRITTEN;
+        put_varint(&mut out, written.len() as u64);
+        for (shard, clock) in written {
+            put_varint(&mut out, u64::from(*shard));
+            put_clock(&mut out, clock);
+        }
     }
     out.extend_from_slice(&outcome_format::encode(outcome));
     out
@@ -109,13 +127,20 @@ pub(super) fn answer(Told { outcome, seen, is_sloppy }: &Told) -> Vec<u8> {
 pub(super) fn read_answer(bytes: &[u8]) -> Result<Told, DecodeError> {
     let mut reader = Reader::new(bytes);
     let flags = reader.byte()?;
-    if flags & !(HAS_CLOCK | IS_SLOPPY) != 0 {
+    if flags & !(HAS_CLOCK | IS_SLOPPY | HAS_WRITTEN) != 0 {
         return Err(DecodeError::Unknown("flags of an answer"));
     }
     let has_clock = flags & HAS_CLOCK != 0;
     let seen = has_clock.then(|| read_clock(&mut reader)).transpose()?;
+    let mut written = Vec::new();
+    if flags & HAS_WRITTEN != 0 {
+        for _ in 0..reader.count("shards", usize::from(u16::MAX))? {
+            let shard = u16::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
+            written.push((shard, read_clock(&mut reader)?));
+        }
+    }
     let outcome = outcome_format::decode(reader.rest())?;
-    Ok(Told { outcome, seen, is_sloppy: flags & IS_SLOPPY != 0 })
+    Ok(Told { outcome, seen, written, is_sloppy: flags & IS_SLOPPY != 0 })
 }
 
 #[cfg(test)]
@@ -145,7 +170,7 @@ mod tests {
         for (needs, way) in all_needs.into_iter().zip(ways) {
             for session in [None, Some(SessionId(1))] {
                 call.session = session;
-                let asked = read_ask(&ask(&call, way, &needs, 700)).unwrap();
+                let asked = read_ask(&ask(&call, way, &needs, session.is_some(), 700)).unwrap();
                 assert_eq!(asked.way, way);
                 assert_eq!(asked.needs, needs);
                 assert_eq!(asked.patience_ms, 700);
@@ -155,7 +180,8 @@ mod tests {
             }
         }
         for (seen, is_sloppy) in [(None, false), (None, true), (Some(clock), true)] {
-            let told = Told { outcome: Outcome::Done, seen, is_sloppy };
+            let written = seen.iter().map(|clock| (300, clock.clone())).collect();
+            let told = Told { outcome: Outcome::Done, seen, written, is_sloppy };
             let bytes = answer(&told);
             assert_eq!(read_answer(&bytes), Ok(told));
             assert!(read_answer(&bytes[..bytes.len() - 1]).is_err());

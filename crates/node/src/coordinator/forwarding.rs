@@ -5,7 +5,7 @@
 //! one besides, a few in a hundred at most; the first answer counts. Invariant: a write is carried
 //! out by one owner at most, and by none that takes it when nobody waits any more.
 
-use api::{Call, CallError, CallOrder, Operation, Outcome};
+use api::{Call, CallError, CallOrder, Outcome};
 use causality::NodeId;
 use wire::Message;
 
@@ -61,8 +61,7 @@ impl Coordinator {
         }
         tried.push(to);
         let request = cx.new_request();
-        let patience_ms = asked.deadline.0.saturating_sub(cx.now.0);
-        let bytes: Box<[u8]> = envelope::ask(&asked.call, way, &asked.needs, patience_ms).into();
+        let bytes = self.forwards.envelope(cx.now, &asked, way);
         let (size, legs) = (bytes.len(), vec![(to, cx.steady_time())]);
         // There is one primary, and nobody who could answer in its place.
         let is_hedged = !way.is_ordered()
@@ -86,9 +85,7 @@ impl Coordinator {
             if let Some(to) = next.filter(|_| cx.now < held.asked.deadline)
                 && self.forwards.budget.take()
             {
-                let patience_ms = held.asked.deadline.0.saturating_sub(cx.now.0);
-                let Asked { call, needs, .. } = &held.asked;
-                let bytes = envelope::ask(call, held.way, needs, patience_ms).into();
+                let bytes = self.forwards.envelope(cx.now, &held.asked, held.way);
                 held.tried.push(to);
                 held.legs.push((to, cx.steady_time()));
                 self.forwards.counts.asked += 1;
@@ -127,7 +124,9 @@ impl Coordinator {
         request: wire::RequestId,
         bytes: &[u8],
     ) {
-        let Ok(Told { outcome, seen, is_sloppy }) = envelope::read_answer(bytes) else { return };
+        let Ok(Told { outcome, seen, written, is_sloppy }) = envelope::read_answer(bytes) else {
+            return;
+        };
         let request = self.forwards.answered_forward(cx, request);
         let Some(mut held) = self.forwards.remove(request) else { return };
         if is_undone(&outcome) {
@@ -140,23 +139,23 @@ impl Coordinator {
             return;
         }
         self.forwards.note_latencies(cx, from, &held);
-        if let (Some(session), Some(seen)) = (held.asked.call.session, seen) {
-            self.sessions.saw(session, held.shard, &seen);
-        }
-        if held.asked.call.operation.is_write() {
-            self.note_written_elsewhere(cx, &held.asked.call, held.shard);
+        let Asked { client, call, .. } = &held.asked;
+        if let Some(session) = call.session {
+            seen.inspect(|seen| self.sessions.saw(session, held.shard, seen));
+            if call.operation.is_write() {
+                self.sessions.wrote(call.session, held.shard);
+            }
+            for (shard, clock) in &written {
+                self.sessions.saw(session, *shard, clock);
+                self.sessions.wrote(call.session, *shard);
+            }
+        } else if let Some(taken) = self.forwards.taken.get_mut(client) {
+            (taken.seen, taken.written) = (seen, written);
         }
         if is_sloppy {
             cx.out.sloppy.push(held.asked.client);
         }
         cx.reply(held.asked.client, outcome);
-    }
-
-    /// Notes that a session has written: a command about several keys may have, in any shard.
-    fn note_written_elsewhere(&mut self, cx: &Context, call: &Call, shard: u16) {
-        let is_whole = matches!(call.operation, Operation::Whole { .. });
-        let shards = if is_whole { 0..cx.topology.shard_count() } else { shard..shard + 1 };
-        shards.for_each(|shard| self.sessions.wrote(call.session, shard));
     }
 
     /// The owner of some calls is gone. Reads are handed to another one; a write may have been

@@ -79,6 +79,10 @@ pub(super) struct Taken {
     pub(super) request: wire::RequestId,
     /// The shard of which a session at the asking node wants to know what it has seen.
     pub(super) seen_of: Option<u16>,
+    /// What the primary had of that shard, if this node only passed the call on.
+    pub(super) seen: Option<Clock>,
+    /// What the call wrote, if it was a transaction.
+    pub(super) written: Vec<(u16, Clock)>,
 }
 
 impl Forwards {
@@ -106,6 +110,20 @@ impl Forwards {
             self.by_owner.range(all).next().and_then(|(_, request)| self.out.get(*request));
         let asked = oldest.and_then(|held| held.legs.iter().find(|(to, _)| *to == owner));
         asked.is_some_and(|(_, asked)| now.since(*asked) > SILENT_AFTER_MS * 1_000)
+    }
+
+    /// Encodes a call for another node.
+    pub(super) fn envelope(&self, now: Instant, asked: &Asked, way: Way) -> Box<[u8]> {
+        let has_session = asked.call.session.is_some()
+            || self.taken.get(&asked.client).is_some_and(|taken| taken.seen_of.is_some());
+        envelope::ask(&asked.call, way, &asked.needs, has_session, asked.deadline.since(now)).into()
+    }
+
+    /// Notes that a transaction wrote to a shard, for the session of the peer that forwarded it.
+    pub(super) fn note_written(&mut self, cx: &Context, client: RequestId, shard: u16) {
+        if let Some(taken) = self.taken.get_mut(&client).filter(|taken| taken.seen_of.is_some()) {
+            taken.written.extend(seen_here(cx, shard).map(|clock| (shard, clock)));
+        }
     }
 
     /// The calls that an owner has.
@@ -147,11 +165,11 @@ impl Forwards {
         }
         for (client, outcome) in cx.out.replies.split_off(first) {
             match self.taken.remove(&client) {
-                Some(Taken { from, request, seen_of }) => {
-                    let seen = seen_of.and_then(|shard| seen_here(cx, shard));
+                Some(Taken { from, request, seen_of, seen, written }) => {
+                    let seen = seen.or_else(|| seen_here(cx, seen_of?));
                     let at = cx.out.sloppy.iter().position(|sloppy| *sloppy == client);
                     let is_sloppy = at.map(|at| cx.out.sloppy.swap_remove(at)).is_some();
-                    let told = Told { outcome, seen, is_sloppy };
+                    let told = Told { outcome, seen, written, is_sloppy };
                     let bytes = envelope::answer(&told).into();
                     cx.send(from, Message::Forwarded { request, bytes });
                 }

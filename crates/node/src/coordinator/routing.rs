@@ -106,7 +106,9 @@ impl Coordinator {
         let here = RequestId(TAKEN_BIT | self.forwards.next_taken);
         self.forwards.next_taken += 1;
         let seen_of = shard.filter(|_| wants_seen);
-        self.forwards.taken.insert(here, Taken { from, request, seen_of });
+        self.forwards
+            .taken
+            .insert(here, Taken { from, request, seen_of, seen: None, written: Vec::new() });
         let deadline = cx.deadline().min(cx.now.plus(patience_ms));
         let asked = Asked { client: here, call, needs, deadline };
         if cx.is_mutated(Mutation::ForwardedTwice)

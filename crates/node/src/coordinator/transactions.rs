@@ -91,6 +91,7 @@ impl Coordinator {
                 .insert(part, Open { client, left: written.len(), is_sloppy: false, outcome });
             for (shard, ops) in written {
                 self.sessions.touch(session, shard, Touch::Written);
+                self.forwards.note_written(cx, client, shard);
                 // It may have taken longer than whoever asked would wait for owners.
                 let deadline = answering.deadline.max(cx.deadline());
                 let answering = Answering { client: part, deadline, ..answering };

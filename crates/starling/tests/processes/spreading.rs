@@ -61,6 +61,17 @@ fn wait_is_right_at_a_node_that_owns_nothing_of_the_key() {
 }
 
 #[test]
+fn wait_counts_every_shard_of_a_transaction_at_any_node() {
+    let up = Up::start(&["--nodes", "3"]);
+    for node in 1..=3 {
+        let mut client = up.client(node);
+        assert!(!client.call(&["MSET", "a", "1", "b", "2", "c", "3"]).unwrap().is_error());
+        assert_eq!(number(&mut client, &["WAIT", "2", "5000"]), 2, "at node {node}");
+    }
+    up.stop();
+}
+
+#[test]
 fn a_pause_holds_writes_or_all_and_ends_early_when_told() {
     let up = Up::start(&["--nodes", "1"]);
     let (mut operator, mut client) = (up.client(1), up.client(1));
