@@ -23,6 +23,7 @@ pub(crate) mod sampling;
 pub(crate) mod sessions;
 mod sloppy;
 pub(crate) mod transactions;
+pub(crate) mod waits;
 mod writes;
 
 use api::{Call, CallError, CallOrder};
@@ -38,6 +39,7 @@ use forwards::Forwards;
 use open_transactions::{Span, WholeCommands};
 use sampling::Sampler;
 use sessions::Sessions;
+use waits::Waits;
 
 /// The calls under way at this node.
 #[derive(Debug, Default)]
@@ -46,6 +48,7 @@ pub(crate) struct Coordinator {
     pub(crate) forwards: Forwards,
     pub(crate) primaries: Primaries,
     pub(crate) sessions: Sessions,
+    pub(crate) waits: Waits,
     parked: Vec<Parked>,
     whole_commands: WholeCommands,
     sampler: Sampler,
@@ -68,6 +71,7 @@ impl Coordinator {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let deadlines = [
             self.calls.next_deadline(),
+            self.waits.next_deadline(),
             self.forwards.next_forward_deadline(),
             self.primaries.next_deadline(),
         ];

@@ -40,6 +40,17 @@ pub enum Event {
     Woken,
 }
 
+/// How many owners have a session's writes, for [`Node::begin_wait`](crate::Node::begin_wait).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WaitProgress {
+    /// The session that waits.
+    pub session: SessionId,
+    /// Which of its waits.
+    pub wait: u64,
+    /// How many owners have everything, in the shard where they are fewest.
+    pub reached: u64,
+}
+
 /// What the driver has to do after a turn.
 #[derive(Debug, Default)]
 pub struct Outbox {
@@ -49,6 +60,8 @@ pub struct Outbox {
     pub replies: Vec<(RequestId, Outcome)>,
     /// Those among the answers in which fallback nodes for owners took part.
     pub sloppy: Vec<RequestId>,
+    /// New counts of waits. Like answers, they hold once the turn is flushed.
+    pub waits: Vec<WaitProgress>,
     /// Commands that the driver carries out now, in this turn.
     pub commands: Vec<WholeCommand>,
     /// What a person should know.
@@ -69,6 +82,7 @@ impl Outbox {
             sends,
             replies,
             sloppy,
+            waits,
             commands,
             notices,
             incarnation,
@@ -81,6 +95,7 @@ impl Outbox {
         replies.clear();
         replies.shrink_to(words_count_max);
         sloppy.clear();
+        waits.clear();
         notices.clear();
         (*incarnation, *is_checkpoint_due, *kept_time) = (None, false, None);
     }

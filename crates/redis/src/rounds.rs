@@ -81,10 +81,9 @@ pub(crate) struct Wait {
     pub(crate) spread: Option<SpreadWanted>,
 }
 
-/// How far the writes of a connection are to have spread, and how far they have.
+/// How many owners must have the writes of a connection, and how many do.
 ///
-/// Only the driver knows the owners: it records progress here, and ends the wait like a timeout
-/// once that suffices. The driver holds the only reference once the client stops waiting.
+/// The node counts them. The driver sets `reached`, and ends the wait when that is enough.
 #[derive(Clone, Debug)]
 pub struct SpreadWanted {
     /// How many owners must have everything, the one that took a write included.

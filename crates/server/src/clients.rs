@@ -21,10 +21,10 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Call, Outcome, SessionId};
+use api::{Call, Outcome};
 use causality::NodeId;
-use node::{Event, Micros, RequestId};
-use redis::{ClientAction, ClientHub, ClientId, ClusterView, Fed, Liveness, SpreadWanted};
+use node::{Event, Micros, RequestId, WaitProgress};
+use redis::{Blocked, ClientAction, ClientHub, ClientId, ClusterView, Fed, Liveness};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -40,7 +40,6 @@ use crate::log::Log;
 use crate::neighbours::Neighbours;
 use crate::records::Records;
 use crate::socket::Socket;
-use crate::spreading;
 use crate::status::Describer;
 use crate::tls::Tls;
 use asked::{Asked, Asker, Work};
@@ -48,8 +47,9 @@ use begun::Followed;
 use carrying::Carrying;
 use connection::Client;
 use held_replies::HeldReplies;
-pub(crate) use held_replies::Served;
 use replies::Ticket;
+
+pub(crate) use held_replies::Served;
 pub(crate) use rumours::{RUMOUR, Rumour};
 
 /// How long nothing is accepted after the system refused to.
@@ -298,19 +298,19 @@ impl Clients {
         self.hub.feed(self.view().me, key, clock::now());
     }
 
-    /// Follows how far the writes of a client that waits for that have spread.
-    fn follow_spread(&self, (id, session): (ClientId, SessionId), wanted: SpreadWanted) {
-        let Some(neighbours) = self.neighbours() else { return };
-        // Neither the client nor its node waits for this.
-        let clients = Weak::clone(&self.describer.clients);
-        spawn_local(async move {
-            if spreading::is_reached(&neighbours, session, wanted).await
-                && let Some(clients) = clients.upgrade()
-            {
-                clients.hub.unblock(id);
-                clients.deliver();
+    /// Takes a new count for a client's `WAIT`, and answers it if that is enough.
+    pub(crate) fn count_replicas(&self, WaitProgress { session, wait, reached }: WaitProgress) {
+        let Some(client) = self.connected.borrow().get(&ClientId(session.0)).cloned() else {
+            return;
+        };
+        let state = client.state.borrow();
+        let wanted = state.replies.blocked().and_then(Blocked::spread);
+        if let Some(wanted) = wanted.filter(|_| state.wait == Some(wait)) {
+            wanted.reached.set(reached);
+            if reached >= wanted.count {
+                self.hub.unblock(client.id);
             }
-        });
+        }
     }
 
     /// Keeps track of whether a client waits.
@@ -322,7 +322,10 @@ impl Clients {
                 self.announce(client);
             }
             Followed::LooksAgain => self.hub.retry(client.id),
-            Followed::Ended => self.hub.stop_waiting(client.id),
+            Followed::Ended => {
+                self.hub.stop_waiting(client.id);
+                client.state.borrow_mut().end_wait(self);
+            }
         }
     }
 

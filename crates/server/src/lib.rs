@@ -9,7 +9,6 @@
 //! One thread does everything; tasks meet only in the inbox. No decision about consistency is made
 //! here: what is sent, answered and kept is the node's business.
 
-mod awaiting;
 mod caller;
 mod clients;
 mod clock;
@@ -35,7 +34,6 @@ mod serve;
 mod signal;
 mod socket;
 mod space;
-mod spreading;
 mod standstill;
 mod status;
 mod store;
@@ -43,6 +41,7 @@ pub mod tls;
 mod tracing;
 mod turns;
 mod view;
+mod wait_converged;
 mod works;
 
 pub use identity::DirectoryError;

@@ -121,7 +121,9 @@ impl Describer {
                 }
             }
             Some("trace" | "applied") => self.trace_here(question),
-            Some("holds") => self.holds_here(question),
+            Some("converged") => {
+                question["age_ms"].as_u64().is_some_and(|age_ms| self.has_converged(age_ms)).into()
+            }
             _ => Value::Null,
         }
     }

@@ -246,7 +246,8 @@ impl Turns {
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().0 = arrivals;
         self.keep_notes(&mut out)?;
-        let words_count = out.sends.len() + out.replies.len() + served.replies_count();
+        let words_count =
+            out.sends.len() + out.replies.len() + out.waits.len() + served.replies_count();
         self.send_ahead(&node, now, &mut out);
         self.write(&mut node, now, words_count)?;
         self.profile.pass(Part::Writing);
@@ -403,6 +404,9 @@ impl Turns {
     fn say(&self, turns: Vec<(Outbox, Served)>) {
         let (mut turns, served): (Vec<Outbox>, Vec<Served>) = turns.into_iter().unzip();
         self.peers.send(turns.iter_mut().flat_map(|out| out.sends.drain(..)));
+        for out in &turns {
+            out.waits.iter().for_each(|progress| self.clients.count_replicas(*progress));
+        }
         let replies = turns.iter_mut().flat_map(|Outbox { replies, sloppy, .. }| {
             let answered = |(request, outcome)| {
                 let is_sloppy = sloppy.contains(&request);

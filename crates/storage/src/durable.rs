@@ -27,7 +27,9 @@ use crate::manifest::Manifest;
 use crate::memtable::{Below, HashSeed, Hashed, Known, Memtable};
 use crate::options::{Millis, Options};
 use crate::range_tombstones::RangeTombstones;
-use crate::store::{Entry, EntryId, Opening, Prefetched, Row, ScanControl, Store, StoreError};
+use crate::store::{
+    Entry, EntryId, LogPosition, Opening, Prefetched, Row, ScanControl, Store, StoreError,
+};
 use crate::table::{Blocks, Cache, Direction, Table, row_hash};
 use checkpoint::Checkpointing;
 use compaction::Compaction;
@@ -351,6 +353,10 @@ impl Store for DurableStore {
 
     fn admit(&mut self) -> Result<(), StoreError> {
         self.admit_write()
+    }
+
+    fn log_position(&self) -> LogPosition {
+        LogPosition { end: self.flush_ticket().number(), synced: self.durable().number() }
     }
 
     fn has_room_for_copies(&self) -> bool {

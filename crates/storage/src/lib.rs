@@ -63,4 +63,6 @@ pub use log::{EndedFlush, FlushPace, PendingFlush};
 pub use memory::MemoryStore;
 pub use options::{FlushPolicy, Millis, Options};
 pub use report::{Affected, Cut, Damage, Report};
-pub use store::{Entry, EntryId, Opening, Prefetched, Row, ScanControl, Store, StoreError};
+pub use store::{
+    Entry, EntryId, LogPosition, Opening, Prefetched, Row, ScanControl, Store, StoreError,
+};

@@ -160,6 +160,11 @@ pub trait Store: fmt::Debug {
         true
     }
 
+    /// Says how far the log is written and synced. A store without a disk has nothing to sync.
+    fn log_position(&self) -> LogPosition {
+        LogPosition::default()
+    }
+
     /// Appends one entry to the log. Appending an entry twice is a mistake of the caller.
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError>;
 
@@ -195,4 +200,13 @@ pub trait Store: fmt::Debug {
 
     /// Drops every row, entry and the state of a shard.
     fn drop_shard(&mut self, shard: u16) -> Result<(), StoreError>;
+}
+
+/// Two places in a log; they compare only within one process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogPosition {
+    /// Where it ends.
+    pub end: u64,
+    /// Up to where it is on the disk.
+    pub synced: u64,
 }

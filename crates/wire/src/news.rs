@@ -126,6 +126,24 @@ news! {
         /// The news.
         news: Box<[u8]>,
     }
+    /// Asks which of some clocks the receiver has applied, for a client's `WAIT`.
+    11 AppliedWanted {
+        /// The answer repeats it.
+        request: u64,
+        /// The clocks, by shards.
+        clocks: Vec<MintedIn>,
+    }
+    /// Which of those clocks the sender has applied.
+    12 Applied {
+        /// Which request it answers.
+        request: u64,
+        /// Their shards.
+        shards: Vec<ShardId>,
+        /// Where the sender's log ends.
+        end: u64,
+        /// Up to where its log is on the disk.
+        synced: u64,
+    }
 }
 
 impl News {

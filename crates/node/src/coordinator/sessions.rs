@@ -11,7 +11,6 @@
 //! quorum first.
 
 mod token;
-pub(crate) mod wait;
 
 use std::collections::BTreeMap;
 
@@ -21,6 +20,7 @@ use hashbrown::HashMap;
 use replica::Replica;
 
 use crate::context::Context;
+use crate::ledger::Ledger;
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 
@@ -59,6 +59,10 @@ struct Session {
     touched: ShardSet,
     /// Shards where it has written something that not every owner is known to have.
     written: ShardSet,
+    /// Shards where every owner has its writes, though perhaps not on disk.
+    unsynced: ShardSet,
+    /// Shards where another node has answered it, and may have minted its writes.
+    forwarded: ShardSet,
     seen: BTreeMap<u16, Seen>,
     uses: u64,
     has_forgotten: bool,
@@ -86,6 +90,7 @@ impl Session {
 
     /// Adds to what has been seen of a shard; the shard used longest ago makes room.
     fn saw(&mut self, shard: u16, clock: &Clock) {
+        self.forwarded.insert(shard);
         self.uses += 1;
         let last_use = self.uses;
         let seen = self.seen.entry(shard).or_insert_with(|| Seen { clock: Clock::new(), last_use });
@@ -133,6 +138,46 @@ impl Sessions {
     pub(crate) fn wrote(&mut self, session: Option<SessionId>, shard: u16) {
         let Some(session) = session else { return };
         self.open.entry(session).or_default().written.insert(shard);
+    }
+
+    /// The shards where not every owner is known to have a session's writes, on disk if `is_durable`.
+    /// Each comes with a clock that covers those writes, unless that is forgotten.
+    pub(super) fn unconfirmed_writes(
+        &self,
+        cx: &Context,
+        session: SessionId,
+        is_durable: bool,
+    ) -> Vec<(u16, Option<Clock>)> {
+        let Some(session) = self.open.get(&session) else { return Vec::new() };
+        let clock_of = |shard: u16| {
+            if let Some(seen) = session.seen.get(&shard) {
+                return Some((shard, Some(seen.clock.clone())));
+            }
+            let here = cx.replicas.get(shard).filter(|_| session.touched.contains(shard));
+            // The ledger tracks what was minted here until every owner has it.
+            let is_tracked = here.is_some()
+                && !session.forwarded.contains(shard)
+                && Ledger::watches(cx.topology.everyone(shard).len());
+            let is_everywhere = is_tracked && !is_durable && !cx.ledger.is_open(shard);
+            (!is_everywhere).then(|| (shard, here.map(Replica::whole_clock)))
+        };
+        session
+            .written
+            .iter()
+            .chain(session.unsynced.iter().filter(|_| is_durable))
+            .filter_map(clock_of)
+            .collect()
+    }
+
+    /// Notes that every owner has what a session wrote to a shard, on disk if `is_durable`.
+    pub(super) fn confirm(&mut self, session: SessionId, shard: u16, is_durable: bool) {
+        let Some(session) = self.open.get_mut(&session) else { return };
+        session.written.remove(shard);
+        if is_durable {
+            session.unsynced.remove(shard);
+        } else {
+            session.unsynced.insert(shard);
+        }
     }
 
     /// Notes what the owner of a shard of other nodes had when it answered.

@@ -2,7 +2,7 @@
 //! path, transactions and sessions.
 
 use api::{Call, Consistency, Outcome, SessionId, Token, TokenError};
-use causality::{Instant, NodeId};
+use causality::Instant;
 use cells::KeyAddress;
 use cells::types::Item;
 use storage::Store;
@@ -10,7 +10,6 @@ use wire::Message;
 
 use super::Node;
 use crate::coordinator::open_transactions::Span;
-use crate::coordinator::sessions::wait::{Written, holds, owners_of};
 use crate::coordinator::transactions::join_shards;
 use crate::event::{Outbox, WholeCommand};
 
@@ -103,6 +102,7 @@ impl Node<dyn Store> {
 
     /// Forgets a session whose client is gone.
     pub fn end_session(&mut self, session: SessionId) {
+        self.end_wait(session);
         self.coordinator.sessions.end(session);
     }
 
@@ -130,28 +130,15 @@ impl Node<dyn Store> {
         self.coordinator.sessions.adopt_token(&self.cx, session, token)
     }
 
-    /// Returns where a session has written something that not every owner was known to have when
-    /// it was asked last.
-    #[must_use]
-    pub fn session_writes(&self, session: SessionId) -> Vec<Written> {
-        self.coordinator.sessions.session_writes(&self.cx, session)
+    /// Counts the owners that have a session's writes, on disk if `is_durable`, until `wanted` do.
+    /// Returns the id under which [`Outbox::waits`] reports. The driver wakes the node next.
+    pub fn begin_wait(&mut self, session: SessionId, wanted: u64, is_durable: bool) -> u64 {
+        let Self { coordinator, cx, .. } = self;
+        coordinator.waits.begin(cx, &coordinator.sessions, session, wanted, is_durable)
     }
 
-    /// Notes that every owner has what the session wrote to a shard so far.
-    pub fn session_spread(&mut self, session: SessionId, shard: u16) {
-        self.coordinator.sessions.session_spread(session, shard);
-    }
-
-    /// Says whether everything in a clock is applied here; false where this node owns nothing, and
-    /// for what is no clock.
-    #[must_use]
-    pub fn holds(&self, shard: u16, clock: &[u8]) -> bool {
-        holds(&self.cx, shard, clock)
-    }
-
-    /// Returns who owns a shard.
-    #[must_use]
-    pub fn owners_of(&self, shard: u16) -> Vec<NodeId> {
-        owners_of(&self.cx, shard)
+    /// Stops counting for a session whose client waits no more.
+    pub fn end_wait(&mut self, session: SessionId) {
+        self.coordinator.waits.end(session);
     }
 }

@@ -2,7 +2,7 @@
 
 use causality::{Incarnation, Instant, NodeId};
 use replica::SealedDetail;
-use storage::Store;
+use storage::{LogPosition, Store};
 use wire::shard::GroupsGiven;
 use wire::{Batch, Message, News, Outcome};
 
@@ -12,6 +12,7 @@ use crate::cluster::clock_sync::{Told, ask_for_clock, take_clock, take_clock_wan
 use crate::cluster::gossiping::gossip_event;
 use crate::cluster::shard_reports::{ask_newcomer, take_reports, take_reports_wanted};
 use crate::cluster::views::{take_roster, take_views, tell_view};
+use crate::coordinator::waits::on_applied_wanted;
 use crate::fetch::{Fetch, UNAWAITED};
 use crate::mutation::Mutation;
 use crate::replication::hints::replay::hint_patience_ms;
@@ -118,7 +119,7 @@ impl Node<dyn Store> {
 
     /// Takes a peer's news. What makes no sense is dropped: gossip lives with loss.
     fn take_news(&mut self, from: NodeId, bytes: &[u8]) {
-        let Self { replication, anti_entropy, startup, cx, .. } = self;
+        let Self { coordinator, replication, anti_entropy, startup, cx, .. } = self;
         let Ok(news) = News::decode(bytes) else { return };
         match news {
             News::Rumours(message) => {
@@ -144,6 +145,14 @@ impl Node<dyn Store> {
             News::KnownWanted { .. } => take_known_wanted(cx, &replication.waiting_ops, from),
             News::Known { incarnation, minted } => {
                 startup.take_known(cx, from, Incarnation(incarnation), &minted);
+            }
+            News::AppliedWanted { request, clocks } => {
+                on_applied_wanted(cx, from, request, &clocks);
+            }
+            News::Applied { request, shards, end, synced } => {
+                let (request, log) = (wire::RequestId(request), LogPosition { end, synced });
+                coordinator.waits.on_applied(cx.now, from, request, &shards, log);
+                coordinator.waits.poll(cx, &mut coordinator.sessions);
             }
             News::Passed { from, to, news } => {
                 self.take_passed(NodeId(from), NodeId(to), news);
@@ -194,6 +203,7 @@ impl Node<dyn Store> {
         replication.relays.replace_relay(cx, &replication.hints, peer);
         coordinator.calls.ask_without(cx, peer);
         coordinator.lose_forwards(cx, peer);
+        coordinator.waits.link_down(peer);
         anti_entropy.snapshot_syncs.give_up_snapshot_syncs_from(cx, peer);
     }
 }

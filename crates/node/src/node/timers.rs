@@ -48,6 +48,7 @@ const BY_DEADLINE: &[Task] = &[
     },
     |Node { replication, cx, .. }| replication.waiting_ops.look_after_waiting_ops(cx),
     |Node { coordinator, cx, .. }| coordinator.look_after_primaries(cx),
+    |Node { coordinator, cx, .. }| coordinator.waits.poll(cx, &mut coordinator.sessions),
     |Node { coordinator, cx, .. }| coordinator.give_up_late(cx),
     |Node { coordinator, cx, .. }| coordinator.forwards.give_up_forwards(cx),
 ];

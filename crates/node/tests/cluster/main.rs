@@ -34,3 +34,4 @@ mod shards;
 mod types;
 mod verification;
 mod views;
+mod waits;

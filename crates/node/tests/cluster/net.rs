@@ -25,6 +25,7 @@ pub struct Net {
     silent: BTreeSet<(NodeId, NodeId)>,
     replies: BTreeMap<RequestId, Outcome>,
     sloppy: BTreeSet<RequestId>,
+    pub waits: Vec<node::WaitProgress>,
     configs: BTreeMap<NodeId, Config>,
     /// Messages that carry operations, by recipient.
     batches_sent_to: BTreeMap<NodeId, u64>,
@@ -153,6 +154,7 @@ impl Net {
             silent: BTreeSet::new(),
             replies: BTreeMap::new(),
             sloppy: BTreeSet::new(),
+            waits: Vec::new(),
             configs,
             batches_sent_to: BTreeMap::new(),
             batches_far: 0,
@@ -526,6 +528,7 @@ impl Net {
         node.handle(Instant(self.now.0), event, &mut out);
         self.replies.extend(out.replies);
         self.sloppy.extend(out.sloppy);
+        self.waits.extend(out.waits);
         if let Some(incarnation) = out.incarnation {
             self.configs.get_mut(&to).unwrap().incarnation = incarnation;
         }

@@ -2,7 +2,7 @@
 
 use api::Call;
 use causality::{Instant, Millis};
-use redis::{Awaited, Question, SpreadWanted};
+use redis::{Awaited, Question};
 
 use super::replies::Ticket;
 
@@ -27,8 +27,6 @@ pub(super) enum Begun {
     Calls(Ticket, Vec<Call>),
     /// It is answered once this is found out.
     Consults(Question),
-    /// It waits until its writes have spread.
-    Spreads(SpreadWanted),
     /// It is to be begun again once the commands before are answered.
     Later,
     /// It is to be begun again at a moment.

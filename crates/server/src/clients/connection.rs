@@ -23,7 +23,7 @@ use super::taking::Arrived;
 use crate::records::Answer;
 use crate::signal::Signal;
 use crate::socket::Socket;
-use crate::{awaiting, clock, standstill, tracing};
+use crate::{clock, standstill, tracing, wait_converged};
 
 /// How long after it began to wait a client looks again for the first time, by itself: what was on
 /// its way when it began is there by then.
@@ -77,6 +77,7 @@ impl Client {
             is_closing: false,
             is_cut_off: false,
             waiting: None,
+            wait: None,
             is_consulting: false,
             is_served_at_once: false,
             is_listening: false,
@@ -355,7 +356,7 @@ impl Client {
                 }
                 (Question::AwaitConverged(ms), Some(neighbours)) => {
                     let patience = Duration::from_millis(ms);
-                    Answer::Count(awaiting::converged(&neighbours, patience).await.into())
+                    Answer::Count(wait_converged::converged(&neighbours, patience).await.into())
                 }
                 (Question::EndScript { is_function }, Some(neighbours)) => {
                     neighbours.end_script(is_function).await

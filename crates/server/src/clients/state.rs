@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use api::Call;
 use cells::Keyspace;
-use node::Micros;
-use redis::{Now, Pending, PointOperation, PointResult, Question, Session, Step};
+use node::{Event, Micros};
+use redis::{Now, Pending, PointOperation, PointResult, Question, Session, SpreadWanted, Step};
 use resp::{ProtocolError, Trust, Writer};
 use tokio::time::Instant;
 
@@ -30,6 +30,8 @@ pub(super) struct State {
     /// It took what it was sent too slowly, so nothing more is sent.
     pub(super) is_cut_off: bool,
     pub(super) waiting: Option<Waiting>,
+    /// The id under which the node counts replicas for its `WAIT`.
+    pub(super) wait: Option<u64>,
     /// Something that takes a while is found out, and no later command may begin.
     pub(super) is_consulting: bool,
     /// Its last command was carried out as it was parsed.
@@ -77,6 +79,13 @@ impl State {
     pub(super) fn close(&mut self) {
         self.is_closing = true;
         self.replies.forget_blocked();
+    }
+
+    /// Has the node stop counting for a `WAIT` that is answered.
+    pub(super) fn end_wait(&mut self, clients: &Clients) {
+        if self.wait.take().is_some() {
+            clients.describer.node.borrow_mut().end_wait(self.session.at_node());
+        }
     }
 
     /// Whether there is room again for commands that are left.
@@ -235,9 +244,13 @@ impl State {
             }
             Step::Wait(_) | Step::Ask(_) if !self.replies.is_settled() => Begun::Later,
             Step::Wait(blocked) => {
-                let spread = blocked.spread().cloned();
+                if let Some(SpreadWanted { count, is_durable, .. }) = blocked.spread() {
+                    let mut node = clients.describer.node.borrow_mut();
+                    self.wait = Some(node.begin_wait(self.session.at_node(), *count, *is_durable));
+                    clients.inbox.push_at(*at, Event::Woken);
+                }
                 self.replies.block(blocked);
-                spread.map_or(Begun::Now, Begun::Spreads)
+                Begun::Now
             }
             Step::Ask(Question::Last) => {
                 let session = &mut self.session;

@@ -135,8 +135,10 @@ impl Client {
     /// Begins every complete command that has arrived, as far as the bounds allow.
     pub(super) fn take_commands(self: &Rc<Self>, clients: &Clients) {
         let Arrived { parser, input } = &mut *self.arrived.borrow_mut();
-        let mut spreads = None;
         let state = &mut *self.state.borrow_mut();
+        if state.replies.blocked().is_none() {
+            state.end_wait(clients);
+        }
         let (now, mut arrived) = (clients.describer.now(), clock::steady());
         parser.set_trust(state.trust());
         let mut position = 0;
@@ -167,7 +169,6 @@ impl Client {
                         Begun::Calls(_, calls) if calls.is_empty() => {}
                         Begun::Calls(ticket, calls) => clients.ask(self, ticket, calls, arrived),
                         Begun::Consults(question) => self.consult(clients, question),
-                        Begun::Spreads(wanted) => spreads = Some(wanted),
                         Begun::Later => {
                             state.left = Left::Others;
                             break;
@@ -198,9 +199,6 @@ impl Client {
             (false, true) => clients.hub.wait(self.id, &[], now.time),
             (true, false) => clients.hub.stop_waiting(self.id),
             _ => {}
-        }
-        if let Some(wanted) = spreads {
-            clients.follow_spread((self.id, state.session.at_node()), wanted);
         }
     }
 }

@@ -216,6 +216,11 @@ mod tests {
         check(&News::ReportsWanted { view, shards: vec![ShardId(0), ShardId(1023)] });
         check(&News::Reports { view, reports: vec![report] });
         check(&News::Passed { from: 1, to: 2, news: Box::from(*b"news") });
+        check(&News::AppliedWanted {
+            request: 7,
+            clocks: vec![MintedIn { shard: ShardId(3), clock: Clock::new() }],
+        });
+        check(&News::Applied { request: 7, shards: vec![ShardId(3)], end: 9, synced: 8 });
     }
 
     #[test]

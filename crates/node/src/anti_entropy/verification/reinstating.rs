@@ -100,8 +100,8 @@ impl Verification {
     ) {
         let is_uncounted = cx.is_mutated(Mutation::MendedUncounted);
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        #[cfg(feature = "mutation")]
         if cx.mutation == Some(Mutation::MendedUnproven) {
+            #[cfg(feature = "mutation")]
             replica.mutate(Some(replica::Mutation::ReinstatedUnproven));
         }
         match replica.reinstate(&mut cx.store, given) {

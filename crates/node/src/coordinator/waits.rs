@@ -1,0 +1,197 @@
+//! `WAIT` and `WAITAOF`: counts the owners that have everything that a session has written.
+//!
+//! For each shard that the session wrote to there is a clock that covers its writes. Owners are
+//! asked whether they have applied that clock, again and again, until enough have. So the count is
+//! exact or too low, whichever way the writes travelled, and nothing is kept for single writes.
+//!
+//! An answer leaves its node after the flush, like an acknowledgement. For `WAITAOF` an owner counts
+//! once its log is synced up to where it ended when the owner first had everything.
+
+use std::collections::BTreeMap;
+
+use api::SessionId;
+use causality::{Clock, Instant, NodeId};
+use storage::LogPosition;
+use wire::{Message, MintedIn, News, RequestId, ShardId};
+
+use super::sessions::Sessions;
+use crate::cluster::levels::Nodes;
+use crate::context::Context;
+use crate::event::WaitProgress;
+
+/// The longest pause between two requests; the first is one millisecond.
+const PAUSE_MS_MAX: u64 = 50;
+
+/// The most clocks in one request.
+const SHARDS_PER_REQUEST: usize = 256;
+
+/// The waits under way, at most one for each session.
+#[derive(Debug, Default)]
+pub(crate) struct Waits {
+    open: BTreeMap<RequestId, Wait>,
+}
+
+#[derive(Debug)]
+struct Wait {
+    session: SessionId,
+    wanted: u64,
+    is_durable: bool,
+    shards: BTreeMap<u16, Written>,
+    /// The count that the driver was given last.
+    reported: Option<u64>,
+    due: Instant,
+    pause_ms: u64,
+}
+
+/// What a session has written to one shard.
+#[derive(Debug)]
+struct Written {
+    /// Nothing when the session has forgotten it: then no owner counts.
+    clock: Option<Clock>,
+    counted: Nodes,
+    /// Owners that have it, and up to where their logs must be synced.
+    unsynced: BTreeMap<NodeId, u64>,
+}
+
+impl Waits {
+    /// Begins to count for a session; returns the id under which progress is reported.
+    pub(crate) fn begin(
+        &mut self,
+        cx: &mut Context,
+        sessions: &Sessions,
+        session: SessionId,
+        wanted: u64,
+        is_durable: bool,
+    ) -> u64 {
+        self.end(session);
+        let writes = sessions.unconfirmed_writes(cx, session, is_durable).into_iter();
+        let written = |clock| Written { clock, counted: Nodes::new(), unsynced: BTreeMap::new() };
+        let shards = writes.map(|(shard, clock)| (shard, written(clock))).collect();
+        let (request, due) = (cx.new_request(), cx.now);
+        let wait = Wait { session, wanted, is_durable, shards, reported: None, due, pause_ms: 1 };
+        self.open.insert(request, wait);
+        request.0
+    }
+
+    pub(crate) fn end(&mut self, session: SessionId) {
+        self.open.retain(|_, wait| wait.session != session);
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.open.values().map(|wait| wait.due).min()
+    }
+
+    /// Asks the owners that do not count yet, for the waits that are due.
+    pub(crate) fn poll(&mut self, cx: &mut Context, sessions: &mut Sessions) {
+        self.open.retain(|request, wait| {
+            if cx.now < wait.due {
+                return true;
+            }
+            wait.due = cx.now.plus(wait.pause_ms);
+            wait.pause_ms = (wait.pause_ms * 2).min(PAUSE_MS_MAX);
+            wait.ask(cx, *request);
+            !wait.report(cx, sessions, *request)
+        });
+    }
+
+    /// Takes the shards of which an owner has everything that a wait asked for.
+    pub(crate) fn on_applied(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        request: RequestId,
+        shards: &[ShardId],
+        log: LogPosition,
+    ) {
+        if let Some(wait) = self.open.get_mut(&request)
+            && wait.count(from, shards, log)
+        {
+            wait.due = now;
+        }
+    }
+
+    /// Forgets where a peer's log stood: its next process counts anew.
+    pub(crate) fn link_down(&mut self, peer: NodeId) {
+        for written in self.open.values_mut().flat_map(|wait| wait.shards.values_mut()) {
+            written.unsynced.remove(&peer);
+        }
+    }
+}
+
+impl Wait {
+    fn ask(&mut self, cx: &mut Context, RequestId(request): RequestId) {
+        let mut by_owner: BTreeMap<NodeId, Vec<MintedIn>> = BTreeMap::new();
+        for (shard, Written { clock, counted, .. }) in &self.shards {
+            let Some(clock) = clock else { continue };
+            for owner in cx.topology.everyone(*shard).iter().filter(|one| !counted.contains(one)) {
+                let written = MintedIn { shard: ShardId(*shard), clock: clock.clone() };
+                by_owner.entry(*owner).or_default().push(written);
+            }
+        }
+        if let Some(clocks) = by_owner.remove(&cx.config.me) {
+            self.count(cx.config.me, &applied(cx, &clocks), cx.store.log_position());
+        }
+        if self.reached(cx) >= self.wanted {
+            return;
+        }
+        for (owner, clocks) in by_owner {
+            for clocks in clocks.chunks(SHARDS_PER_REQUEST) {
+                let news = News::AppliedWanted { request, clocks: clocks.to_vec() };
+                cx.send(owner, Message::Gossip(news.encode()));
+            }
+        }
+    }
+
+    /// Counts an owner in some shards; says whether that was new in any.
+    fn count(&mut self, owner: NodeId, shards: &[ShardId], log: LogPosition) -> bool {
+        let mut is_new = false;
+        for shard in shards {
+            let Some(written) = self.shards.get_mut(&shard.0) else { continue };
+            let is_kept =
+                !self.is_durable || *written.unsynced.entry(owner).or_insert(log.end) <= log.synced;
+            if is_kept && !written.counted.contains(&owner) {
+                written.counted.push(owner);
+                is_new = true;
+            }
+        }
+        is_new
+    }
+
+    /// The owners that count, in the shard where they are fewest; all when nothing is left to have.
+    fn reached(&self, cx: &Context) -> u64 {
+        let fewest = self.shards.values().map(|written| written.counted.len()).min();
+        fewest.unwrap_or_else(|| cx.topology.everyone(0).len()) as u64
+    }
+
+    /// Gives the driver the count if it has changed; says whether the wait is over.
+    fn report(&mut self, cx: &mut Context, sessions: &mut Sessions, request: RequestId) -> bool {
+        let reached = self.reached(cx);
+        if self.reported.replace(reached) != Some(reached) {
+            cx.out.waits.push(WaitProgress { session: self.session, wait: request.0, reached });
+        }
+        if reached < self.wanted {
+            return false;
+        }
+        for (shard, written) in &self.shards {
+            if cx.topology.everyone(*shard).iter().all(|owner| written.counted.contains(owner)) {
+                sessions.confirm(self.session, *shard, self.is_durable);
+            }
+        }
+        true
+    }
+}
+
+/// Answers a peer that counts for a wait.
+pub(crate) fn on_applied_wanted(cx: &mut Context, from: NodeId, request: u64, clocks: &[MintedIn]) {
+    let LogPosition { end, synced } = cx.store.log_position();
+    let news = News::Applied { request, shards: applied(cx, clocks), end, synced };
+    cx.send(from, Message::Gossip(news.encode()));
+}
+
+/// The shards whose replicas here have applied these clocks.
+fn applied(cx: &Context, clocks: &[MintedIn]) -> Vec<ShardId> {
+    let is_applied = |one: &&MintedIn| {
+        cx.replicas.get(one.shard.0).is_some_and(|replica| replica.covers(&one.clock))
+    };
+    clocks.iter().filter(is_applied).map(|one| one.shard).collect()
+}

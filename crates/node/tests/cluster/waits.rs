@@ -1,0 +1,81 @@
+//! `WAIT`: the count of owners that have a session's writes is never too high.
+
+use api::{Call, CallOrder, Level, Operation, Outcome, SessionId};
+use node::Event;
+
+use crate::net::{Net, call, id};
+
+const SESSION: SessionId = SessionId(1);
+
+fn start() -> Net {
+    let mut net = Net::start_with(&[3], 1, |config| config.coordination.has_primaries = true);
+    net.run(3_000);
+    net
+}
+
+fn write(net: &mut Net, node: u32) {
+    let call = Call {
+        session: Some(SESSION),
+        order: CallOrder::Primary,
+        ..call("k", Operation::Increment { by: 1 })
+    };
+    assert!(matches!(net.ask(id(node), call), Outcome::Integer(_)));
+}
+
+/// Waits a little for three owners, and returns the last count.
+fn wait(net: &mut Net, node: u32, is_durable: bool) -> u64 {
+    let wait = net.nodes.get_mut(&id(node)).unwrap().begin_wait(SESSION, 3, is_durable);
+    net.event(id(node), Event::Woken);
+    net.run(300);
+    net.waits.iter().rfind(|one| one.wait == wait).expect("a count is reported").reached
+}
+
+#[test]
+fn an_owner_counts_once_it_has_the_write() {
+    for node in [1, 2] {
+        let mut net = start();
+        net.isolate(id(3));
+        write(&mut net, node);
+        assert_eq!(wait(&mut net, node, false), 2);
+        net.heal();
+        net.run(5_000);
+        assert_eq!(net.waits.last().unwrap().reached, 3);
+    }
+}
+
+#[test]
+fn a_wait_that_was_ended_reports_nothing() {
+    let mut net = start();
+    net.isolate(id(3));
+    write(&mut net, 1);
+    assert_eq!(wait(&mut net, 1, false), 2);
+    net.nodes.get_mut(&id(1)).unwrap().end_session(SESSION);
+    net.heal();
+    net.run(5_000);
+    assert_eq!(net.waits.last().unwrap().reached, 2);
+}
+
+#[test]
+fn a_wait_says_nothing_about_disks() {
+    let mut net = start();
+    write(&mut net, 1);
+    assert_eq!(wait(&mut net, 1, false), 3);
+    net.isolate(id(3));
+    assert_eq!(wait(&mut net, 1, false), 3);
+    assert_eq!(wait(&mut net, 1, true), 2);
+}
+
+#[test]
+fn a_local_read_does_not_hide_a_forwarded_write() {
+    let mut net = start();
+    net.isolate(id(3));
+    write(&mut net, 2);
+    let read = Call {
+        session: Some(SESSION),
+        order: CallOrder::Near,
+        read: Level::One,
+        ..call("k", Operation::Get)
+    };
+    assert_eq!(net.ask(id(2), read), Outcome::Value(b"1".to_vec()));
+    assert_eq!(wait(&mut net, 2, false), 2);
+}
