@@ -13,6 +13,7 @@ mod keyspace;
 mod leaving;
 mod level;
 mod lists;
+mod point;
 mod session;
 mod shard;
 mod siblings;
@@ -32,6 +33,7 @@ pub use keyspace::{
 pub use leaving::Leaving;
 pub use level::{Level, LevelError};
 pub use lists::{ListEnd, ListOperation, ListSide, PushRule};
+pub use point::{PointCall, PointOperation, PointResult};
 pub use session::{SessionId, Staleness, Token, TokenError};
 pub use shard::{Position, ShardOperation};
 pub use siblings::{NotAContext, SealedContext, Sibling, Siblings};

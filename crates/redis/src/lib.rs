@@ -55,7 +55,7 @@ pub use hub::{
 };
 pub use meter::{Meter, Named, Notes};
 pub use now::Now;
-pub use point_commands::{PointCommand, PointOperation, PointResult, item_ahead};
+pub use point_commands::{PointCommand, item_ahead};
 use refusal::Refusal;
 use rounds::{Asked, Asker, Next, Then};
 pub use rounds::{Blocked, SpreadWanted};

@@ -5,7 +5,7 @@
 //! writes the reply; it may leave this out altogether, since [`crate::begin`] gives the same
 //! result.
 
-use api::{CallOrder, Consistency, SessionId};
+use api::{CallOrder, PointCall, PointOperation, PointResult};
 use causality::Instant;
 use cells::types::Item;
 use cells::{KeyAddress, Keyspace};
@@ -14,45 +14,15 @@ use resp::Writer;
 use crate::command::Command;
 use crate::meter::Named;
 use crate::session::{Answers, Session};
-use crate::table;
+use crate::turn::Turn;
+use crate::{ClusterView, Now, Step, table};
 
-/// Such a command.
+/// A command that is a point operation, and that its user may run.
 #[derive(Clone, Copy, Debug)]
 pub struct PointCommand<'a> {
-    /// The key.
-    pub key: KeyAddress<'a>,
-    /// What is to be done.
-    pub operation: PointOperation<'a>,
-    /// How the call would be made.
-    pub consistency: Consistency,
-    /// The caller's session id at the node.
-    pub session: SessionId,
+    /// What it asks of the node.
+    pub call: PointCall<'a>,
     command: &'static Command,
-}
-
-/// What is done with one value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PointOperation<'a> {
-    /// It is read.
-    Read(Item<'a>),
-    /// It is written over what was there.
-    Write(Item<'a>, &'a [u8]),
-    /// The string is raised or lowered.
-    Add(i64),
-}
-
-/// What an operation came to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PointResult<'a> {
-    /// What was read, if there was anything.
-    Read(Option<&'a [u8]>),
-    /// It was written, and whether nothing was there before.
-    Written {
-        /// Nothing was there.
-        is_new: bool,
-    },
-    /// What an addition came to.
-    Sum(i64),
 }
 
 /// What a command is most likely about, by its name and first two arguments, to look ahead at it,
@@ -62,38 +32,31 @@ pub fn item_ahead<'a>(
     keyspace: Keyspace,
     [name, key, next]: [&'a [u8]; 3],
 ) -> (KeyAddress<'a>, Item<'a>, bool) {
-    let is = |known: &[u8]| name.eq_ignore_ascii_case(known);
-    let (item, is_write) = if is(b"get") {
-        (Item::String, false)
-    } else if is(b"hset") || is(b"hget") {
-        (Item::Field(next), is(b"hset"))
-    } else if is(b"sadd") || is(b"sismember") {
-        (Item::Member(next), is(b"sadd"))
-    } else {
-        (Item::String, true)
-    };
+    // Only the first three words are known yet: the command is tried with each length.
+    let words = [name, key, next, &[]];
+    let operation = table::command(name)
+        .and_then(|command| (2..=4).find_map(|count| operation_of(command, &words[..count])));
+    let (item, is_write) =
+        operation.map_or((Item::String, true), |one| (one.item(), one.is_write()));
     (KeyAddress { keyspace, key }, item, is_write)
 }
 
-impl<'a> PointOperation<'a> {
-    fn of(command: &Command, args: &[&'a [u8]]) -> Option<Self> {
-        Some(match (command.name, args) {
-            ("get", [_, _]) => Self::Read(Item::String),
-            ("set", [_, _, value]) => Self::Write(Item::String, value),
-            ("incr", [_, _]) => Self::Add(1),
-            ("decr", [_, _]) => Self::Add(-1),
-            ("incrby", [_, _, by]) => Self::Add(resp::parse_integer(by)?),
-            ("hget", [_, _, field]) => Self::Read(Item::Field(field)),
-            ("hset", [_, _, field, value]) => Self::Write(Item::Field(field), value),
-            ("sismember", [_, _, member]) => Self::Read(Item::Member(member)),
-            ("sadd", [_, _, member]) => Self::Write(Item::Member(member), &[]),
-            _ => return None,
-        })
-    }
-
-    const fn is_write(self) -> bool {
-        !matches!(self, Self::Read(_))
-    }
+/// The table of point commands.
+#[inline]
+fn operation_of<'a>(command: &Command, args: &[&'a [u8]]) -> Option<PointOperation<'a>> {
+    use PointOperation::{Add, Read, Write};
+    Some(match (command.name, args) {
+        ("get", [_, _]) => Read(Item::String),
+        ("set", [_, _, value]) => Write(Item::String, value),
+        ("incr", [_, _]) => Add(1),
+        ("decr", [_, _]) => Add(-1),
+        ("incrby", [_, _, by]) => Add(resp::parse_integer(by)?),
+        ("hget", [_, _, field]) => Read(Item::Field(field)),
+        ("hset", [_, _, field, value]) => Write(Item::Field(field), value),
+        ("sismember", [_, _, member]) => Read(Item::Member(member)),
+        ("sadd", [_, _, member]) => Write(Item::Member(member), &[]),
+        _ => return None,
+    })
 }
 
 impl Session {
@@ -103,7 +66,7 @@ impl Session {
     pub fn point_command<'a>(&self, args: &[&'a [u8]]) -> Option<PointCommand<'a>> {
         let [name, key, ..] = args else { return None };
         let command = table::command(name)?;
-        let operation = PointOperation::of(command, args)?;
+        let operation = operation_of(command, args)?;
         if key.is_empty() || !self.is_alone(operation.is_write()) {
             return None;
         }
@@ -114,7 +77,31 @@ impl Session {
         if self.reads_near && !operation.is_write() {
             consistency.order = CallOrder::Near;
         }
-        Some(PointCommand { key, operation, consistency, session: self.at_node(), command })
+        let call = PointCall { key, operation, consistency, session: self.at_node() };
+        Some(PointCommand { call, command })
+    }
+
+    /// Like [`crate::begin`], for a point command that the node could not run at once. It is not
+    /// looked up or checked again.
+    pub fn begin_point_command(
+        &mut self,
+        point: &PointCommand<'_>,
+        args: &[&[u8]],
+        now: Now,
+        view: &ClusterView,
+        writer: &mut Writer<'_>,
+    ) -> Step {
+        if self.hub.busy(now.instant).is_some() {
+            return crate::begin(self, args, now, view, writer);
+        }
+        let command = point.command;
+        self.note(command, now.instant);
+        writer.set_protocol(self.protocol);
+        let step = Turn { session: self, command, args, now, view, writer, rights: None }.run();
+        step.unwrap_or_else(|refusal| {
+            refusal.write(command.name, writer);
+            Step::Reply
+        })
     }
 
     /// Whether a command concerns only the node and this client, which takes its reply now.
@@ -139,7 +126,7 @@ impl Session {
     ) -> Named {
         self.note(point.command, now);
         writer.set_protocol(self.protocol);
-        match (point.operation, done) {
+        match (point.call.operation, done) {
             (PointOperation::Read(Item::Member(_)), PointResult::Read(found)) => {
                 writer.integer(i64::from(found.is_some()));
             }

@@ -5,9 +5,9 @@
 //! call.
 
 use api::{
-    Call, CallOrder, Consistency, Level, Lifetime, Operation, Outcome, SessionId, SetCondition,
+    Call, CallOrder, Consistency, Level, Operation, Outcome, PointCall, PointOperation,
+    PointResult, SessionId,
 };
-use cells::types::Item;
 use cells::{KeyAddress, Op, OwnedOp};
 
 use super::Coordinator;
@@ -19,83 +19,57 @@ use crate::ledger::tracking::watch_alone;
 use crate::mutation::calls::call_time;
 
 impl Coordinator {
-    /// Shows `see` a value, or that there is none, as one owner has it; nothing when this node is
-    /// none, somebody else has to be asked, or it takes a closer look.
-    pub(crate) fn point_read<T>(
+    /// Runs a point operation: a read that this replica may answer, or a write to a shard that has no
+    /// other owner. Errors are left to the call, which meets them again and reports them.
+    pub(crate) fn run_point<T>(
         &mut self,
         cx: &mut Context,
-        at: (KeyAddress<'_>, Item<'_>),
-        (consistency, session): (Consistency, SessionId),
-        see: impl FnOnce(Option<&[u8]>) -> T,
+        call: &PointCall<'_>,
+        answer: impl FnOnce(PointResult<'_>) -> T,
     ) -> Option<T> {
-        let shard = cx.topology.shard_of(at.0.key);
-        let is_at_hand = matches!(consistency.read, Level::One | Level::LocalOne)
-            && consistency.staleness.is_none()
-            && self.may_read_here(cx, shard, consistency.order)
-            && self.has_all(cx, shard, session)
-            && !self.sampler.is_sampled_next(cx, shard);
-        let read_time = call_time(cx);
-        let replica = cx.replicas.get_mut(shard).filter(|_| is_at_hand)?;
-        // A call finds the error again, and knows what to do about it.
-        replica.point_read(&mut cx.store, at, read_time, see).ok()?
-    }
-
-    /// Writes a value without an end where this node is the only owner, and says whether there was
-    /// none before; nothing when it did not. What rests on it may be told once the store has
-    /// written its turn.
-    pub(crate) fn overwrite(
-        &mut self,
-        cx: &mut Context,
-        (at, value): ((KeyAddress<'_>, Item<'_>), &[u8]),
-        (consistency, session): (Consistency, SessionId),
-    ) -> Option<bool> {
-        let shard = cx.topology.shard_of(at.0.key);
-        if !self.may_write_alone(cx, shard, consistency, session) {
+        let (key, shard) = (call.key, cx.topology.shard_of(call.key.key));
+        if !self.may_run_point(cx, shard, call) {
             return None;
         }
-        let (time, history) = (cx.time(), cx.topology.history());
-        let replica = cx.replicas.get_mut(shard)?;
-        // A call is refused for the same reason, and says which.
-        let done = replica.overwrite(&mut cx.store, time, at, (value, history), |_| ()).ok()??;
-        if done.dot.is_some() {
-            self.note_written(cx, shard, session, 1);
+        let time = if call.operation.is_write() { cx.time() } else { call_time(cx) };
+        let (replica, store) = (cx.replicas.get_mut(shard)?, &mut cx.store);
+        let (result, is_changed) = match call.operation {
+            PointOperation::Read(item) => {
+                let see = |found: Option<&[u8]>| answer(PointResult::Read(found));
+                return replica.point_read(store, (key, item), time, see).ok()?;
+            }
+            PointOperation::Write(item, value) => {
+                let value = (value, cx.topology.history());
+                let done = replica.overwrite(store, time, (key, item), value, |_| ()).ok()??;
+                (PointResult::Written { is_new: done.is_new }, done.dot.is_some())
+            }
+            PointOperation::Add(by) => {
+                (PointResult::Sum(replica.add(store, time, key, by).ok()??.1), true)
+            }
+        };
+        if is_changed {
+            self.note_written(cx, shard, call.session, 1);
         }
-        Some(done.is_new)
+        Some(answer(result))
     }
 
-    /// Adds to a string where this node is the only owner, as [`Self::overwrite`] writes; returns
-    /// the sum.
-    pub(crate) fn add(
-        &mut self,
-        cx: &mut Context,
-        (key, by): (KeyAddress<'_>, i64),
-        (consistency, session): (Consistency, SessionId),
-    ) -> Option<i64> {
-        let shard = cx.topology.shard_of(key.key);
-        if !self.may_write_alone(cx, shard, consistency, session) {
-            return None;
+    #[inline]
+    fn may_run_point(&mut self, cx: &mut Context, shard: u16, call: &PointCall<'_>) -> bool {
+        let Consistency { read, write, staleness, order, .. } = call.consistency;
+        if call.operation.is_write() {
+            return self.is_mine_alone(cx, shard, write)
+                && self.has_all(cx, shard, call.session)
+                && cx.store.admit().is_ok();
         }
-        let time = cx.time();
-        let replica = cx.replicas.get_mut(shard)?;
-        let (_, sum) = replica.add(&mut cx.store, time, key, by).ok()??;
-        self.note_written(cx, shard, session, 1);
-        Some(sum)
-    }
-
-    fn may_write_alone(
-        &mut self,
-        cx: &mut Context,
-        shard: u16,
-        consistency: Consistency,
-        session: SessionId,
-    ) -> bool {
-        self.is_mine_alone(cx, shard, consistency.write)
-            && self.has_all(cx, shard, session)
-            && cx.store.admit().is_ok()
+        matches!(read, Level::One | Level::LocalOne)
+            && staleness.is_none()
+            && self.may_read_here(cx, shard, order)
+            && self.has_all(cx, shard, call.session)
+            && !self.sampler.is_sampled_next(cx, shard)
     }
 
     /// Carries a call out that concerns nobody but this node; nothing when it may concern others.
-    /// As with [`Self::overwrite`], what rests on it has to wait for the store.
+    /// As with [`Self::run_point`], what rests on it has to wait for the store.
     pub(crate) fn carry_out_alone(&mut self, cx: &mut Context, call: &Call) -> Option<Outcome> {
         let (operation, session) = (&call.operation, call.session?);
         if matches!(
@@ -153,58 +127,22 @@ pub(super) fn carry_out_point_operation(
     shard: u16,
     call: &Call,
 ) -> Option<Executed> {
-    let (item, value) = point_operation_of(&call.operation)?;
-    let at = (KeyAddress { keyspace: call.keyspace, key: &call.key }, item);
-    let (time, read_time) = (cx.time(), call_time(cx));
-    let history = cx.topology.history();
+    let operation = PointOperation::of(&call.operation)?;
+    let at = (KeyAddress { keyspace: call.keyspace, key: &call.key }, operation.item());
+    let (time, read_time, history) = (cx.time(), call_time(cx), cx.topology.history());
     let replica = cx.replicas.get_mut(shard)?;
-    // Whoever carries it out the long way finds the error again.
-    let Some(value) = value else {
-        let own = |found: Option<&[u8]>| found.map(<[u8]>::to_vec);
-        let found = replica.point_read(&mut cx.store, at, read_time, own).ok()??;
-        return Some((read_outcome(item, found), Vec::new()));
-    };
-    let mut ops = Vec::with_capacity(1);
-    let told = |op: &Op<'_>| ops.push(OwnedOp::from(op));
-    let done = replica.overwrite(&mut cx.store, time, at, (value, history), told).ok()??;
-    let outcome = match item {
-        Item::String => Outcome::Done,
-        Item::Field(_) | Item::Member(_) => Outcome::Integer(i64::from(done.is_new)),
-    };
-    Some((outcome, ops))
-}
-
-/// The one value that an operation is about, and what it writes if it does.
-pub(crate) fn point_operation_of(operation: &Operation) -> Option<(Item<'_>, Option<&[u8]>)> {
-    Some(match operation {
-        Operation::Get => (Item::String, None),
-        Operation::Set { value, lifetime: Lifetime::Forever, condition: SetCondition::Always } => {
-            (Item::String, Some(value))
+    match operation {
+        PointOperation::Read(_) => {
+            let see = |found: Option<&[u8]>| operation.outcome(PointResult::Read(found));
+            Some((replica.point_read(&mut cx.store, at, read_time, see).ok()??, Vec::new()))
         }
-        Operation::MapGet { fields } => match &fields[..] {
-            [field] => (Item::Field(field), None),
-            _ => return None,
-        },
-        Operation::MapSet { fields } => match &fields[..] {
-            [(field, value)] => (Item::Field(field), Some(value)),
-            _ => return None,
-        },
-        Operation::SetContains { members } => match &members[..] {
-            [member] => (Item::Member(member), None),
-            _ => return None,
-        },
-        Operation::SetAdd { members } => match &members[..] {
-            [member] => (Item::Member(member), Some(&[])),
-            _ => return None,
-        },
-        _ => return None,
-    })
-}
-
-fn read_outcome(item: Item<'_>, found: Option<Vec<u8>>) -> Outcome {
-    match item {
-        Item::String => found.map_or(Outcome::Nothing, Outcome::Value),
-        Item::Field(_) => Outcome::Optionals(vec![found]),
-        Item::Member(_) => Outcome::Integers(vec![i64::from(found.is_some())]),
+        PointOperation::Write(_, value) => {
+            let mut ops = Vec::with_capacity(1);
+            let keep = |op: &Op<'_>| ops.push(OwnedOp::from(op));
+            let done =
+                replica.overwrite(&mut cx.store, time, at, (value, history), keep).ok()??;
+            Some((operation.outcome(PointResult::Written { is_new: done.is_new }), ops))
+        }
+        PointOperation::Add(_) => None,
     }
 }

@@ -1,10 +1,8 @@
 //! What a driver may do for its clients besides [`Event::Called`](crate::Event::Called): the fast
 //! path, transactions and sessions.
 
-use api::{Call, Consistency, Outcome, SessionId, Token, TokenError};
+use api::{Call, Outcome, PointCall, PointResult, SessionId, Token, TokenError};
 use causality::Instant;
-use cells::KeyAddress;
-use cells::types::Item;
 use storage::Store;
 use wire::Message;
 
@@ -52,46 +50,20 @@ impl Node<dyn Store> {
         self.with_outbox(out, |node| node.coordinator.prolong_whole(&mut node.cx, span));
     }
 
-    /// Shows `see` a value, or that there is none, as one owner has it; nothing when this node is
-    /// none, somebody else has to be asked, or it takes a closer look.
-    pub fn point_read<T>(
+    /// Runs a point operation that needs no other node, and gives its result to `answer`; nothing
+    /// when it needs a call. The reply must wait until the store has written the turn.
+    pub fn run_point<T>(
         &mut self,
         now: Instant,
-        at: (KeyAddress<'_>, Item<'_>),
-        consistency_and_session: (Consistency, SessionId),
-        see: impl FnOnce(Option<&[u8]>) -> T,
+        call: &PointCall<'_>,
+        answer: impl FnOnce(PointResult<'_>) -> T,
     ) -> Option<T> {
         self.cx.now = now;
-        self.coordinator.point_read(&mut self.cx, at, consistency_and_session, see)
-    }
-
-    /// Writes a value without an end where this node is the only owner, and says whether there was
-    /// none before; nothing when it did not. What rests on it may be told once the store has
-    /// written its turn.
-    pub fn overwrite(
-        &mut self,
-        now: Instant,
-        at_and_value: ((KeyAddress<'_>, Item<'_>), &[u8]),
-        consistency_and_session: (Consistency, SessionId),
-    ) -> Option<bool> {
-        self.cx.now = now;
-        self.coordinator.overwrite(&mut self.cx, at_and_value, consistency_and_session)
-    }
-
-    /// Adds to a string where this node is the only owner, as [`Self::overwrite`] writes; returns
-    /// the sum.
-    pub fn add(
-        &mut self,
-        now: Instant,
-        key_and_by: (KeyAddress<'_>, i64),
-        consistency_and_session: (Consistency, SessionId),
-    ) -> Option<i64> {
-        self.cx.now = now;
-        self.coordinator.add(&mut self.cx, key_and_by, consistency_and_session)
+        self.coordinator.run_point(&mut self.cx, call, answer)
     }
 
     /// Carries a call out that concerns nobody but this node; nothing when it may concern others.
-    /// As with [`Self::overwrite`], what rests on it has to wait for the store.
+    /// As with [`Self::run_point`], what rests on it has to wait for the store.
     pub fn carry_out_alone(&mut self, now: Instant, call: &Call) -> Option<Outcome> {
         self.cx.now = now;
         let outcome = self.coordinator.carry_out_alone(&mut self.cx, call);

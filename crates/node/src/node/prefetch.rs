@@ -1,5 +1,6 @@
 //! Looking ahead: what the next events look at is fetched from memory for all of them at once.
 
+use api::PointOperation;
 use cells::KeyAddress;
 use cells::types::Item;
 use replica::{Ahead, prefetch};
@@ -7,7 +8,6 @@ use storage::Store;
 use wire::Message;
 
 use super::Node;
-use crate::coordinator::fast_path::point_operation_of;
 use crate::event::Event;
 
 impl Node<dyn Store> {
@@ -35,9 +35,9 @@ impl Node<dyn Store> {
         };
         let called = called.map(|call| {
             let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
-            let operation = point_operation_of(&call.operation);
+            let operation = PointOperation::of(&call.operation);
             let (item, is_write) =
-                operation.map_or((Item::String, true), |(item, value)| (item, value.is_some()));
+                operation.map_or((Item::String, true), |one| (one.item(), one.is_write()));
             (self.cx.topology.shard_of(key.key), Ahead::Item { key, item, is_write })
         });
         let (shard, ops) = match event {

@@ -1,8 +1,8 @@
 //! What is done without a call comes to what a call comes to, whatever the key holds.
 
 use api::{
-    Consistency, Level, Lifetime, Operation, Outcome, SessionId, SetCondition, Siblings,
-    StringOperation,
+    Consistency, Level, Lifetime, Operation, Outcome, PointCall, PointOperation, PointResult,
+    SessionId, SetCondition, Siblings, StringOperation,
 };
 use causality::{Millis, NodeId};
 use cells::KeyAddress;
@@ -96,11 +96,12 @@ fn compare(net: &mut Net, key: &str, session: SessionId) -> usize {
     let consistency = Consistency { read: Level::One, ..Consistency::default() };
     let mut sure = 0;
     for (node, item) in (1..=3).flat_map(|node| ITEMS.map(|item| (node, item))) {
-        let (now, at) = (net.instant(), (address(key), item));
-        let node = id(node);
-        let see = |found: Option<&[u8]>| found.map(<[u8]>::to_vec);
-        let seen =
-            net.nodes.get_mut(&node).unwrap().point_read(now, at, (consistency, session), see);
+        let (now, node, operation) = (net.instant(), id(node), PointOperation::Read(item));
+        let call = PointCall { key: address(key), operation, consistency, session };
+        let seen = net.nodes.get_mut(&node).unwrap().run_point(now, &call, |result| match result {
+            PointResult::Read(found) => found.map(<[u8]>::to_vec),
+            other => panic!("{other:?} is no read"),
+        });
         let Some(found) = seen else { continue };
         sure += 1;
         let looked = look_closely(net, node, key, item, session);
@@ -154,19 +155,10 @@ fn do_plainly(
     operation: &Operation,
     session: SessionId,
 ) -> Option<Outcome> {
-    let (now, at, consistency) = (net.instant(), address(key), (Consistency::default(), session));
-    let node = net.nodes.get_mut(&id(1)).unwrap();
-    let mut write = |item, value: &[u8]| node.overwrite(now, ((at, item), value), consistency);
-    let count = |is_new| Outcome::Integer(i64::from(is_new));
-    match operation {
-        Operation::Set { value, lifetime: Lifetime::Forever, .. } => {
-            write(Item::String, value).map(|_| Outcome::Done)
-        }
-        Operation::SetAdd { members } => write(Item::Member(&members[0]), &[]).map(count),
-        Operation::MapSet { fields } => write(Item::Field(&fields[0].0), &fields[0].1).map(count),
-        Operation::Increment { by } => node.add(now, (at, *by), consistency).map(Outcome::Integer),
-        _ => None,
-    }
+    let (now, operation) = (net.instant(), PointOperation::of(operation)?);
+    let call =
+        PointCall { key: address(key), operation, consistency: Consistency::default(), session };
+    net.nodes.get_mut(&id(1)).unwrap().run_point(now, &call, |result| operation.outcome(result))
 }
 
 #[test]
@@ -239,7 +231,12 @@ fn nobody_else_is_passed_over() {
     let mut write = call("a", Operation::Increment { by: 1 });
     write.session = Some(SessionId(1));
     assert_eq!(node.carry_out_alone(now, &write), None);
-    let (at, consistency) = (address("a"), (Consistency::default(), SessionId(1)));
-    assert_eq!(node.overwrite(now, ((at, Item::String), b"value"), consistency), None);
-    assert_eq!(node.add(now, (at, 1), consistency), None);
+    let set = Operation::Set {
+        value: b"value".to_vec(),
+        lifetime: Lifetime::Forever,
+        condition: SetCondition::Always,
+    };
+    for operation in [set, write.operation] {
+        assert_eq!(do_plainly(&mut net, "a", &operation, SessionId(1)), None);
+    }
 }

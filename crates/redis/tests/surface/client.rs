@@ -1,11 +1,14 @@
 //! One connection in a test: a session, a clock that stands still, and a view of three nodes.
 
-use api::{Call, Consistency, Lifetime, Operation, Outcome, SetCondition};
+use api::{
+    Call, Consistency, Lifetime, Operation, Outcome, PointCall, PointOperation, PointResult,
+    SetCondition,
+};
 use causality::{Millis, NodeId};
 use cells::types::Item;
 use redis::{
-    ClientId, ClusterNode, ClusterView, Liveness, Now, PointCommand, PointOperation, PointResult,
-    Question, Session, SlotRange, Step,
+    ClientId, ClusterNode, ClusterView, Liveness, Now, PointCommand, Question, Session, SlotRange,
+    Step,
 };
 use resp::{Limits, Parsed, Parser, Writer};
 
@@ -40,7 +43,20 @@ impl Client {
         let mut out = Vec::new();
         let protocol = self.session.protocol();
         let mut writer = Writer::new(&mut out, protocol);
-        let point = self.session.point_command(&args).map(call_of);
+        let point = self.session.point_command(&args).map(|point| {
+            let step = self.session.begin_point_command(
+                &point,
+                &args,
+                Now::at(NOW),
+                &self.view,
+                &mut writer,
+            );
+            assert!(
+                matches!(step, Step::Calls { calls, .. } if calls == [call_of(point.call)]),
+                "{line}"
+            );
+            call_of(point.call)
+        });
         let step = redis::begin(&mut self.session, &args, Now::at(NOW), &self.view, &mut writer);
         if let Some(call) = point {
             let Step::Calls { calls, .. } = &step else { panic!("{line} is no point command") };
@@ -76,8 +92,10 @@ impl Client {
         let args = words(line);
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
         let point = self.session.point_command(&args)?;
-        let PointOperation::Read(item) = point.operation else { return None };
-        node.point_read(&point, item, |found| self.tell(&point, PointResult::Read(found)))
+        if point.call.operation.is_write() {
+            return None;
+        }
+        node.run_point(&point.call, |result| self.tell(&point, result))
     }
 
     /// Answers a point command that changes something by what a call for it came to.
@@ -85,7 +103,7 @@ impl Client {
         let args = words(line);
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
         let point = self.session.point_command(&args)?;
-        let done = match (point.operation, outcome) {
+        let done = match (point.call.operation, outcome) {
             (PointOperation::Write(..), Outcome::Done) => PointResult::Written { is_new: true },
             (PointOperation::Write(..), Outcome::Integer(count)) => {
                 PointResult::Written { is_new: *count > 0 }
@@ -136,7 +154,7 @@ impl Client {
 }
 
 /// The call that a point command stands for.
-fn call_of(point: PointCommand<'_>) -> Call {
+fn call_of(point: PointCall<'_>) -> Call {
     let Consistency { read, write, staleness, order, .. } = point.consistency;
     let name = |name: &[u8]| vec![name.to_vec()];
     let operation = match point.operation {

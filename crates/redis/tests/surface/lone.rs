@@ -2,12 +2,11 @@
 
 use std::rc::Rc;
 
-use api::{Call, Operation, Outcome};
+use api::{Call, Operation, Outcome, PointCall, PointResult};
 use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
 use cells::Keyspace;
-use cells::types::Item;
 use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Node, Outbox, RequestId};
-use redis::{CarriedCommand, ClientHub, Guard, PointCommand, World};
+use redis::{CarriedCommand, ClientHub, Guard, World};
 use storage::MemoryStore;
 
 /// The node, and its clock.
@@ -62,13 +61,12 @@ impl Lone {
     }
 
     /// Reads what a point command needs.
-    pub(crate) fn point_read<T>(
+    pub(crate) fn run_point<T>(
         &mut self,
-        point: &PointCommand<'_>,
-        item: Item<'_>,
-        see: impl FnOnce(Option<&[u8]>) -> T,
+        call: &PointCall<'_>,
+        answer: impl FnOnce(PointResult<'_>) -> T,
     ) -> Option<T> {
-        self.node.point_read(self.now, (point.key, item), (point.consistency, point.session), see)
+        self.node.run_point(self.now, call, answer)
     }
 
     fn note(&mut self, keyspace: Keyspace, key: &[u8], operation: &Operation) {

@@ -2,10 +2,11 @@
 
 use std::rc::Rc;
 
-use api::Call;
+use api::{Call, PointResult};
 use cells::Keyspace;
 use node::{Event, Micros};
-use redis::{Now, Pending, PointOperation, PointResult, Question, Session, SpreadWanted, Step};
+use redis::PointCommand;
+use redis::{Now, Pending, Question, Session, SpreadWanted, Step};
 use resp::{ProtocolError, Trust, Writer};
 use tokio::time::Instant;
 
@@ -139,47 +140,29 @@ impl State {
         }
     }
 
-    /// Carries out a command that the node can do at once; false when it has to begin as others do.
-    pub(super) fn serve_point_command(
+    /// Runs a point command on the fast path; false when it needs a call.
+    fn serve_point_command(
         &mut self,
         clients: &Clients,
         client: &Rc<Client>,
+        point: &PointCommand<'_>,
         (args, has_more): (&[&[u8]], bool),
         (now, at): (Now, &mut Micros),
     ) -> bool {
-        self.is_served_at_once = false;
-        let Some(point) = self.session.point_command(args) else { return false };
         if !clients.held_replies.is_open() || !self.replies.is_settled() {
             return false;
         }
-        let (key, consistency) = (point.key, (point.consistency, point.session));
         let Self { session, replies, .. } = self;
-        let mut tell = |done: PointResult<'_>| {
+        let answer = |done: PointResult<'_>| {
             if !matches!(done, PointResult::Read(_)) {
                 clients.held_replies.note_written();
             }
             clients.held_replies.serve(client, has_more, |turn| replies.hold(turn));
             replies.answer((args, at), |writer| {
-                session.answer_point_command(&point, done, now.instant, writer)
+                session.answer_point_command(point, done, now.instant, writer)
             });
         };
-        let mut node = clients.describer.node.borrow_mut();
-        let told = match point.operation {
-            PointOperation::Read(item) => {
-                node.point_read(now.instant, (key, item), consistency, |found| {
-                    tell(PointResult::Read(found));
-                })
-            }
-            PointOperation::Write(item, value) => {
-                let is_new = node.overwrite(now.instant, ((key, item), value), consistency);
-                is_new.map(|is_new| tell(PointResult::Written { is_new }))
-            }
-            PointOperation::Add(by) => {
-                node.add(now.instant, (key, by), consistency).map(|sum| tell(PointResult::Sum(sum)))
-            }
-        };
-        self.is_served_at_once = told.is_some();
-        self.is_served_at_once
+        clients.describer.node.borrow_mut().run_point(now.instant, &point.call, answer).is_some()
     }
 
     /// Carries out a command that concerns nobody but this node; gives it back when it may not be
@@ -213,11 +196,32 @@ impl State {
         None
     }
 
-    /// Begins one command.
-    pub(super) fn begin(
+    /// Takes one command: classifies it, and runs it on the fast path if it can.
+    #[inline]
+    pub(super) fn take(
         &mut self,
         clients: &Clients,
         client: &Rc<Client>,
+        (args, has_more): (&[&[u8]], bool),
+        (now, at): (Now, &mut Micros),
+    ) -> Begun {
+        let point = self.session.point_command(args);
+        self.is_served_at_once = point.as_ref().is_some_and(|point| {
+            self.serve_point_command(clients, client, point, (args, has_more), (now, at))
+        });
+        if self.is_served_at_once {
+            Begun::Now
+        } else {
+            self.begin(clients, client, point.as_ref(), args, (now, at))
+        }
+    }
+
+    /// Begins a command that needs more than the fast path.
+    fn begin(
+        &mut self,
+        clients: &Clients,
+        client: &Rc<Client>,
+        point: Option<&PointCommand<'_>>,
         args: &[&[u8]],
         (now, at): (Now, &mut Micros),
     ) -> Begun {
@@ -225,7 +229,10 @@ impl State {
             return Begun::HeldUp(until);
         }
         let (session, view, read) = (&mut self.session, clients.view(), (args, *at));
-        let begin = |writer: &mut Writer<'_>| redis::begin(session, args, now, &view, writer);
+        let begin = |writer: &mut Writer<'_>| match point {
+            Some(point) => session.begin_point_command(point, args, now, &view, writer),
+            None => redis::begin(session, args, now, &view, writer),
+        };
         match self.replies.begin(read, begin) {
             Step::Reply => Begun::Now,
             Step::Calls { calls, pending } => {
@@ -252,33 +259,38 @@ impl State {
                 self.replies.block(blocked);
                 Begun::Now
             }
-            Step::Ask(Question::Last) => {
+            Step::Ask(question) => self.ask(clients, question),
+            Step::Close => {
+                self.is_closing = true;
+                Begun::Now
+            }
+        }
+    }
+
+    /// Answers what only the driver knows, at once if it can.
+    fn ask(&mut self, clients: &Clients, question: Question) -> Begun {
+        match question {
+            Question::Last => {
                 let session = &mut self.session;
                 self.replies.write(|writer| session.tell_last(writer));
                 Begun::Now
             }
-            Step::Ask(
-                question @ (Question::Login { .. }
-                | Question::ChangeUsers(_)
-                | Question::AwaitConverged(_)
-                | Question::ChangeConsistency { .. }
-                | Question::EndScript { .. }
-                | Question::Trace { .. }
-                | Question::Password { .. }),
-            ) => {
+            Question::Login { .. }
+            | Question::ChangeUsers(_)
+            | Question::AwaitConverged(_)
+            | Question::ChangeConsistency { .. }
+            | Question::EndScript { .. }
+            | Question::Trace { .. }
+            | Question::Password { .. } => {
                 self.is_consulting = true;
                 Begun::Consults(question)
             }
-            Step::Ask(question) => {
+            _ => {
                 let protocol = self.session.protocol();
                 self.replies.write(|writer| {
                     writer.set_protocol(protocol);
                     clients.describer.answer(self.session.at_node(), &question, writer);
                 });
-                Begun::Now
-            }
-            Step::Close => {
-                self.is_closing = true;
                 Begun::Now
             }
         }

@@ -154,16 +154,7 @@ impl Client {
                 Ok(Parsed::Command { command, consumed }) => {
                     let args: SmallVec<[&[u8]; 8]> = command.iter().collect();
                     let has_more = position + consumed < input.len();
-                    if state.serve_point_command(
-                        clients,
-                        self,
-                        (&args, has_more),
-                        (now, &mut arrived),
-                    ) {
-                        position += consumed;
-                        continue;
-                    }
-                    match state.begin(clients, self, &args, (now, &mut arrived)) {
+                    match state.take(clients, self, (&args, has_more), (now, &mut arrived)) {
                         Begun::Now => {}
                         // Nothing is asked before it has its turn.
                         Begun::Calls(_, calls) if calls.is_empty() => {}

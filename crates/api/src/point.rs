@@ -1,0 +1,110 @@
+//! Point operations: one value is read, overwritten or incremented, without options.
+//!
+//! They borrow their arguments, so a node can run them while the command is still being parsed.
+
+use cells::KeyAddress;
+use cells::types::Item;
+
+use crate::{Consistency, Lifetime, Operation, Outcome, SessionId, SetCondition};
+
+/// A call that is a point operation.
+#[derive(Clone, Copy, Debug)]
+pub struct PointCall<'a> {
+    /// The key.
+    pub key: KeyAddress<'a>,
+    /// What is to be done.
+    pub operation: PointOperation<'a>,
+    /// Its levels and its order.
+    pub consistency: Consistency,
+    /// The session that asks.
+    pub session: SessionId,
+}
+
+/// What is done with one value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PointOperation<'a> {
+    /// It is read.
+    Read(Item<'a>),
+    /// It is overwritten, and does not expire.
+    Write(Item<'a>, &'a [u8]),
+    /// The string is incremented.
+    Add(i64),
+}
+
+/// The result of a point operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PointResult<'a> {
+    /// What was read, if there was anything.
+    Read(Option<&'a [u8]>),
+    /// It was written.
+    Written {
+        /// There was no value before.
+        is_new: bool,
+    },
+    /// The value after an increment.
+    Sum(i64),
+}
+
+impl<'a> PointOperation<'a> {
+    /// Returns the point operation that does the same as an operation, if there is one.
+    #[must_use]
+    #[inline]
+    pub fn of(operation: &'a Operation) -> Option<Self> {
+        Some(match operation {
+            Operation::Get => Self::Read(Item::String),
+            Operation::Set {
+                value,
+                lifetime: Lifetime::Forever,
+                condition: SetCondition::Always,
+            } => Self::Write(Item::String, value),
+            Operation::Increment { by } => Self::Add(*by),
+            Operation::MapGet { fields } => Self::Read(Item::Field(only(fields)?)),
+            Operation::MapSet { fields } => {
+                let (field, value) = only(fields)?;
+                Self::Write(Item::Field(field), value)
+            }
+            Operation::SetContains { members } => Self::Read(Item::Member(only(members)?)),
+            Operation::SetAdd { members } => Self::Write(Item::Member(only(members)?), &[]),
+            _ => return None,
+        })
+    }
+
+    /// Returns the value that it is about.
+    #[must_use]
+    pub const fn item(self) -> Item<'a> {
+        match self {
+            Self::Read(item) | Self::Write(item, _) => item,
+            Self::Add(_) => Item::String,
+        }
+    }
+
+    /// Says whether it changes the value.
+    #[must_use]
+    pub const fn is_write(self) -> bool {
+        !matches!(self, Self::Read(_))
+    }
+
+    /// Returns its result as the outcome of the same [`Operation`].
+    #[must_use]
+    #[inline]
+    pub fn outcome(self, result: PointResult<'_>) -> Outcome {
+        match (self.item(), result) {
+            (Item::String, PointResult::Read(found)) => {
+                found.map_or(Outcome::Nothing, |value| Outcome::Value(value.to_vec()))
+            }
+            (Item::Field(_), PointResult::Read(found)) => {
+                Outcome::Optionals(vec![found.map(<[u8]>::to_vec)])
+            }
+            (Item::Member(_), PointResult::Read(found)) => {
+                Outcome::Integers(vec![i64::from(found.is_some())])
+            }
+            (Item::String, PointResult::Written { .. }) => Outcome::Done,
+            (_, PointResult::Written { is_new }) => Outcome::Integer(i64::from(is_new)),
+            (_, PointResult::Sum(sum)) => Outcome::Integer(sum),
+        }
+    }
+}
+
+const fn only<T>(all: &[T]) -> Option<&T> {
+    if let [one] = all { Some(one) } else { None }
+}
