@@ -62,6 +62,8 @@ pub struct Outbox {
     pub sloppy: Vec<RequestId>,
     /// New counts of waits. Like answers, they hold once the turn is flushed.
     pub waits: Vec<WaitProgress>,
+    /// Transactions that are answered in this turn, here or to a peer, and whether each met its level.
+    pub answered: Vec<(RequestId, bool)>,
     /// Commands that the driver carries out now, in this turn.
     pub commands: Vec<WholeCommand>,
     /// What a person should know.
@@ -83,6 +85,7 @@ impl Outbox {
             replies,
             sloppy,
             waits,
+            answered,
             commands,
             notices,
             incarnation,
@@ -96,6 +99,7 @@ impl Outbox {
         replies.shrink_to(words_count_max);
         sloppy.clear();
         waits.clear();
+        answered.clear();
         notices.clear();
         (*incarnation, *is_checkpoint_due, *kept_time) = (None, false, None);
     }
@@ -112,6 +116,12 @@ pub struct WholeCommand {
 }
 
 impl WholeCommand {
+    /// Returns the id under which [`Outbox::answered`] names it.
+    #[must_use]
+    pub const fn id(&self) -> RequestId {
+        self.answering.client
+    }
+
     /// A command for the driver.
     pub(crate) const fn new(
         command: Vec<u8>,

@@ -6,7 +6,7 @@
 
 mod channels;
 mod cursors;
-mod events;
+pub(crate) mod events;
 mod room;
 mod settings;
 pub(crate) mod timing;
@@ -26,8 +26,7 @@ use crate::whole::Scripts;
 use channels::Channels;
 pub use channels::{Kind, Push, Said};
 pub(crate) use cursors::{Cursors, cursor_of};
-pub(crate) use events::Classes;
-pub use events::{KeyEvent, events_of};
+pub use events::{Classes, KeyEvent, events_of};
 pub use room::Eviction;
 use room::Room;
 pub(crate) use settings::{SetError, Settings};
@@ -115,7 +114,7 @@ pub struct ClientHub {
     busy_until: Cell<Option<Instant>>,
     busy: RefCell<Option<(BusyScript, Instant)>>,
     /// The enabled classes of keyspace events.
-    classes: Cell<Classes>,
+    pub(crate) classes: Cell<Classes>,
     actions: RefCell<Vec<ClientAction>>,
 }
 
@@ -276,7 +275,12 @@ impl ClientHub {
 
     /// Publishes a keyspace event to its subscribers.
     pub fn tell_event(&self, event: &KeyEvent) {
-        for said in self.classes.get().said(event) {
+        self.publish_events(self.classes.get().said(event));
+    }
+
+    /// Publishes the messages of keyspace events, here and at all other nodes.
+    pub fn publish_events(&self, messages: impl IntoIterator<Item = Said>) {
+        for said in messages {
             self.hear(&said);
             self.add_action(ClientAction::Tell(said));
         }

@@ -75,6 +75,8 @@ pub(crate) struct Clients {
     queue: RefCell<Vec<Rc<Client>>>,
     called: Notify,
     carrying: RefCell<Carrying>,
+    /// Of the transactions that ran here and are not answered yet.
+    notifications: RefCell<BTreeMap<RequestId, carrying::Notifications>>,
     subscriptions: RefCell<invalidations::Subscriptions>,
     /// Memory for what clients send.
     inputs: RefCell<Vec<Vec<u8>>>,
@@ -121,6 +123,7 @@ impl Clients {
             queue: RefCell::default(),
             called: Notify::new(),
             carrying: RefCell::default(),
+            notifications: RefCell::default(),
             subscriptions: RefCell::default(),
             inputs: RefCell::default(),
             held_replies: HeldReplies::default(),

@@ -246,8 +246,9 @@ impl Turns {
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().0 = arrivals;
         self.keep_notes(&mut out)?;
+        let notes_count = out.waits.len() + out.answered.len();
         let words_count =
-            out.sends.len() + out.replies.len() + out.waits.len() + served.replies_count();
+            out.sends.len() + out.replies.len() + notes_count + served.replies_count();
         self.send_ahead(&node, now, &mut out);
         self.write(&mut node, now, words_count)?;
         self.profile.pass(Part::Writing);
@@ -406,6 +407,7 @@ impl Turns {
         self.peers.send(turns.iter_mut().flat_map(|out| out.sends.drain(..)));
         for out in &turns {
             out.waits.iter().for_each(|progress| self.clients.count_replicas(*progress));
+            out.answered.iter().for_each(|(id, is_done)| self.clients.on_answered(*id, *is_done));
         }
         let replies = turns.iter_mut().flat_map(|Outbox { replies, sloppy, .. }| {
             let answered = |(request, outcome)| {

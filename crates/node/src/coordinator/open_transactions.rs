@@ -20,6 +20,8 @@ pub(crate) struct WholeCommands {
     pub(super) written_size: usize,
     pub(super) level: Option<Level>,
     pub(super) open: BTreeMap<RequestId, Open>,
+    /// Parts without an answer, also of transactions that have failed in another shard.
+    pub(super) parts_left: usize,
     pub(super) last: u64,
     /// Of the command that is under way.
     pub(crate) span: Span,
@@ -51,7 +53,7 @@ pub enum Span {
 impl WholeCommands {
     /// Answers the commands of which every part is where it has to be, or of which one failed.
     pub(crate) fn answer_whole(&mut self, cx: &mut Context, first: usize) {
-        if self.open.is_empty() {
+        if self.parts_left == 0 {
             return;
         }
         for (client, outcome) in cx.out.replies.split_off(first) {
@@ -59,6 +61,7 @@ impl WholeCommands {
                 cx.reply(client, outcome);
                 continue;
             }
+            self.parts_left -= 1;
             let Some(open) = self.open.get_mut(&client) else { continue };
             open.left -= 1;
             if let Some(at) = cx.out.sloppy.iter().position(|sloppy| *sloppy == client) {
@@ -69,6 +72,7 @@ impl WholeCommands {
             if is_failed || open.left == 0 {
                 let open = self.open.remove(&client).expect("it was found just now");
                 cx.out.sloppy.extend(open.is_sloppy.then_some(open.client));
+                cx.out.answered.push((open.client, !is_failed));
                 cx.reply(open.client, if is_failed { outcome } else { open.outcome });
             }
         }

@@ -82,9 +82,11 @@ impl Coordinator {
         let level = self.whole_commands.level.take().unwrap_or(Level::One);
         let (client, outcome) = (answering.client, Outcome::Value(reply));
         if written.is_empty() {
+            cx.out.answered.push((client, true));
             cx.reply(client, outcome);
         } else {
             self.whole_commands.last += 1;
+            self.whole_commands.parts_left += written.len();
             let part = RequestId(PART_BIT | self.whole_commands.last);
             self.whole_commands
                 .open

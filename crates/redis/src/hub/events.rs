@@ -22,9 +22,9 @@ const ALL_COUNT: usize = 10;
 const ALL: u16 = (1 << ALL_COUNT) - 1;
 const CHANNELS: u16 = bit(b'K') | bit(b'E');
 
-/// What is told: a set of [`CLASSES`].
+/// The keyspace events that are published: a value of `notify-keyspace-events`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Classes(u16);
+pub struct Classes(pub(crate) u16);
 
 /// Something that may have happened to a key, once its call is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +75,17 @@ impl Classes {
     /// Whether anything can be told: a class, on a kind of channel.
     pub(crate) fn is_anything(self) -> bool {
         self.0 & CHANNELS != 0 && self.0 & ALL != 0
+    }
+
+    /// Returns the messages to publish for a call and its outcome.
+    #[must_use]
+    pub fn messages(self, call: &Call, outcome: &Outcome) -> Vec<Said> {
+        let events = if self.is_anything() { events_of(call) } else { Vec::new() };
+        events
+            .iter()
+            .filter(|event| event.has_happened(outcome))
+            .flat_map(|event| self.said(event))
+            .collect()
     }
 
     /// What is said about an event, as far as it is wanted.

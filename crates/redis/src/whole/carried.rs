@@ -11,6 +11,7 @@ use super::format::Parcel;
 use super::running::RunningScript;
 use crate::assembly::write_failure;
 use crate::command::Flag;
+use crate::hub::events::Classes;
 use crate::hub::{BusyScript, ClientHub};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -35,6 +36,7 @@ pub trait World {
 pub struct CarriedCommand {
     session: Session,
     origin: Option<Origin>,
+    event_classes: Classes,
     libraries: Vec<Vec<u8>>,
     checks: Vec<Check>,
     ahead: VecDeque<Vec<Vec<u8>>>,
@@ -74,6 +76,7 @@ impl CarriedCommand {
         Some(Self {
             session,
             origin: parcel.origin,
+            event_classes: parcel.event_classes.map_or(hub.classes.get(), Classes),
             libraries: parcel.libraries,
             checks: parcel.checks,
             ahead,
@@ -81,6 +84,12 @@ impl CarriedCommand {
             command: Vec::new(),
             reply,
         })
+    }
+
+    /// Returns which keyspace events its client's node wants published.
+    #[must_use]
+    pub const fn event_classes(&self) -> Classes {
+        self.event_classes
     }
 
     /// Goes on; returns the reply at the end, and nothing when others should have a turn.

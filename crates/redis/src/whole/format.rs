@@ -3,6 +3,7 @@
 //! ```text
 //! 1 B: + 1 in RESP3, + 2 a transaction, + 4 its reads are tracked | read level 1 B
 //! | write level 1 B | database | the only shard, if any | its client, if that caches | user
+//! | classes of keyspace events, if its node has a say
 //! | libraries | checks, each: keyspace, key, version | commands, each a list of words
 //! ```
 //!
@@ -32,6 +33,8 @@ pub(super) struct Parcel {
     /// Its client, if that caches.
     pub(super) origin: Option<Origin>,
     pub(super) tracks_reads: bool,
+    /// The `notify-keyspace-events` of the client's node; nothing for those of the receiver.
+    pub(super) event_classes: Option<u16>,
     /// Libraries of functions that it needs, where the receiver cannot look them up.
     pub(super) libraries: Vec<Vec<u8>>,
     pub(super) checks: Vec<Check>,
@@ -51,6 +54,7 @@ impl Parcel {
             is_transaction: false,
             origin: turn.session.is_caching().then_some((turn.view.me, turn.session.id)),
             tracks_reads: turn.session.caching.is_some_and(Caching::tracks_reads),
+            event_classes: Some(turn.session.hub.classes.get().0),
             libraries: Vec::new(),
             checks: Vec::new(),
             commands: vec![turn.args.iter().map(|arg| arg.to_vec()).collect()],
@@ -71,6 +75,7 @@ impl Parcel {
         self.only_shard.put(&mut out);
         self.origin.put(&mut out);
         put_slice(&mut out, self.user.as_bytes());
+        self.event_classes.put(&mut out);
         self.libraries.put(&mut out);
         self.checks.put(&mut out);
         self.commands.put(&mut out);
@@ -95,6 +100,7 @@ impl Parcel {
             only_shard: Coded::read(&mut reader)?,
             origin: Coded::read(&mut reader)?,
             user: String::from_utf8_lossy(reader.slice("user", usize::MAX)?).into_owned(),
+            event_classes: Coded::read(&mut reader)?,
             libraries: Coded::read(&mut reader)?,
             checks: Coded::read(&mut reader)?,
             commands: Coded::read(&mut reader)?,
@@ -119,6 +125,7 @@ mod tests {
             is_transaction: true,
             origin: Some((causality::NodeId(2), crate::ClientId(9))),
             tracks_reads: true,
+            event_classes: Some(5),
             libraries: vec![b"#!lua name=l".to_vec()],
             checks: vec![Check { keyspace: cells::Keyspace(4), key: b"k".to_vec(), version: -5 }],
             commands: vec![words("get k"), words("set k v")],

@@ -97,6 +97,7 @@ pub fn script_operation(
         is_transaction: false,
         origin: None,
         tracks_reads: false,
+        event_classes: None,
         libraries: Vec::new(),
         checks: Vec::new(),
         commands: vec![words],

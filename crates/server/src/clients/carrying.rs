@@ -8,14 +8,13 @@ use std::collections::VecDeque;
 
 use api::{Call, Outcome};
 use causality::Millis;
-use node::{Micros, Node, Outbox, Span, WholeCommand};
-use redis::{BUSY_FUNCTION, BUSY_SCRIPT, CarriedCommand, Now, World};
+use node::{Micros, Node, Outbox, RequestId, Span, WholeCommand};
+use redis::{BUSY_FUNCTION, BUSY_SCRIPT, CarriedCommand, Classes, Fed, Now, Said, World};
 
 use super::{Clients, Rumour};
-use crate::clock;
 use crate::log::Log;
-use crate::status;
 use crate::store::Body;
+use crate::{clock, status};
 
 /// How long a command runs until others have a turn.
 const SLICE_MICROS: u64 = 50_000;
@@ -39,6 +38,14 @@ pub(super) struct Carried {
     told_at: Option<Micros>,
 }
 
+/// What other clients learn of a transaction when it is answered.
+#[derive(Debug, Default)]
+pub(super) struct Notifications {
+    events: Vec<Said>,
+    /// Keys that blocked clients may wait for.
+    fed: Vec<Fed>,
+}
+
 /// The first one is under way, the others wait for it.
 pub(super) type Carrying = VecDeque<Carried>;
 
@@ -48,20 +55,22 @@ struct Here<'a> {
     node: &'a mut Node<Body>,
     now: causality::Instant,
     until: Micros,
+    id: RequestId,
+    event_classes: Classes,
 }
 
 impl World for Here<'_> {
     fn call(&mut self, call: Call) -> Outcome {
         let outcome = self.node.carry_out_part(self.now, &call);
         if !matches!(outcome, Outcome::Failed(_)) {
-            let hub = &self.clients.hub;
-            if hub.is_anything_awaited() {
-                redis::fed_by(&call).into_iter().for_each(|key| hub.feed_later(key));
-            }
-            if hub.tells_events() {
-                let events = redis::events_of(&call);
-                let happened = events.iter().filter(|event| event.has_happened(&outcome));
-                happened.for_each(|event| hub.tell_event(event));
+            let is_awaited = self.clients.hub.is_anything_awaited();
+            let fed = if is_awaited { redis::fed_by(&call) } else { Vec::new() };
+            let events = self.event_classes.messages(&call, &outcome);
+            if !fed.is_empty() || !events.is_empty() {
+                let mut all = self.clients.notifications.borrow_mut();
+                let held = all.entry(self.id).or_default();
+                held.fed.extend(fed);
+                held.events.extend(events);
             }
         }
         outcome
@@ -136,7 +145,9 @@ impl Clients {
             if carried.run.is_caching() {
                 self.tell_changes(node, now, None);
             }
-            let reply = carried.run.go_on(at, &view, &mut Here { clients: self, node, now, until });
+            let (id, event_classes) = (carried.command.id(), carried.run.event_classes());
+            let mut here = Here { clients: self, node, now, until, id, event_classes };
+            let reply = carried.run.go_on(at, &view, &mut here);
             if carried.run.is_caching() {
                 self.tell_changes(node, now, carried.run.take_reads().as_ref());
             }
@@ -167,6 +178,16 @@ impl Clients {
                 }
             }
         }
+    }
+
+    /// Publishes the events of a transaction that has met its level. Blocked clients are woken
+    /// in any case: what it wrote may be there.
+    pub(crate) fn on_answered(&self, transaction: RequestId, is_done: bool) {
+        let Some(held) = self.notifications.borrow_mut().remove(&transaction) else { return };
+        if is_done {
+            self.hub.publish_events(held.events);
+        }
+        held.fed.into_iter().for_each(|key| self.hub.feed_later(key));
     }
 
     /// Lets every node refuse what a script holds up.

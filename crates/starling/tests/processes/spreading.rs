@@ -167,3 +167,29 @@ fn a_change_of_a_key_is_told_once_at_every_node() {
     }
     up.stop();
 }
+
+#[test]
+fn events_of_a_transaction_follow_its_own_node_and_wait_for_its_level() {
+    let up = Up::start(&["--nodes", "3"]);
+    let (mut listener, mut at_primary, mut writer) = (up.client(1), up.client(1), up.client(2));
+    listener.call(&["SUBSCRIBE", "__keyevent@0__:set"]).unwrap();
+    let mut heard = || {
+        let Reply::Array(parts) = listener.receive().unwrap() else { panic!("a message") };
+        String::from_utf8_lossy(parts[2].as_bytes().unwrap()).into_owned()
+    };
+    let enable = ["CONFIG", "SET", "notify-keyspace-events", "EA"];
+    assert!(!writer.call(&enable).unwrap().is_error());
+    assert!(!at_primary.call(&["MSET", "x", "1", "y", "2"]).unwrap().is_error());
+    assert!(!writer.call(&["MSET", "a", "1", "b", "2"]).unwrap().is_error());
+    assert_eq!([heard(), heard()], ["a", "b"]);
+
+    assert!(!at_primary.call(&enable).unwrap().is_error());
+    up.order(&["pause", "2"]);
+    up.order(&["pause", "3"]);
+    assert!(at_primary.call(&["MSET", "c", "1", "d", "2"]).unwrap().is_error());
+    assert!(!at_primary.call(&["PUBLISH", "__keyevent@0__:set", "end"]).unwrap().is_error());
+    up.order(&["resume", "2"]);
+    up.order(&["resume", "3"]);
+    assert_eq!(heard(), "end");
+    up.stop();
+}
