@@ -20,11 +20,11 @@ use crate::fetch::{Fetch, Fetched, UNAWAITED};
 use crate::mutation::Mutation;
 use crate::mutation::calls::taken_groups;
 use crate::primaries::Primaries;
-use exchange::{Exchange, take_root_digest};
+use exchange::{Exchange, on_root_digest};
 use read_repair::{KeyRequest, ReadRepairs};
 use snapshot_sync::SnapshotSyncs;
 use verification::Verification;
-use verification::answering::take_ask;
+use verification::answering::on_tree_request;
 
 /// The comparisons and repairs under way.
 #[derive(Debug, Default)]
@@ -49,46 +49,46 @@ impl AntiEntropy {
         let Self { exchange, repairs, snapshot_syncs, verification } = self;
         match message {
             Message::RootDigest { now: at, handed_over, root } => {
-                take_root_digest(cx, from, at, handed_over, root);
+                on_root_digest(cx, from, at, handed_over, root);
             }
             Message::ShardDigests { now: at, shards } => {
-                exchange.take_shard_digests(cx, snapshot_syncs, from, at, &shards);
+                exchange.on_shard_digests(cx, snapshot_syncs, from, at, &shards);
             }
             Message::Wanted { shard, request, wanted } => {
-                exchange.take_wanted(cx, from, Batch { shard, request }, &wanted);
+                exchange.on_wanted(cx, from, Batch { shard, request }, &wanted);
             }
             Message::KeysWanted { shard, request, repair, patience_ms, keys, wanted } => {
                 let (keys, wanted) = (&keys[..], &wanted);
                 let asked = KeyRequest { from, shard, request, repair, patience_ms, keys, wanted };
-                repairs.take_keys_wanted(cx, exchange, asked);
+                repairs.on_keys_wanted(cx, exchange, asked);
             }
             Message::Summary { shard, request, summary } => {
-                verification.take_summary(cx, snapshot_syncs, from, (shard, request), &summary);
+                verification.on_summary(cx, snapshot_syncs, from, (shard, request), &summary);
             }
             Message::Compared { shard, request, comparison } => {
-                verification.take_compared(cx, from, shard.0, request, comparison);
+                verification.on_compared(cx, from, shard.0, request, comparison);
             }
             Message::Names { shard, request, names } => {
-                verification.take_names(cx, from, shard, request, &names);
+                verification.on_names(cx, from, shard, request, &names);
             }
             Message::Lost { shard, request, versions } => {
-                verification.take_lost(cx, from, shard, request, &versions);
+                verification.on_lost(cx, from, shard, request, &versions);
             }
             Message::Reinstate { shard, reinstate, .. } => {
-                verification.take_reinstate(cx, from, shard.0, &reinstate);
+                verification.on_reinstate(cx, from, shard.0, &reinstate);
             }
             Message::Ask { shard, request, session: StateSession::PRESENT, ask } => {
-                take_ask(cx, from, shard, request, &ask);
+                on_tree_request(cx, from, shard, request, &ask);
             }
             Message::Tell { shard, request, session: StateSession::PRESENT, tell } => {
-                verification.take_tell(cx, from, shard.0, request, &tell);
+                verification.on_tree_answer(cx, from, shard.0, request, &tell);
             }
             Message::CellsWanted { shard, request, wanted }
                 if wanted.session == StateSession::PRESENT =>
             {
-                verification.take_names_wanted(cx, from, shard, request, wanted);
+                verification.on_names_wanted(cx, from, shard, request, wanted);
             }
-            other => snapshot_syncs.take_state_message(cx, from, other),
+            other => snapshot_syncs.receive(cx, from, other),
         }
     }
 

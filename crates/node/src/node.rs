@@ -103,10 +103,10 @@ impl Node<dyn Store> {
                 assert!(request.0 & TAKEN_BIT == 0, "drivers leave the top bit to the node");
                 match self.cx.is_starting() {
                     true => self.startup.call_later(&mut self.cx, request, call),
-                    false => self.coordinator.called(&mut self.cx, request, call),
+                    false => self.coordinator.on_call(&mut self.cx, request, call),
                 }
             }
-            Event::Received { from, message } => self.received(from, message),
+            Event::Received { from, message } => self.receive(from, message),
             Event::LinkUp(peer) => self.link_up(peer),
             Event::LinkDown(peer) => self.link_down(peer),
             Event::Gone(peer) => self.coordinator.primaries.peer_is_gone(now, peer),

@@ -332,7 +332,7 @@ fn near_peers(cx: &Context) -> Vec<NodeId> {
     peers.filter(|peer| cx.topology.is_near(*peer)).collect()
 }
 
-fn tell_primaries(cx: &mut Context, to: NodeId, told: &Told) {
+fn send_message(cx: &mut Context, to: NodeId, told: &Told) {
     cx.send(to, Message::Primaries(told.encode()));
 }
 

@@ -89,7 +89,7 @@ impl Startup {
     }
 
     /// Takes what a member knows of this node.
-    pub(crate) fn take_known(
+    pub(crate) fn on_known(
         &mut self,
         cx: &Context,
         from: NodeId,
@@ -135,7 +135,7 @@ impl Startup {
 }
 
 /// Tells a node what it has minted, as far as that is known here.
-pub(crate) fn take_known_wanted(cx: &mut Context, waiting_ops: &WaitingOps, from: NodeId) {
+pub(crate) fn on_known_wanted(cx: &mut Context, waiting_ops: &WaitingOps, from: NodeId) {
     let minted = |(shard, clock): (u16, Clock)| {
         let own = clock
             .iter()

@@ -21,7 +21,7 @@ use wire::{Batch, ClockHash, Message, RootHash, ShardHash, ShardId};
 use super::snapshot_sync::SnapshotSyncs;
 use crate::cluster::incarnations::detect_rollback;
 use crate::cluster::retired::learn_sealed;
-use crate::cluster::views::tell_view;
+use crate::cluster::views::send_view;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fetch::{Fetch, Fetched, UNAWAITED, fetch_shard};
@@ -57,7 +57,7 @@ pub(crate) struct Exchange {
 }
 
 impl Exchange {
-    pub(crate) fn take_shard_digests(
+    pub(crate) fn on_shard_digests(
         &mut self,
         cx: &mut Context,
         snapshot_syncs: &SnapshotSyncs,
@@ -90,7 +90,7 @@ impl Exchange {
     }
 
     /// Asks again while a peer has more. Then another peer may have more, or another shard may wait.
-    pub(crate) fn exchange_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
+    pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         if fetched == Fetched::Partly {
             fetch_shard(cx, fetch);
         } else if let Some((shard, next)) = self.asks.end(fetch.shard, fetch.peer, moment(cx)) {
@@ -98,7 +98,7 @@ impl Exchange {
         }
     }
 
-    pub(crate) fn take_wanted(
+    pub(crate) fn on_wanted(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -166,20 +166,20 @@ pub(crate) fn begin_exchange(cx: &mut Context) {
     cx.ledger.lag.turn(cx.now);
     for peer in cx.linked_peers() {
         // Told again and again: a link that is over its bound drops messages, this one too.
-        tell_view(cx, peer);
-        round_to(cx, peer);
+        send_view(cx, peer);
+        send_digest(cx, peer);
     }
     ask_the_unlinked(cx);
 }
 
-pub(crate) fn round_to(cx: &mut Context, peer: NodeId) {
+pub(crate) fn send_digest(cx: &mut Context, peer: NodeId) {
     let moment = cx.ledger.lag.moment(cx.time());
     let root = root_of(&shard_hashes(cx, peer, moment));
     let (now, handed_over) = (HybridTime::at(moment), cx.handed_over_until(moment));
     cx.send(peer, Message::RootDigest { now, handed_over, root });
 }
 
-pub(crate) fn take_root_digest(
+pub(crate) fn on_root_digest(
     cx: &mut Context,
     from: NodeId,
     at: HybridTime,

@@ -90,7 +90,7 @@ impl ReadRepairs {
     }
 
     /// Answers a peer whose read waits for some keys.
-    pub(crate) fn take_keys_wanted(
+    pub(crate) fn on_keys_wanted(
         &mut self,
         cx: &mut Context,
         exchange: &mut Exchange,
@@ -168,7 +168,7 @@ impl ReadRepairs {
     }
 
     /// Goes on with a repair when a peer's answer has brought `count` operations.
-    pub(crate) fn repair_fetched(
+    pub(crate) fn on_fetched(
         &mut self,
         cx: &mut Context,
         fetch: Fetch,

@@ -136,7 +136,7 @@ impl SnapshotSyncs {
     }
 
     /// Takes the messages of state exchanges, of both sides.
-    pub(crate) fn take_state_message(&mut self, cx: &mut Context, from: NodeId, message: Message) {
+    pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
         match message {
             Message::StateWanted { shard, request, horizon } => {
                 let time = cx.time();

@@ -17,7 +17,7 @@ use wire::{Contact, Roster};
 use super::gossiping::{has_view, is_view_settled};
 use super::liveness::Liveness;
 use super::roster::put_contact;
-use super::views::take_over;
+use super::views::adopt_roster;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
@@ -160,7 +160,7 @@ pub(crate) fn follow_orders(cx: &mut Context) {
     // Who begins keeps what it was told, before it says anything.
     cx.out.is_checkpoint_due |= std::mem::take(&mut cx.membership.is_unkept);
     if let Some(roster) = cx.membership.ordered.take() {
-        take_over(cx, roster);
+        adopt_roster(cx, roster);
     }
 }
 

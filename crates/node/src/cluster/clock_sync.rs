@@ -39,14 +39,14 @@ pub(crate) fn ask_for_clock(cx: &mut Context, peer: NodeId) {
     cx.send(peer, Message::Gossip(News::ClockWanted { asked: cx.now.0 }.encode()));
 }
 
-pub(crate) fn take_clock_wanted(cx: &mut Context, from: NodeId, asked: u64) {
+pub(crate) fn on_clock_wanted(cx: &mut Context, from: NodeId, asked: u64) {
     let time = cx.time().0;
     let wall = time.saturating_add_signed(cx.clock.wall_ahead_ms());
     let news = News::Clock { asked, time, wall, trust: cx.clock.trust() as u32 };
     cx.send(from, Message::Gossip(news.encode()));
 }
 
-pub(crate) fn take_clock(cx: &mut Context, from: NodeId, told: Told) {
+pub(crate) fn on_clock(cx: &mut Context, from: NodeId, told: Told) {
     let arrived = cx.now.minus(cx.waited_ms);
     let error_ms = arrived.since(told.asked) / 2;
     let trust = match told.trust {

@@ -163,7 +163,7 @@ pub(crate) fn keeps_of_the_past(cx: &Context) -> bool {
 }
 
 /// Sends news, by way of another member when there is no link to the receiver.
-pub(crate) fn tell_news(cx: &mut Context, to: NodeId, news: &News) {
+pub(crate) fn send_news(cx: &mut Context, to: NodeId, news: &News) {
     let news = news.encode();
     if cx.is_reachable(to) {
         cx.send(to, Message::Gossip(news));

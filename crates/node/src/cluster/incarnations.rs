@@ -15,7 +15,7 @@
 use causality::{Actor, Clock, Counters, Incarnation, Millis, NodeId, Sealed};
 
 use super::bootstrap::refill;
-use super::views::take_over;
+use super::views::adopt_roster;
 use crate::context::Context;
 use crate::fallbacks::journal::EPOCH_SECONDS;
 use crate::fallbacks::late::LAST_INCARNATION;
@@ -111,7 +111,7 @@ pub(crate) fn begin_incarnation(cx: &mut Context, above: Incarnation) {
 /// The others learn of the new incarnation, and retire what is over.
 fn announce_incarnation(cx: &mut Context) {
     let roster = cx.membership.roster.clone();
-    take_over(cx, roster);
+    adopt_roster(cx, roster);
 }
 
 fn renew_incarnation(cx: &mut Context, above: Incarnation) {

@@ -8,7 +8,7 @@ use replica::Replica;
 use wire::{Message, News, ShardId, ShardReport, Standing};
 
 use super::bootstrap::{drop_left, finish_bootstrap, forget_old_answers, note_absences, sources};
-use super::gossiping::{is_view_settled, tell_news};
+use super::gossiping::{is_view_settled, send_news};
 use super::transfers::Heard;
 use crate::context::Context;
 use crate::context::shard_state::Soundness;
@@ -41,7 +41,7 @@ pub(crate) fn ask_what_is_held(cx: &mut Context, questions: BTreeMap<NodeId, Vec
 }
 
 /// Tells what is held of some shards, if both sides act by one view.
-pub(crate) fn take_reports_wanted(
+pub(crate) fn on_reports_wanted(
     cx: &mut Context,
     from: NodeId,
     view: ViewHash,
@@ -66,11 +66,11 @@ pub(crate) fn take_reports_wanted(
         }
     };
     let reports = shards.iter().take(SHARDS_PER_QUESTION).map(report).collect();
-    tell_news(cx, from, &News::Reports { view, reports });
+    send_news(cx, from, &News::Reports { view, reports });
 }
 
 /// Takes what a node holds of shards that are fetched or given up here.
-pub(crate) fn take_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardReport>) {
+pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardReport>) {
     for report in reports {
         let ShardReport { shard, standing, clock, element_count } = report;
         if !cx.is_reachable(from) {

@@ -35,22 +35,22 @@ const FEW_PEERS: usize = 15;
 const TOLD_MAX: u32 = 8;
 
 /// Tells a peer by which view this node acts. Nothing is said by a view before this.
-pub(crate) fn tell_view(cx: &mut Context, peer: NodeId) {
+pub(crate) fn send_view(cx: &mut Context, peer: NodeId) {
     let (view, roster) = (cx.membership.view_hash, cx.membership.roster_hash);
     cx.send(peer, Message::Gossip(News::Views { view, roster }.encode()));
 }
 
 /// Tells every peer by which view this node acts, and that it knows something new.
-fn tell_views(cx: &mut Context) {
-    cx.linked_peers().into_iter().for_each(|peer| tell_view(cx, peer));
+fn broadcast_view(cx: &mut Context) {
+    cx.linked_peers().into_iter().for_each(|peer| send_view(cx, peer));
 }
 
-pub(crate) fn take_views(cx: &mut Context, from: NodeId, view: ViewHash, roster: RosterHash) {
+pub(crate) fn on_views(cx: &mut Context, from: NodeId, view: ViewHash, roster: RosterHash) {
     if let Some(peer) = cx.peers.get_mut(&from) {
         peer.view = Some(view);
     }
     if roster != cx.membership.roster_hash {
-        tell_roster(cx, from, view);
+        send_roster(cx, from, view);
     }
     if view == cx.membership.view_hash {
         cx.emit(Effect::ViewConfirmed);
@@ -58,7 +58,7 @@ pub(crate) fn take_views(cx: &mut Context, from: NodeId, view: ViewHash, roster:
 }
 
 /// Takes what a peer knows; one that knows less is told.
-pub(crate) fn take_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
+pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
     let me = MemberId(cx.config.me.0);
     if !cx.has_member(from) && theirs.view.get(me).is_none() {
         // Two clusters that have nothing to do with each other.
@@ -75,13 +75,13 @@ pub(crate) fn take_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
         if was_lost {
             come_back(cx, &merged);
         }
-        take_over(cx, merged);
+        adopt_roster(cx, merged);
         if was_lost {
             let owned = cx.topology.shards_of(cx.config.me);
             begin_bootstrap(cx, owned);
         }
     } else if change == Change::Nothing && roster::hash(theirs) != cx.membership.roster_hash {
-        tell_roster(cx, from, theirs.view.hash());
+        send_roster(cx, from, theirs.view.hash());
     }
 }
 
@@ -115,7 +115,7 @@ fn has_few_peers(cx: &Context) -> bool {
 }
 
 /// Tells a peer what is known of the members. Who acts by another view is always told.
-fn tell_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
+fn send_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
     if view == cx.membership.view_hash && !has_few_peers(cx) {
         if cx.membership.told_count == TOLD_MAX {
             return;
@@ -128,7 +128,7 @@ fn tell_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
 
 /// Acts by another roster from now on. Peers are told at once; where there are many, new
 /// addresses wait for the next round.
-pub(super) fn take_over(cx: &mut Context, mut roster: Roster) {
+pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
     let me = cx.config.me;
     let known = roster::contact(&roster, me).map_or(0, |contact| contact.incarnation);
     detect_newer_incarnation(cx, Incarnation(known));
@@ -153,7 +153,7 @@ pub(super) fn take_over(cx: &mut Context, mut roster: Roster) {
     // Where members are reached is kept soon: after its next start, this node looks there.
     cx.store.ask_for_checkpoint();
     if has_few_peers(cx) {
-        tell_views(cx);
+        broadcast_view(cx);
     }
 }
 
@@ -197,7 +197,7 @@ fn follow_view(cx: &mut Context) {
     shards_changed(cx);
     // The view is kept before anybody hears of it.
     cx.out.is_checkpoint_due = true;
-    tell_views(cx);
+    broadcast_view(cx);
     cx.emit(Effect::ViewChanged);
 }
 
@@ -217,7 +217,7 @@ pub(crate) fn advance_view(cx: &mut Context) {
     }
     if !view.is_at_rest() {
         let roster = Roster { view: view.settled(), ..cx.membership.roster.clone() };
-        take_over(cx, roster);
+        adopt_roster(cx, roster);
     } else if view != cx.membership.base && cx.topology.is_settled() {
         cx.topology.rest_on(&view).expect("it is the view by which this node acts");
         cx.membership.base = view;
@@ -282,6 +282,6 @@ fn remove_by_detector(cx: &mut Context) {
         let _ = roster.view.advance(MemberId(node.0), MemberState::Removed);
     }
     if roster.view.hash() != cx.membership.view_hash {
-        take_over(cx, roster);
+        adopt_roster(cx, roster);
     }
 }

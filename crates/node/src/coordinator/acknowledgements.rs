@@ -55,7 +55,7 @@ impl Coordinator {
     }
 
     /// Goes on with the calls whose sessions have seen what has just arrived.
-    pub(crate) fn operations_arrived(&mut self, cx: &mut Context, shard: u16) {
+    pub(crate) fn on_applied(&mut self, cx: &mut Context, shard: u16) {
         self.primaries.note_covered_primary(cx, shard);
         let all = (shard, wire::RequestId(0))..=(shard, wire::RequestId(u64::MAX));
         let behind: Vec<wire::RequestId> =

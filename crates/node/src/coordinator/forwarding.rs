@@ -117,7 +117,7 @@ impl Coordinator {
     }
 
     /// Takes the answer to a call that was handed on.
-    pub(crate) fn take_forwarded(
+    pub(crate) fn on_forwarded(
         &mut self,
         cx: &mut Context,
         from: NodeId,

@@ -21,7 +21,7 @@ use crate::mutation::calls::asked_level;
 
 impl Coordinator {
     /// Takes a call for a shard of this node.
-    pub(super) fn called_here(
+    pub(super) fn coordinate(
         &mut self,
         cx: &mut Context,
         shard: u16,
@@ -113,7 +113,7 @@ impl Coordinator {
     }
 
     /// Goes on with a call when an owner has answered its read.
-    pub(crate) fn read_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
+    pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         let Fetch { peer, request, .. } = fetch;
         match fetched {
             Fetched::Partly => self.calls.ask_for(cx, fetch),

@@ -21,7 +21,7 @@ const PATIENCE_MS: u64 = 1_500;
 
 impl Coordinator {
     /// Takes a client's call.
-    pub(crate) fn called(&mut self, cx: &mut Context, client: RequestId, call: Call) {
+    pub(crate) fn on_call(&mut self, cx: &mut Context, client: RequestId, call: Call) {
         let Some(shard) = shard_of_call(cx, &call) else {
             cx.fail(client, CallError::EmptyKey);
             return;
@@ -51,10 +51,10 @@ impl Coordinator {
             asked.needs = self.sessions.needs_of(cx, asked.call.session, shard, is_here);
         }
         match route {
-            Route::Here => self.called_here(cx, shard, asked, Counting::Led),
+            Route::Here => self.coordinate(cx, shard, asked, Counting::Led),
             Route::Near if is_here => {
                 let counting = counting_near(cx, &asked.call);
-                self.called_here(cx, shard, asked, counting);
+                self.coordinate(cx, shard, asked, counting);
             }
             Route::Near => self.forward(cx, shard, asked),
             Route::Primary(node) => {
@@ -83,7 +83,7 @@ impl Coordinator {
             } else if self.route(cx, shard, &asked.call) != Route::Later {
                 self.dispatch(cx, shard, asked);
             } else if since.plus(PATIENCE_MS) <= cx.now && cx.serves(shard) {
-                self.called_here(cx, shard, asked, Counting::Unled);
+                self.coordinate(cx, shard, asked, Counting::Unled);
             } else {
                 self.parked.push(Parked { shard, asked, since });
             }
@@ -92,7 +92,7 @@ impl Coordinator {
 
     /// Carries out a call for a peer. Bytes that are no call are dropped: the peer's deadline ends
     /// the wait.
-    pub(crate) fn take_forward(
+    pub(crate) fn on_forward(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -116,16 +116,16 @@ impl Coordinator {
         {
             let (call, needs) = (asked.call.clone(), asked.needs.clone());
             let again = Asked { client: RequestId(here.0 | (1 << 62)), call, needs, deadline };
-            self.called_here(cx, shard, again, Counting::All);
+            self.coordinate(cx, shard, again, Counting::All);
         }
         match shard {
             None => cx.fail(here, CallError::EmptyKey),
             Some(shard) if way.is_ordered() => {
-                self.take_forward_as_primary(cx, shard, asked, way);
+                self.on_forward_as_primary(cx, shard, asked, way);
             }
             Some(shard) if cx.serves(shard) => {
                 let counting = counting_near(cx, &asked.call);
-                self.called_here(cx, shard, asked, counting);
+                self.coordinate(cx, shard, asked, counting);
             }
             // Not whole yet: it is no fallback node for itself, and others may be whole.
             Some(shard) if cx.topology.is_owner(shard, cx.config.me) => {
@@ -137,9 +137,9 @@ impl Coordinator {
     }
 
     /// Carries a call out that a peer takes to be this node's as primary.
-    fn take_forward_as_primary(&mut self, cx: &mut Context, shard: u16, asked: Asked, way: Way) {
+    fn on_forward_as_primary(&mut self, cx: &mut Context, shard: u16, asked: Asked, way: Way) {
         match self.route(cx, shard, &asked.call) {
-            Route::Here => self.called_here(cx, shard, asked, Counting::Led),
+            Route::Here => self.coordinate(cx, shard, asked, Counting::Led),
             Route::Later => self.park(cx, shard, asked),
             Route::Primary(node) if way == Way::Through => {
                 self.hand_on(cx, node, shard, (asked, Way::Primary), Vec::new());

@@ -62,17 +62,11 @@ impl Rounds {
         let (round, first) = SealingRound::start(actor, Ballot(cx.time().0), owners);
         let deadline = cx.now.plus(round_ms(cx));
         self.open.insert((shard, actor), Round { round, deadline });
-        self.tell_owners(cx, shard, &first);
+        self.send_step_to_owners(cx, shard, &first);
     }
 
     /// Takes a step of a round, as one of its replicas or as its leader.
-    pub(crate) fn take_sealing(
-        &mut self,
-        cx: &mut Context,
-        from: NodeId,
-        shard: u16,
-        step: &Sealing,
-    ) {
+    pub(crate) fn on_step(&mut self, cx: &mut Context, from: NodeId, shard: u16, step: &Sealing) {
         match step {
             Sealing::Freeze { .. } | Sealing::Allow { .. } | Sealing::Seal { .. } => {
                 let Some(replica) = cx.replicas.get_mut(shard) else { return };
@@ -92,7 +86,7 @@ impl Rounds {
                     return;
                 }
                 if let RoundStep::Broadcast(next) = held.round.answered(from, step) {
-                    self.tell_owners(cx, shard, &next);
+                    self.send_step_to_owners(cx, shard, &next);
                     if matches!(next, Sealing::Seal { .. }) {
                         self.open.remove(&(shard, *actor));
                         cx.fallbacks.sealed(shard, *actor);
@@ -123,7 +117,7 @@ impl Rounds {
         }
     }
 
-    fn tell_owners(&mut self, cx: &mut Context, shard: u16, step: &Sealing) {
+    fn send_step_to_owners(&mut self, cx: &mut Context, shard: u16, step: &Sealing) {
         for owner in cx.topology.owners(shard).iter() {
             self.tell(cx, shard, owner.node, step.clone());
         }
@@ -131,7 +125,7 @@ impl Rounds {
 
     fn tell(&mut self, cx: &mut Context, shard: u16, to: NodeId, sealing: Sealing) {
         if to == cx.config.me {
-            self.take_sealing(cx, to, shard, &sealing);
+            self.on_step(cx, to, shard, &sealing);
         } else {
             let (shard, request) = (ShardId(shard), UNAWAITED);
             cx.send(to, Message::Sealing { shard, request, sealing });

@@ -4,7 +4,7 @@ use storage::Store;
 
 use super::Node;
 use crate::effect::Effect;
-use crate::replication::apply::tell_outcome;
+use crate::replication::apply::acknowledge;
 
 impl Node<dyn Store> {
     /// Delivers the effects that were emitted, each with those that it causes.
@@ -29,10 +29,10 @@ impl Node<dyn Store> {
                 if !anti_entropy.snapshot_syncs.is_under_way(shard) {
                     replication.waiting_ops.apply_explained(cx, &mut coordinator.primaries, shard);
                 }
-                coordinator.operations_arrived(cx, shard);
+                coordinator.on_applied(cx, shard);
             }
             Effect::Acknowledge { origin, batch, outcome } => {
-                tell_outcome(cx, origin, batch, outcome);
+                acknowledge(cx, origin, batch, outcome);
             }
             Effect::DependenciesMissing { origin, shard, ops } => {
                 if !anti_entropy.is_catching_up(shard) {
@@ -47,7 +47,7 @@ impl Node<dyn Store> {
             Effect::SyncBegan { shard } => coordinator.read_shard_elsewhere(cx, shard),
             Effect::SyncsEnded => {
                 for (from, message) in anti_entropy.snapshot_syncs.take_delayed() {
-                    self.received(from, message);
+                    self.receive(from, message);
                 }
             }
             Effect::ShardDropped { shard } => {

@@ -7,20 +7,20 @@ use wire::shard::GroupsGiven;
 use wire::{Batch, Message, News, Outcome};
 
 use super::Node;
-use crate::anti_entropy::exchange::round_to;
-use crate::cluster::clock_sync::{Told, ask_for_clock, take_clock, take_clock_wanted};
+use crate::anti_entropy::exchange::send_digest;
+use crate::cluster::clock_sync::{Told, ask_for_clock, on_clock, on_clock_wanted};
 use crate::cluster::gossiping::gossip_event;
-use crate::cluster::shard_reports::{ask_newcomer, take_reports, take_reports_wanted};
-use crate::cluster::views::{take_roster, take_views, tell_view};
+use crate::cluster::shard_reports::{ask_newcomer, on_reports, on_reports_wanted};
+use crate::cluster::views::{on_roster, on_views, send_view};
 use crate::coordinator::waits::on_applied_wanted;
 use crate::fetch::{Fetch, UNAWAITED};
 use crate::mutation::Mutation;
 use crate::replication::hints::replay::hint_patience_ms;
-use crate::startup::take_known_wanted;
+use crate::startup::on_known_wanted;
 
 impl Node<dyn Store> {
     /// Takes a peer's message. Answers of steps long over are ignored.
-    pub(super) fn received(&mut self, from: NodeId, message: Message) {
+    pub(super) fn receive(&mut self, from: NodeId, message: Message) {
         let Self { coordinator, replication, anti_entropy, maintenance, cx, .. } = self;
         let Some(peer) = cx.peers.get_mut(&from) else { return };
         peer.last_heard = cx.now;
@@ -28,13 +28,13 @@ impl Node<dyn Store> {
         let primaries = &mut coordinator.primaries;
         match message {
             Message::Replicate { shard, request, ops } => {
-                replication.take_replicated(cx, primaries, from, Batch { shard, request }, &ops);
+                replication.on_replicate(cx, primaries, from, Batch { shard, request }, &ops);
             }
             Message::Transaction { parts } => {
-                parts.into_iter().for_each(|part| self.received(from, part.into()));
+                parts.into_iter().for_each(|part| self.receive(from, part.into()));
             }
             Message::Relay { shard, request, targets, ops } => {
-                replication.take_relay(
+                replication.on_relay(
                     cx,
                     primaries,
                     from,
@@ -43,37 +43,37 @@ impl Node<dyn Store> {
                 );
             }
             Message::Relayed { shard, request, origin, ops } => {
-                replication.take_replicated(cx, primaries, origin, Batch { shard, request }, &ops);
+                replication.on_replicate(cx, primaries, origin, Batch { shard, request }, &ops);
             }
             Message::Keep { shard, request, target, ops } => {
-                replication.take_keep(cx, from, Batch { shard, request }, target, &ops);
+                replication.on_keep(cx, from, Batch { shard, request }, target, &ops);
             }
             Message::Acknowledged { shard, request, outcome, .. } => {
-                self.take_acknowledged(from, Batch { shard, request }, outcome);
+                self.on_acknowledged(from, Batch { shard, request }, outcome);
             }
             Message::Sealing { shard, sealing, .. } => {
-                maintenance.rounds.take_sealing(cx, from, shard.0, &sealing);
+                maintenance.rounds.on_step(cx, from, shard.0, &sealing);
             }
             Message::Given { shard, request, given } => {
-                self.take_given(from, Batch { shard, request }, given);
+                self.on_given(from, Batch { shard, request }, given);
             }
             Message::Forward { request, bytes } => {
-                coordinator.take_forward(cx, from, request, &bytes);
+                coordinator.on_forward(cx, from, request, &bytes);
             }
             Message::Forwarded { request, bytes } if bytes.is_empty() => {
                 coordinator.forwards.wait_longer(cx, request);
             }
             Message::Forwarded { request, bytes } => {
-                coordinator.take_forwarded(cx, from, request, &bytes);
+                coordinator.on_forwarded(cx, from, request, &bytes);
             }
-            Message::Gossip(bytes) => self.take_news(from, &bytes),
-            Message::Primaries(bytes) => primaries.take_primaries(cx, from, &bytes),
+            Message::Gossip(bytes) => self.on_news(from, &bytes),
+            Message::Primaries(bytes) => primaries.receive(cx, from, &bytes),
             other => anti_entropy.receive(cx, from, other),
         }
         self.run_effects();
     }
 
-    fn take_acknowledged(&mut self, from: NodeId, batch: Batch, outcome: Outcome) {
+    fn on_acknowledged(&mut self, from: NodeId, batch: Batch, outcome: Outcome) {
         let Batch { shard, request } = batch;
         let Self { coordinator, replication, cx, .. } = self;
         let is_applied = matches!(outcome, Outcome::Applied | Outcome::Unordered);
@@ -94,7 +94,7 @@ impl Node<dyn Store> {
     }
 
     /// Has the answer to a fetch applied, and tells the component that asked.
-    fn take_given(&mut self, from: NodeId, Batch { shard, request }: Batch, given: GroupsGiven) {
+    fn on_given(&mut self, from: NodeId, Batch { shard, request }: Batch, given: GroupsGiven) {
         let fetch = Fetch { peer: from, shard: shard.0, request, sealed: SealedDetail::Whole };
         self.coordinator.measure_staleness(&mut self.cx, request, &given);
         let Some((fetched, count)) = self.anti_entropy.apply_given(
@@ -107,18 +107,18 @@ impl Node<dyn Store> {
         };
         self.run_effects();
         if request == UNAWAITED {
-            self.anti_entropy.exchange.exchange_fetched(&mut self.cx, fetch, fetched);
+            self.anti_entropy.exchange.on_fetched(&mut self.cx, fetch, fetched);
         } else if self.anti_entropy.repairs.is_open(request) {
-            self.anti_entropy.repairs.repair_fetched(&mut self.cx, fetch, fetched, count);
+            self.anti_entropy.repairs.on_fetched(&mut self.cx, fetch, fetched, count);
         } else if self.coordinator.primaries.is_asked(request) {
-            self.coordinator.primaries.answered_primaries(&mut self.cx, fetch, fetched);
+            self.coordinator.primaries.on_fetched(&mut self.cx, fetch, fetched);
         } else {
-            self.coordinator.read_fetched(&mut self.cx, fetch, fetched);
+            self.coordinator.on_fetched(&mut self.cx, fetch, fetched);
         }
     }
 
     /// Takes a peer's news. What makes no sense is dropped: gossip lives with loss.
-    fn take_news(&mut self, from: NodeId, bytes: &[u8]) {
+    fn on_news(&mut self, from: NodeId, bytes: &[u8]) {
         let Self { coordinator, replication, anti_entropy, startup, cx, .. } = self;
         let Ok(news) = News::decode(bytes) else { return };
         match news {
@@ -127,24 +127,24 @@ impl Node<dyn Store> {
                     gossip_event(cx, gossip::Event::Received(message));
                 }
             }
-            News::Views { view, roster } => take_views(cx, from, view, roster),
-            News::Roster(roster) => take_roster(cx, from, &roster),
+            News::Views { view, roster } => on_views(cx, from, view, roster),
+            News::Roster(roster) => on_roster(cx, from, &roster),
             News::ReportsWanted { view, shards } => {
-                take_reports_wanted(cx, from, view, &shards);
+                on_reports_wanted(cx, from, view, &shards);
             }
             News::Reports { view, reports } if view == cx.view_hash() => {
                 anti_entropy.verification.note_standing(cx, from, &reports);
-                take_reports(cx, from, reports);
+                on_reports(cx, from, reports);
             }
             News::Reports { .. } => {}
-            News::ClockWanted { asked } => take_clock_wanted(cx, from, asked),
+            News::ClockWanted { asked } => on_clock_wanted(cx, from, asked),
             News::Clock { asked, time, wall, trust } => {
                 let told = Told { asked: Instant(asked), time, wall, trust };
-                take_clock(cx, from, told);
+                on_clock(cx, from, told);
             }
-            News::KnownWanted { .. } => take_known_wanted(cx, &replication.waiting_ops, from),
+            News::KnownWanted { .. } => on_known_wanted(cx, &replication.waiting_ops, from),
             News::Known { incarnation, minted } => {
-                startup.take_known(cx, from, Incarnation(incarnation), &minted);
+                startup.on_known(cx, from, Incarnation(incarnation), &minted);
             }
             News::AppliedWanted { request, clocks } => {
                 on_applied_wanted(cx, from, request, &clocks);
@@ -155,13 +155,13 @@ impl Node<dyn Store> {
                 coordinator.waits.poll(cx, &mut coordinator.sessions);
             }
             News::Passed { from, to, news } => {
-                self.take_passed(NodeId(from), NodeId(to), news);
+                self.on_passed(NodeId(from), NodeId(to), news);
             }
         }
     }
 
     /// Takes news that came through another node, or passes them on.
-    fn take_passed(&mut self, from: NodeId, to: NodeId, news: Box<[u8]>) {
+    fn on_passed(&mut self, from: NodeId, to: NodeId, news: Box<[u8]>) {
         if to != self.cx.config.me {
             let passed = News::Passed { from: from.0, to: to.0, news };
             self.cx.send(to, Message::Gossip(passed.encode()));
@@ -169,7 +169,7 @@ impl Node<dyn Store> {
         }
         // What else is said on a link is about that link.
         if let Ok(News::ReportsWanted { .. } | News::Reports { .. }) = News::decode(&news) {
-            self.take_news(from, &news);
+            self.on_news(from, &news);
         }
     }
 
@@ -182,11 +182,11 @@ impl Node<dyn Store> {
         (held.linked_since, held.last_heard) = (cx.now, cx.now);
         ask_for_clock(cx, peer);
         startup.ask_what_is_known(cx, peer);
-        tell_view(cx, peer);
-        coordinator.primaries.tell_terms(cx, peer);
+        send_view(cx, peer);
+        coordinator.primaries.send_terms(cx, peer);
         coordinator.primaries.reconcile(cx, peer);
         replication.hints.link_up(cx.now, peer, hint_patience_ms(cx));
-        round_to(cx, peer);
+        send_digest(cx, peer);
         ask_newcomer(cx, peer);
     }
 

@@ -95,7 +95,7 @@ impl<S: Store + 'static> Node<S> {
             node.replication.hints.hint(cx, owner, named);
         }
         watch_again(cx);
-        node.anti_entropy.verification.take_stock(cx);
+        node.anti_entropy.verification.scrub_quarantined(cx);
         node.coordinator.primaries.fit_primaries(cx);
         Ok(node)
     }

@@ -90,7 +90,7 @@ impl Node<dyn Store> {
 
     fn finish_startup(&mut self) {
         for (request, call) in self.startup.follow_startup(&mut self.cx) {
-            self.coordinator.called(&mut self.cx, request, call);
+            self.coordinator.on_call(&mut self.cx, request, call);
             self.run_effects();
         }
     }

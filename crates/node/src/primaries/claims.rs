@@ -12,7 +12,7 @@ use wire::RequestId;
 use super::messages::{Shards, Term, Told};
 use super::{
     Covering, FORGOTTEN_MS, Post, Primaries, Purpose, Role, SILENCE_MS, Vacancy, is_majority,
-    is_sole, near, near_peers, tell_primaries,
+    is_sole, near, near_peers, send_message,
 };
 use crate::cluster::levels::Counting;
 use crate::context::Context;
@@ -78,12 +78,12 @@ impl Primaries {
             let clocks: Vec<(u16, Clock)> =
                 led.filter(lacks).take(CLOCKS_MAX).filter_map(clock).collect();
             let told = Told::Claimed { number: number.0, terms: terms.clone(), clocks };
-            tell_primaries(cx, peer, &told);
+            send_message(cx, peer, &told);
         }
     }
 
     /// Follows a node that claims to be primary, unless a later term is known.
-    pub(super) fn take_claims(
+    pub(super) fn on_claims(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -116,7 +116,7 @@ impl Primaries {
             }
             // Who has just started says what it knows, and keeps nobody in office.
             let number = if is_sure { number } else { 0 };
-            tell_primaries(cx, from, &Told::Confirmed { number, lost });
+            send_message(cx, from, &Told::Confirmed { number, lost });
         }
     }
 
@@ -141,7 +141,7 @@ impl Primaries {
             }
         }
         if !shards.is_empty() {
-            tell_primaries(cx, primary, &Told::Covered { number, shards });
+            send_message(cx, primary, &Told::Covered { number, shards });
         }
     }
 
@@ -154,12 +154,12 @@ impl Primaries {
             let (primary, told) =
                 (*primary, Told::Covered { number: *number, shards: vec![shard] });
             self.covering.remove(&shard);
-            tell_primaries(cx, primary, &told);
+            send_message(cx, primary, &told);
         }
     }
 
     /// An owner still follows this node, apart from some shards.
-    pub(super) fn take_confirmed(
+    pub(super) fn on_confirmed(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -290,7 +290,7 @@ impl Primaries {
     }
 
     /// An owner has everything that this node had when it made a claim.
-    pub(super) fn take_covered(
+    pub(super) fn on_covered(
         &mut self,
         cx: &mut Context,
         from: NodeId,

@@ -11,9 +11,7 @@ use causality::{Instant, NodeId};
 use smallvec::smallvec;
 
 use super::messages::{Shards, Term, Told};
-use super::{
-    Post, Primaries, Purpose, Role, Vacancy, is_majority, near, near_peers, tell_primaries,
-};
+use super::{Post, Primaries, Purpose, Role, Vacancy, is_majority, near, near_peers, send_message};
 use crate::cluster::levels::Requirement;
 use crate::context::Context;
 use crate::fetch::{Fetch, Fetched, fetch_shard};
@@ -57,7 +55,7 @@ impl Primaries {
             let owned = shards.iter().copied().filter(|shard| cx.topology.is_owner(*shard, peer));
             let shards: Shards = owned.collect();
             if !shards.is_empty() {
-                tell_primaries(cx, peer, &Told::VoteWanted { count, shards });
+                send_message(cx, peer, &Told::VoteWanted { count, shards });
             }
         }
         self.count_votes(cx, &shards);
@@ -111,7 +109,7 @@ impl Primaries {
     }
 
     /// Votes for a node where nobody is primary.
-    pub(super) fn take_vote_wanted(
+    pub(super) fn on_vote_wanted(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -150,14 +148,14 @@ impl Primaries {
         for (count, shards) in given_up {
             for peer in near_peers(cx) {
                 let told = Told::Released { count, to: None, shards: shards.clone() };
-                tell_primaries(cx, peer, &told);
+                send_message(cx, peer, &told);
             }
         }
         self.highest = self.highest.max(count);
-        tell_primaries(cx, from, &Told::Voted { count, shards: granted, highest });
+        send_message(cx, from, &Told::Voted { count, shards: granted, highest });
     }
 
-    pub(super) fn take_votes(
+    pub(super) fn on_votes(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -228,7 +226,7 @@ impl Primaries {
     }
 
     /// A node has given everything that was missing here, or could not.
-    pub(crate) fn answered_primaries(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
+    pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         let is_complete = match fetched {
             Fetched::Partly => return fetch_shard(cx, fetch),
             Fetched::SnapshotNeeded => return,

@@ -6,37 +6,37 @@ use causality::NodeId;
 use wire::RequestId;
 
 use super::messages::{Shards, Term, Told};
-use super::{Primaries, Vacancy, is_sole, near, tell_primaries};
+use super::{Primaries, Vacancy, is_sole, near, send_message};
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 
 impl Primaries {
     /// Takes news about primaries. What makes no sense is dropped: all of it is told again.
-    pub(crate) fn take_primaries(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
+    pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
         let Ok(told) = Told::decode(bytes) else { return };
         if !cx.has_primaries() || !cx.topology.is_near(from) {
             return;
         }
         match told {
             Told::VoteWanted { count, shards } => {
-                self.take_vote_wanted(cx, from, count, shards);
+                self.on_vote_wanted(cx, from, count, shards);
             }
             Told::Voted { count, shards, highest } => {
-                self.take_votes(cx, from, count, &shards, highest);
+                self.on_votes(cx, from, count, &shards, highest);
             }
             Told::Claimed { number, terms, clocks } => {
-                self.take_claims(cx, from, number, terms, clocks);
+                self.on_claims(cx, from, number, terms, clocks);
             }
             Told::Confirmed { number, lost } => {
-                self.take_confirmed(cx, from, RequestId(number), &lost);
+                self.on_confirmed(cx, from, RequestId(number), &lost);
             }
             Told::Covered { number, shards } => {
-                self.take_covered(cx, from, RequestId(number), &shards);
+                self.on_covered(cx, from, RequestId(number), &shards);
             }
-            Told::Known { terms } => self.take_known_terms(cx, from, terms),
+            Told::Known { terms } => self.on_known_terms(cx, from, terms),
             Told::Released { count, to, shards } => {
-                self.take_released(cx.now, Term { count, node: from }, to, &shards);
+                self.on_released(cx.now, Term { count, node: from }, to, &shards);
             }
         }
     }
@@ -52,7 +52,7 @@ impl Primaries {
 
     /// Follows whom a peer follows. When all owners have said so, this node has heard of every
     /// primary that it may have voted for.
-    fn take_known_terms(&mut self, cx: &mut Context, from: NodeId, terms: Vec<(Term, Shards)>) {
+    fn on_known_terms(&mut self, cx: &mut Context, from: NodeId, terms: Vec<(Term, Shards)>) {
         if cx.is_mutated(Mutation::VotesForgotten) {
             return;
         }
@@ -75,7 +75,7 @@ impl Primaries {
     }
 
     /// Tells a peer whom this node follows: it may have just started.
-    pub(crate) fn tell_terms(&self, cx: &mut Context, peer: NodeId) {
+    pub(crate) fn send_terms(&self, cx: &mut Context, peer: NodeId) {
         if !cx.has_primaries() || !cx.topology.is_near(peer) {
             return;
         }
@@ -85,7 +85,7 @@ impl Primaries {
                 terms.entry(post.term).or_default().push(shard);
             }
         }
-        tell_primaries(cx, peer, &Told::Known { terms: terms.into_iter().collect() });
+        send_message(cx, peer, &Told::Known { terms: terms.into_iter().collect() });
     }
 
     /// Sets who is primary where there is nobody to vote, and follows a change of owners.

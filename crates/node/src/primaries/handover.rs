@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use causality::{Instant, NodeId};
 
 use super::messages::{Shards, Term, Told};
-use super::{Post, Primaries, Role, Vacancy, has_one_primary, near_peers, tell_primaries};
+use super::{Post, Primaries, Role, Vacancy, has_one_primary, near_peers, send_message};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::shard_set::ShardSet;
@@ -84,7 +84,7 @@ impl Primaries {
             for peer in near_peers(cx) {
                 let shards = shards.clone();
                 let told = Told::Released { count, to: Some(to), shards };
-                tell_primaries(cx, peer, &told);
+                send_message(cx, peer, &told);
             }
         }
     }
@@ -101,13 +101,13 @@ impl Primaries {
             self.leave(cx, *shard);
             for peer in near_peers(cx) {
                 let told = Told::Released { count, to, shards: vec![*shard] };
-                tell_primaries(cx, peer, &told);
+                send_message(cx, peer, &told);
             }
         }
     }
 
     /// A primary has given shards up.
-    pub(super) fn take_released(
+    pub(super) fn on_released(
         &mut self,
         now: Instant,
         term: Term,

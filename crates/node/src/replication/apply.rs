@@ -12,7 +12,7 @@ use crate::primaries::Primaries;
 
 /// Applies operations that a coordinator sends, and says whether they came in the order of the
 /// shard's primary.
-pub(super) fn take_in_order(
+pub(super) fn apply_in_order(
     cx: &mut Context,
     primaries: &mut Primaries,
     origin: NodeId,
@@ -20,14 +20,14 @@ pub(super) fn take_in_order(
     ops: &[OwnedOp],
 ) -> Outcome {
     primaries.others_have_written(cx, shard, ops.iter().map(|op| op.dot));
-    match take_ops(cx, shard, ops) {
+    match apply_ops(cx, shard, ops) {
         Outcome::Applied if !primaries.is_in_order(cx, origin, shard, ops) => Outcome::Unordered,
         outcome => outcome,
     }
 }
 
 /// Applies operations that a coordinator sends.
-fn take_ops(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outcome {
+fn apply_ops(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outcome {
     if cx.is_mutated(Mutation::AcknowledgedUnapplied) {
         return Outcome::Applied;
     }
@@ -54,7 +54,7 @@ fn take_ops(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outcome {
 
 /// Applies operations that were kept for this node. One whose actor was retired without it is
 /// given its late name: no replica has it, or its actor could not have been retired.
-pub(super) fn take_hints(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outcome {
+pub(super) fn apply_hints(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outcome {
     let time = cx.time();
     if cx.transfers.is_bootstrapping(shard) || !has_room_for(cx, ops) {
         // It does not know yet which actors are retired, nor all that it has minted itself.
@@ -83,7 +83,7 @@ pub(super) fn has_room_for(cx: &Context, ops: &[OwnedOp]) -> bool {
     cx.store.has_room_for_copies() || ops.iter().all(is_removal)
 }
 
-pub(crate) fn tell_outcome(
+pub(crate) fn acknowledge(
     cx: &mut Context,
     origin: NodeId,
     Batch { shard, request }: Batch,

@@ -17,7 +17,7 @@ use causality::{Clock, Dot, Instant, NodeId};
 use cells::OwnedOp;
 use wire::{Batch, Ops, Outcome};
 
-use super::apply::{take_in_order, tell_outcome};
+use super::apply::{acknowledge, apply_in_order};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
@@ -90,7 +90,7 @@ impl WaitingOps {
             return true;
         }
         if self.len() >= WAITING_MAX {
-            tell_outcome(cx, origin, batch, Outcome::Busy);
+            acknowledge(cx, origin, batch, Outcome::Busy);
             return true;
         }
         let timeout_ms = cx.config.request_timeout_ms;
@@ -113,8 +113,8 @@ impl WaitingOps {
             && let Some(of_shard) = self.waiting.get_mut(&shard)
         {
             let Waiting { origin, batch, ops, .. } = of_shard.remove(place);
-            let outcome = take_in_order(cx, primaries, origin, shard, &ops);
-            tell_outcome(cx, origin, batch, outcome);
+            let outcome = apply_in_order(cx, primaries, origin, shard, &ops);
+            acknowledge(cx, origin, batch, outcome);
         }
     }
 
@@ -126,7 +126,7 @@ impl WaitingOps {
         let waiting = std::mem::take(&mut self.waiting);
         for mut held in waiting.into_values().flatten() {
             if held.deadline <= cx.now {
-                tell_outcome(cx, held.origin, held.batch, Outcome::Busy);
+                acknowledge(cx, held.origin, held.batch, Outcome::Busy);
                 continue;
             }
             if held.asks_at.is_some_and(|at| at <= cx.now) {

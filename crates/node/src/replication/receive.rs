@@ -5,7 +5,7 @@ use cells::OwnedOp;
 use wire::{Batch, Message, Ops, Outcome};
 
 use super::Replication;
-use super::apply::{has_room_for, take_hints, take_in_order};
+use super::apply::{apply_hints, apply_in_order, has_room_for};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::{Named, Place};
@@ -15,7 +15,7 @@ use crate::primaries::Primaries;
 impl Replication {
     /// Applies operations that a coordinator has sent, whichever way, and tells it what became of
     /// them.
-    pub(crate) fn take_replicated(
+    pub(crate) fn on_replicate(
         &mut self,
         cx: &mut Context,
         primaries: &mut Primaries,
@@ -26,13 +26,13 @@ impl Replication {
         if self.waiting_ops.wait_for_dependencies(cx, origin, batch, ops) {
             return;
         }
-        let outcome = take_in_order(cx, primaries, origin, batch.shard.0, ops);
+        let outcome = apply_in_order(cx, primaries, origin, batch.shard.0, ops);
         cx.emit(Effect::Applied { shard: batch.shard.0 });
         cx.emit(Effect::Acknowledge { origin, batch, outcome });
     }
 
     /// Takes a write to pass on.
-    pub(crate) fn take_relay(
+    pub(crate) fn on_relay(
         &mut self,
         cx: &mut Context,
         primaries: &mut Primaries,
@@ -47,11 +47,11 @@ impl Replication {
             let ops = ops.clone();
             cx.send(*target, Message::Relayed { shard, request, origin, ops });
         }
-        self.take_replicated(cx, primaries, origin, batch, &ops);
+        self.on_replicate(cx, primaries, origin, batch, &ops);
     }
 
     /// Takes operations that were kept for somebody: for this node, or for this node to keep.
-    pub(crate) fn take_keep(
+    pub(crate) fn on_keep(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -66,7 +66,7 @@ impl Replication {
             if is_of_owner && self.waiting_ops.wait_for_dependencies(cx, from, batch, ops) {
                 return;
             }
-            let outcome = take_hints(cx, shard.0, ops);
+            let outcome = apply_hints(cx, shard.0, ops);
             cx.emit(Effect::Applied { shard: shard.0 });
             outcome
         } else {

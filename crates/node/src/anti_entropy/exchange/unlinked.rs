@@ -6,7 +6,7 @@
 use causality::NodeId;
 use wire::{News, ShardId};
 
-use crate::cluster::gossiping::tell_news;
+use crate::cluster::gossiping::send_news;
 use crate::cluster::shard_reports::SHARDS_PER_QUESTION;
 use crate::context::Context;
 
@@ -31,6 +31,6 @@ pub(super) fn ask_the_unlinked(cx: &mut Context) {
     let view = cx.view_hash();
     for (peer, mut shards) in questions {
         shards.truncate(SHARDS_PER_QUESTION);
-        tell_news(cx, peer, &News::ReportsWanted { view, shards });
+        send_news(cx, peer, &News::ReportsWanted { view, shards });
     }
 }

@@ -23,7 +23,7 @@ const GIVEN_SIZE_MAX: usize = 4 << 20;
 
 impl Verification {
     /// Compares what a peer holds with what is here.
-    pub(crate) fn take_summary(
+    pub(crate) fn on_summary(
         &mut self,
         cx: &mut Context,
         snapshot_syncs: &SnapshotSyncs,
@@ -41,7 +41,7 @@ impl Verification {
     }
 
     /// Names what is live in a range.
-    pub(crate) fn take_names_wanted(
+    pub(crate) fn on_names_wanted(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -58,7 +58,7 @@ impl Verification {
     }
 
     /// Gives versions back that a peer has lost.
-    pub(crate) fn take_lost(
+    pub(crate) fn on_lost(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -105,7 +105,7 @@ fn compare(
 }
 
 /// Shows nodes of this replica's tree.
-pub(crate) fn take_ask(
+pub(crate) fn on_tree_request(
     cx: &mut Context,
     from: NodeId,
     shard: ShardId,

@@ -72,7 +72,7 @@ impl Verification {
         if cx.now < self.wake {
             return;
         }
-        self.tell_mended(cx);
+        self.flush_notices(cx);
         self.rate_limit.refill(cx.now, &cx.config.verification, waiting);
         if cx.now >= self.next_follow {
             self.next_follow = cx.now.plus(FOLLOW_MS);
@@ -237,7 +237,7 @@ impl Verification {
     }
 
     /// Takes a peer's word on how the two compare.
-    pub(crate) fn take_compared(
+    pub(crate) fn on_compared(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -311,7 +311,7 @@ impl Verification {
     }
 
     /// Takes a step of a walk.
-    pub(crate) fn take_tell(
+    pub(crate) fn on_tree_answer(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -384,7 +384,7 @@ impl Verification {
     /// Reads the next shard of a repair.
     fn read_for_repair(&mut self, cx: &mut Context) {
         let Some(shard) = self.repairs.next_shard() else { return };
-        self.use_what_is_left(cx, shard);
+        self.scrub_shard(cx, shard);
         let is_usable =
             cx.replicas.get(shard).is_some_and(|one| one.condition() == Condition::Serving);
         // A shard that cannot be used is compared with nobody, and was counted as damaged.

@@ -76,7 +76,7 @@ impl Verification {
         if let Some(shard) = next {
             rebuilding.suspects.remove(&shard);
             rebuilding.read.insert(shard, cx.now);
-            self.use_what_is_left(cx, shard);
+            self.scrub_shard(cx, shard);
         }
     }
 
@@ -161,16 +161,16 @@ impl Verification {
     }
 
     /// Takes stock of the shards that were found damaged when they were opened.
-    pub(crate) fn take_stock(&mut self, cx: &mut Context) {
+    pub(crate) fn scrub_quarantined(&mut self, cx: &mut Context) {
         let damaged =
             |(_, one): &(u16, &replica::Replica)| one.condition() == Condition::Quarantined;
         let damaged: Vec<u16> =
             cx.replicas.iter().filter(damaged).map(|(shard, _)| shard).collect();
-        damaged.into_iter().for_each(|shard| self.use_what_is_left(cx, shard));
+        damaged.into_iter().for_each(|shard| self.scrub_shard(cx, shard));
     }
 
     /// Reads a shard's rows, and goes on with what is left of them when some are lost.
-    pub(super) fn use_what_is_left(&mut self, cx: &mut Context, shard: u16) {
+    pub(super) fn scrub_shard(&mut self, cx: &mut Context, shard: u16) {
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
         let is_usable = match replica.scrub(&mut cx.store) {
             Ok(Scrubbed::Sound) if replica.condition() == Condition::Serving => return,

@@ -17,7 +17,7 @@ const LOST_COUNT_MAX: usize = 1_024;
 impl Verification {
     /// Takes what a peer holds in a range: what this node has lost is asked for, what the peer has
     /// lost is given.
-    pub(crate) fn take_names(
+    pub(crate) fn on_names(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -91,7 +91,7 @@ impl Verification {
     }
 
     /// Takes a version back, if it was lost here.
-    pub(crate) fn take_reinstate(
+    pub(crate) fn on_reinstate(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -118,7 +118,7 @@ impl Verification {
     }
 
     /// Hands out what a person should know.
-    pub(super) fn tell_mended(&mut self, cx: &mut Context) {
+    pub(super) fn flush_notices(&mut self, cx: &mut Context) {
         cx.out.notices.append(&mut self.notices);
         for ((shard, peer), count) in std::mem::take(&mut self.mended) {
             cx.out.notices.push(Notice::Mended { shard, peer, count });

@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::{Named, Place};
 use crate::mutation::Mutation;
-use crate::replication::apply::take_hints;
+use crate::replication::apply::apply_hints;
 
 /// How many bytes of operations are under way to one owner.
 const BATCH_SIZE_MAX: u64 = 256 * 1024;
@@ -161,7 +161,7 @@ impl Hints {
     ) {
         let me = cx.config.me;
         for (shard, ops) in by_shard {
-            if take_hints(cx, shard, &ops) != Outcome::Applied {
+            if apply_hints(cx, shard, &ops) != Outcome::Applied {
                 self.queues.entry(me).or_default().failed(cx.now);
                 return;
             }
