@@ -38,9 +38,9 @@ pub(crate) struct AntiEntropy {
 impl AntiEntropy {
     /// Compares clocks with every peer, and ends what has timed out or is complete.
     pub(crate) fn begin_round(&mut self, cx: &mut Context) {
-        self.repairs.give_up_late(cx.now);
+        self.repairs.time_out(cx.now);
         exchange::begin_exchange(cx);
-        self.snapshot_syncs.look_after_snapshot_syncs(cx);
+        self.snapshot_syncs.retry_or_time_out(cx);
         self.snapshot_syncs.publish_complete(cx);
     }
 
@@ -94,7 +94,7 @@ impl AntiEntropy {
 
     /// Whether all that is missing of a shard is being fetched.
     pub(crate) fn is_catching_up(&self, shard: u16) -> bool {
-        self.exchange.asks.is_asked(shard) || self.snapshot_syncs.has(shard)
+        self.exchange.fetches.is_asked(shard) || self.snapshot_syncs.has(shard)
     }
 
     /// Applies the answer to a fetch. Returns how far it got and how many operations were new;
@@ -111,8 +111,8 @@ impl AntiEntropy {
         let (groups, rest, horizon) = match given {
             GroupsGiven::SealedNeeded => return Some((Fetched::Partly, 0)),
             GroupsGiven::StateNeeded => {
-                self.exchange.asks.forget_shard(shard);
-                self.snapshot_syncs.want_state(cx, shard, peer);
+                self.exchange.fetches.forget_shard(shard);
+                self.snapshot_syncs.request_snapshot(cx, shard, peer);
                 return Some((Fetched::SnapshotNeeded, 0));
             }
             GroupsGiven::Groups { groups, rest, horizon, sealed } => {
@@ -143,7 +143,7 @@ impl AntiEntropy {
         let has_moved = count > 0 || taken.known_count > 0;
         let is_more = rest == Rest::More && !cx.is_mutated(Mutation::RestForgotten);
         let fetched = if is_more && has_moved {
-            self.exchange.asks.go_on(shard, peer, cx.now);
+            self.exchange.fetches.go_on(shard, peer, cx.now);
             Fetched::Partly
         } else if is_taken && !is_more {
             Fetched::Completely { was_empty: groups.is_empty() }

@@ -124,7 +124,7 @@ impl Context {
     }
 
     /// How much longer a peer waits for what it asked; nothing when it does not.
-    pub(crate) fn patience_left(&mut self, patience_ms: u64) -> Option<u64> {
+    pub(crate) fn time_left(&mut self, patience_ms: u64) -> Option<u64> {
         if self.is_mutated(Mutation::DeadlineIgnored) {
             return Some(patience_ms);
         }

@@ -33,10 +33,10 @@ use crate::cluster::levels::Counting;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::primaries::Primaries;
-use call::Asked;
+use call::IncomingCall;
 use calls::Calls;
 use forwards::Forwards;
-use open_transactions::{Span, WholeCommands};
+use open_transactions::{Span, Transactions};
 use sampling::Sampler;
 use sessions::Sessions;
 use waits::Waits;
@@ -50,7 +50,7 @@ pub(crate) struct Coordinator {
     pub(crate) sessions: Sessions,
     pub(crate) waits: Waits,
     parked: Vec<Parked>,
-    whole_commands: WholeCommands,
+    transactions: Transactions,
     sampler: Sampler,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Coordinator {
 #[derive(Debug)]
 pub(crate) struct Parked {
     shard: u16,
-    asked: Asked,
+    asked: IncomingCall,
     since: Instant,
 }
 
@@ -72,7 +72,7 @@ impl Coordinator {
         let deadlines = [
             self.calls.next_deadline(),
             self.waits.next_deadline(),
-            self.forwards.next_forward_deadline(),
+            self.forwards.next_deadline(),
             self.primaries.next_deadline(),
         ];
         deadlines.into_iter().flatten().min()
@@ -85,12 +85,12 @@ impl Coordinator {
 
     /// Takes the replies from the `first` on that belong to transactions or to peers out of the outbox.
     pub(crate) fn route_replies(&mut self, cx: &mut Context, first: usize) {
-        self.whole_commands.answer_whole(cx, first);
+        self.transactions.collect_parts(cx, first);
         self.forwards.return_forwarded(cx, first);
     }
 
     /// Lets a call wait for a primary.
-    fn park(&mut self, cx: &mut Context, shard: u16, asked: Asked) {
+    fn park(&mut self, cx: &mut Context, shard: u16, asked: IncomingCall) {
         if self.is_full(cx) {
             cx.fail(asked.client, CallError::Busy);
             return;
@@ -108,8 +108,8 @@ impl Coordinator {
     }
 
     /// Whether a command is under way that nobody else's calls may come into.
-    fn is_held_up(&self) -> bool {
-        self.whole_commands.span != Span::Short
+    fn is_script_running(&self) -> bool {
+        self.transactions.span != Span::Short
     }
 }
 

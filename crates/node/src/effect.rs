@@ -8,7 +8,7 @@ use wire::{Batch, Ops, Outcome, RequestId};
 
 use crate::cluster::levels::FallbackNode;
 use crate::event::KeyOf;
-use crate::fallbacks::Place;
+use crate::fallbacks::ReplicaKind;
 
 /// Something that has happened in one component and concerns another.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ pub(crate) enum Effect {
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) batch: Batch,
-    pub(crate) place: Place,
+    pub(crate) place: ReplicaKind,
     pub(crate) ops: Ops,
     pub(crate) fallback_nodes: Vec<FallbackNode>,
     /// What is not acknowledged by then becomes a hint.

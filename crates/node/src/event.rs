@@ -112,29 +112,29 @@ pub struct WholeCommand {
     pub command: Vec<u8>,
     /// Who asks, if that is a client of this node.
     pub(crate) session: Option<SessionId>,
-    pub(crate) answering: Answering,
+    pub(crate) reply_to: ReplyTo,
 }
 
 impl WholeCommand {
     /// Returns the id under which [`Outbox::answered`] names it.
     #[must_use]
     pub const fn id(&self) -> RequestId {
-        self.answering.client
+        self.reply_to.client
     }
 
     /// A command for the driver.
     pub(crate) const fn new(
         command: Vec<u8>,
         session: Option<SessionId>,
-        answering: Answering,
+        reply_to: ReplyTo,
     ) -> Self {
-        Self { command, session, answering }
+        Self { command, session, reply_to }
     }
 }
 
 /// To whom a call is answered, until when, and what its answer promises.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answering {
+pub(crate) struct ReplyTo {
     pub(crate) client: RequestId,
     pub(crate) deadline: Instant,
     /// A fallback node has taken part, or too few owners were asked what there is.

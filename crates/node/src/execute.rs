@@ -24,12 +24,12 @@ use cells::{KeyAddress, ReadCells};
 
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::fallbacks::Place;
+use crate::fallbacks::ReplicaKind;
 use crate::mutation::calls::{call_time, carried_out, is_pretended};
 use crate::primaries::Primaries;
 use batches::{execute_batch, version};
 use contexts::Contexts;
-use outcomes::{Executed, Ran, Stop, call_error, mint, replica_error};
+use outcomes::{Evaluated, Executed, Stop, call_error, mint, replica_error};
 use receipts::execute_once;
 use shards::execute_on_shard;
 use streams::stream_replication;
@@ -38,11 +38,11 @@ use streams::stream_replication;
 pub(crate) fn execute(
     cx: &mut Context,
     primaries: &Primaries,
-    (shard, place): (u16, Place),
+    (shard, place): (u16, ReplicaKind),
     call: &Call,
 ) -> Result<Executed, CallError> {
     let done = execute_at(cx, primaries, shard, place, call);
-    if matches!(done, Err(CallError::Storage(_))) && place == Place::Owned {
+    if matches!(done, Err(CallError::Storage(_))) && place == ReplicaKind::Owned {
         cx.emit(Effect::DamageSuspected { shard });
     }
     done
@@ -52,12 +52,12 @@ fn execute_at(
     cx: &mut Context,
     primaries: &Primaries,
     shard: u16,
-    place: Place,
+    place: ReplicaKind,
     call: &Call,
 ) -> Result<Executed, CallError> {
     match &call.operation {
         // Who only has a fallback replica knows too little of it.
-        Operation::OnShard { .. } | Operation::Whole { .. } if place == Place::Fallback => {
+        Operation::OnShard { .. } | Operation::Whole { .. } if place == ReplicaKind::Fallback => {
             return Err(CallError::NoOwner);
         }
         Operation::OnShard { operation, .. } => {
@@ -88,8 +88,8 @@ fn execute_at(
     let (secret, cluster) = (&cx.config.secret, cx.config.cluster);
     let contexts = Contexts { secret, cluster, shard, key };
     let replica = match place {
-        Place::Owned => cx.replicas.get_mut(shard),
-        Place::Fallback => cx.fallbacks.replica_mut(shard),
+        ReplicaKind::Owned => cx.replicas.get_mut(shard),
+        ReplicaKind::Fallback => cx.fallbacks.replica_mut(shard),
     };
     let replica = replica.ok_or(CallError::NoOwner)?;
     let mut draft = Draft::new(replica.next_dot()).with_history(cx.topology.history());
@@ -121,7 +121,7 @@ fn run<R: ReadCells>(
     operation: &Operation,
     draft: &mut Draft,
     contexts: Contexts<'_>,
-) -> Ran {
+) -> Evaluated {
     match operation {
         Operation::Get | Operation::Set { .. } | Operation::Increment { .. } => {
             strings::run(cells, key, operation, draft)

@@ -69,7 +69,7 @@ impl Fallbacks {
         store: &mut dyn Store,
         entries: &[Entry],
         now: Millis,
-    ) -> Result<(Self, Vec<(NodeId, Named)>), OpenError> {
+    ) -> Result<(Self, Vec<(NodeId, OpRef)>), OpenError> {
         let mut journal = Journal::open((2 * shard_count, incarnation), store, entries)
             .map_err(|source| OpenError::Shard { shard: 2 * shard_count, source })?;
         let (mut open, mut hints, mut bytes) = (BTreeMap::new(), Vec::new(), 0);
@@ -91,9 +91,9 @@ impl Fallbacks {
             let mut fallback = Fallback { replica, owed: BTreeMap::new(), sealed: BTreeSet::new() };
             for op in fallback.ops(store).map_err(damaged)? {
                 let to = owners(shard);
-                let named = Named::of(&op, shard, Place::Fallback);
-                hints.extend(to.iter().map(|owner| (*owner, named)));
-                bytes += fallback.owe(named, to, None);
+                let op_ref = OpRef::of(&op, shard, ReplicaKind::Fallback);
+                hints.extend(to.iter().map(|owner| (*owner, op_ref)));
+                bytes += fallback.owe(op_ref, to, None);
             }
             open.insert(shard, fallback);
         }
@@ -176,15 +176,15 @@ impl Fallbacks {
     }
 
     /// Notes that an operation has to reach owners.
-    pub(crate) fn owe(&mut self, named: Named, to: Vec<NodeId>, holder: Option<Holder>) {
-        if let Some(fallback) = self.open.get_mut(&named.shard) {
-            self.bytes += fallback.owe(named, to, holder);
+    pub(crate) fn owe(&mut self, op_ref: OpRef, to: Vec<NodeId>, holder: Option<Holder>) {
+        if let Some(fallback) = self.open.get_mut(&op_ref.shard) {
+            self.bytes += fallback.owe(op_ref, to, holder);
         }
     }
 
     /// The owners have changed: what was kept for those that are none any more goes to those of
     /// today. Returns the hints for them.
-    pub(crate) fn retarget(&mut self, owners: impl Fn(u16) -> Vec<NodeId>) -> Vec<(NodeId, Named)> {
+    pub(crate) fn retarget(&mut self, owners: impl Fn(u16) -> Vec<NodeId>) -> Vec<(NodeId, OpRef)> {
         let mut hints = Vec::new();
         for (shard, fallback) in &mut self.open {
             let owners = owners(*shard);
@@ -197,8 +197,8 @@ impl Fallbacks {
                 let new = owners.iter().copied().filter(|owner| !owed.to.contains(owner));
                 let new: Vec<NodeId> = new.collect();
                 let (shard, dot, size) = (*shard, *dot, owed.size);
-                let named = Named { shard, dot, place: Place::Fallback, size };
-                hints.extend(new.iter().map(|owner| (*owner, named)));
+                let op_ref = OpRef { shard, dot, place: ReplicaKind::Fallback, size };
+                hints.extend(new.iter().map(|owner| (*owner, op_ref)));
                 owed.to.extend(new);
             }
         }
@@ -243,15 +243,15 @@ impl Fallbacks {
 
 impl Fallback {
     /// Returns the bytes that are kept more than before.
-    fn owe(&mut self, named: Named, to: Vec<NodeId>, holder: Option<Holder>) -> u64 {
-        let size = named.size;
-        if let Some(owed) = self.owed.get_mut(&named.dot) {
+    fn owe(&mut self, op_ref: OpRef, to: Vec<NodeId>, holder: Option<Holder>) -> u64 {
+        let size = op_ref.size;
+        if let Some(owed) = self.owed.get_mut(&op_ref.dot) {
             owed.held_by.extend(holder);
             let new = to.into_iter().filter(|to| !owed.to.contains(to)).collect::<Vec<_>>();
             owed.to.extend(new);
             return 0;
         }
-        self.owed.insert(named.dot, Owed { to, held_by: holder.into_iter().collect(), size });
+        self.owed.insert(op_ref.dot, Owed { to, held_by: holder.into_iter().collect(), size });
         u64::from(size)
     }
 
@@ -318,7 +318,7 @@ impl Fallbacks {
 
 /// Which replica here has a hint's operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum ReplicaKind {
     /// That of a shard which this node owns.
     Owned,
     /// That of a shard of which this node has a fallback replica.
@@ -327,15 +327,15 @@ pub(crate) enum Place {
 
 /// The name of an operation, and what it takes to keep it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Named {
+pub(crate) struct OpRef {
     pub(crate) shard: u16,
     pub(crate) dot: Dot,
-    pub(crate) place: Place,
+    pub(crate) place: ReplicaKind,
     pub(crate) size: u32,
 }
 
-impl Named {
-    pub(crate) fn of(op: &OwnedOp, shard: u16, place: Place) -> Self {
+impl OpRef {
+    pub(crate) fn of(op: &OwnedOp, shard: u16, place: ReplicaKind) -> Self {
         let size = op.payload_size() + op.cell.key.len() + op.cell.column.len();
         let size = u32::try_from(size).unwrap_or(u32::MAX).saturating_add(HINT_SIZE);
         Self { shard, dot: op.dot, place, size }

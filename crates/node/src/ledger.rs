@@ -34,7 +34,7 @@ const WATCHED_MAX: usize = 262_144;
 
 /// What is measured of one peer.
 #[derive(Clone, Debug, Default)]
-struct PeerBook {
+struct PeerStats {
     /// Writes of this node that the peer is not known to have.
     behind: u64,
     /// From minting to hearing that the peer has it.
@@ -48,7 +48,7 @@ struct PeerBook {
 pub(crate) struct Ledger {
     /// By shard and by whom of this node's incarnations minted them.
     open: Incarnations,
-    peers: BTreeMap<NodeId, PeerBook>,
+    peers: BTreeMap<NodeId, PeerStats>,
     watched: usize,
     minted: u64,
     converged: u64,

@@ -13,10 +13,10 @@ use causality::Instant;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
 use crate::mutation::calls::expiry_time;
-use expiry::Ended;
+use expiry::Expiry;
 use leftovers::Walk;
 use retiring::Retiring;
-use sealing::Rounds;
+use sealing::SealingRounds;
 use tasks::Works;
 use trees::Trees;
 use trimmed::TrimmedStreams;
@@ -25,9 +25,9 @@ use trimmed::TrimmedStreams;
 #[derive(Debug, Default)]
 pub(crate) struct Maintenance {
     retiring: Retiring,
-    pub(crate) rounds: Rounds,
+    pub(crate) sealing: SealingRounds,
     pub(crate) walk: Walk,
-    pub(crate) ended: Ended,
+    pub(crate) expiry: Expiry,
     pub(crate) trees: Trees,
     pub(crate) trimmed: TrimmedStreams,
     pub(crate) works: Works,
@@ -35,20 +35,20 @@ pub(crate) struct Maintenance {
 
 impl Maintenance {
     pub(crate) fn next_deadline(&self) -> Instant {
-        let next = self.ended.next_end().min(self.trees.next_tree());
+        let next = self.expiry.next_deadline().min(self.trees.next_deadline());
         self.trimmed.next_deadline().map_or(next, |due| due.min(next))
     }
 
     /// Does what is due once in an exchange round.
     pub(crate) fn begin_round(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
-        self.rounds.close_fallbacks(cx);
-        self.retiring.retire_actors(cx, snapshot_syncs, &mut self.rounds);
+        self.sealing.close_fallbacks(cx);
+        self.retiring.retire_actors(cx, snapshot_syncs, &mut self.sealing);
         self.walk.remove_leftovers(cx, snapshot_syncs);
     }
 }
 
 /// Drops what is over: expired versions, log entries that every owner has, clears.
-pub(crate) fn maintain(cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
+pub(crate) fn expire_and_prune(cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
     let (time, expired_by) = (cx.time(), expiry_time(cx));
     let may_expire = cx.may_remove_by_time();
     for (shard, replica) in cx.replicas.iter_mut() {

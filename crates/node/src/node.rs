@@ -21,11 +21,11 @@ use causality::{Instant, Millis};
 use storage::Store;
 
 use crate::anti_entropy::AntiEntropy;
-use crate::cluster::bootstrap::drop_given_up;
-use crate::cluster::changes::follow_orders;
+use crate::cluster::bootstrap::drop_checkpointed;
+use crate::cluster::changes::apply_ordered_change;
 use crate::context::Context;
 use crate::coordinator::Coordinator;
-use crate::coordinator::forwards::TAKEN_BIT;
+use crate::coordinator::forwards::PEER_CALL_BIT;
 use crate::event::{Event, Outbox};
 use crate::ledger::histogram::Micros;
 use crate::maintenance::Maintenance;
@@ -44,7 +44,7 @@ pub struct Node<S: ?Sized> {
     pub(crate) maintenance: Maintenance,
     startup: Startup,
     /// When the background tasks ran last.
-    looked_after: Instant,
+    timers_ran: Instant,
     /// The last field, since the size of its store is not known where it is used.
     pub(crate) cx: Context<S>,
 }
@@ -93,14 +93,14 @@ impl Node<dyn Store> {
 
     fn route(&mut self, event: Event) {
         let (now, is_woken) = (self.cx.now, matches!(event, Event::Woken));
-        follow_orders(&mut self.cx);
+        apply_ordered_change(&mut self.cx);
         self.run_effects();
-        drop_given_up(&mut self.cx);
+        drop_checkpointed(&mut self.cx);
         self.coordinator.primaries.end_tenures(&mut self.cx);
         self.run_effects();
         match event {
             Event::Called { request, call } => {
-                assert!(request.0 & TAKEN_BIT == 0, "drivers leave the top bit to the node");
+                assert!(request.0 & PEER_CALL_BIT == 0, "drivers leave the top bit to the node");
                 match self.cx.is_starting() {
                     true => self.startup.call_later(&mut self.cx, request, call),
                     false => self.coordinator.on_call(&mut self.cx, request, call),
@@ -114,9 +114,9 @@ impl Node<dyn Store> {
         }
         self.run_effects();
         // Once in a millisecond is enough: a task that comes due within it has the node woken.
-        if is_woken || now != self.looked_after {
-            self.looked_after = now;
-            self.look_after();
+        if is_woken || now != self.timers_ran {
+            self.timers_ran = now;
+            self.run_timers();
         }
     }
 

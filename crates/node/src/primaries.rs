@@ -40,7 +40,7 @@ use crate::cluster::levels::{Nodes, Owner, Requirement};
 use crate::context::Context;
 use crate::fetch::{Fetch, fetch_shard};
 use crate::mutation::Mutation;
-use messages::{Term, Told};
+use messages::{PrimaryMessage, Term};
 
 /// After how long without a claim an owner may vote for another node.
 const SILENCE_MS: u64 = 1_000;
@@ -70,7 +70,7 @@ pub struct PrimaryCounts {
 
 /// What a node knows of the primary of one shard.
 #[derive(Debug, Default)]
-struct Post {
+struct ShardPrimary {
     /// The latest term that it has heard of, and whose holder it follows.
     term: Term,
     /// When the holder was heard last.
@@ -133,7 +133,7 @@ struct Covering {
 #[derive(Debug, Default)]
 pub(crate) struct Primaries {
     /// By shard; none when there are no primaries in this cluster.
-    posts: Vec<Post>,
+    shards: Vec<ShardPrimary>,
     /// From when on it is known here whom this node may have voted for before it started.
     sure_from: Instant,
     /// Who has said whom it follows, since this node started.
@@ -149,15 +149,15 @@ pub(crate) struct Primaries {
     /// When the links to nodes broke last.
     unlinked: BTreeMap<NodeId, Instant>,
     /// Who has everything that this node had as primary of a shard.
-    in_step: BTreeSet<(NodeId, u16)>,
+    in_sync: BTreeSet<(NodeId, u16)>,
     /// Acknowledgements of owners that may still have lacked something: owner, shard, call.
     early: BTreeSet<(NodeId, u16, RequestId)>,
     /// The earliest moment at which this node is primary no more unless claims are confirmed.
     tenure_end: Option<Instant>,
     next_claim: Instant,
-    next_look: Instant,
+    next_tick: Instant,
     reconciling_until: Instant,
-    questions: BTreeMap<RequestId, (u16, Purpose)>,
+    fetches: BTreeMap<RequestId, (u16, Purpose)>,
     covering: BTreeMap<u16, Covering>,
     /// It is about to stop.
     is_leaving: bool,
@@ -166,7 +166,7 @@ pub(crate) struct Primaries {
     pub(crate) counts: PrimaryCounts,
 }
 
-impl Post {
+impl ShardPrimary {
     /// From when on somebody may be voted for who does not hold the term.
     fn free_from(&self, sure_from: Instant) -> Instant {
         let free = match self.vacancy {
@@ -190,94 +190,94 @@ impl Post {
 
 impl Primaries {
     pub(crate) fn new(now: Instant, shard_count: u16) -> Self {
-        let posts = (0..shard_count).map(|_| Post::default()).collect();
-        Self { posts, sure_from: now.plus(FORGOTTEN_MS), ..Self::default() }
+        let shards = (0..shard_count).map(|_| ShardPrimary::default()).collect();
+        Self { shards, sure_from: now.plus(FORGOTTEN_MS), ..Self::default() }
     }
 
     /// Whether this node carries out the calls on a shard.
     #[inline]
     pub(crate) fn leads(&self, now: Instant, shard: u16) -> bool {
-        self.posts.get(usize::from(shard)).is_some_and(|post| now < post.lease_end)
+        self.shards.get(usize::from(shard)).is_some_and(|state| now < state.lease_end)
     }
 
     pub(crate) fn note_acknowledged(&mut self, owner: NodeId, shard: u16, dot: Dot) {
-        let Some(post) = self.post_mut(shard) else { return };
-        match post.acknowledged.iter_mut().find(|(node, _)| *node == owner) {
+        let Some(state) = self.state_mut(shard) else { return };
+        match state.acknowledged.iter_mut().find(|(node, _)| *node == owner) {
             Some((_, last)) => *last = dot,
-            None => post.acknowledged.push((owner, dot)),
+            None => state.acknowledged.push((owner, dot)),
         }
     }
 
     /// How many shards this node is primary of.
     pub(crate) fn led_count(&self) -> usize {
-        self.posts.iter().filter(|post| post.is_primary()).count()
+        self.shards.iter().filter(|state| state.is_primary()).count()
     }
 
     /// Whether this node carries out the calls on all shards.
     fn leads_all(&self, now: Instant) -> bool {
-        self.posts.iter().all(|post| now < post.lease_end)
+        self.shards.iter().all(|state| now < state.lease_end)
     }
 
-    fn post(&self, shard: u16) -> Option<&Post> {
-        self.posts.get(usize::from(shard))
+    fn state(&self, shard: u16) -> Option<&ShardPrimary> {
+        self.shards.get(usize::from(shard))
     }
 
-    fn post_mut(&mut self, shard: u16) -> Option<&mut Post> {
-        self.posts.get_mut(usize::from(shard))
+    fn state_mut(&mut self, shard: u16) -> Option<&mut ShardPrimary> {
+        self.shards.get_mut(usize::from(shard))
     }
 
-    fn numbered(&self) -> impl Iterator<Item = (u16, &Post)> {
-        (0..).zip(&self.posts)
+    fn numbered(&self) -> impl Iterator<Item = (u16, &ShardPrimary)> {
+        (0..).zip(&self.shards)
     }
 
     /// Whether what a node gives is an answer to a question of this module.
     pub(crate) fn is_asked(&self, request: RequestId) -> bool {
-        self.questions.contains_key(&request)
+        self.fetches.contains_key(&request)
     }
 
     /// Whether the periodic work is due.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
-        !self.posts.is_empty() && self.next_look <= now
+        !self.shards.is_empty() && self.next_tick <= now
     }
 
     /// Sets when the periodic work is due next: soon while calls wait for a primary.
     pub(crate) fn schedule(&mut self, now: Instant, do_calls_wait: bool) {
-        let is_busy = do_calls_wait || !self.questions.is_empty();
-        self.next_look = now.plus(if is_busy { BUSY_MS } else { IDLE_MS }).min(self.next_claim);
+        let is_busy = do_calls_wait || !self.fetches.is_empty();
+        self.next_tick = now.plus(if is_busy { BUSY_MS } else { IDLE_MS }).min(self.next_claim);
     }
 
     /// Notes that a call waits for a primary.
     pub(crate) fn note_waiting(&mut self, now: Instant) {
         self.counts.waited += 1;
-        self.next_look = self.next_look.min(now.plus(BUSY_MS));
+        self.next_tick = self.next_tick.min(now.plus(BUSY_MS));
     }
 
     /// When there is something to do next; nothing without primaries.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let next = self.next_look.min(self.tenure_end.unwrap_or(self.next_look));
-        (!self.posts.is_empty()).then_some(next)
+        let next = self.next_tick.min(self.tenure_end.unwrap_or(self.next_tick));
+        (!self.shards.is_empty()).then_some(next)
     }
 
     /// Looks at everything as soon as possible.
     pub(crate) const fn hurry(&mut self) {
-        self.next_look = Instant(0);
+        self.next_tick = Instant(0);
     }
 
     /// The primary of a shard in this node's datacenter, as far as this node knows.
     pub(crate) fn primary_of(&self, now: Instant, shard: u16) -> Option<NodeId> {
-        self.post(shard)?.holder(now)
+        self.state(shard)?.holder(now)
     }
 
     /// The node that was primary of a shard last, as far as this node knows.
     fn last_primary_of(&self, shard: u16) -> Option<NodeId> {
-        let post = self.post(shard)?;
-        (post.term.count > 0 && post.vacancy == Vacancy::No).then_some(post.term.node)
+        let state = self.state(shard)?;
+        (state.term.count > 0 && state.vacancy == Vacancy::No).then_some(state.term.node)
     }
 
     /// An operation of this node that a majority of the datacenter has, with all before it.
     pub(crate) fn committed_through(&self, cx: &Context, shard: u16) -> Option<Dot> {
-        let (post, actor) = (self.post(shard)?, cx.replicas.get(shard)?.actor());
-        let own = || post.acknowledged.iter().filter(|(_, dot)| dot.actor == actor);
+        let (state, actor) = (self.state(shard)?, cx.replicas.get(shard)?.actor());
+        let own = || state.acknowledged.iter().filter(|(_, dot)| dot.actor == actor);
         let is_committed = |dot: &Dot| {
             let has = |node| own().any(|(owner, last)| *owner == node && last >= dot);
             is_majority(cx, shard, |node| node == cx.config.me || has(node))
@@ -291,7 +291,7 @@ impl Primaries {
     }
 
     /// Whether this node knows whom it has voted for: not when it has just started.
-    fn is_sure(&self, cx: &Context) -> bool {
+    fn knows_own_votes(&self, cx: &Context) -> bool {
         let is_mutated = cx.is_mutated(Mutation::VotesForgotten);
         self.sure_from <= cx.now || is_mutated
     }
@@ -302,15 +302,9 @@ impl Primaries {
     }
 
     /// Asks a node for everything of a shard that is missing here.
-    fn ask_what_is_missing(
-        &mut self,
-        cx: &mut Context,
-        node: NodeId,
-        shard: u16,
-        purpose: Purpose,
-    ) {
+    fn fetch_missing(&mut self, cx: &mut Context, node: NodeId, shard: u16, purpose: Purpose) {
         let request = cx.new_request();
-        self.questions.insert(request, (shard, purpose));
+        self.fetches.insert(request, (shard, purpose));
         fetch_shard(cx, Fetch::new(node, shard, request));
     }
 }
@@ -332,8 +326,8 @@ fn near_peers(cx: &Context) -> Vec<NodeId> {
     peers.filter(|peer| cx.topology.is_near(*peer)).collect()
 }
 
-fn send_message(cx: &mut Context, to: NodeId, told: &Told) {
-    cx.send(to, Message::Primaries(told.encode()));
+fn send_message(cx: &mut Context, to: NodeId, message: &PrimaryMessage) {
+    cx.send(to, Message::Primaries(message.encode()));
 }
 
 /// Whether the same node is to be primary of all shards in this datacenter, whoever is at the

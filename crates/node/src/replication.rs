@@ -15,10 +15,10 @@ use wire::{Batch, Message, Ops};
 use crate::cluster::levels::{FallbackNode, Owner};
 use crate::context::Context;
 use crate::effect::Write;
-use crate::fallbacks::Named;
+use crate::fallbacks::OpRef;
 use dependencies::WaitingOps;
 use hints::replay::{note_held, settle};
-use hints::{Hints, Names};
+use hints::{Hints, OpRefs};
 use relays::Relays;
 
 /// The writes that are on their way from this node, or wait here to be applied.
@@ -42,13 +42,14 @@ impl Replication {
     /// Sends a write to the owners in reach and to its fallback nodes, and keeps hints for the rest.
     pub(crate) fn send_write(&mut self, cx: &mut Context, write: &Write) {
         let Batch { shard, request } = write.batch;
-        let named: Names = write.ops.iter().map(|op| Named::of(op, shard.0, write.place)).collect();
+        let op_ref: OpRefs =
+            write.ops.iter().map(|op| OpRef::of(op, shard.0, write.place)).collect();
         let mut sent: SmallVec<[Owner; 6]> = SmallVec::new();
         for owner in cx.topology.others(shard.0).iter() {
             if cx.is_reachable(owner.node) {
                 sent.push(*owner);
             } else {
-                named.iter().for_each(|named| self.hints.hint(cx, owner.node, *named));
+                op_ref.iter().for_each(|op_ref| self.hints.hint(cx, owner.node, *op_ref));
             }
         }
         self.relays.send_to_owners(cx, &self.hints, write.batch, &sent, &write.ops);
@@ -59,7 +60,7 @@ impl Replication {
             }
         }
         let sent = sent.into_iter().map(|owner| owner.node).collect();
-        self.hints.sent(request, named, sent, write.deadline);
+        self.hints.sent(request, op_ref, sent, write.deadline);
     }
 
     /// Sends operations to the owners in reach, and keeps no hints.
@@ -77,9 +78,9 @@ impl Replication {
         request: wire::RequestId,
     ) -> Option<causality::Dot> {
         let acknowledged = self.hints.acknowledged(owner, request);
-        for named in &acknowledged {
-            note_held(cx, owner, *named);
-            settle(cx, owner, *named);
+        for op_ref in &acknowledged {
+            note_held(cx, owner, *op_ref);
+            settle(cx, owner, *op_ref);
         }
         self.relays.settled(&self.hints, request);
         acknowledged.last().map(|last| last.dot)

@@ -81,7 +81,7 @@ impl Startup {
         }
     }
 
-    pub(crate) fn ask_what_is_known(&self, cx: &mut Context, peer: NodeId) {
+    pub(crate) fn request_history(&self, cx: &mut Context, peer: NodeId) {
         if cx.is_starting() && !self.heard.contains(&peer) {
             let news = News::KnownWanted { incarnation: cx.config.incarnation.0 };
             cx.send(peer, Message::Gossip(news.encode()));
@@ -110,18 +110,18 @@ impl Startup {
     }
 
     /// Begins to serve once the members have answered or timed out. Returns the calls that waited.
-    pub(crate) fn follow_startup(&mut self, cx: &mut Context) -> Vec<(RequestId, Call)> {
+    pub(crate) fn try_finish(&mut self, cx: &mut Context) -> Vec<(RequestId, Call)> {
         if !cx.is_starting() {
             return Vec::new();
         }
         let unheard = self.unheard(cx);
-        let is_told = unheard.is_empty() && cx.clock.is_agreed() && !may_be_missed(cx);
+        let is_told = unheard.is_empty() && cx.clock.is_agreed() && !may_have_lost_cluster(cx);
         let is_due = cx.now >= self.next_ask;
         if !(is_told || is_due && self.asks_left == 0) {
             if is_due {
                 self.next_ask = cx.now.plus(ASK_EVERY_MS);
                 self.asks_left -= 1;
-                unheard.into_iter().for_each(|peer| self.ask_what_is_known(cx, peer));
+                unheard.into_iter().for_each(|peer| self.request_history(cx, peer));
             }
             return Vec::new();
         }
@@ -164,7 +164,7 @@ fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) 
 
 /// Whether this node begins a cluster alone, for all it knows: if its disk was lost, members
 /// that joined it since look for it.
-fn may_be_missed(cx: &Context) -> bool {
+fn may_have_lost_cluster(cx: &Context) -> bool {
     cx.membership.is_new
         && matches!(cx.config.gossip.origin, Origin::Founder)
         && cx.membership.others(cx.config.me).is_empty()

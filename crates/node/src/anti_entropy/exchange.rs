@@ -8,7 +8,7 @@
 //! Clocks are compared as they were a moment ago (the lag), so that operations under way are not
 //! taken for missing ones. The moment travels with the round: both sides cut at the same place.
 
-mod asks;
+mod fetches;
 mod offers;
 mod pairs;
 mod unlinked;
@@ -26,9 +26,9 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::fetch::{Fetch, Fetched, UNAWAITED, fetch_shard};
 use crate::ledger::tracking::{note_covered, note_held_by};
-use asks::{Asks, Moment};
+use fetches::{Moment, OpenFetches};
 use offers::Offers;
-use unlinked::ask_the_unlinked;
+use unlinked::probe_unlinked;
 
 /// The most shards asked for after one round; the rest follow with the next.
 const SHARDS_PER_ROUND_MAX: usize = 256;
@@ -51,7 +51,7 @@ pub struct ExchangeCounts {
 /// The state of the schedule.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
-    pub(crate) asks: Asks,
+    pub(crate) fetches: OpenFetches,
     offers: Offers,
     pub(crate) counts: ExchangeCounts,
 }
@@ -83,7 +83,7 @@ impl Exchange {
             return;
         }
         for shard in differing.into_iter().take(SHARDS_PER_ROUND_MAX) {
-            if self.asks.begin(shard, from, moment(cx)) {
+            if self.fetches.begin(shard, from, moment(cx)) {
                 fetch_shard(cx, Fetch::new(from, shard, UNAWAITED));
             }
         }
@@ -93,7 +93,7 @@ impl Exchange {
     pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         if fetched == Fetched::Partly {
             fetch_shard(cx, fetch);
-        } else if let Some((shard, next)) = self.asks.end(fetch.shard, fetch.peer, moment(cx)) {
+        } else if let Some((shard, next)) = self.fetches.end(fetch.shard, fetch.peer, moment(cx)) {
             fetch_shard(cx, Fetch::new(next, shard, UNAWAITED));
         }
     }
@@ -121,7 +121,7 @@ impl Exchange {
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
         // What a peer asks from is what it has: the log is pruned by that.
         replica.report(from, wanted.applied.clone());
-        if request == UNAWAITED && self.offers_state(cx, from, shard.0, wanted) {
+        if request == UNAWAITED && self.offers_snapshot(cx, from, shard.0, wanted) {
             let given = GroupsGiven::StateNeeded;
             cx.send(from, Message::Given { shard, request, given });
             return;
@@ -140,7 +140,7 @@ impl Exchange {
     }
 
     /// Says whether a peer is told to take this node's state of a shard.
-    pub(super) fn offers_state(
+    pub(super) fn offers_snapshot(
         &mut self,
         cx: &Context,
         peer: NodeId,
@@ -169,7 +169,7 @@ pub(crate) fn begin_exchange(cx: &mut Context) {
         send_view(cx, peer);
         send_digest(cx, peer);
     }
-    ask_the_unlinked(cx);
+    probe_unlinked(cx);
 }
 
 pub(crate) fn send_digest(cx: &mut Context, peer: NodeId) {

@@ -43,24 +43,24 @@ pub struct RepairCounts {
 /// The repairs under way.
 #[derive(Debug, Default)]
 pub(crate) struct ReadRepairs {
-    open: BTreeMap<RequestId, Open>,
+    open: BTreeMap<RequestId, OpenRepair>,
     pub(crate) counts: RepairCounts,
 }
 
 /// Keys that are being compared with others, and no call waits for it.
 #[derive(Debug)]
-struct Open {
+struct OpenRepair {
     keys: Vec<KeyOf>,
     repair: Repair,
     /// How many have not answered.
     left: usize,
     deadline: Instant,
-    owed: Option<Owed>,
+    owed: Option<DeferredAnswer>,
 }
 
 /// An answer that waits for a repair.
 #[derive(Debug)]
-struct Owed {
+struct DeferredAnswer {
     to: NodeId,
     shard: ShardId,
     request: RequestId,
@@ -85,7 +85,7 @@ impl ReadRepairs {
     }
 
     /// Forgets what was not answered in time; nobody waits for it.
-    pub(crate) fn give_up_late(&mut self, now: Instant) {
+    pub(crate) fn time_out(&mut self, now: Instant) {
         self.open.retain(|_, open| now < open.deadline);
     }
 
@@ -97,7 +97,7 @@ impl ReadRepairs {
         asked: KeyRequest<'_>,
     ) {
         let KeyRequest { from, shard, request, keys, wanted, .. } = asked;
-        let Some(patience_ms) = cx.patience_left(asked.patience_ms) else { return };
+        let Some(patience_ms) = cx.time_left(asked.patience_ms) else { return };
         // A read that waits must not count an owner that is not whole.
         if cx.transfers.is_bootstrapping(shard.0) {
             return;
@@ -105,7 +105,7 @@ impl ReadRepairs {
         detect_rollback(cx, from, shard.0, &wanted.applied);
         note_covered(cx, from, shard.0, &wanted.applied);
         // To find what touches a key, all that the peer has missed would be read back.
-        if exchange.offers_state(cx, from, shard.0, wanted) {
+        if exchange.offers_snapshot(cx, from, shard.0, wanted) {
             let given = GroupsGiven::StateNeeded;
             cx.send(from, Message::Given { shard, request, given });
             return;
@@ -121,14 +121,14 @@ impl ReadRepairs {
         self.counts.behind += 1;
         let is_first = asked.repair == Repair::First && !cx.is_mutated(Mutation::RepairedLater);
         let owed = if is_first {
-            Some(Owed { to: from, shard, request, given })
+            Some(DeferredAnswer { to: from, shard, request, given })
         } else {
             cx.send(from, Message::Given { shard, request, given });
             None
         };
         let deadline = cx.now.plus(patience_ms.min(cx.config.request_timeout_ms));
         let keys = keys.iter().map(|key| (key.keyspace, key.key.to_vec())).collect();
-        let open = Open { keys, repair: Repair::No, left: 1, deadline, owed };
+        let open = OpenRepair { keys, repair: Repair::No, left: 1, deadline, owed };
         self.open_repair(cx, shard.0, &[from], open);
     }
 
@@ -147,19 +147,19 @@ impl ReadRepairs {
         let keys: BTreeSet<KeyOf> =
             ops.iter().map(|op| (op.cell.keyspace, op.cell.key.to_vec())).collect();
         let (keys, deadline) = (keys.into_iter().collect(), cx.deadline());
-        let open = Open { keys, repair: Repair::No, left: 1, deadline, owed: None };
+        let open = OpenRepair { keys, repair: Repair::No, left: 1, deadline, owed: None };
         self.open_repair(cx, shard, &[peer], open);
     }
 
-    fn open_repair(&mut self, cx: &mut Context, shard: u16, peers: &[NodeId], open: Open) {
+    fn open_repair(&mut self, cx: &mut Context, shard: u16, peers: &[NodeId], open: OpenRepair) {
         let request = cx.new_request();
         self.open.insert(request, open);
         for peer in peers {
-            self.ask_for_repair(cx, Fetch::new(*peer, shard, request));
+            self.request_repair(cx, Fetch::new(*peer, shard, request));
         }
     }
 
-    fn ask_for_repair(&self, cx: &mut Context, fetch: Fetch) {
+    fn request_repair(&self, cx: &mut Context, fetch: Fetch) {
         let Some(open) = self.open.get(&fetch.request) else { return };
         let Some(replica) = cx.replicas.get(fetch.shard) else { return };
         let keys = open.keys.iter().map(|(keyspace, key)| KeyAddress { keyspace: *keyspace, key });
@@ -177,7 +177,7 @@ impl ReadRepairs {
     ) {
         self.counts.moved += count;
         if fetched == Fetched::Partly {
-            return self.ask_for_repair(cx, fetch);
+            return self.request_repair(cx, fetch);
         }
         let request = fetch.request;
         let Some(open) = self.open.get_mut(&request) else { return };
@@ -186,7 +186,7 @@ impl ReadRepairs {
             return;
         }
         let open = self.open.remove(&request).expect("it was found just cx.now");
-        if let Some(Owed { to, shard, request, given }) = open.owed {
+        if let Some(DeferredAnswer { to, shard, request, given }) = open.owed {
             cx.send(to, Message::Given { shard, request, given });
         }
     }
@@ -200,7 +200,7 @@ impl ReadRepairs {
         }
         self.counts.sampled += 1;
         let (deadline, left) = (cx.deadline(), others.len());
-        let open = Open { keys, repair: Repair::Later, left, deadline, owed: None };
+        let open = OpenRepair { keys, repair: Repair::Later, left, deadline, owed: None };
         self.open_repair(cx, shard, &others, open);
     }
 }

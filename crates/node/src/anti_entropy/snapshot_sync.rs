@@ -116,8 +116,8 @@ impl SnapshotSyncs {
     }
 
     /// Asks a peer for its state of a shard.
-    pub(super) fn want_state(&mut self, cx: &mut Context, shard: u16, source: NodeId) {
-        if self.open.contains_key(&shard) || !may_give_state(cx, shard, source) {
+    pub(super) fn request_snapshot(&mut self, cx: &mut Context, shard: u16, source: NodeId) {
+        if self.open.contains_key(&shard) || !may_be_source(cx, shard, source) {
             return;
         }
         if self.open.len() >= SNAPSHOT_SYNCS_MAX {
@@ -341,7 +341,7 @@ impl SnapshotSyncs {
         while self.open.len() < SNAPSHOT_SYNCS_MAX
             && let Some((shard, source)) = self.waiting.pop_first()
         {
-            self.want_state(cx, shard, source);
+            self.request_snapshot(cx, shard, source);
         }
         cx.emit(Effect::SyncsEnded);
     }
@@ -402,7 +402,7 @@ impl SnapshotSyncs {
 
     /// Asks again what is not answered, and gives up what has stood still for too long; the next
     /// exchange starts again.
-    pub(crate) fn look_after_snapshot_syncs(&mut self, cx: &mut Context) {
+    pub(crate) fn retry_or_time_out(&mut self, cx: &mut Context) {
         let late = self.open.iter().filter(|(_, snapshot_sync)| snapshot_sync.deadline <= cx.now);
         let late: Vec<u16> = late.map(|(shard, _)| *shard).collect();
         late.into_iter().for_each(|shard| self.give_up(cx, shard));
@@ -418,7 +418,7 @@ impl SnapshotSyncs {
         again.into_iter().for_each(|(source, message)| cx.send(source, message));
     }
 
-    pub(crate) fn give_up_snapshot_syncs_from(&mut self, cx: &mut Context, peer: NodeId) {
+    pub(crate) fn abort_from(&mut self, cx: &mut Context, peer: NodeId) {
         self.waiting.retain(|_, source| *source != peer);
         let is_lost = |held: &SnapshotSync| held.source == peer && !held.is_complete();
         let lost = self.open.iter().filter(|(_, snapshot_sync)| is_lost(snapshot_sync));
@@ -436,7 +436,7 @@ impl SnapshotSyncs {
 
 /// Whether a peer's state may be taken. A shard that begins here begins with what its owners
 /// have: a node that was removed may not know what they have retired since.
-fn may_give_state(cx: &Context, shard: u16, source: NodeId) -> bool {
+fn may_be_source(cx: &Context, shard: u16, source: NodeId) -> bool {
     !cx.transfers.is_bootstrapping(shard)
         || sources(cx, shard).contains(&source)
         || cx.is_mutated(Mutation::BegunWithAnything)

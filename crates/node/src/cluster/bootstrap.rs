@@ -76,7 +76,7 @@ pub(super) fn refill(cx: &mut Context) {
     begin_bootstrap(cx, owned.iter().copied());
     for shard in owned {
         let bootstrapping = cx.transfers.bootstrapping.get_mut(&shard);
-        bootstrapping.into_iter().for_each(|bootstrapping| bootstrapping.was_whole = true);
+        bootstrapping.into_iter().for_each(|bootstrapping| bootstrapping.was_complete = true);
     }
 }
 
@@ -92,7 +92,7 @@ pub(super) fn shards_changed(cx: &mut Context) {
     let given_up = cx.replicas.shards().filter(|shard| !owned.contains(shard));
     let given_up = given_up.filter(|shard| !left.contains_key(shard));
     let whole = given_up.filter(|shard| !bootstrapping.contains_key(shard));
-    cx.transfers.left_whole.extend(whole);
+    cx.transfers.left_complete.extend(whole);
     let gained = owned.iter().copied();
     let gained: Vec<u16> =
         gained.filter(|shard| !cx.replicas.contains(*shard) || left.contains_key(shard)).collect();
@@ -109,7 +109,7 @@ pub(super) fn shards_changed(cx: &mut Context) {
     for (shard, bootstrapping) in &mut cx.transfers.bootstrapping {
         bootstrapping.heard.clear();
         cx.transfers.given_up.remove(shard);
-        bootstrapping.was_whole |= cx.transfers.left_whole.remove(shard);
+        bootstrapping.was_complete |= cx.transfers.left_complete.remove(shard);
     }
     let kept = cx.replicas.shards().filter(|shard| !owned.contains(shard));
     cx.transfers.leaving = kept.map(|shard| (shard, BTreeMap::new())).collect();
@@ -138,16 +138,16 @@ pub(super) fn forget_old_answers(cx: &mut Context) {
 /// Notes which shards have become whole.
 pub(super) fn finish_bootstrap(cx: &mut Context) {
     let shards = cx.transfers.bootstrapping.keys().copied();
-    let whole: Vec<u16> = shards.filter(|shard| is_filled(cx, *shard)).collect();
+    let whole: Vec<u16> = shards.filter(|shard| is_bootstrapped(cx, *shard)).collect();
     for shard in &whole {
         cx.transfers.bootstrapping.remove(shard);
     }
     // A later incarnation would otherwise have to prove it again, perhaps when others are lost.
-    cx.membership.is_unkept |= !whole.is_empty() && cx.transfers.bootstrapping.is_empty();
+    cx.membership.is_unsaved |= !whole.is_empty() && cx.transfers.bootstrapping.is_empty();
 }
 
 /// Whether everything is here that the owners of before had by the present view.
-fn is_filled(cx: &Context, shard: u16) -> bool {
+fn is_bootstrapped(cx: &Context, shard: u16) -> bool {
     if cx.is_mutated(Mutation::ServedBeforeReady) || trusts_an_empty_store(cx) {
         return true;
     }
@@ -161,7 +161,7 @@ fn is_filled(cx: &Context, shard: u16) -> bool {
     let told = bootstrapping.heard.values().filter_map(|heard| heard.clock.as_ref());
     let is_new = replica.clock().is_empty() && told.clone().all(Clock::is_empty);
     // In a new cluster nobody has anything, so this node has as much as any.
-    if (bootstrapping.was_whole || is_new) && cx.topology.earlier_owners(shard).contains(&me) {
+    if (bootstrapping.was_complete || is_new) && cx.topology.earlier_owners(shard).contains(&me) {
         sources.push(me);
     }
     let is_heard = |node: &NodeId| *node == me || bootstrapping.heard.contains_key(node);
@@ -203,14 +203,14 @@ pub(crate) fn note_kept(cx: &mut Context) {
 }
 
 /// Drops what a checkpoint since the last turn allows.
-pub(crate) fn drop_given_up(cx: &mut Context) {
+pub(crate) fn drop_checkpointed(cx: &mut Context) {
     if std::mem::take(&mut cx.transfers.may_go) {
-        drop_left(cx);
+        drop_handed_off(cx);
     }
 }
 
 /// Drops what every owner has, once it is kept that it will be gone.
-pub(super) fn drop_left(cx: &mut Context) {
+pub(super) fn drop_handed_off(cx: &mut Context) {
     let shards = cx.transfers.leaving.keys().copied();
     let over: Vec<u16> = shards.filter(|shard| may_drop(cx, *shard)).collect();
     for shard in over {
@@ -220,7 +220,7 @@ pub(super) fn drop_left(cx: &mut Context) {
             continue;
         }
         let heard = cx.transfers.leaving.remove(&shard).unwrap_or_default();
-        cx.transfers.left_whole.remove(&shard);
+        cx.transfers.left_complete.remove(&shard);
         note_dropped(cx, shard, &heard);
         cx.replicas.remove(shard);
         cx.emit(Effect::ShardDropped { shard });

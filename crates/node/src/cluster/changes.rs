@@ -156,9 +156,9 @@ pub(crate) fn change_members(
 }
 
 /// Does what was ordered since the last turn.
-pub(crate) fn follow_orders(cx: &mut Context) {
+pub(crate) fn apply_ordered_change(cx: &mut Context) {
     // Who begins keeps what it was told, before it says anything.
-    cx.out.is_checkpoint_due |= std::mem::take(&mut cx.membership.is_unkept);
+    cx.out.is_checkpoint_due |= std::mem::take(&mut cx.membership.is_unsaved);
     if let Some(roster) = cx.membership.ordered.take() {
         adopt_roster(cx, roster);
     }

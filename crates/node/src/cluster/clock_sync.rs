@@ -15,7 +15,7 @@ const READ_EVERY_MS: u64 = 5_000;
 
 /// What a peer says of its clocks.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Told {
+pub(crate) struct PeerClock {
     /// When it was asked.
     pub(crate) asked: Instant,
     pub(crate) time: u64,
@@ -24,7 +24,7 @@ pub(crate) struct Told {
 }
 
 /// Compares clocks with the other members, and reads theirs anew when that is due.
-pub(crate) fn compare_clocks(cx: &mut Context) {
+pub(crate) fn sync_time(cx: &mut Context) {
     agree_on_time(cx);
     if cx.now < cx.clock.next_reading && cx.clock.is_certain() {
         return;
@@ -32,10 +32,10 @@ pub(crate) fn compare_clocks(cx: &mut Context) {
     cx.clock.next_reading = cx.now.plus(READ_EVERY_MS);
     let peers = cx.peers.keys().copied();
     let members: Vec<NodeId> = peers.filter(|peer| cx.is_member(*peer)).collect();
-    members.into_iter().for_each(|peer| ask_for_clock(cx, peer));
+    members.into_iter().for_each(|peer| request_time(cx, peer));
 }
 
-pub(crate) fn ask_for_clock(cx: &mut Context, peer: NodeId) {
+pub(crate) fn request_time(cx: &mut Context, peer: NodeId) {
     cx.send(peer, Message::Gossip(News::ClockWanted { asked: cx.now.0 }.encode()));
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn on_clock_wanted(cx: &mut Context, from: NodeId, asked: u64) {
     cx.send(from, Message::Gossip(news.encode()));
 }
 
-pub(crate) fn on_clock(cx: &mut Context, from: NodeId, told: Told) {
+pub(crate) fn on_clock(cx: &mut Context, from: NodeId, told: PeerClock) {
     let arrived = cx.now.minus(cx.waited_ms);
     let error_ms = arrived.since(told.asked) / 2;
     let trust = match told.trust {

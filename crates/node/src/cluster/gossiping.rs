@@ -32,7 +32,7 @@ pub(super) struct Published {
     /// Whether it holds its shards whole.
     pub(super) is_whole: bool,
     /// Whether it keeps for others what was minted in incarnations that are over.
-    keeps_of_the_past: bool,
+    keeps_retired_ops: bool,
     /// Whether it knows that nobody can be read by an earlier view.
     pub(super) rests: bool,
 }
@@ -95,7 +95,7 @@ fn publish_view(cx: &mut Context) {
     let mut value = cx.membership.view_hash.0.to_le_bytes().to_vec();
     value.extend_from_slice(&cx.membership.roster_hash.0.to_le_bytes());
     value.push(u8::from(cx.transfers.is_whole()));
-    value.push(u8::from(keeps_of_the_past(cx)));
+    value.push(u8::from(keeps_retired_ops(cx)));
     value.push(u8::from(rests(cx)));
     publish_value(cx, VIEW_KEY, &value);
 }
@@ -110,7 +110,7 @@ pub(super) fn published(cx: &Context, node: NodeId) -> Option<Published> {
         view: ViewHash(view),
         roster: RosterHash(roster),
         is_whole: rest.first() == Some(&1),
-        keeps_of_the_past: rest.get(1) != Some(&0),
+        keeps_retired_ops: rest.get(1) != Some(&0),
         rests: rest.get(2) == Some(&1),
     })
 }
@@ -118,11 +118,11 @@ pub(super) fn published(cx: &Context, node: NodeId) -> Option<Published> {
 /// Whether every other member knows which incarnation each is in, as this node does, and keeps
 /// nothing for others that was minted in incarnations which are over. It takes no such thing
 /// any more.
-pub(crate) fn others_keep_nothing_of_the_past(cx: &Context) -> bool {
+pub(crate) fn peers_keep_no_retired_ops(cx: &Context) -> bool {
     let mine = cx.membership.roster_hash;
     let keeps_nothing = |node| {
         let published = published(cx, node);
-        published.is_some_and(|one| one.roster == mine && !one.keeps_of_the_past)
+        published.is_some_and(|one| one.roster == mine && !one.keeps_retired_ops)
     };
     let members = cx.membership.roster.view.members();
     let members = members.filter(|member| !member.state.is_out());
@@ -158,7 +158,7 @@ pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
 }
 
 /// Whether this node keeps for others what was minted in incarnations that are over.
-pub(crate) fn keeps_of_the_past(cx: &Context) -> bool {
+pub(crate) fn keeps_retired_ops(cx: &Context) -> bool {
     cx.fallbacks.minters().any(|actor| cx.is_over(actor))
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Membership {
     /// Whether nothing was kept of an earlier incarnation: then there may have been none.
     pub(crate) is_new: bool,
     /// Whether the next incarnation would have to begin again with what this one knows already.
-    pub(crate) is_unkept: bool,
+    pub(crate) is_unsaved: bool,
     /// What an operator has ordered since the last turn.
     pub(super) ordered: Option<Roster>,
     /// Counts the changes of the roster, for drivers.
@@ -76,7 +76,7 @@ impl Membership {
             since: now,
             told_count: 0,
             is_new,
-            is_unkept: is_new,
+            is_unsaved: is_new,
             ordered: None,
             version: 1,
         })

@@ -7,7 +7,7 @@ use super::incarnations::{begin_incarnation_for, detect_own_retirement};
 use crate::context::Context;
 use crate::fallbacks::late::late_name;
 use crate::fetch::UNAWAITED;
-use crate::ledger::tracking::{note_covered, watch};
+use crate::ledger::tracking::{note_covered, track};
 use crate::mutation::Mutation;
 use crate::notice::Notice;
 
@@ -50,5 +50,5 @@ fn rename_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed)
     for owner in cx.topology.other_owners(shard) {
         note_covered(cx, owner, shard, &over);
     }
-    watch(cx, shard, UNAWAITED, &minted);
+    track(cx, shard, UNAWAITED, &minted);
 }

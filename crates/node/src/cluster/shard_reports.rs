@@ -7,34 +7,36 @@ use placement::ViewHash;
 use replica::Replica;
 use wire::{Message, News, ShardId, ShardReport, Standing};
 
-use super::bootstrap::{drop_left, finish_bootstrap, forget_old_answers, note_absences, sources};
+use super::bootstrap::{
+    drop_handed_off, finish_bootstrap, forget_old_answers, note_absences, sources,
+};
 use super::gossiping::{is_view_settled, send_news};
-use super::transfers::Heard;
+use super::transfers::SourceReport;
 use crate::context::Context;
 use crate::context::shard_state::Soundness;
 use crate::ledger::tracking::note_held_by;
 use crate::mutation::Mutation;
 
 /// The most shards asked about in one message.
-pub(crate) const SHARDS_PER_QUESTION: usize = 256;
+pub(crate) const SHARDS_PER_REQUEST: usize = 256;
 
 /// Asks a peer that has come within reach for what is not whole here, without waiting for the
 /// next round: a cluster that begins is read as soon as its founders have met.
-pub(crate) fn ask_newcomer(cx: &mut Context, peer: NodeId) {
+pub(crate) fn request_reports_from(cx: &mut Context, peer: NodeId) {
     let unheard = cx.transfers.bootstrapping.iter();
     let unheard = unheard.filter(|(_, bootstrapping)| !bootstrapping.heard.contains_key(&peer));
     let wanted = unheard.filter(|(shard, _)| sources(cx, **shard).contains(&peer));
     let wanted: Vec<ShardId> = wanted.map(|(shard, _)| ShardId(*shard)).collect();
-    for shards in wanted.chunks(SHARDS_PER_QUESTION) {
-        ask_what_is_held(cx, BTreeMap::from([(peer, shards.to_vec())]));
+    for shards in wanted.chunks(SHARDS_PER_REQUEST) {
+        request_reports(cx, BTreeMap::from([(peer, shards.to_vec())]));
     }
 }
 
 /// Asks other owners what they hold of some shards.
-pub(crate) fn ask_what_is_held(cx: &mut Context, questions: BTreeMap<NodeId, Vec<ShardId>>) {
+pub(crate) fn request_reports(cx: &mut Context, questions: BTreeMap<NodeId, Vec<ShardId>>) {
     let view = cx.view_hash();
     for (node, mut shards) in questions {
-        shards.truncate(SHARDS_PER_QUESTION);
+        shards.truncate(SHARDS_PER_REQUEST);
         let news = News::ReportsWanted { view, shards };
         cx.send(node, Message::Gossip(news.encode()));
     }
@@ -65,7 +67,7 @@ pub(crate) fn on_reports_wanted(
             element_count: held.map_or(0, |replica| replica.summary().element_count),
         }
     };
-    let reports = shards.iter().take(SHARDS_PER_QUESTION).map(report).collect();
+    let reports = shards.iter().take(SHARDS_PER_REQUEST).map(report).collect();
     send_news(cx, from, &News::Reports { view, reports });
 }
 
@@ -85,7 +87,11 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
             bootstrapping.element_count = bootstrapping.element_count.max(element_count);
             let clock = (standing != Standing::Absent).then_some(clock);
             // The first answer counts: a later one would only move the goal.
-            bootstrapping.heard.entry(from).or_insert(Heard { incarnation, at: cx.now, clock });
+            bootstrapping.heard.entry(from).or_insert(SourceReport {
+                incarnation,
+                at: cx.now,
+                clock,
+            });
         } else if let Some(heard) = cx.transfers.leaving.get_mut(&shard.0)
             && standing == Standing::Ready
         {
@@ -94,7 +100,7 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
     }
     finish_bootstrap(cx);
     if is_view_settled(cx, cx.now) {
-        drop_left(cx);
+        drop_handed_off(cx);
     }
 }
 
@@ -105,7 +111,7 @@ pub(crate) fn move_shards(cx: &mut Context) {
     finish_bootstrap(cx);
     let is_settled = is_view_settled(cx, cx.now);
     if is_settled || cx.is_mutated(Mutation::DroppedEarly) {
-        drop_left(cx);
+        drop_handed_off(cx);
     }
     let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
     for (shard, bootstrapping) in &cx.transfers.bootstrapping {
@@ -119,5 +125,5 @@ pub(crate) fn move_shards(cx: &mut Context) {
             questions.entry(node).or_default().push(ShardId(*shard));
         }
     }
-    ask_what_is_held(cx, questions);
+    request_reports(cx, questions);
 }

@@ -14,7 +14,7 @@ pub(crate) struct Transfers {
     /// Shards that others own: what those have said they hold, by the present view.
     pub(super) leaving: BTreeMap<u16, BTreeMap<NodeId, Clock>>,
     /// Those of them that were whole here when others took them over.
-    pub(super) left_whole: BTreeSet<u16>,
+    pub(super) left_complete: BTreeSet<u16>,
     /// Those that are dropped next, and whether a checkpoint says so. A later incarnation may still
     /// take itself for an owner of them, and has to know that it holds nothing.
     pub(super) given_up: BTreeMap<u16, bool>,
@@ -73,15 +73,15 @@ impl Transfers {
 #[derive(Debug, Default)]
 pub(super) struct Bootstrap {
     /// What each source has said it had by the present view.
-    pub(super) heard: BTreeMap<NodeId, Heard>,
+    pub(super) heard: BTreeMap<NodeId, SourceReport>,
     /// This node owned it before, and was whole then: it is a source itself.
-    pub(super) was_whole: bool,
+    pub(super) was_complete: bool,
     pub(super) element_count: u64,
 }
 
 /// What a source had.
 #[derive(Debug)]
-pub(super) struct Heard {
+pub(super) struct SourceReport {
     /// The incarnation in which it had that.
     pub(super) incarnation: Incarnation,
     /// When it said so.

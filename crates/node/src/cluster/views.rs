@@ -64,7 +64,7 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
         // Two clusters that have nothing to do with each other.
         return;
     }
-    let was_lost = is_missed_in(cx, theirs);
+    let was_lost = is_forgotten_member_of(cx, theirs);
     let mut merged = cx.membership.roster.clone();
     let change = roster::merge(&mut merged, theirs);
     // Most news is of addresses: who owns what is computed only when it may have changed.
@@ -73,7 +73,7 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
             && cx.topology.change_to(&merged.view).is_ok());
     if change == Change::Changed && is_usable {
         if was_lost {
-            come_back(cx, &merged);
+            rejoin(cx, &merged);
         }
         adopt_roster(cx, merged);
         if was_lost {
@@ -87,7 +87,7 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
 
 /// Whether others know this node from an incarnation that it does not remember, as a member of
 /// a cluster that it does not know: its disk was lost, and it has begun beside them.
-fn is_missed_in(cx: &Context, theirs: &Roster) -> bool {
+fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
     let incarnation =
         roster::contact(theirs, cx.config.me).map_or(0, |contact| contact.incarnation);
     let lived = Actor::new(cx.config.me, Incarnation(incarnation));
@@ -102,7 +102,7 @@ fn is_missed_in(cx: &Context, theirs: &Roster) -> bool {
 }
 
 /// Takes its place in the cluster again, as if it had started with what the others know.
-fn come_back(cx: &mut Context, roster: &Roster) {
+fn rejoin(cx: &mut Context, roster: &Roster) {
     let (shards, replication) = (cx.config.shard_count, cx.config.replication);
     let topology = Topology::new(cx.config.me, &roster.view, shards, replication);
     cx.topology = topology.expect("the view was found to be usable");
@@ -145,7 +145,7 @@ pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
             cx.out.notices.push(Notice::Removed);
         }
         cx.membership.since = cx.now;
-        follow_view(cx);
+        apply_view(cx);
         let owned = cx.topology.shards_of(me);
         begin_bootstrap(cx, missed.into_iter().filter(|shard| owned.contains(shard)));
         return;
@@ -176,7 +176,7 @@ fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
     owned
 }
 
-fn follow_view(cx: &mut Context) {
+fn apply_view(cx: &mut Context) {
     let view = cx.membership.roster.view.clone();
     cx.topology.move_on(&view).expect("a view is only taken over when it can be computed");
     let me = cx.config.me.0;
@@ -212,7 +212,7 @@ pub(crate) fn advance_view(cx: &mut Context) {
     if settle_owners(cx, &view) == Change::Changed {
         shards_changed(cx);
     }
-    if !gainers_are_whole(cx) || is_unheard_of(cx) || !view.has_future_owners() {
+    if !gainers_are_complete(cx) || is_unheard_of(cx) || !view.has_future_owners() {
         return;
     }
     if !view.is_at_rest() {
@@ -257,7 +257,7 @@ fn is_unheard_of(cx: &Context) -> bool {
 }
 
 /// Whether everybody who fetches shards has them.
-fn gainers_are_whole(cx: &Context) -> bool {
+fn gainers_are_complete(cx: &Context) -> bool {
     let mine = cx.membership.view_hash;
     let is_whole = |node: &NodeId| match *node == cx.config.me {
         true => cx.transfers.is_whole(),

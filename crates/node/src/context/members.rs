@@ -67,7 +67,7 @@ impl Context {
     }
 
     /// Whether the answers of a node count: it acts by this node's view, as it said on this link.
-    pub(crate) fn acts_with_me(&self, node: NodeId) -> bool {
+    pub(crate) fn shares_view(&self, node: NodeId) -> bool {
         let view = Some(self.view_hash());
         node == self.config.me || self.peers.get(&node).is_some_and(|peer| peer.view == view)
     }

@@ -89,7 +89,7 @@ impl Context {
     }
 
     /// Whether this node does for a shard what one owner should. Two that do it harm nobody.
-    pub(crate) fn leads(&self, shard: u16) -> bool {
+    pub(crate) fn maintains(&self, shard: u16) -> bool {
         let owners = self.topology.owners(shard);
         let able = owners.iter().map(|owner| owner.node).filter(|node| self.is_reachable(*node));
         // Another one for each shard, so that the work is shared.

@@ -5,9 +5,9 @@ use causality::NodeId;
 use wire::Batch;
 
 use super::Coordinator;
-use super::call::{Phase, Waiting};
+use super::call::{PendingCall, Phase};
 use crate::context::Context;
-use crate::event::Answering;
+use crate::event::ReplyTo;
 use crate::ledger::tracking::note_level_met;
 use crate::mutation::Mutation;
 
@@ -16,7 +16,7 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         request: wire::RequestId,
-        waiting: Box<Waiting>,
+        waiting: Box<PendingCall>,
     ) {
         if is_ready(cx, &waiting) {
             note_level_met(cx, waiting.shard, request);
@@ -45,7 +45,7 @@ impl Coordinator {
     pub(super) fn finish_if_ready(&mut self, cx: &mut Context, request: wire::RequestId) {
         if self.calls.waiting.get(request).is_some_and(|waiting| is_ready(cx, waiting))
             && let Some(waiting) = self.calls.remove(request)
-            && let Some(waiting) = self.ask_exactly(cx, waiting)
+            && let Some(waiting) = self.reread_if_changed(cx, waiting)
         {
             note_level_met(cx, waiting.shard, request);
             let steady = cx.steady_time();
@@ -65,21 +65,21 @@ impl Coordinator {
         }
     }
 
-    fn finish(&mut self, cx: &mut Context, waiting: Box<Waiting>) {
+    fn finish(&mut self, cx: &mut Context, waiting: Box<PendingCall>) {
         match waiting.phase {
             Phase::Replicating(outcome) => {
-                let Answering { client, is_sloppy, .. } = waiting.answering;
+                let ReplyTo { client, is_sloppy, .. } = waiting.reply_to;
                 cx.out.sloppy.extend(is_sloppy.then_some(client));
                 cx.reply(client, outcome);
             }
             Phase::CatchingUp { call, .. } => {
-                self.carry_out(cx, waiting.answering, waiting.shard, &call);
+                self.run_call(cx, waiting.reply_to, waiting.shard, &call);
             }
         }
     }
 
     /// Fails the calls whose owners did not answer in time.
-    pub(crate) fn give_up_late(&mut self, cx: &mut Context) {
+    pub(crate) fn time_out(&mut self, cx: &mut Context) {
         while let Some((deadline, request)) = self.calls.deadlines.first()
             && deadline <= cx.now
         {
@@ -89,7 +89,7 @@ impl Coordinator {
                 Phase::Replicating(done) if cx.is_mutated(Mutation::LateIsDone) => done,
                 _ => Outcome::Failed(error),
             };
-            cx.reply(late.answering.client, outcome);
+            cx.reply(late.reply_to.client, outcome);
         }
     }
 
@@ -112,7 +112,7 @@ impl Coordinator {
 }
 
 /// Whether a call can go on: by owners that act by this node's view.
-fn is_ready(cx: &Context, waiting: &Waiting) -> bool {
+fn is_ready(cx: &Context, waiting: &PendingCall) -> bool {
     let replica = cx.replicas.get(waiting.shard);
-    waiting.is_ready(replica, |node| cx.acts_with_me(node))
+    waiting.is_ready(replica, |node| cx.shares_view(node))
 }

@@ -6,12 +6,12 @@ use replica::Replica;
 
 use super::sessions::Needs;
 use crate::cluster::levels::{FallbackNode, Nodes, Owner, Requirement};
-use crate::event::{Answering, RequestId};
+use crate::event::{ReplyTo, RequestId};
 use crate::ledger::histogram::Micros;
 
 /// A call as it comes in.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct IncomingCall {
     pub(crate) client: RequestId,
     pub(crate) call: Call,
     /// What its session has seen of the shard.
@@ -22,8 +22,8 @@ pub(crate) struct Asked {
 
 /// A call that waits for other owners.
 #[derive(Debug)]
-pub(crate) struct Waiting {
-    pub(crate) answering: Answering,
+pub(crate) struct PendingCall {
+    pub(crate) reply_to: ReplyTo,
     pub(crate) shard: u16,
     pub(crate) requirement: Requirement,
     pub(crate) phase: Phase,
@@ -43,19 +43,19 @@ pub(crate) enum Phase {
         /// What the owners are asked for.
         scope: Scope,
         /// Which of them.
-        round: Box<Round>,
+        plan: Box<ReadPlan>,
     },
     /// The operations are out; then this is the answer.
     Replicating(Outcome),
 }
 
-impl Waiting {
+impl PendingCall {
     /// Notes that a node has done its part, for itself or as a fallback node.
     pub(super) fn answered(&mut self, from: NodeId) {
-        let stood_in =
+        let substitutes =
             self.fallback_nodes.iter().filter(|fallback_node| fallback_node.node == from);
-        for fallback_node in stood_in {
-            self.answering.is_sloppy = true;
+        for fallback_node in substitutes {
+            self.reply_to.is_sloppy = true;
             self.requirement.answered(fallback_node.owner);
         }
         self.requirement.answered(from);
@@ -78,7 +78,7 @@ impl Waiting {
         replica: Option<&Replica>,
         counts: impl Fn(NodeId) -> bool,
     ) -> bool {
-        self.requirement.is_met_among(|node| self.answering.is_sloppy || counts(node))
+        self.requirement.is_met_among(|node| self.reply_to.is_sloppy || counts(node))
             && match (&self.phase, replica) {
                 (Phase::CatchingUp { until: Some(clock), .. }, Some(here)) => here.covers(clock),
                 _ => true,
@@ -100,12 +100,12 @@ impl Waiting {
     }
 
     /// The call, if nothing of it was done; otherwise to whom it is answered.
-    pub(crate) fn into_asked(self) -> Result<Asked, RequestId> {
-        let Answering { client, deadline, .. } = self.answering;
+    pub(crate) fn into_incoming(self) -> Result<IncomingCall, RequestId> {
+        let ReplyTo { client, deadline, .. } = self.reply_to;
         match self.phase {
             Phase::CatchingUp { call, until, .. } => {
                 let needs = until.map_or(Needs::Nothing, Needs::Clock);
-                Ok(Asked { client, call, needs, deadline })
+                Ok(IncomingCall { client, call, needs, deadline })
             }
             Phase::Replicating(_) => Err(client),
         }
@@ -114,7 +114,7 @@ impl Waiting {
     /// When it asks further owners.
     pub(super) fn rest_at(&self) -> Option<Instant> {
         match &self.phase {
-            Phase::CatchingUp { round, .. } => round.rest_at,
+            Phase::CatchingUp { plan, .. } => plan.rest_at,
             Phase::Replicating(_) => None,
         }
     }
@@ -127,7 +127,7 @@ impl Waiting {
 
 /// Whom a call has asked, and whom it has not.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Round {
+pub(crate) struct ReadPlan {
     pub(crate) asked: Nodes,
     /// How many of them were asked at first.
     pub(crate) first_count: usize,
@@ -145,7 +145,7 @@ pub(crate) struct Round {
     pub(crate) is_exact: bool,
 }
 
-impl Round {
+impl ReadPlan {
     /// Who was asked at first.
     pub(crate) fn first(&self) -> &[NodeId] {
         self.asked.get(..self.first_count).unwrap_or_default()

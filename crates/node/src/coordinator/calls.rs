@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::Call;
 use causality::{Instant, NodeId};
 
-use super::call::{Phase, Round, Scope, Waiting};
+use super::call::{PendingCall, Phase, ReadPlan, Scope};
 use super::latencies::{HedgeBudget, Latencies};
 use crate::cluster::levels::{Counting, Nodes};
 use crate::ledger::histogram::Micros;
@@ -14,7 +14,7 @@ use crate::requests::{ByRequest, Deadlines};
 /// The calls that wait.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
-    pub(super) waiting: ByRequest<Waiting>,
+    pub(super) waiting: ByRequest<PendingCall>,
     pub(super) deadlines: Deadlines,
     /// Those that wait for operations which their sessions have seen, by shard.
     pub(super) behind: BTreeSet<(u16, wire::RequestId)>,
@@ -37,24 +37,24 @@ impl Calls {
 
     /// A call that waits for what other owners have, and how much of that it needs.
     pub(crate) fn catching_up(&self, request: wire::RequestId) -> Option<CatchingUp<'_>> {
-        let Waiting { phase, answering, .. } = self.waiting.get(request)?;
+        let PendingCall { phase, reply_to, .. } = self.waiting.get(request)?;
         match phase {
-            Phase::CatchingUp { call, scope, round, .. } => {
-                let (scope, is_exact) = (*scope, round.is_exact);
-                Some(CatchingUp { call, scope, deadline: answering.deadline, is_exact })
+            Phase::CatchingUp { call, scope, plan, .. } => {
+                let (scope, is_exact) = (*scope, plan.is_exact);
+                Some(CatchingUp { call, scope, deadline: reply_to.deadline, is_exact })
             }
             Phase::Replicating(_) => None,
         }
     }
 
-    pub(super) fn insert(&mut self, request: wire::RequestId, waiting: Box<Waiting>) {
+    pub(super) fn insert(&mut self, request: wire::RequestId, waiting: Box<PendingCall>) {
         if waiting.is_behind() {
             self.behind.insert((waiting.shard, request));
         }
         if let Some(due) = waiting.rest_at() {
             self.rest.insert(due, request);
         }
-        self.deadlines.insert(waiting.answering.deadline, request);
+        self.deadlines.insert(waiting.reply_to.deadline, request);
         self.bytes += waiting.size;
         self.waiting.insert(request, waiting);
     }
@@ -68,14 +68,14 @@ impl Calls {
     pub(crate) fn led(&self, shard: u16) -> impl Iterator<Item = (wire::RequestId, &Phase)> {
         let waiting = self.waiting.iter();
         let led = waiting.filter(move |(_, held)| {
-            held.shard == shard && held.answering.counting == Counting::Led
+            held.shard == shard && held.reply_to.counting == Counting::Led
         });
         led.map(|(request, held)| (request, &held.phase))
     }
 
     /// The shards in which calls wait that this node carries out as primary.
     pub(crate) fn led_shards(&self) -> impl Iterator<Item = u16> {
-        let led = self.waiting.iter().filter(|(_, held)| held.answering.counting == Counting::Led);
+        let led = self.waiting.iter().filter(|(_, held)| held.reply_to.counting == Counting::Led);
         led.map(|(_, held)| held.shard)
     }
 
@@ -89,14 +89,14 @@ impl Calls {
             .collect();
         for request in led {
             if let Some(waiting) = self.waiting.get_mut(request) {
-                waiting.answering.counting = Counting::Unled;
+                waiting.reply_to.counting = Counting::Unled;
             }
         }
     }
 
     /// Whose acknowledgements count for a call.
     pub(crate) fn counting(&self, request: wire::RequestId) -> Counting {
-        self.waiting.get(request).map_or(Counting::All, |waiting| waiting.answering.counting)
+        self.waiting.get(request).map_or(Counting::All, |waiting| waiting.reply_to.counting)
     }
 
     /// The call that waits longest.
@@ -104,12 +104,12 @@ impl Calls {
         self.waiting.iter().next().map(|(request, _)| request)
     }
 
-    pub(crate) fn remove(&mut self, request: wire::RequestId) -> Option<Box<Waiting>> {
+    pub(crate) fn remove(&mut self, request: wire::RequestId) -> Option<Box<PendingCall>> {
         let waiting = self.waiting.remove(request)?;
         if let Some(due) = waiting.rest_at() {
             self.rest.remove(due, request);
         }
-        self.deadlines.remove(waiting.answering.deadline, request);
+        self.deadlines.remove(waiting.reply_to.deadline, request);
         self.bytes -= waiting.size;
         if waiting.is_behind() {
             self.behind.remove(&(waiting.shard, request));
@@ -124,18 +124,18 @@ impl Calls {
         self.rest.first()
     }
 
-    fn round(&mut self, request: wire::RequestId) -> Option<&mut Round> {
+    fn plan(&mut self, request: wire::RequestId) -> Option<&mut ReadPlan> {
         match &mut self.waiting.get_mut(request)?.phase {
-            Phase::CatchingUp { round, .. } => Some(round),
+            Phase::CatchingUp { plan, .. } => Some(plan),
             Phase::Replicating(_) => None,
         }
     }
 
     /// Hands out the owners that a call has not asked; from now on it has.
     pub(crate) fn take_rest(&mut self, request: wire::RequestId) -> Option<(u16, Nodes)> {
-        let round = self.round(request)?;
-        let (rest, due) = (std::mem::take(&mut round.rest), round.rest_at.take());
-        round.asked.extend(rest.iter().copied());
+        let plan = self.plan(request)?;
+        let (rest, due) = (std::mem::take(&mut plan.rest), plan.rest_at.take());
+        plan.asked.extend(rest.iter().copied());
         due.inspect(|due| self.rest.remove(*due, request));
         Some((self.waiting.get(request)?.shard, rest))
     }
@@ -147,12 +147,12 @@ impl Calls {
         due: Instant,
         wait_ms: u64,
     ) -> bool {
-        let Some(round) = self.round(request) else { return false };
-        if std::mem::replace(&mut round.is_postponed, true) {
+        let Some(plan) = self.plan(request) else { return false };
+        if std::mem::replace(&mut plan.is_postponed, true) {
             return false;
         }
         let later = due.plus(wait_ms);
-        round.rest_at = Some(later);
+        plan.rest_at = Some(later);
         self.rest.remove(due, request);
         self.rest.insert(later, request);
         true
@@ -160,8 +160,8 @@ impl Calls {
 
     /// The calls that have asked an owner and not all others.
     pub(crate) fn asking(&self, owner: NodeId) -> Vec<wire::RequestId> {
-        let has_asked = |waiting: &Waiting| match &waiting.phase {
-            Phase::CatchingUp { round, .. } => round.asked.contains(&owner),
+        let has_asked = |waiting: &PendingCall| match &waiting.phase {
+            Phase::CatchingUp { plan, .. } => plan.asked.contains(&owner),
             Phase::Replicating(_) => false,
         };
         let requests = self.rest.iter().map(|(_, request)| request);
@@ -171,31 +171,31 @@ impl Calls {
     /// An owner has nothing to give to a call: it may hold the same versions of its keys, and have
     /// superseded others that come here later.
     pub(crate) fn note_equal(&mut self, from: NodeId, request: wire::RequestId) {
-        if let Some(round) = self.round(request).filter(|round| !round.is_exact) {
-            round.equal.push(from);
+        if let Some(plan) = self.plan(request).filter(|plan| !plan.is_exact) {
+            plan.equal.push(from);
         }
     }
 
     /// Whom a call has asked.
     pub(super) fn asked(&mut self, request: wire::RequestId) -> Nodes {
-        self.round(request).map(|round| round.asked.clone()).unwrap_or_default()
+        self.plan(request).map(|plan| plan.asked.clone()).unwrap_or_default()
     }
 
     /// Notes how fast an owner has answered a call.
     pub(crate) fn note_latency(&mut self, from: NodeId, request: wire::RequestId, now: Micros) {
-        let Some(round) = self.round(request) else { return };
-        let (asked_at, is_first) = (round.asked_at, round.first().contains(&from));
+        let Some(plan) = self.plan(request) else { return };
+        let (asked_at, is_first) = (plan.asked_at, plan.first().contains(&from));
         if is_first {
             self.latencies.answered(from, asked_at, now);
         }
     }
 
     /// Notes the owners that a call asked first and did not have to wait for: they take longer.
-    pub(super) fn note_slow(&mut self, waiting: &Waiting, now: Micros) {
-        let Phase::CatchingUp { round, .. } = &waiting.phase else { return };
+    pub(super) fn note_slow(&mut self, waiting: &PendingCall, now: Micros) {
+        let Phase::CatchingUp { plan, .. } = &waiting.phase else { return };
         let is_slow = |node: &&NodeId| !waiting.requirement.is_answered_by(**node);
-        for node in round.first().iter().filter(is_slow) {
-            self.latencies.answered(*node, round.asked_at, now);
+        for node in plan.first().iter().filter(is_slow) {
+            self.latencies.answered(*node, plan.asked_at, now);
         }
     }
 }

@@ -40,7 +40,7 @@ impl Way {
 
 /// A call as it comes from another node.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Handed {
+pub(super) struct ForwardedCall {
     pub(super) call: Call,
     pub(super) way: Way,
     pub(super) needs: Needs,
@@ -52,7 +52,7 @@ pub(super) struct Handed {
 
 /// An answer as it comes from another node.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct ForwardedAnswer {
     pub(super) outcome: Outcome,
     pub(super) seen: Option<Clock>,
     /// The shards that a transaction wrote to, each with a clock that covers the writes.
@@ -87,7 +87,7 @@ pub(super) fn ask(
     out
 }
 
-pub(super) fn read_ask(bytes: &[u8]) -> Result<Handed, DecodeError> {
+pub(super) fn read_ask(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
     let mut reader = Reader::new(bytes);
     let patience_ms = reader.varint()?;
     let way = WAYS.get(usize::from(reader.byte()?)).copied();
@@ -103,10 +103,12 @@ pub(super) fn read_ask(bytes: &[u8]) -> Result<Handed, DecodeError> {
     let mut call = call_format::decode(reader.rest())?;
     call.staleness = staleness;
     call.order = if way == Way::Near { CallOrder::Near } else { CallOrder::Primary };
-    Ok(Handed { call, way, needs, wants_seen, patience_ms })
+    Ok(ForwardedCall { call, way, needs, wants_seen, patience_ms })
 }
 
-pub(super) fn answer(Told { outcome, seen, written, is_sloppy }: &Told) -> Vec<u8> {
+pub(super) fn answer(
+    ForwardedAnswer { outcome, seen, written, is_sloppy }: &ForwardedAnswer,
+) -> Vec<u8> {
     let has_clock = if seen.is_some() { HAS_CLOCK } else { 0 };
     let mut out = vec![has_clock | if *is_sloppy { IS_SLOPPY } else { 0 }];
     if let Some(clock) = seen {
@@ -124,7 +126,7 @@ pub(super) fn answer(Told { outcome, seen, written, is_sloppy }: &Told) -> Vec<u
     out
 }
 
-pub(super) fn read_answer(bytes: &[u8]) -> Result<Told, DecodeError> {
+pub(super) fn read_answer(bytes: &[u8]) -> Result<ForwardedAnswer, DecodeError> {
     let mut reader = Reader::new(bytes);
     let flags = reader.byte()?;
     if flags & !(HAS_CLOCK | IS_SLOPPY | HAS_WRITTEN) != 0 {
@@ -140,7 +142,7 @@ pub(super) fn read_answer(bytes: &[u8]) -> Result<Told, DecodeError> {
         }
     }
     let outcome = outcome_format::decode(reader.rest())?;
-    Ok(Told { outcome, seen, written, is_sloppy: flags & IS_SLOPPY != 0 })
+    Ok(ForwardedAnswer { outcome, seen, written, is_sloppy: flags & IS_SLOPPY != 0 })
 }
 
 #[cfg(test)]
@@ -181,7 +183,7 @@ mod tests {
         }
         for (seen, is_sloppy) in [(None, false), (None, true), (Some(clock), true)] {
             let written = seen.iter().map(|clock| (300, clock.clone())).collect();
-            let told = Told { outcome: Outcome::Done, seen, written, is_sloppy };
+            let told = ForwardedAnswer { outcome: Outcome::Done, seen, written, is_sloppy };
             let bytes = answer(&told);
             assert_eq!(read_answer(&bytes), Ok(told));
             assert!(read_answer(&bytes[..bytes.len() - 1]).is_err());

@@ -14,8 +14,8 @@ use super::Coordinator;
 use crate::context::Context;
 use crate::execute::execute;
 use crate::execute::outcomes::Executed;
-use crate::fallbacks::Place;
-use crate::ledger::tracking::watch_alone;
+use crate::fallbacks::ReplicaKind;
+use crate::ledger::tracking::track_unreplicated;
 use crate::mutation::calls::call_time;
 
 impl Coordinator {
@@ -83,7 +83,7 @@ impl Coordinator {
         if !is_mine || operation.needs_room() && cx.store.admit().is_err() {
             return None;
         }
-        let (outcome, ops) = match execute(cx, &self.primaries, (shard, Place::Owned), call) {
+        let (outcome, ops) = match execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call) {
             Ok(done) => done,
             Err(error) => (Outcome::Failed(error), Vec::new()),
         };
@@ -97,19 +97,19 @@ impl Coordinator {
     fn is_mine_alone(&self, cx: &Context, shard: u16, write: Level) -> bool {
         !matches!(write, Level::Two | Level::Three)
             && cx.topology.is_mine_alone(shard)
-            && !self.is_held_up()
+            && !self.is_script_running()
     }
 
     /// Notes how much was minted for a session that was let in, and that nobody else has to have.
     fn note_written(&mut self, cx: &mut Context, shard: u16, session: SessionId, count: u64) {
         self.sessions.wrote(Some(session), shard);
         cx.unstable.insert(shard);
-        watch_alone(cx, count);
+        track_unreplicated(cx, count);
     }
 
     /// Whether reads of a shard are answered here.
     fn may_read_here(&self, cx: &Context, shard: u16, order: CallOrder) -> bool {
-        let is_first = || self.primaries.leads(cx.now, shard) && !self.is_held_up();
+        let is_first = || self.primaries.leads(cx.now, shard) && !self.is_script_running();
         order == CallOrder::Near || !cx.has_primaries() || is_first()
     }
 
@@ -122,11 +122,7 @@ impl Coordinator {
 
 /// Carries a call out that reads one value, or writes one without an end, in a plain key of a
 /// shard of this node; nothing when it is another call, or takes a closer look.
-pub(super) fn carry_out_point_operation(
-    cx: &mut Context,
-    shard: u16,
-    call: &Call,
-) -> Option<Executed> {
+pub(super) fn execute_point(cx: &mut Context, shard: u16, call: &Call) -> Option<Executed> {
     let operation = PointOperation::of(&call.operation)?;
     let at = (KeyAddress { keyspace: call.keyspace, key: &call.key }, operation.item());
     let (time, read_time, history) = (cx.time(), call_time(cx), cx.topology.history());

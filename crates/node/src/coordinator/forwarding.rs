@@ -9,8 +9,8 @@ use api::{Call, CallError, CallOrder, Outcome};
 use causality::NodeId;
 use wire::Message;
 
-use super::call::Asked;
-use super::envelope::{Told, Way};
+use super::call::IncomingCall;
+use super::envelope::{ForwardedAnswer, Way};
 use super::fallback_nodes::first_fallback_node;
 use super::forwards::Forwarded;
 use super::owner_choice::level_of;
@@ -21,10 +21,10 @@ use crate::mutation::Mutation;
 
 impl Coordinator {
     /// Hands a call to the nearest owner, or to whoever may take its place when there is none.
-    pub(super) fn forward(&mut self, cx: &mut Context, shard: u16, asked: Asked) {
+    pub(super) fn forward(&mut self, cx: &mut Context, shard: u16, asked: IncomingCall) {
         let way = way_near(cx, &asked.call);
         if let Some(to) = self.forwards.next_owner(cx, shard, &asked.call, &[]) {
-            self.hand_on(cx, to, shard, (asked, way), Vec::new());
+            self.forward_to(cx, to, shard, (asked, way), Vec::new());
             return;
         }
         let owners = cx.topology.owners(shard);
@@ -42,17 +42,17 @@ impl Coordinator {
             return;
         }
         match first_fallback_node(cx, shard) {
-            me if me == cx.config.me => self.visit_for(cx, shard, &asked),
-            to => self.hand_on(cx, to, shard, (asked, way), Vec::new()),
+            me if me == cx.config.me => self.run_on_fallback(cx, shard, &asked),
+            to => self.forward_to(cx, to, shard, (asked, way), Vec::new()),
         }
     }
 
-    pub(super) fn hand_on(
+    pub(super) fn forward_to(
         &mut self,
         cx: &mut Context,
         to: NodeId,
         shard: u16,
-        (asked, way): (Asked, Way),
+        (asked, way): (IncomingCall, Way),
         mut tried: Vec<NodeId>,
     ) {
         if self.is_full(cx) {
@@ -97,7 +97,7 @@ impl Coordinator {
 
     /// Hands a call of which nothing was done to the next owner, or answers it. One that is for the
     /// primary waits until that is known again.
-    fn hand_to_next(&mut self, cx: &mut Context, held: Box<Forwarded>, outcome: Outcome) {
+    fn forward_to_next(&mut self, cx: &mut Context, held: Box<Forwarded>, outcome: Outcome) {
         if held.way.is_ordered() {
             match outcome {
                 Outcome::Failed(CallError::Busy) => {
@@ -110,7 +110,7 @@ impl Coordinator {
         let next = self.forwards.next_owner(cx, held.shard, &held.asked.call, &held.tried);
         match next.filter(|_| cx.now < held.asked.deadline) {
             Some(to) => {
-                self.hand_on(cx, to, held.shard, (held.asked, held.way), held.tried);
+                self.forward_to(cx, to, held.shard, (held.asked, held.way), held.tried);
             }
             None => cx.reply(held.asked.client, outcome),
         }
@@ -124,7 +124,9 @@ impl Coordinator {
         request: wire::RequestId,
         bytes: &[u8],
     ) {
-        let Ok(Told { outcome, seen, written, is_sloppy }) = envelope::read_answer(bytes) else {
+        let Ok(ForwardedAnswer { outcome, seen, written, is_sloppy }) =
+            envelope::read_answer(bytes)
+        else {
             return;
         };
         let request = self.forwards.answered_forward(cx, request);
@@ -132,14 +134,14 @@ impl Coordinator {
         if is_undone(&outcome) {
             held.legs.retain(|(to, _)| *to != from);
             if held.legs.is_empty() {
-                self.hand_to_next(cx, held, outcome);
+                self.forward_to_next(cx, held, outcome);
             } else {
                 self.forwards.insert(request, held);
             }
             return;
         }
         self.forwards.note_latencies(cx, from, &held);
-        let Asked { client, call, .. } = &held.asked;
+        let IncomingCall { client, call, .. } = &held.asked;
         if let Some(session) = call.session {
             seen.inspect(|seen| self.sessions.saw(session, held.shard, seen));
             if call.operation.is_write() {
@@ -188,7 +190,7 @@ impl Coordinator {
             if is_write && !cx.is_mutated(Mutation::LostWriteHandedOn) {
                 cx.reply(held.asked.client, outcome);
             } else {
-                self.hand_to_next(cx, held, outcome);
+                self.forward_to_next(cx, held, outcome);
             }
         }
     }

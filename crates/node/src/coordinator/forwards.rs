@@ -9,9 +9,9 @@ use api::CallError;
 use causality::{Clock, Instant, NodeId};
 use wire::Message;
 
-use super::call::Asked;
+use super::call::IncomingCall;
 use super::envelope;
-use super::envelope::{Told, Way};
+use super::envelope::{ForwardedAnswer, Way};
 use super::latencies::{HedgeBudget, Latencies};
 use crate::context::Context;
 use crate::event::RequestId;
@@ -20,7 +20,7 @@ use crate::mutation::Mutation;
 use crate::requests::{ByRequest, Deadlines};
 
 /// Request ids of calls taken from peers have the top bit set; drivers' ids do not.
-pub(crate) const TAKEN_BIT: u64 = 1 << 63;
+pub(crate) const PEER_CALL_BIT: u64 = 1 << 63;
 
 /// How much longer than its own timeout an owner may take to answer.
 const GRACE_MS: u64 = 500;
@@ -42,7 +42,7 @@ pub(crate) struct Forwards {
     pub(crate) counts: HedgeCounts,
     bytes: usize,
     /// Calls taken from peers, by the request id they have here.
-    pub(super) taken: BTreeMap<RequestId, Taken>,
+    pub(super) taken: BTreeMap<RequestId, PeerCall>,
     pub(super) next_taken: u64,
 }
 
@@ -57,7 +57,7 @@ pub struct HedgeCounts {
 
 #[derive(Debug)]
 pub(super) struct Forwarded {
-    pub(super) asked: Asked,
+    pub(super) asked: IncomingCall,
     pub(super) way: Way,
     pub(super) shard: u16,
     /// Who has it, and since when.
@@ -68,13 +68,13 @@ pub(super) struct Forwarded {
 }
 
 impl Forwarded {
-    fn given_up_at(&self) -> Instant {
+    fn timeout_at(&self) -> Instant {
         self.asked.deadline.plus(GRACE_MS)
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Taken {
+pub(super) struct PeerCall {
     pub(super) from: NodeId,
     pub(super) request: wire::RequestId,
     /// The shard of which a session at the asking node wants to know what it has seen.
@@ -87,7 +87,7 @@ pub(super) struct Taken {
 
 impl Forwards {
     pub(super) fn insert(&mut self, request: wire::RequestId, forwarded: Box<Forwarded>) {
-        self.deadlines.insert(forwarded.given_up_at(), request);
+        self.deadlines.insert(forwarded.timeout_at(), request);
         self.by_owner.extend(forwarded.legs.iter().map(|(to, _)| (*to, request)));
         forwarded.hedge_at.inspect(|at| self.hedges.insert(*at, request));
         self.bytes += forwarded.size;
@@ -96,7 +96,7 @@ impl Forwards {
 
     pub(super) fn remove(&mut self, request: wire::RequestId) -> Option<Box<Forwarded>> {
         let forwarded = self.out.remove(request)?;
-        self.deadlines.remove(forwarded.given_up_at(), request);
+        self.deadlines.remove(forwarded.timeout_at(), request);
         forwarded.legs.iter().for_each(|(to, _)| _ = self.by_owner.remove(&(*to, request)));
         forwarded.hedge_at.inspect(|at| self.hedges.remove(*at, request));
         self.bytes -= forwarded.size;
@@ -113,7 +113,7 @@ impl Forwards {
     }
 
     /// Encodes a call for another node.
-    pub(super) fn envelope(&self, now: Instant, asked: &Asked, way: Way) -> Box<[u8]> {
+    pub(super) fn envelope(&self, now: Instant, asked: &IncomingCall, way: Way) -> Box<[u8]> {
         let has_session = asked.call.session.is_some()
             || self.taken.get(&asked.client).is_some_and(|taken| taken.seen_of.is_some());
         envelope::ask(&asked.call, way, &asked.needs, has_session, asked.deadline.since(now)).into()
@@ -142,13 +142,13 @@ impl Forwards {
         (self.out.len(), self.bytes)
     }
 
-    pub(crate) fn next_forward_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let waits = [self.deadlines.first(), self.hedges.first()];
         waits.into_iter().flatten().map(|(at, _)| at).min()
     }
 
     /// Fails the calls whose owner is silent. A write may have been done.
-    pub(crate) fn give_up_forwards(&mut self, cx: &mut Context) {
+    pub(crate) fn time_out(&mut self, cx: &mut Context) {
         while let Some((deadline, request)) = self.deadlines.first()
             && deadline <= cx.now
         {
@@ -165,11 +165,11 @@ impl Forwards {
         }
         for (client, outcome) in cx.out.replies.split_off(first) {
             match self.taken.remove(&client) {
-                Some(Taken { from, request, seen_of, seen, written }) => {
+                Some(PeerCall { from, request, seen_of, seen, written }) => {
                     let seen = seen.or_else(|| seen_here(cx, seen_of?));
                     let at = cx.out.sloppy.iter().position(|sloppy| *sloppy == client);
                     let is_sloppy = at.map(|at| cx.out.sloppy.swap_remove(at)).is_some();
-                    let told = Told { outcome, seen, written, is_sloppy };
+                    let told = ForwardedAnswer { outcome, seen, written, is_sloppy };
                     let bytes = envelope::answer(&told).into();
                     cx.send(from, Message::Forwarded { request, bytes });
                 }
@@ -218,6 +218,6 @@ fn seen_here(cx: &Context, shard: u16) -> Option<Clock> {
     fallback.or_else(|| cx.replicas.get(shard)).map(replica::Replica::whole_clock)
 }
 
-fn keep_waiting(cx: &mut Context, Taken { from, request, .. }: &Taken) {
+fn keep_waiting(cx: &mut Context, PeerCall { from, request, .. }: &PeerCall) {
     cx.send(*from, Message::Forwarded { request: *request, bytes: Box::default() });
 }

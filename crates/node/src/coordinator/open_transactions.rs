@@ -13,13 +13,13 @@ pub(super) const PART_BIT: u64 = 1 << 61;
 
 /// Commands that are being carried out, and those that wait for owners.
 #[derive(Debug, Default)]
-pub(crate) struct WholeCommands {
+pub(crate) struct Transactions {
     /// What the command of this moment has written, by shard.
     pub(super) written: BTreeMap<u16, Vec<OwnedOp>>,
     /// About how much memory that takes.
     pub(super) written_size: usize,
     pub(super) level: Option<Level>,
-    pub(super) open: BTreeMap<RequestId, Open>,
+    pub(super) open: BTreeMap<RequestId, PendingTransaction>,
     /// Parts without an answer, also of transactions that have failed in another shard.
     pub(super) parts_left: usize,
     pub(super) last: u64,
@@ -29,7 +29,7 @@ pub(crate) struct WholeCommands {
 
 /// What a command has written that is not answered yet.
 #[derive(Debug)]
-pub(super) struct Open {
+pub(super) struct PendingTransaction {
     pub(super) client: RequestId,
     /// In how many shards too few owners are known to have it.
     pub(super) left: usize,
@@ -50,9 +50,9 @@ pub enum Span {
     TooLong,
 }
 
-impl WholeCommands {
+impl Transactions {
     /// Answers the commands of which every part is where it has to be, or of which one failed.
-    pub(crate) fn answer_whole(&mut self, cx: &mut Context, first: usize) {
+    pub(crate) fn collect_parts(&mut self, cx: &mut Context, first: usize) {
         if self.parts_left == 0 {
             return;
         }

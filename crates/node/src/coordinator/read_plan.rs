@@ -26,7 +26,7 @@ use replica::Replica;
 use smallvec::{SmallVec, smallvec};
 use wire::{Repair, RequestId};
 
-use super::call::{Round, Scope};
+use super::call::{ReadPlan, Scope};
 use super::calls::Calls;
 use crate::cluster::levels::{Nodes, Owner, Requirement};
 use crate::cluster::liveness::Liveness;
@@ -46,7 +46,7 @@ const LAST_RESORT_PART: u64 = 4;
 
 impl Calls {
     /// Asks an owner for what a call needs, if the call still waits.
-    pub(super) fn ask_for(&self, cx: &mut Context, fetch: Fetch) {
+    pub(super) fn request_read(&self, cx: &mut Context, fetch: Fetch) {
         let Some(read) = self.catching_up(fetch.request) else { return };
         let Some(replica) = cx.replicas.get(fetch.shard) else { return };
         let Some(keys) = keys_of(read.call).filter(|_| read.scope == Scope::Keys) else {
@@ -59,13 +59,13 @@ impl Calls {
 
     /// Chooses whom a call asks at first: no more owners than it needs, the nearest that seem well.
     /// A session that is behind asks all: any of them may have what it has seen.
-    pub(super) fn new_round(
+    pub(super) fn plan_read(
         &self,
         cx: &Context,
         shard: u16,
         scope: Scope,
         requirement: &Requirement,
-    ) -> Round {
+    ) -> ReadPlan {
         let asked_at = cx.steady_time();
         let owners = cx.topology.owners(shard);
         let reachable = |owner: &&Owner| owner.node != cx.config.me && cx.is_reachable(owner.node);
@@ -74,7 +74,7 @@ impl Calls {
         rest.rotate_left(turn.expect("less than a length"));
         if scope == Scope::Shard {
             let asked = rest.into_iter().map(|owner| owner.node).collect();
-            return Round { asked, asked_at, ..Round::default() };
+            return ReadPlan { asked, asked_at, ..ReadPlan::default() };
         }
         let latencies = &self.latencies;
         let ranked = rest.into_iter().map(|owner| {
@@ -107,33 +107,33 @@ impl Calls {
         let patience_ms = slowest.unwrap_or(0).min(last_resort_ms(cx));
         let rest_at = (!rest.is_empty()).then(|| cx.now.plus(patience_ms));
         let first_count = asked.len();
-        Round { asked, first_count, asked_at, rest, rest_at, ..Round::default() }
+        ReadPlan { asked, first_count, asked_at, rest, rest_at, ..ReadPlan::default() }
     }
 
     /// Asks the owners that a call has not asked yet.
-    pub(super) fn ask_rest(&mut self, cx: &mut Context, request: RequestId) {
+    pub(super) fn request_from_rest(&mut self, cx: &mut Context, request: RequestId) {
         let Some((shard, rest)) = self.take_rest(request) else { return };
         for node in rest {
-            self.ask_for(cx, Fetch::new(node, shard, request));
+            self.request_read(cx, Fetch::new(node, shard, request));
         }
     }
 
     /// Asks further owners for the calls whose first ones take longer than they usually do.
-    pub(crate) fn ask_late(&mut self, cx: &mut Context) {
+    pub(crate) fn hedge_reads(&mut self, cx: &mut Context) {
         let (is_mutated, wait_ms) = (cx.is_mutated(Mutation::RestNeverAsked), last_resort_ms(cx));
         while let Some((due, request)) = self.next_rest().filter(|(due, _)| *due <= cx.now) {
             if is_mutated {
                 self.take_rest(request);
             } else if self.budget.take() || !self.postpone_rest(request, due, wait_ms) {
-                self.ask_rest(cx, request);
+                self.request_from_rest(cx, request);
             }
         }
     }
 
     /// Asks further owners for the calls that have asked one which is gone.
-    pub(crate) fn ask_without(&mut self, cx: &mut Context, gone: NodeId) {
+    pub(crate) fn retry_reads_without(&mut self, cx: &mut Context, gone: NodeId) {
         for request in self.asking(gone) {
-            self.ask_rest(cx, request);
+            self.request_from_rest(cx, request);
         }
     }
 }

@@ -8,13 +8,13 @@ use causality::NodeId;
 use wire::shard::GroupsGiven;
 
 use super::Coordinator;
-use super::call::{Asked, Phase, Round, Scope, Waiting};
+use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
 use super::calls::CatchingUp;
 use super::read_plan::{held_near, last_resort_ms, scope_of};
 use super::sessions::Needs;
 use crate::cluster::levels::{Counting, Nodes, Requirement};
 use crate::context::Context;
-use crate::event::Answering;
+use crate::event::ReplyTo;
 use crate::fetch::{Fetch, Fetched};
 use crate::mutation::Mutation;
 use crate::mutation::calls::asked_level;
@@ -25,14 +25,14 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         shard: u16,
-        Asked { client, call, needs, deadline }: Asked,
+        IncomingCall { client, call, needs, deadline }: IncomingCall,
         counting: Counting,
     ) {
         if self.is_full(cx) {
             cx.fail(client, CallError::Busy);
             return;
         }
-        let read = level_looked_at(cx, shard, &call, counting);
+        let read = read_phase_level(cx, shard, &call, counting);
         let is_one = |level| matches!(level, Level::One | Level::LocalOne);
         let has_forgotten = needs == Needs::Forgotten;
         let level = if is_one(read) && has_forgotten { Level::Quorum } else { read };
@@ -43,9 +43,9 @@ impl Coordinator {
         };
         let until = until.filter(|clock| !cx.replicas[shard].covers(clock));
         let is_sloppy = is_cut_off(cx, shard, &call);
-        let answering = Answering { client, deadline, is_sloppy, counting };
+        let reply_to = ReplyTo { client, deadline, is_sloppy, counting };
         if until.is_none() && is_one(level) {
-            self.carry_out(cx, answering, shard, &call);
+            self.run_call(cx, reply_to, shard, &call);
             self.sampler.sample(cx, shard, &call);
         } else {
             // A command that is carried out whole may look at more than the key it is named by.
@@ -54,46 +54,46 @@ impl Coordinator {
             let level = asked_level(cx, level);
             let requirement = Requirement::new(level, &cx.topology.owners(shard));
             let (fallback_nodes, size) = (Vec::new(), call.key.len());
-            let phase = Phase::CatchingUp { call, until, scope, round: Box::default() };
-            let waiting = Waiting { answering, shard, requirement, phase, fallback_nodes, size };
+            let phase = Phase::CatchingUp { call, until, scope, plan: Box::default() };
+            let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
             self.catch_up(cx, Box::new(waiting));
         }
     }
 
     /// Asks enough other owners for what is missing here.
-    pub(super) fn catch_up(&mut self, cx: &mut Context, mut waiting: Box<Waiting>) {
+    pub(super) fn catch_up(&mut self, cx: &mut Context, mut waiting: Box<PendingCall>) {
         let (shard, requirement) = (waiting.shard, &mut waiting.requirement);
         requirement.answered(cx.config.me);
         if !requirement.can_be_met(|node| cx.is_reachable(node)) {
             let error = waiting.refusal(|node| cx.is_reachable(node));
-            cx.fail(waiting.answering.client, error);
+            cx.fail(waiting.reply_to.client, error);
             return;
         }
         let request = cx.new_request();
-        if let Phase::CatchingUp { call, scope, round, .. } = &mut waiting.phase {
-            **round = self.calls.new_round(cx, shard, *scope, &waiting.requirement);
-            round.held = held_near(cx, shard, call);
+        if let Phase::CatchingUp { call, scope, plan, .. } = &mut waiting.phase {
+            **plan = self.calls.plan_read(cx, shard, *scope, &waiting.requirement);
+            plan.held = held_near(cx, shard, call);
         }
         self.calls.budget.asked();
         self.wait(cx, request, waiting);
         for owner in self.calls.asked(request) {
-            self.calls.ask_for(cx, Fetch::new(owner, shard, request));
+            self.calls.request_read(cx, Fetch::new(owner, shard, request));
         }
     }
 
     /// Asks those again who held the same as was here, if other versions of the keys are here now.
     /// Returns the call when nobody has to be asked.
-    pub(super) fn ask_exactly(
+    pub(super) fn reread_if_changed(
         &mut self,
         cx: &mut Context,
-        mut waiting: Box<Waiting>,
-    ) -> Option<Box<Waiting>> {
+        mut waiting: Box<PendingCall>,
+    ) -> Option<Box<PendingCall>> {
         let shard = waiting.shard;
-        let Phase::CatchingUp { call, scope: Scope::Keys, round, .. } = &mut waiting.phase else {
+        let Phase::CatchingUp { call, scope: Scope::Keys, plan, .. } = &mut waiting.phase else {
             return Some(waiting);
         };
-        let equal = std::mem::take(&mut round.equal);
-        let is_same = equal.is_empty() || round.held == held_near(cx, shard, call);
+        let equal = std::mem::take(&mut plan.equal);
+        let is_same = equal.is_empty() || plan.held == held_near(cx, shard, call);
         if is_same || cx.is_mutated(Mutation::EqualForEver) {
             return Some(waiting);
         }
@@ -102,12 +102,12 @@ impl Coordinator {
         let rest: Nodes = others.filter(is_left).collect();
         let rest_at = (!rest.is_empty()).then(|| cx.now.plus(last_resort_ms(cx)));
         let (asked, asked_at) = (equal.clone(), cx.steady_time());
-        **round = Round { asked, asked_at, rest, rest_at, is_exact: true, ..Round::default() };
+        **plan = ReadPlan { asked, asked_at, rest, rest_at, is_exact: true, ..ReadPlan::default() };
         equal.iter().for_each(|node| waiting.requirement.unanswered(*node));
         let request = cx.new_request();
         self.calls.insert(request, waiting);
         for owner in equal {
-            self.calls.ask_for(cx, Fetch::new(owner, shard, request));
+            self.calls.request_read(cx, Fetch::new(owner, shard, request));
         }
         None
     }
@@ -116,7 +116,7 @@ impl Coordinator {
     pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         let Fetch { peer, request, .. } = fetch;
         match fetched {
-            Fetched::Partly => self.calls.ask_for(cx, fetch),
+            Fetched::Partly => self.calls.request_read(cx, fetch),
             Fetched::Completely { was_empty } => {
                 if was_empty {
                     self.calls.note_equal(peer, request);
@@ -124,7 +124,7 @@ impl Coordinator {
                 self.calls.note_latency(peer, request, cx.steady_time());
                 self.owner_answered(cx, peer, request);
             }
-            Fetched::Failed => self.calls.ask_rest(cx, request),
+            Fetched::Failed => self.calls.request_from_rest(cx, request),
             Fetched::SnapshotNeeded => self.read_elsewhere(cx, request),
         }
     }
@@ -151,12 +151,12 @@ impl Coordinator {
 ///
 /// A primary has everything that a majority of its datacenter has, so it looks at others only
 /// for levels that go beyond that.
-fn level_looked_at(cx: &Context, shard: u16, call: &Call, counting: Counting) -> Level {
+fn read_phase_level(cx: &Context, shard: u16, call: &Call, counting: Counting) -> Level {
     if call.operation.is_blind() {
         return Level::One;
     }
     let level = read_level(cx, shard, call);
-    let is_had = |level| is_had_by_primary(cx, shard, level);
+    let is_had = |level| is_met_by_primary(cx, shard, level);
     let is_write = call.operation.is_write();
     if counting == Counting::Led && is_had(level) && (!is_write || is_had(call.write)) {
         return Level::One;
@@ -188,7 +188,7 @@ fn is_cut_off(cx: &Context, shard: u16, call: &Call) -> bool {
 }
 
 /// Whether a primary has what a level asks for, so that it need not look at other owners.
-fn is_had_by_primary(cx: &Context, shard: u16, level: Level) -> bool {
+fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool {
     if matches!(level, Level::One | Level::LocalOne | Level::LocalQuorum) {
         return true;
     }

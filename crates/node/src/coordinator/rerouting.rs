@@ -4,7 +4,7 @@ use api::CallError;
 use wire::RequestId;
 
 use super::Coordinator;
-use super::call::{Asked, Phase};
+use super::call::{IncomingCall, Phase};
 use super::sessions::Needs;
 use crate::cluster::levels::{Counting, Requirement};
 use crate::context::Context;
@@ -19,7 +19,7 @@ impl Coordinator {
 
     /// Lets the calls that wait follow the view: writes satisfy their levels among its owners too,
     /// reads ask its owners anew.
-    pub(crate) fn follow_calls(&mut self, cx: &mut Context) {
+    pub(crate) fn reroute_calls(&mut self, cx: &mut Context) {
         for request in self.calls.all() {
             let Some(waiting) = self.calls.waiting.get(request) else { continue };
             let sets = cx.write_sets(waiting.shard).to_vec();
@@ -44,15 +44,15 @@ impl Coordinator {
         if self.calls.catching_up(request).is_some()
             && let Some(waiting) = self.calls.remove(request)
         {
-            let (shard, counting) = (waiting.shard, waiting.answering.counting);
-            if let Ok(Asked { client, call, needs, deadline }) = waiting.into_asked() {
+            let (shard, counting) = (waiting.shard, waiting.reply_to.counting);
+            if let Ok(IncomingCall { client, call, needs, deadline }) = waiting.into_incoming() {
                 if counting == Counting::Led {
-                    let asked = Asked { client, call, needs, deadline };
+                    let asked = IncomingCall { client, call, needs, deadline };
                     self.park(cx, shard, asked);
                     return;
                 }
                 let needs = if needs == Needs::Nothing { Needs::Forgotten } else { needs };
-                self.forward(cx, shard, Asked { client, call, needs, deadline });
+                self.forward(cx, shard, IncomingCall { client, call, needs, deadline });
             }
         }
     }
@@ -85,7 +85,7 @@ impl Coordinator {
         let led: Vec<RequestId> = self.calls.led(shard).map(|(request, _)| request).collect();
         for request in led {
             let Some(waiting) = self.calls.remove(request) else { continue };
-            match waiting.into_asked() {
+            match waiting.into_incoming() {
                 Ok(asked) => self.park(cx, shard, asked),
                 Err(client) => {
                     cx.fail(client, CallError::Unanswered);

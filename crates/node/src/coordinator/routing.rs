@@ -4,9 +4,9 @@
 use api::{Call, CallError, Operation};
 use causality::NodeId;
 
-use super::call::Asked;
-use super::envelope::{Handed, Way};
-use super::forwards::{TAKEN_BIT, Taken};
+use super::call::IncomingCall;
+use super::envelope::{ForwardedCall, Way};
+use super::forwards::{PEER_CALL_BIT, PeerCall};
 use super::open_transactions::Span;
 use super::sessions::Needs;
 use super::{Coordinator, Parked, counting_near, envelope};
@@ -26,20 +26,20 @@ impl Coordinator {
             cx.fail(client, CallError::EmptyKey);
             return;
         };
-        let asked = Asked { client, call, needs: Needs::Nothing, deadline: cx.deadline() };
+        let asked = IncomingCall { client, call, needs: Needs::Nothing, deadline: cx.deadline() };
         self.dispatch(cx, shard, asked);
     }
 
     /// Returns where a call on a shard is carried out.
     fn route(&self, cx: &Context, shard: u16, call: &Call) -> Route {
         match self.primaries.route_to_primary(cx, shard, call) {
-            Route::Here if self.is_held_up() => Route::Later,
+            Route::Here if self.is_script_running() => Route::Later,
             route => route,
         }
     }
 
     /// Has a call carried out where it belongs.
-    fn dispatch(&mut self, cx: &mut Context, shard: u16, mut asked: Asked) {
+    fn dispatch(&mut self, cx: &mut Context, shard: u16, mut asked: IncomingCall) {
         let route = self.route(cx, shard, &asked.call);
         let is_here = match route {
             Route::Here => true,
@@ -59,24 +59,24 @@ impl Coordinator {
             Route::Near => self.forward(cx, shard, asked),
             Route::Primary(node) => {
                 self.primaries.counts.passed_on += 1;
-                self.hand_on(cx, node, shard, (asked, Way::Primary), Vec::new());
+                self.forward_to(cx, node, shard, (asked, Way::Primary), Vec::new());
             }
             Route::Through(node) => {
                 self.primaries.counts.passed_on += 1;
-                self.hand_on(cx, node, shard, (asked, Way::Through), Vec::new());
+                self.forward_to(cx, node, shard, (asked, Way::Through), Vec::new());
             }
             Route::Later => self.park(cx, shard, asked),
         }
     }
 
     /// Goes on with the calls that have waited for a primary.
-    fn go_on_with_parked(&mut self, cx: &mut Context) {
+    fn retry_parked(&mut self, cx: &mut Context) {
         for Parked { shard, mut asked, mut since } in std::mem::take(&mut self.parked) {
-            if self.is_held_up() {
+            if self.is_script_running() {
                 // The time behind a script does not count.
                 (asked.deadline, since) = (cx.deadline(), cx.now);
             }
-            if self.whole_commands.span == Span::TooLong {
+            if self.transactions.span == Span::TooLong {
                 cx.fail(asked.client, CallError::HeldUp);
             } else if asked.deadline <= cx.now {
                 cx.fail(asked.client, CallError::NoPrimary);
@@ -100,22 +100,23 @@ impl Coordinator {
         bytes: &[u8],
     ) {
         let Ok(handed) = envelope::read_ask(bytes) else { return };
-        let Handed { call, way, needs, wants_seen, patience_ms } = handed;
-        let Some(patience_ms) = cx.patience_left(patience_ms) else { return };
+        let ForwardedCall { call, way, needs, wants_seen, patience_ms } = handed;
+        let Some(patience_ms) = cx.time_left(patience_ms) else { return };
         let shard = shard_of_call(cx, &call);
-        let here = RequestId(TAKEN_BIT | self.forwards.next_taken);
+        let here = RequestId(PEER_CALL_BIT | self.forwards.next_taken);
         self.forwards.next_taken += 1;
         let seen_of = shard.filter(|_| wants_seen);
         self.forwards
             .taken
-            .insert(here, Taken { from, request, seen_of, seen: None, written: Vec::new() });
+            .insert(here, PeerCall { from, request, seen_of, seen: None, written: Vec::new() });
         let deadline = cx.deadline().min(cx.now.plus(patience_ms));
-        let asked = Asked { client: here, call, needs, deadline };
+        let asked = IncomingCall { client: here, call, needs, deadline };
         if cx.is_mutated(Mutation::ForwardedTwice)
             && let Some(shard) = shard.filter(|shard| cx.serves(*shard))
         {
             let (call, needs) = (asked.call.clone(), asked.needs.clone());
-            let again = Asked { client: RequestId(here.0 | (1 << 62)), call, needs, deadline };
+            let again =
+                IncomingCall { client: RequestId(here.0 | (1 << 62)), call, needs, deadline };
             self.coordinate(cx, shard, again, Counting::All);
         }
         match shard {
@@ -132,17 +133,23 @@ impl Coordinator {
                 cx.fail(here, CallError::NoOwner);
             }
             // Never forwarded twice: two nodes that disagree would play ball with it.
-            Some(shard) => self.visit_for(cx, shard, &asked),
+            Some(shard) => self.run_on_fallback(cx, shard, &asked),
         }
     }
 
     /// Carries a call out that a peer takes to be this node's as primary.
-    fn on_forward_as_primary(&mut self, cx: &mut Context, shard: u16, asked: Asked, way: Way) {
+    fn on_forward_as_primary(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        asked: IncomingCall,
+        way: Way,
+    ) {
         match self.route(cx, shard, &asked.call) {
             Route::Here => self.coordinate(cx, shard, asked, Counting::Led),
             Route::Later => self.park(cx, shard, asked),
             Route::Primary(node) if way == Way::Through => {
-                self.hand_on(cx, node, shard, (asked, Way::Primary), Vec::new());
+                self.forward_to(cx, node, shard, (asked, Way::Primary), Vec::new());
             }
             // Whoever asks knows more, or will soon.
             Route::Primary(_) | Route::Through(_) | Route::Near => {
@@ -152,16 +159,16 @@ impl Coordinator {
     }
 
     /// Runs elections and claims when they are due, and routes the calls that wait for a primary.
-    pub(crate) fn look_after_primaries(&mut self, cx: &mut Context) {
+    pub(crate) fn tick_primaries(&mut self, cx: &mut Context) {
         if !self.primaries.is_due(cx.now) {
             return;
         }
-        let busy = match self.is_held_up() {
+        let busy = match self.is_script_running() {
             true => (0..cx.topology.shard_count()).collect(),
             false => self.calls.led_shards().collect(),
         };
         self.primaries.run_elections(cx, &busy);
-        self.go_on_with_parked(cx);
+        self.retry_parked(cx);
         self.primaries.schedule(cx.now, !self.parked.is_empty());
     }
 }

@@ -5,29 +5,29 @@ use causality::NodeId;
 use cells::OwnedOp;
 use wire::Ops;
 
-use super::call::{Asked, Phase, Waiting};
+use super::call::{IncomingCall, PendingCall, Phase};
 use super::fallback_nodes::fallback_nodes;
 use super::sessions::Needs;
-use super::writes::{lack_of_room, refusal};
+use super::writes::{lack_of_space, refusal};
 use super::{Coordinator, counting_near};
 use crate::cluster::levels::{FallbackNode, Requirement};
 use crate::context::Context;
-use crate::event::Answering;
+use crate::event::ReplyTo;
 use crate::execute::execute;
 use crate::execute::outcomes::replica_error;
-use crate::fallbacks::{Named, Place};
+use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::mutation::Mutation;
 
 impl Coordinator {
     /// Carries a call out for owners of whom none can be reached, if the call allows that.
-    pub(super) fn visit_for(&mut self, cx: &mut Context, shard: u16, asked: &Asked) {
+    pub(super) fn run_on_fallback(&mut self, cx: &mut Context, shard: u16, asked: &IncomingCall) {
         let (client, call) = (asked.client, &asked.call);
         if self.is_full(cx) {
             cx.fail(client, CallError::Busy);
             return;
         }
         // A write is taken all the same: it is kept beside what its session has seen.
-        if !call.operation.is_write() && !visit_has(cx, shard, &asked.needs) {
+        if !call.operation.is_write() && !fallback_has(cx, shard, &asked.needs) {
             cx.fail(client, CallError::SessionAhead);
             return;
         }
@@ -45,7 +45,7 @@ impl Coordinator {
             }
             Ok((outcome, ops)) => {
                 self.sessions.wrote(call.session, shard);
-                self.spread_fallback(cx, shard, asked, outcome, ops.into());
+                self.replicate_from_fallback(cx, shard, asked, outcome, ops.into());
             }
         }
     }
@@ -63,7 +63,7 @@ impl Coordinator {
         if !is_allowed || (!is_write && cx.fallbacks.replica(shard).is_none()) {
             return Err(CallError::NoOwner);
         }
-        if let Some(error) = lack_of_room(cx, call) {
+        if let Some(error) = lack_of_space(cx, call) {
             return Err(error);
         }
         if is_write {
@@ -83,22 +83,22 @@ impl Coordinator {
             let fallback = cx.fallbacks.fallback(&mut cx.store, shard, time);
             fallback.map_err(|error| replica_error(&error))?;
         }
-        execute(cx, &self.primaries, (shard, Place::Fallback), call)
+        execute(cx, &self.primaries, (shard, ReplicaKind::Fallback), call)
     }
 
-    fn spread_fallback(
+    fn replicate_from_fallback(
         &mut self,
         cx: &mut Context,
         shard: u16,
-        Asked { client, call, deadline, .. }: &Asked,
+        IncomingCall { client, call, deadline, .. }: &IncomingCall,
         outcome: Outcome,
         ops: Ops,
     ) {
         let owners = cx.topology.owners(shard);
         let nodes: Vec<NodeId> = owners.iter().map(|owner| owner.node).collect();
         for op in ops.iter() {
-            let named = Named::of(op, shard, Place::Fallback);
-            cx.fallbacks.owe(named, nodes.clone(), None);
+            let op_ref = OpRef::of(op, shard, ReplicaKind::Fallback);
+            cx.fallbacks.owe(op_ref, nodes.clone(), None);
         }
         let mut requirement = Requirement::new(call.write, &owners);
         let mut fallback_nodes = Vec::new();
@@ -111,15 +111,15 @@ impl Coordinator {
             mine.for_each(|fallback_node| requirement.answered(fallback_node.owner));
         }
         let (client, deadline, counting) = (*client, *deadline, counting_near(cx, call));
-        let answering = Answering { client, deadline, is_sloppy: true, counting };
+        let reply_to = ReplyTo { client, deadline, is_sloppy: true, counting };
         let (phase, size) = (Phase::Replicating(outcome), 0);
-        let waiting = Waiting { answering, shard, requirement, phase, fallback_nodes, size };
-        self.spread(cx, Place::Fallback, ops, Box::new(waiting));
+        let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
+        self.send_and_wait(cx, ReplicaKind::Fallback, ops, Box::new(waiting));
     }
 }
 
 /// Says whether what is kept here of a shard has all that a session has seen of it.
-fn visit_has(cx: &Context, shard: u16, needs: &Needs) -> bool {
+fn fallback_has(cx: &Context, shard: u16, needs: &Needs) -> bool {
     match needs {
         Needs::Nothing => true,
         Needs::Clock(clock) => {

@@ -12,14 +12,14 @@ use cells::OwnedOp;
 use wire::{Message, ShardOps};
 
 use super::Coordinator;
-use super::open_transactions::{Open, PART_BIT, Span};
+use super::open_transactions::{PART_BIT, PendingTransaction, Span};
 use super::routing::shard_of_call;
 use super::sessions::Touch;
 use super::writes::admit_call;
 use crate::context::Context;
-use crate::event::{Answering, Outbox, RequestId, WholeCommand};
+use crate::event::{Outbox, ReplyTo, RequestId, WholeCommand};
 use crate::execute::execute;
-use crate::fallbacks::Place;
+use crate::fallbacks::ReplicaKind;
 
 /// What one command may write: it is held until the end. Removals may take four times as much.
 const WRITTEN_SIZE_MAX: usize = 256 << 20;
@@ -37,7 +37,7 @@ impl Coordinator {
             return Outcome::Failed(CallError::NoOwner);
         }
         let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
-        if self.whole_commands.written_size > size_max && call.operation.is_write() {
+        if self.transactions.written_size > size_max && call.operation.is_write() {
             return Outcome::Failed(CallError::TooLarge {
                 what: "what a transaction writes".into(),
             });
@@ -45,12 +45,12 @@ impl Coordinator {
         if let Err(error) = admit_call(cx, shard, call) {
             return Outcome::Failed(error);
         }
-        match execute(cx, &self.primaries, (shard, Place::Owned), call) {
+        match execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call) {
             Ok((outcome, ops)) => {
                 if !ops.is_empty() {
-                    self.whole_commands.written_size += ops.iter().map(size_of_op).sum::<usize>();
-                    self.whole_commands.level = Some(call.write);
-                    self.whole_commands.written.entry(shard).or_default().extend(ops);
+                    self.transactions.written_size += ops.iter().map(size_of_op).sum::<usize>();
+                    self.transactions.level = Some(call.write);
+                    self.transactions.written.entry(shard).or_default().extend(ops);
                 }
                 outcome
             }
@@ -62,42 +62,43 @@ impl Coordinator {
     /// between. Other nodes are still answered, and get what it has written when it ends.
     pub(crate) fn prolong_whole(&mut self, cx: &mut Context, span: Span) {
         self.forwards.keep_forwards_waiting(cx);
-        self.whole_commands.span = span;
+        self.transactions.span = span;
     }
 
     /// Replicates what a command has written; says whether its shards are to travel as one message.
     pub(crate) fn commit(
         &mut self,
         cx: &mut Context,
-        WholeCommand { answering, session, .. }: WholeCommand,
+        WholeCommand { reply_to, session, .. }: WholeCommand,
         reply: Vec<u8>,
     ) -> bool {
-        if self.is_held_up() {
-            self.whole_commands.span = Span::Short;
+        if self.is_script_running() {
+            self.transactions.span = Span::Short;
             self.primaries.hurry();
         }
-        let written = std::mem::take(&mut self.whole_commands.written);
-        let fits = std::mem::take(&mut self.whole_commands.written_size) <= MESSAGE_SIZE_MAX;
+        let written = std::mem::take(&mut self.transactions.written);
+        let fits = std::mem::take(&mut self.transactions.written_size) <= MESSAGE_SIZE_MAX;
         let is_joined = written.len() > 1 && fits;
-        let level = self.whole_commands.level.take().unwrap_or(Level::One);
-        let (client, outcome) = (answering.client, Outcome::Value(reply));
+        let level = self.transactions.level.take().unwrap_or(Level::One);
+        let (client, outcome) = (reply_to.client, Outcome::Value(reply));
         if written.is_empty() {
             cx.out.answered.push((client, true));
             cx.reply(client, outcome);
         } else {
-            self.whole_commands.last += 1;
-            self.whole_commands.parts_left += written.len();
-            let part = RequestId(PART_BIT | self.whole_commands.last);
-            self.whole_commands
-                .open
-                .insert(part, Open { client, left: written.len(), is_sloppy: false, outcome });
+            self.transactions.last += 1;
+            self.transactions.parts_left += written.len();
+            let part = RequestId(PART_BIT | self.transactions.last);
+            self.transactions.open.insert(
+                part,
+                PendingTransaction { client, left: written.len(), is_sloppy: false, outcome },
+            );
             for (shard, ops) in written {
                 self.sessions.touch(session, shard, Touch::Written);
                 self.forwards.note_written(cx, client, shard);
                 // It may have taken longer than whoever asked would wait for owners.
-                let deadline = answering.deadline.max(cx.deadline());
-                let answering = Answering { client: part, deadline, ..answering };
-                self.replicate(cx, answering, shard, level, (Outcome::Done, ops));
+                let deadline = reply_to.deadline.max(cx.deadline());
+                let reply_to = ReplyTo { client: part, deadline, ..reply_to };
+                self.replicate(cx, reply_to, shard, level, (Outcome::Done, ops));
             }
         }
         is_joined

@@ -9,27 +9,27 @@ use storage::StoreError;
 use wire::{Batch, Message, Ops, ShardId};
 
 use super::Coordinator;
-use super::call::{Phase, Waiting};
+use super::call::{PendingCall, Phase};
 use super::fallback_nodes::fallback_nodes;
-use super::fast_path::carry_out_point_operation;
+use super::fast_path::execute_point;
 use super::sessions::Touch;
 use crate::cluster::levels::{FallbackNode, Requirement};
 use crate::context::Context;
 use crate::effect::{Effect, Write};
-use crate::event::{Answering, WholeCommand};
+use crate::event::{ReplyTo, WholeCommand};
 use crate::execute::execute;
 use crate::execute::outcomes::Executed;
-use crate::fallbacks::{Named, Place};
-use crate::ledger::tracking::watch;
+use crate::fallbacks::{OpRef, ReplicaKind};
+use crate::ledger::tracking::track;
 use crate::mutation::Mutation;
 use crate::mutation::calls::promised_level;
 
 impl Coordinator {
     /// Carries a call out on the replica of an owner.
-    pub(super) fn carry_out(
+    pub(super) fn run_call(
         &mut self,
         cx: &mut Context,
-        answering: Answering,
+        reply_to: ReplyTo,
         shard: u16,
         call: &Call,
     ) {
@@ -37,30 +37,30 @@ impl Coordinator {
             // Which shards it needs is not known before, and half of it could not be taken back.
             let mut shards = 0..cx.topology.shard_count();
             if *is_write && *spans_all && !shards.all(|shard| cx.serves(shard)) {
-                return cx.fail(answering.client, CallError::NoOwner);
+                return cx.fail(reply_to.client, CallError::NoOwner);
             }
             return cx.out.commands.push(WholeCommand::new(
                 command.clone(),
                 call.session,
-                answering,
+                reply_to,
             ));
         }
         if let Err(error) = admit_call(cx, shard, call) {
             self.sessions.touch(call.session, shard, Touch::Read);
-            cx.fail(answering.client, error);
+            cx.fail(reply_to.client, error);
             return;
         }
         // A node that is alone has tried this before the command became a call.
         let is_shared = !cx.topology.others(shard).is_empty();
-        let plainly = is_shared.then(|| carry_out_point_operation(cx, shard, call)).flatten();
+        let plainly = is_shared.then(|| execute_point(cx, shard, call)).flatten();
         let done = plainly.unwrap_or_else(|| {
-            let done = execute(cx, &self.primaries, (shard, Place::Owned), call);
+            let done = execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
             done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()))
         });
         let is_changed = !done.1.is_empty();
         let touch = if is_changed { Touch::Written } else { Touch::Read };
         self.sessions.touch(call.session, shard, touch);
-        self.replicate(cx, answering, shard, call.write, done);
+        self.replicate(cx, reply_to, shard, call.write, done);
     }
 
     /// Sends what a call has written to the other owners. It is answered when enough of them have
@@ -68,12 +68,12 @@ impl Coordinator {
     pub(super) fn replicate(
         &mut self,
         cx: &mut Context,
-        answering: Answering,
+        reply_to: ReplyTo,
         shard: u16,
         level: Level,
         (outcome, ops): Executed,
     ) {
-        let Answering { client, is_sloppy, .. } = answering;
+        let ReplyTo { client, is_sloppy, .. } = reply_to;
         let is_changed = !ops.is_empty();
         let fallback_nodes = if is_changed { fallback_nodes(cx, shard) } else { Vec::new() };
         let is_alone = cx.topology.others(shard).is_empty() && fallback_nodes.is_empty();
@@ -82,7 +82,7 @@ impl Coordinator {
         }
         if is_changed && is_alone {
             let request = cx.new_request();
-            watch(cx, shard, request, &ops);
+            track(cx, shard, request, &ops);
         }
         if !is_changed || is_alone {
             // Nobody else has to have it. That the level can be met by one was asked before.
@@ -94,30 +94,30 @@ impl Coordinator {
         let mut requirement = Requirement::across(level, cx.write_sets(shard));
         requirement.answered(cx.config.me);
         let (phase, size) = (Phase::Replicating(outcome), 0);
-        let waiting = Waiting { answering, shard, requirement, phase, fallback_nodes, size };
-        self.spread(cx, Place::Owned, ops.into(), Box::new(waiting));
+        let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
+        self.send_and_wait(cx, ReplicaKind::Owned, ops.into(), Box::new(waiting));
     }
 
     /// Has operations replicated; the call waits until enough owners have applied them.
-    pub(super) fn spread(
+    pub(super) fn send_and_wait(
         &mut self,
         cx: &mut Context,
-        place: Place,
+        place: ReplicaKind,
         ops: Ops,
-        mut waiting: Box<Waiting>,
+        mut waiting: Box<PendingCall>,
     ) {
         let (shard, request) = (waiting.shard, cx.new_request());
-        if place == Place::Owned {
-            watch(cx, shard, request, &ops);
+        if place == ReplicaKind::Owned {
+            track(cx, shard, request, &ops);
         }
         if cx.is_mutated(Mutation::HintCountsAsOwner) {
             let absent = cx.topology.everyone(shard).iter().filter(|node| !cx.is_reachable(**node));
             absent.for_each(|node| waiting.requirement.answered(*node));
         }
-        waiting.size = ops.iter().map(|op| Named::of(op, shard, place).size as usize).sum();
+        waiting.size = ops.iter().map(|op| OpRef::of(op, shard, place).size as usize).sum();
         let batch = Batch { shard: ShardId(shard), request };
         let (fallback_nodes, deadline) =
-            (waiting.fallback_nodes.clone(), waiting.answering.deadline);
+            (waiting.fallback_nodes.clone(), waiting.reply_to.deadline);
         cx.emit(Effect::Replicate(Write { batch, place, ops, fallback_nodes, deadline }));
         self.wait(cx, request, waiting);
     }
@@ -148,11 +148,11 @@ pub(super) fn admit_call(cx: &mut Context, shard: u16, call: &Call) -> Result<()
         return Ok(());
     }
     let refusal = refusal(cx, shard, call, &fallback_nodes(cx, shard));
-    refusal.or_else(|| lack_of_room(cx, call)).map_or(Ok(()), Err)
+    refusal.or_else(|| lack_of_space(cx, call)).map_or(Ok(()), Err)
 }
 
 /// Why the store takes no call like this now. Repair and removals have a reserve.
-pub(super) fn lack_of_room(cx: &mut Context, call: &Call) -> Option<CallError> {
+pub(super) fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
     if !call.operation.needs_room() {
         return None;
     }

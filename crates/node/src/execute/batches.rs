@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::execute;
 use super::outcomes::Executed;
 use crate::context::Context;
-use crate::fallbacks::Place;
+use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
 
 /// Cells that a version of a key is made of; of a larger key it is the shard's.
@@ -24,7 +24,7 @@ const WRITTEN_SIZE_MAX: usize = 64 << 20;
 pub(super) fn execute_batch(
     cx: &mut Context,
     primaries: &Primaries,
-    (shard, place): (u16, Place),
+    (shard, place): (u16, ReplicaKind),
     call: &Call,
     batch: &Batch,
 ) -> Result<Executed, CallError> {
@@ -71,13 +71,13 @@ pub(super) fn execute_batch(
 pub(super) fn version(
     cx: &mut Context,
     shard: u16,
-    place: Place,
+    place: ReplicaKind,
     key: KeyAddress<'_>,
 ) -> Result<i64, CallError> {
     let time = cx.time();
     let replica = match place {
-        Place::Owned => cx.replicas.get(shard),
-        Place::Fallback => cx.fallbacks.replica(shard),
+        ReplicaKind::Owned => cx.replicas.get(shard),
+        ReplicaKind::Fallback => cx.fallbacks.replica(shard),
     };
     let replica = replica.ok_or(CallError::NoOwner)?;
     let mut reader = replica.reader(&mut cx.store, time);

@@ -4,14 +4,14 @@ use api::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Outcome, Sign, 
 use cells::types::{Draft, string};
 use cells::{KeyAddress, ReadCells};
 
-use super::outcomes::{Ran, count};
+use super::outcomes::{Evaluated, count};
 
 /// Carries out what only reads.
 pub(super) fn read<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     operation: &StringOperation,
-) -> Ran {
+) -> Evaluated {
     let value = string::get(cells, key)?;
     let bytes = value.as_deref().unwrap_or_default();
     Ok(match operation {
@@ -37,7 +37,7 @@ pub(super) fn set<R: ReadCells>(
     key: KeyAddress<'_>,
     (offset, bit): (u64, Bit),
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     let mut before = 0;
     let change = |bytes: &mut Vec<u8>| {
         grow(bytes, offset + 1);
@@ -55,7 +55,7 @@ pub(super) fn fields<R: ReadCells>(
     key: KeyAddress<'_>,
     steps: &[FieldStep],
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     let mut found = Vec::with_capacity(steps.len());
     let change = |bytes: &mut Vec<u8>| {
         // As in Redis the string has room for every write, even for one that fails.

@@ -14,14 +14,14 @@ use cells::{KeyAddress, ReadCells};
 
 use super::keys::may_become;
 use super::maps;
-use super::outcomes::{Ran, expect_kind, integer};
+use super::outcomes::{Evaluated, expect_kind, integer};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     FieldsOperation { fields, action }: &FieldsOperation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     expect_kind(cells, key, Kind::Map)?;
     let now = cells.now();
     // A field may be named twice, and a draft changes a cell once.
@@ -85,7 +85,7 @@ fn set<R: ReadCells>(
     (fields, values): (&[Vec<u8>], &[Vec<u8>]),
     (lifetime, condition): (Lifetime, SetCondition),
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     let (mut seen, mut writes) = (BTreeSet::new(), Vec::new());
     for (field, value) in fields.iter().zip(values).rev().filter(|(field, _)| seen.insert(*field)) {
         let path = Path::field(field);

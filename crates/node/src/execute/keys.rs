@@ -6,14 +6,14 @@ use cells::types::key::Kind;
 use cells::types::{Draft, key};
 use cells::{KeyAddress, ReadCells};
 
-use super::outcomes::{Ran, integer};
+use super::outcomes::{Evaluated, integer};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     operation: &Operation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     match operation {
         Operation::Delete => Ok(integer(key::delete(cells, key, draft)?)),
         Operation::Type => {

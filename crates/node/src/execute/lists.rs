@@ -6,14 +6,14 @@ use cells::types::list::{End, Side};
 use cells::types::{Draft, key, list};
 use cells::{KeyAddress, ReadCells};
 
-use super::outcomes::{Ran, Stop, count, expect_kind};
+use super::outcomes::{Evaluated, Stop, count, expect_kind};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     operation: &ListOperation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     if let ListOperation::Replace { values } = operation {
         return replace(cells, key, values, draft);
     }
@@ -25,7 +25,7 @@ pub(super) fn run<R: ReadCells>(
     }
 }
 
-fn read<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>, operation: &ListOperation) -> Ran {
+fn read<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>, operation: &ListOperation) -> Evaluated {
     match operation {
         ListOperation::Range { start, stop } => {
             Ok(Outcome::Values(list::range(cells, key, *start, *stop)?))
@@ -48,7 +48,7 @@ fn write<R: ReadCells>(
     key: KeyAddress<'_>,
     operation: &ListOperation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     let size = list::count(cells, key)?;
     match operation {
         ListOperation::Push { rule: PushRule::IfPresent, .. } if size == 0 => Ok(count(0)),
@@ -101,7 +101,7 @@ fn replace<R: ReadCells>(
     key: KeyAddress<'_>,
     values: &[Vec<u8>],
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     key::delete(cells, key, draft)?;
     list::push(cells, key, End::Back, &slices(values), draft)?;
     Ok(count(values.len() as u64))

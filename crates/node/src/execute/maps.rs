@@ -7,7 +7,7 @@ use cells::types::{Draft, Elements, TypeError, map, pick};
 use cells::{Family, KeyAddress, ReadCells};
 use smallvec::SmallVec;
 
-use super::outcomes::{Ran, count, each_once, expect_kind, integer};
+use super::outcomes::{Evaluated, count, each_once, expect_kind, integer};
 
 /// Fields and values.
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
@@ -23,7 +23,7 @@ pub(super) fn run<R: ReadCells>(
     key: KeyAddress<'_>,
     operation: &Operation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     expect_kind(cells, key, Kind::Map)?;
     match operation {
         Operation::MapSet { fields } => {

@@ -52,7 +52,7 @@ impl From<TypeError> for Stop {
     }
 }
 
-pub(super) type Ran = Result<Outcome, Stop>;
+pub(super) type Evaluated = Result<Outcome, Stop>;
 
 /// Stops a command on a key that shows another type.
 pub(super) fn expect_kind<R: ReadCells>(

@@ -10,7 +10,7 @@ use cells::types::{Elements, TypeError, map, zset};
 use cells::{Family, KeyAddress, ReadCells};
 
 use super::maps;
-use super::outcomes::{Ran, expect_kind};
+use super::outcomes::{Evaluated, expect_kind};
 
 /// Behind which name a page begins, and how many elements it has at most.
 type Window<'w> = (Option<&'w [u8]>, u64);
@@ -20,7 +20,7 @@ pub(super) fn run<R: ReadCells>(
     key: KeyAddress<'_>,
     of: Paged,
     window: Window<'_>,
-) -> Ran {
+) -> Evaluated {
     match of {
         Paged::Set => {
             expect_kind(cells, key, Kind::Set)?;

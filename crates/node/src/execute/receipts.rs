@@ -13,7 +13,7 @@ use super::batches::execute_batch;
 use super::execute;
 use super::outcomes::Executed;
 use crate::context::Context;
-use crate::fallbacks::Place;
+use crate::fallbacks::ReplicaKind;
 use crate::format::{batch_format, outcome_format};
 use crate::primaries::Primaries;
 
@@ -27,7 +27,7 @@ const OUTCOME_SIZE_MAX: usize = 1 << 20;
 pub(super) fn execute_once(
     cx: &mut Context,
     primaries: &Primaries,
-    at: (u16, Place),
+    at: (u16, ReplicaKind),
     call: &Call,
     batch: &Batch,
     idempotency_key: &[u8],

@@ -5,14 +5,14 @@ use cells::types::key::Kind;
 use cells::types::{Draft, Elements, TypeError, key, pick, set};
 use cells::{Family, KeyAddress, ReadCells};
 
-use super::outcomes::{Ran, count, each_once, expect_kind};
+use super::outcomes::{Evaluated, count, each_once, expect_kind};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     operation: &Operation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     if let Operation::SetReplace { members } = operation {
         return replace(cells, key, members, draft);
     }
@@ -59,7 +59,7 @@ fn replace<R: ReadCells>(
     key: KeyAddress<'_>,
     members: &[Vec<u8>],
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     key::delete(cells, key, draft)?;
     let members = each_once(members);
     for member in &members {

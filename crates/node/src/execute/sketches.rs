@@ -6,14 +6,14 @@ use cells::types::sketch::Sketch;
 use cells::types::{Draft, TypeError, key, sketch};
 use cells::{Family, KeyAddress, ReadCells};
 
-use super::outcomes::{Ran, Stop, integer};
+use super::outcomes::{Evaluated, Stop, integer};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     operation: &Operation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     match key::kinds(cells, key)?.map(|kinds| kinds.shown) {
         None | Some(Kind::Sketch) => {}
         Some(Kind::String) => return Err(Stop::NotASketch),

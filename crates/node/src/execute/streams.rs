@@ -14,7 +14,7 @@ use cells::types::zset::Toward;
 use cells::types::{Draft, TypeError, key};
 use cells::{KeyAddress, ReadCells};
 
-use super::outcomes::{Ran, count, expect_kind, integer};
+use super::outcomes::{Evaluated, count, expect_kind, integer};
 use crate::cluster::levels::Owner;
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -76,7 +76,7 @@ pub(super) fn run<R: ReadCells>(
     key: KeyAddress<'_>,
     (operation, replication): (&StreamOperation, StreamReplication),
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     if let StreamOperation::Replace(copy) = operation {
         key::delete(cells, key, draft)?;
         copy.write(draft);

@@ -8,14 +8,14 @@ use cells::{Family, KeyAddress, OwnedBody, OwnedOp, ReadCells};
 
 use super::bits;
 use super::contexts::Contexts;
-use super::outcomes::{Ran, Stop, count, expect_kind};
+use super::outcomes::{Evaluated, Stop, count, expect_kind};
 
 pub(super) fn run<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     operation: &Operation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     if let Operation::Set { value, lifetime, condition } = operation {
         return write(cells, key, value, (*lifetime, *condition), draft);
     }
@@ -33,7 +33,7 @@ pub(super) fn siblings<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     contexts: Contexts<'_>,
-) -> Ran {
+) -> Evaluated {
     expect_kind(cells, key, Kind::String)?;
     let shown = string::shown(cells, key)?;
     let (value, expiry) = shown.map_or((None, None), |shown| (Some(shown.value), shown.expiry));
@@ -53,7 +53,7 @@ pub(super) fn resolve<R: ReadCells>(
     (value, lifetime): (Option<&[u8]>, Lifetime),
     shown: &string::Seen,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     expect_kind(cells, key, Kind::String)?;
     let expiry = expiry_after(cells, key, lifetime)?;
     let has_ended = expiry.is_some_and(|expiry| expiry <= cells.now());
@@ -96,9 +96,10 @@ fn write<R: ReadCells>(
     value: &[u8],
     (lifetime, condition): (Lifetime, SetCondition),
     draft: &mut Draft,
-) -> Ran {
-    let is_sure = condition == SetCondition::Always && key::is_at_most(cells, key, Kind::String)?;
-    let kinds = if is_sure { None } else { key::kinds(cells, key)? };
+) -> Evaluated {
+    let knows_own_votes =
+        condition == SetCondition::Always && key::is_at_most(cells, key, Kind::String)?;
+    let kinds = if knows_own_votes { None } else { key::kinds(cells, key)? };
     if !condition.holds(kinds.is_some()) {
         return Ok(Outcome::Nothing);
     }
@@ -120,7 +121,7 @@ pub(super) fn run_more<R: ReadCells>(
     key: KeyAddress<'_>,
     operation: &StringOperation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     expect_kind(cells, key, Kind::String)?;
     match operation {
         StringOperation::Exchange { value, lifetime, condition } => {
@@ -175,7 +176,7 @@ fn touch<R: ReadCells>(
     key: KeyAddress<'_>,
     lifetime: Lifetime,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     let Some(value) = string::get(cells, key)? else { return Ok(Outcome::Nothing) };
     match lifetime {
         Lifetime::Keep => {}
@@ -186,7 +187,7 @@ fn touch<R: ReadCells>(
     Ok(Outcome::Value(value))
 }
 
-fn size(size: usize) -> Ran {
+fn size(size: usize) -> Evaluated {
     Ok(count(size as u64))
 }
 

@@ -12,7 +12,7 @@ use cells::types::key::Kind;
 use cells::types::{Draft, Scores, TypeError, key, pick, set, zset};
 use cells::{KeyAddress, ReadCells};
 
-use super::outcomes::{Ran, Stop, count, each_once, expect_kind};
+use super::outcomes::{Evaluated, Stop, count, each_once, expect_kind};
 use ranges::Window;
 
 /// Members and their scores.
@@ -23,7 +23,7 @@ pub(super) fn run<R: ReadCells>(
     key: KeyAddress<'_>,
     operation: &ZsetOperation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     match operation {
         ZsetOperation::Replace { members } => return replace(cells, key, members, draft),
         ZsetOperation::All => return all(cells, key),
@@ -41,7 +41,7 @@ fn write<R: ReadCells>(
     key: KeyAddress<'_>,
     operation: &ZsetOperation,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     match operation {
         ZsetOperation::Add { members, rule, counted } => {
             add(cells, key, members, (*rule, *counted), draft)
@@ -65,7 +65,7 @@ fn write<R: ReadCells>(
     }
 }
 
-fn read<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>, operation: &ZsetOperation) -> Ran {
+fn read<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>, operation: &ZsetOperation) -> Evaluated {
     match operation {
         ZsetOperation::Scores { members } => {
             let mut found = Vec::with_capacity(members.len());
@@ -102,7 +102,7 @@ fn add<R: ReadCells>(
     members: &[(Score, Vec<u8>)],
     (rule, counted): (ScoreRule, Counted),
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     let mut additions = Additions::default();
     for (score, member) in members {
         let held = match additions.scores.get(member.as_slice()) {
@@ -134,7 +134,7 @@ fn increment<R: ReadCells>(
     member: &[u8],
     (by, rule): (Score, ScoreRule),
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     let held = zset::score(cells, key, member)?.and_then(Score::new);
     let sum = held.map_or(by.get(), |held| held.get() + by.get());
     let sum = Score::new(sum).ok_or(Stop::NotAScore)?;
@@ -165,7 +165,7 @@ fn take<'m, R: ReadCells>(
     key: KeyAddress<'_>,
     members: impl IntoIterator<Item = &'m [u8]>,
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     let mut taken = 0;
     for member in members {
         taken += u64::from(zset::remove(cells, key, member, draft)?);
@@ -179,7 +179,7 @@ fn replace<R: ReadCells>(
     key: KeyAddress<'_>,
     members: &[(Score, Vec<u8>)],
     draft: &mut Draft,
-) -> Ran {
+) -> Evaluated {
     key::delete(cells, key, draft)?;
     let members: BTreeMap<&[u8], Score> =
         members.iter().map(|(score, member)| (member.as_slice(), *score)).collect();
@@ -190,7 +190,7 @@ fn replace<R: ReadCells>(
 }
 
 /// Everything of a sorted set, in its order; members of a set have a score of one.
-fn all<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Ran {
+fn all<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Evaluated {
     let found = match key::kinds(cells, key)?.map(|kinds| kinds.shown) {
         Some(Kind::Set) => {
             let one = Score::new(1.0).expect("one is a number");

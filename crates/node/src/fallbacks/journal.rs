@@ -15,10 +15,10 @@ const FALLBACK_BIT: u32 = 1 << 31;
 /// How far the fallback replicas of one incarnation are from those of the next: more than there are
 /// seconds in half a year, or fallback replicas that an incarnation could have begun ahead of its
 /// clock.
-const LIFE_SPAN: u32 = 1 << 24;
+const INCARNATION_SPAN: u32 = 1 << 24;
 
 /// After so many incarnations the distances begin anew; by then the seconds have gone on.
-const LIFE_COUNT: u32 = 64;
+const INCARNATION_COUNT: u32 = 64;
 
 /// The entries are all by one name.
 const ACTOR: u64 = 0;
@@ -70,7 +70,8 @@ impl Journal {
         }
         let seconds = (now.0 / 1_000).saturating_sub(EPOCH_SECONDS);
         let seconds = u32::try_from(seconds).unwrap_or(0);
-        let least = seconds.saturating_add(self.incarnation.0 % LIFE_COUNT * LIFE_SPAN);
+        let least =
+            seconds.saturating_add(self.incarnation.0 % INCARNATION_COUNT * INCARNATION_SPAN);
         let next = least.max(self.last.saturating_add(1)) & !FALLBACK_BIT;
         let counter = u64::from(next);
         store.append(self.shard, EntryId { actor: ACTOR, counter }, &[])?;
@@ -107,7 +108,7 @@ mod tests {
     #[test]
     fn no_incarnation_comes_twice() {
         let mut store = MemoryStore::new();
-        let place = (9, Incarnation(LIFE_COUNT));
+        let place = (9, Incarnation(INCARNATION_COUNT));
         let mut journal = Journal::open(place, &mut store, &[]).unwrap();
         let early = Millis(1_000);
         let first = journal.next(&mut store, early).unwrap();
@@ -130,7 +131,7 @@ mod tests {
     fn no_incarnation_comes_again_when_the_disk_is_lost() {
         let now = Millis((EPOCH_SECONDS + 200_000_000) * 1_000);
         let mut seen = std::collections::BTreeSet::new();
-        for incarnation in 1..LIFE_COUNT {
+        for incarnation in 1..INCARNATION_COUNT {
             let mut store = MemoryStore::new();
             let mut journal =
                 Journal::open((9, Incarnation(incarnation)), &mut store, &[]).unwrap();

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::mutation::Mutation;
 
 /// Watches what a request has minted. Own dots have no gaps and follow each other.
-pub(crate) fn watch(cx: &mut Context, shard: u16, request: RequestId, ops: &[OwnedOp]) {
+pub(crate) fn track(cx: &mut Context, shard: u16, request: RequestId, ops: &[OwnedOp]) {
     let (Some(first), Some(last)) = (ops.first(), ops.last()) else { return };
     if cx.is_mutated(Mutation::WritesUnwatched) {
         return;
@@ -26,14 +26,14 @@ pub(crate) fn watch(cx: &mut Context, shard: u16, request: RequestId, ops: &[Own
 }
 
 /// Notes that so much was minted in a shard that nobody else owns.
-pub(crate) fn watch_alone(cx: &mut Context, count: u64) {
+pub(crate) fn track_unreplicated(cx: &mut Context, count: u64) {
     if !cx.is_mutated(Mutation::WritesUnwatched) {
         cx.ledger.minted_alone(count);
     }
 }
 
 /// Takes up what earlier incarnations of this node have minted and not seen converge.
-pub(crate) fn watch_again(cx: &mut Context) {
+pub(crate) fn track_after_restart(cx: &mut Context) {
     for (shard, replica) in cx.replicas.iter() {
         let mine = replica.clock().iter().filter(|(actor, _)| actor.node() == cx.config.me);
         for (actor, counters) in mine {

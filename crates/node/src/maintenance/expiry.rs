@@ -22,7 +22,7 @@ const SHARDS_PER_TURN: usize = 32;
 
 /// Where the search for ended keys stands.
 #[derive(Debug, Default)]
-pub(crate) struct Ended {
+pub(crate) struct Expiry {
     due: Instant,
     shard: u16,
     /// The place in the shard's index of ends.
@@ -31,14 +31,14 @@ pub(crate) struct Ended {
     has_removed: bool,
 }
 
-impl Ended {
+impl Expiry {
     /// When ended keys are looked for next.
-    pub(crate) const fn next_end(&self) -> Instant {
+    pub(crate) const fn next_deadline(&self) -> Instant {
         self.due
     }
 
     /// Removes the next few keys that have ended.
-    pub(crate) fn remove_ended(&mut self, cx: &mut Context, walk: &mut Walk) {
+    pub(crate) fn remove_expired(&mut self, cx: &mut Context, walk: &mut Walk) {
         if cx.now < self.due {
             return;
         }
@@ -49,7 +49,7 @@ impl Ended {
         self.due = cx.now.plus(REST_MS);
         let mut left = KEYS_PER_TURN;
         for _ in 0..SHARDS_PER_TURN {
-            let Ended { shard, column, .. } = self;
+            let Expiry { shard, column, .. } = self;
             let (at, from) = (*shard, std::mem::take(column));
             let Some(shard) = cx.replicas.first_from(at) else {
                 // All were looked at. What has ended since is found with the next round, and sooner
@@ -62,7 +62,7 @@ impl Ended {
                 return;
             };
             let from = if shard == at { from } else { Vec::new() };
-            let (count, next) = self.remove_ended_of(cx, walk, shard, &from, left);
+            let (count, next) = self.remove_expired_in(cx, walk, shard, &from, left);
             left -= count.min(left);
             self.shard = if next.is_some() { shard } else { shard + 1 };
             self.column = next.unwrap_or_default();
@@ -73,7 +73,7 @@ impl Ended {
     }
 
     /// Returns how many keys of a shard were looked at, and where to go on in it.
-    fn remove_ended_of(
+    fn remove_expired_in(
         &mut self,
         cx: &mut Context,
         walk: &mut Walk,
@@ -81,7 +81,7 @@ impl Ended {
         from: &[u8],
         count_max: usize,
     ) -> (usize, Option<Vec<u8>>) {
-        if !cx.serves(shard) || !cx.leads(shard) {
+        if !cx.serves(shard) || !cx.maintains(shard) {
             return (0, None);
         }
         // The record has to be over as well, which hides what clocks ahead have written.
@@ -92,7 +92,7 @@ impl Ended {
             return (0, None);
         };
         for leftover in &found {
-            let (count, _) = walk.tidy_key(cx, shard, leftover, None);
+            let (count, _) = walk.purge_key(cx, shard, leftover, None);
             self.has_removed |= count > 0;
         }
         (found.len(), next)

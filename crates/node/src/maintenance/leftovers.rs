@@ -29,7 +29,7 @@ use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::execute::outcomes::mint;
-use crate::ledger::tracking::watch;
+use crate::ledger::tracking::track;
 use crate::mutation::Mutation;
 
 /// The most keys that are looked at with one round.
@@ -67,13 +67,13 @@ const ORPHANS_MAX: usize = 1_024;
 pub(crate) struct Walk {
     due: Instant,
     shard: u16,
-    at: Place,
+    at: Cursor,
     orphans: BTreeMap<u16, Orphans>,
 }
 
 /// A place in a shard: a key to go on with and a column of it, or the beginning of either.
 #[derive(Clone, Debug, Default)]
-struct Place {
+struct Cursor {
     key: Option<Vec<u8>>,
     column: Option<Vec<u8>>,
 }
@@ -90,14 +90,14 @@ struct Orphans {
 }
 
 /// What decides about a birth.
-struct Known {
+struct BirthRules {
     me: Actor,
     settled: BTreeSet<u64>,
     is_leader: bool,
     is_careless: bool,
 }
 
-impl Known {
+impl BirthRules {
     fn fate(&self, birth: Dot, is_retired: bool) -> Fate {
         if self.is_careless && (birth.actor == self.me || is_retired) {
             Fate::Settled
@@ -143,7 +143,7 @@ impl Walk {
                 self.due = self.due.plus(WALK_PERIOD_MS).max(cx.now);
                 return;
             };
-            let at = if shard == self.shard { at } else { Place::default() };
+            let at = if shard == self.shard { at } else { Cursor::default() };
             let (passed, next) = self.walk_shard(cx, snapshot_syncs, shard, at, left);
             left -= passed.min(left);
             cx.counts.leftovers.passed += passed as u64;
@@ -161,9 +161,9 @@ impl Walk {
         cx: &mut Context,
         snapshot_syncs: &SnapshotSyncs,
         shard: u16,
-        at: Place,
+        at: Cursor,
         count_max: usize,
-    ) -> (usize, Option<Place>) {
+    ) -> (usize, Option<Cursor>) {
         if !cx.serves(shard) || !snapshot_syncs.is_comparable(cx, shard) {
             return (0, None);
         }
@@ -179,18 +179,18 @@ impl Walk {
         let (mut column, mut minted) = (at.column, 0);
         for leftover in &found.keys {
             let from = column.take().filter(|_| at.key.as_ref() == Some(&leftover.place));
-            let (more, next) = self.tidy_key(cx, shard, leftover, from.as_deref());
+            let (more, next) = self.purge_key(cx, shard, leftover, from.as_deref());
             minted += more;
             if minted >= EMPTIED_MAX || next.is_some() {
                 // Enough for this round; the walk comes back to this key.
                 let key = Some(leftover.place.clone());
-                return (count_max, Some(Place { key, column: next }));
+                return (count_max, Some(Cursor { key, column: next }));
             }
         }
         if found.next.is_none() {
             self.end_walk_of(shard);
         }
-        (found.passed, found.next.map(|key| Place { key: Some(key), column: None }))
+        (found.passed, found.next.map(|key| Cursor { key: Some(key), column: None }))
     }
 
     fn end_walk_of(&mut self, shard: u16) {
@@ -202,7 +202,7 @@ impl Walk {
 
     /// Removes what is left of one key, as far as that is safe. Returns how many operations that
     /// took, and the column to go on from when there is more to look at.
-    pub(super) fn tidy_key(
+    pub(super) fn purge_key(
         &mut self,
         cx: &mut Context,
         shard: u16,
@@ -214,13 +214,13 @@ impl Walk {
             cx.emit(Effect::StreamTrimmed((key.keyspace, key.key.to_vec())));
         }
         let limits = reap_limits(cx, shard);
-        let known = Known {
+        let known = BirthRules {
             me: Actor::new(cx.config.me, cx.config.incarnation),
             settled: match found.counter_count {
                 0 => BTreeSet::new(),
                 _ => self.settled_births(cx, shard),
             },
-            is_leader: cx.leads(shard),
+            is_leader: cx.maintains(shard),
             is_careless: cx.is_mutated(Mutation::FloorsForgotten),
         };
         let Some(replica) = cx.replicas.get_mut(shard) else { return (0, None) };
@@ -282,7 +282,7 @@ pub(super) fn mint_unawaited(
     cx.counts.leftovers.removed += count as u64;
     cx.unstable.insert(shard);
     let request = cx.new_request();
-    watch(cx, shard, request, &ops);
+    track(cx, shard, request, &ops);
     cx.emit(Effect::Broadcast {
         batch: wire::Batch { shard: ShardId(shard), request },
         ops: ops.into(),

@@ -16,9 +16,9 @@
 
 use causality::Actor;
 
-use super::sealing::Rounds;
+use super::sealing::SealingRounds;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
-use crate::cluster::gossiping::{keeps_of_the_past, others_keep_nothing_of_the_past};
+use crate::cluster::gossiping::{keeps_retired_ops, peers_keep_no_retired_ops};
 use crate::context::Context;
 use crate::mutation::Mutation;
 
@@ -41,7 +41,7 @@ impl Retiring {
         &mut self,
         cx: &mut Context,
         snapshot_syncs: &SnapshotSyncs,
-        rounds: &mut Rounds,
+        rounds: &mut SealingRounds,
     ) {
         if cx.is_mutated(Mutation::ActorsNeverRetired) {
             return;
@@ -53,7 +53,7 @@ impl Retiring {
             }
             self.next = shard + 1;
             if let Some(actor) = actor_to_retire(cx, snapshot_syncs, shard) {
-                if !is_past_handed_over(cx) {
+                if !are_retired_ops_delivered(cx) {
                     return;
                 }
                 rounds.start_sealing(cx, shard, actor);
@@ -80,7 +80,7 @@ fn actor_to_retire(cx: &Context, snapshot_syncs: &SnapshotSyncs, shard: u16) -> 
 }
 
 /// Whether no member keeps anything of incarnations that are over.
-fn is_past_handed_over(cx: &Context) -> bool {
-    let is_here = keeps_of_the_past(cx);
-    (!is_here && others_keep_nothing_of_the_past(cx)) || cx.is_mutated(Mutation::KeptUnasked)
+fn are_retired_ops_delivered(cx: &Context) -> bool {
+    let is_here = keeps_retired_ops(cx);
+    (!is_here && peers_keep_no_retired_ops(cx)) || cx.is_mutated(Mutation::KeptUnasked)
 }

@@ -29,7 +29,7 @@ const OWNER_PATIENCE_ROUNDS: u64 = 3;
 
 /// The rounds that this node leads, or takes part in.
 #[derive(Debug, Default)]
-pub(crate) struct Rounds {
+pub(crate) struct SealingRounds {
     open: BTreeMap<(u16, Actor), Round>,
     /// Since when actors have been waiting here for their rounds to end.
     frozen: BTreeMap<(u16, Actor), Instant>,
@@ -41,7 +41,7 @@ struct Round {
     deadline: Instant,
 }
 
-impl Rounds {
+impl SealingRounds {
     /// How many rounds are under way; those that stand still are not.
     pub(crate) fn open_count(&self, now: Instant) -> usize {
         self.open.values().filter(|round| now < round.deadline).count()

@@ -17,12 +17,12 @@ pub(crate) struct Trees {
 
 impl Trees {
     /// When trees are looked at next.
-    pub(crate) const fn next_tree(&self) -> Instant {
+    pub(crate) const fn next_deadline(&self) -> Instant {
         self.due
     }
 
     /// Goes on fitting the hash trees to their shards.
-    pub(crate) fn fit_trees(&mut self, cx: &mut Context) {
+    pub(crate) fn resize_trees(&mut self, cx: &mut Context) {
         if cx.now < self.due {
             return;
         }

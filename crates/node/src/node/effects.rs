@@ -27,7 +27,7 @@ impl Node<dyn Store> {
             Effect::Broadcast { batch, ops } => replication.broadcast(cx, batch, &ops),
             Effect::Applied { shard } => {
                 if !anti_entropy.snapshot_syncs.is_under_way(shard) {
-                    replication.waiting_ops.apply_explained(cx, &mut coordinator.primaries, shard);
+                    replication.waiting_ops.apply_ready(cx, &mut coordinator.primaries, shard);
                 }
                 coordinator.on_applied(cx, shard);
             }
@@ -51,15 +51,15 @@ impl Node<dyn Store> {
                 }
             }
             Effect::ShardDropped { shard } => {
-                anti_entropy.verification.give_up_check(cx, shard);
+                anti_entropy.verification.abort_check(cx, shard);
                 anti_entropy.snapshot_syncs.forget(shard);
             }
             Effect::MemberRemoved(node) => replication.hints.forget(node),
             Effect::OwnersChanged => replication.hints.retarget_hints(cx),
             Effect::ViewChanged => {
-                coordinator.primaries.fit_primaries(cx);
+                coordinator.primaries.on_view_changed(cx);
                 self.run_effects();
-                self.coordinator.follow_calls(&mut self.cx);
+                self.coordinator.reroute_calls(&mut self.cx);
             }
             Effect::ViewConfirmed => coordinator.recheck_calls(cx),
             Effect::Released { shard } => coordinator.calls.lead_no_more(shard),

@@ -94,7 +94,7 @@ impl Node<dyn Store> {
     }
 
     fn led_shards(&self) -> Vec<u16> {
-        let led = |shard: &u16| self.cx.serves(*shard) && self.cx.leads(*shard);
+        let led = |shard: &u16| self.cx.serves(*shard) && self.cx.maintains(*shard);
         self.cx.replicas.shards().filter(led).collect()
     }
 }

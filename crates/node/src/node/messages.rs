@@ -8,14 +8,14 @@ use wire::{Batch, Message, News, Outcome};
 
 use super::Node;
 use crate::anti_entropy::exchange::send_digest;
-use crate::cluster::clock_sync::{Told, ask_for_clock, on_clock, on_clock_wanted};
+use crate::cluster::clock_sync::{PeerClock, on_clock, on_clock_wanted, request_time};
 use crate::cluster::gossiping::gossip_event;
-use crate::cluster::shard_reports::{ask_newcomer, on_reports, on_reports_wanted};
+use crate::cluster::shard_reports::{on_reports, on_reports_wanted, request_reports_from};
 use crate::cluster::views::{on_roster, on_views, send_view};
 use crate::coordinator::waits::on_applied_wanted;
 use crate::fetch::{Fetch, UNAWAITED};
 use crate::mutation::Mutation;
-use crate::replication::hints::replay::hint_patience_ms;
+use crate::replication::hints::replay::hint_delay_ms;
 use crate::startup::on_known_wanted;
 
 impl Node<dyn Store> {
@@ -52,7 +52,7 @@ impl Node<dyn Store> {
                 self.on_acknowledged(from, Batch { shard, request }, outcome);
             }
             Message::Sealing { shard, sealing, .. } => {
-                maintenance.rounds.on_step(cx, from, shard.0, &sealing);
+                maintenance.sealing.on_step(cx, from, shard.0, &sealing);
             }
             Message::Given { shard, request, given } => {
                 self.on_given(from, Batch { shard, request }, given);
@@ -139,7 +139,7 @@ impl Node<dyn Store> {
             News::Reports { .. } => {}
             News::ClockWanted { asked } => on_clock_wanted(cx, from, asked),
             News::Clock { asked, time, wall, trust } => {
-                let told = Told { asked: Instant(asked), time, wall, trust };
+                let told = PeerClock { asked: Instant(asked), time, wall, trust };
                 on_clock(cx, from, told);
             }
             News::KnownWanted { .. } => on_known_wanted(cx, &replication.waiting_ops, from),
@@ -180,14 +180,14 @@ impl Node<dyn Store> {
         let held = cx.peers.entry(peer).or_default();
         held.is_linked = true;
         (held.linked_since, held.last_heard) = (cx.now, cx.now);
-        ask_for_clock(cx, peer);
-        startup.ask_what_is_known(cx, peer);
+        request_time(cx, peer);
+        startup.request_history(cx, peer);
         send_view(cx, peer);
         coordinator.primaries.send_terms(cx, peer);
         coordinator.primaries.reconcile(cx, peer);
-        replication.hints.link_up(cx.now, peer, hint_patience_ms(cx));
+        replication.hints.link_up(cx.now, peer, hint_delay_ms(cx));
         send_digest(cx, peer);
-        ask_newcomer(cx, peer);
+        request_reports_from(cx, peer);
     }
 
     pub(super) fn link_down(&mut self, peer: NodeId) {
@@ -198,12 +198,12 @@ impl Node<dyn Store> {
         }
         cx.clock.forget(peer);
         coordinator.primaries.forget_follower(cx.now, peer);
-        anti_entropy.exchange.asks.forget(peer);
+        anti_entropy.exchange.fetches.forget(peer);
         cx.transfers.doubt(peer);
         replication.relays.replace_relay(cx, &replication.hints, peer);
-        coordinator.calls.ask_without(cx, peer);
+        coordinator.calls.retry_reads_without(cx, peer);
         coordinator.lose_forwards(cx, peer);
         coordinator.waits.link_down(peer);
-        anti_entropy.snapshot_syncs.give_up_snapshot_syncs_from(cx, peer);
+        anti_entropy.snapshot_syncs.abort_from(cx, peer);
     }
 }

@@ -22,7 +22,7 @@ use crate::error::OpenError;
 use crate::event::Outbox;
 use crate::fallbacks::Fallbacks;
 use crate::ledger::Ledger;
-use crate::ledger::tracking::watch_again;
+use crate::ledger::tracking::track_after_restart;
 use crate::maintenance::Maintenance;
 use crate::mutation::Mutation;
 use crate::replication::Replication;
@@ -86,17 +86,17 @@ impl<S: Store + 'static> Node<S> {
             anti_entropy: AntiEntropy::default(),
             maintenance: Maintenance::default(),
             startup: Startup::new(now),
-            looked_after: Instant(0),
+            timers_ran: Instant(0),
             cx,
         };
         let cx = &mut node.cx;
         resume_transfers(cx, bootstrapping);
-        for (owner, named) in left_over {
-            node.replication.hints.hint(cx, owner, named);
+        for (owner, op_ref) in left_over {
+            node.replication.hints.hint(cx, owner, op_ref);
         }
-        watch_again(cx);
+        track_after_restart(cx);
         node.anti_entropy.verification.scrub_quarantined(cx);
-        node.coordinator.primaries.fit_primaries(cx);
+        node.coordinator.primaries.on_view_changed(cx);
         Ok(node)
     }
 }

@@ -16,15 +16,15 @@ const EACH_ROUND: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.age_latencies(cx.now),
     |Node { anti_entropy, cx, .. }| anti_entropy.begin_round(cx),
     |Node { anti_entropy, cx, .. }| {
-        anti_entropy.verification.follow_damage(cx, &mut anti_entropy.snapshot_syncs);
+        anti_entropy.verification.rebuild_damaged(cx, &mut anti_entropy.snapshot_syncs);
     },
     |Node { replication, cx, .. }| replication.hints.shed_hints(cx),
     |Node { maintenance, anti_entropy, cx, .. }| {
         maintenance.begin_round(cx, &anti_entropy.snapshot_syncs);
     },
     |Node { cx, .. }| tracking::restate_ledger(cx),
-    |Node { maintenance, cx, .. }| maintenance.rounds.finish_sealing(cx),
-    |Node { anti_entropy, cx, .. }| maintenance::maintain(cx, &anti_entropy.snapshot_syncs),
+    |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
+    |Node { anti_entropy, cx, .. }| maintenance::expire_and_prune(cx, &anti_entropy.snapshot_syncs),
     Node::note_works,
     |Node { cx, .. }| views::advance_view(cx),
     |Node { cx, .. }| shard_reports::move_shards(cx),
@@ -32,25 +32,25 @@ const EACH_ROUND: &[Task] = &[
 
 /// What has deadlines of its own; [`Node::next_deadline`] is the earliest.
 const BY_DEADLINE: &[Task] = &[
-    |Node { maintenance, cx, .. }| maintenance.ended.remove_ended(cx, &mut maintenance.walk),
+    |Node { maintenance, cx, .. }| maintenance.expiry.remove_expired(cx, &mut maintenance.walk),
     |Node { maintenance, coordinator, cx, .. }| {
         maintenance.trimmed.reclaim_trimmed(cx, &coordinator.primaries);
     },
-    |Node { maintenance, cx, .. }| maintenance.trees.fit_trees(cx),
+    |Node { maintenance, cx, .. }| maintenance.trees.resize_trees(cx),
     Node::finish_startup,
     |Node { coordinator, cx, .. }| gossiping::gossip(cx, coordinator.calls.len()),
     |Node { replication, cx, .. }| replication.relays.replace_slow_relays(cx, &replication.hints),
     |Node { coordinator, cx, .. }| coordinator.hedge_forwards(cx),
-    |Node { coordinator, cx, .. }| coordinator.calls.ask_late(cx),
+    |Node { coordinator, cx, .. }| coordinator.calls.hedge_reads(cx),
     |Node { replication, cx, .. }| replication.hints.replay_hints(cx),
     |Node { anti_entropy, coordinator, cx, .. }| {
         anti_entropy.verification.verify(cx, &anti_entropy.snapshot_syncs, coordinator.calls.len());
     },
-    |Node { replication, cx, .. }| replication.waiting_ops.look_after_waiting_ops(cx),
-    |Node { coordinator, cx, .. }| coordinator.look_after_primaries(cx),
+    |Node { replication, cx, .. }| replication.waiting_ops.time_out(cx),
+    |Node { coordinator, cx, .. }| coordinator.tick_primaries(cx),
     |Node { coordinator, cx, .. }| coordinator.waits.poll(cx, &mut coordinator.sessions),
-    |Node { coordinator, cx, .. }| coordinator.give_up_late(cx),
-    |Node { coordinator, cx, .. }| coordinator.forwards.give_up_forwards(cx),
+    |Node { coordinator, cx, .. }| coordinator.time_out(cx),
+    |Node { coordinator, cx, .. }| coordinator.forwards.time_out(cx),
 ];
 
 impl Node<dyn Store> {
@@ -60,7 +60,7 @@ impl Node<dyn Store> {
         let deadlines = [
             Some(self.cx.next_round),
             Some(self.cx.membership.next_deadline()),
-            Some(self.anti_entropy.verification.next_verification()),
+            Some(self.anti_entropy.verification.next_deadline()),
             Some(self.maintenance.next_deadline()),
             self.coordinator.next_deadline(),
             self.replication.next_deadline(),
@@ -70,11 +70,11 @@ impl Node<dyn Store> {
     }
 
     /// Runs the tasks that are due.
-    pub(super) fn look_after(&mut self) {
+    pub(super) fn run_timers(&mut self) {
         let cx = &mut self.cx;
         if cx.now >= cx.next_round {
             cx.clock.look(cx.now, cx.next_round);
-            clock_sync::compare_clocks(cx);
+            clock_sync::sync_time(cx);
             cx.next_round = cx.now.plus(cx.config.exchange_interval_ms);
             self.run_tasks(EACH_ROUND);
         }
@@ -89,7 +89,7 @@ impl Node<dyn Store> {
     }
 
     fn finish_startup(&mut self) {
-        for (request, call) in self.startup.follow_startup(&mut self.cx) {
+        for (request, call) in self.startup.try_finish(&mut self.cx) {
             self.coordinator.on_call(&mut self.cx, request, call);
             self.run_effects();
         }

@@ -9,10 +9,10 @@ use cells::OwnedOp;
 use smallvec::SmallVec;
 use wire::RequestId;
 
-use super::messages::{Shards, Term, Told};
+use super::messages::{PrimaryMessage, Shards, Term};
 use super::{
-    Covering, FORGOTTEN_MS, Post, Primaries, Purpose, Role, SILENCE_MS, Vacancy, is_majority,
-    is_sole, near, near_peers, send_message,
+    Covering, FORGOTTEN_MS, Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy,
+    is_majority, is_sole, near, near_peers, send_message,
 };
 use crate::cluster::levels::Counting;
 use crate::context::Context;
@@ -52,12 +52,12 @@ impl Primaries {
     pub(super) fn claim(&mut self, cx: &mut Context) {
         self.next_claim = cx.now.plus(CLAIM_MS);
         let mut terms = Terms::new();
-        for (shard, post) in (0..).zip(&mut self.posts) {
-            if post.is_primary() {
-                post.heard = cx.now;
-                match terms.iter_mut().find(|(count, _)| *count == post.term.count) {
+        for (shard, state) in (0..).zip(&mut self.shards) {
+            if state.is_primary() {
+                state.heard = cx.now;
+                match terms.iter_mut().find(|(count, _)| *count == state.term.count) {
                     Some((_, shards)) => shards.push(shard),
-                    None => terms.push((post.term.count, vec![shard])),
+                    None => terms.push((state.term.count, vec![shard])),
                 }
             }
         }
@@ -72,13 +72,14 @@ impl Primaries {
         for peer in near_peers(cx) {
             let led = terms.iter().flat_map(|(_, shards)| shards.iter().copied());
             let lacks = |shard: &u16| {
-                cx.topology.is_owner(*shard, peer) && !self.in_step.contains(&(peer, *shard))
+                cx.topology.is_owner(*shard, peer) && !self.in_sync.contains(&(peer, *shard))
             };
             let clock = |shard| Some((shard, cx.replicas.get(shard)?.whole_clock()));
             let clocks: Vec<(u16, Clock)> =
                 led.filter(lacks).take(CLOCKS_MAX).filter_map(clock).collect();
-            let told = Told::Claimed { number: number.0, terms: terms.clone(), clocks };
-            send_message(cx, peer, &told);
+            let message =
+                PrimaryMessage::Claimed { number: number.0, terms: terms.clone(), clocks };
+            send_message(cx, peer, &message);
         }
     }
 
@@ -97,26 +98,26 @@ impl Primaries {
             shards.into_iter().map(move |shard| (shard, term))
         });
         for (shard, term) in terms {
-            let Some(post) = self.post_mut(shard) else { continue };
-            if term < post.term {
-                lost.push((shard, post.term));
+            let Some(state) = self.state_mut(shard) else { continue };
+            if term < state.term {
+                lost.push((shard, state.term));
                 continue;
             }
-            if term > post.term {
+            if term > state.term {
                 self.follow(cx, shard, term);
-            } else if !matches!(post.vacancy, Vacancy::Released(..)) {
-                (post.heard, post.vacancy) = (cx.now, Vacancy::No);
+            } else if !matches!(state.vacancy, Vacancy::Released(..)) {
+                (state.heard, state.vacancy) = (cx.now, Vacancy::No);
             }
             self.highest = self.highest.max(term.count);
         }
-        let is_sure = self.is_sure(cx);
-        if is_sure || !lost.is_empty() {
-            if is_sure {
+        let knows_own_votes = self.knows_own_votes(cx);
+        if knows_own_votes || !lost.is_empty() {
+            if knows_own_votes {
                 self.cover(cx, from, number, clocks);
             }
             // Who has just started says what it knows, and keeps nobody in office.
-            let number = if is_sure { number } else { 0 };
-            send_message(cx, from, &Told::Confirmed { number, lost });
+            let number = if knows_own_votes { number } else { 0 };
+            send_message(cx, from, &PrimaryMessage::Confirmed { number, lost });
         }
     }
 
@@ -124,7 +125,7 @@ impl Primaries {
     fn cover(&mut self, cx: &mut Context, primary: NodeId, number: u64, clocks: Vec<(u16, Clock)>) {
         let mut shards = Shards::new();
         for (shard, clock) in clocks {
-            let follows = self.post(shard).is_some_and(|post| post.term.node == primary);
+            let follows = self.state(shard).is_some_and(|state| state.term.node == primary);
             let Some(replica) = cx.replicas.get(shard).filter(|_| follows) else { continue };
             if replica.covers(&clock) {
                 self.covering.remove(&shard);
@@ -137,11 +138,11 @@ impl Primaries {
             let asked_at = asked_at.filter(|_| !is_due).unwrap_or(cx.now);
             self.covering.insert(shard, Covering { primary, number, clock, asked_at });
             if is_due {
-                self.ask_what_is_missing(cx, primary, shard, Purpose::Follow);
+                self.fetch_missing(cx, primary, shard, Purpose::Follow);
             }
         }
         if !shards.is_empty() {
-            send_message(cx, primary, &Told::Covered { number, shards });
+            send_message(cx, primary, &PrimaryMessage::Covered { number, shards });
         }
     }
 
@@ -151,10 +152,10 @@ impl Primaries {
             return;
         };
         if cx.replicas.get(shard).is_some_and(|replica| replica.covers(clock)) {
-            let (primary, told) =
-                (*primary, Told::Covered { number: *number, shards: vec![shard] });
+            let (primary, message) =
+                (*primary, PrimaryMessage::Covered { number: *number, shards: vec![shard] });
             self.covering.remove(&shard);
-            send_message(cx, primary, &told);
+            send_message(cx, primary, &message);
         }
     }
 
@@ -168,8 +169,8 @@ impl Primaries {
     ) {
         for (shard, term) in lost {
             self.highest = self.highest.max(term.count);
-            let Some(post) = self.post_mut(*shard) else { continue };
-            if *term > post.term {
+            let Some(state) = self.state_mut(*shard) else { continue };
+            if *term > state.term {
                 self.follow(cx, *shard, *term);
             }
         }
@@ -177,28 +178,28 @@ impl Primaries {
         let Some((_, made)) = claim.copied() else { return };
         let confirmed = self.confirmed.entry(from).or_default();
         *confirmed = made.max(*confirmed);
-        self.fit_leases(cx);
+        self.renew_leases(cx);
     }
 
     /// Renews the leases by what was confirmed.
-    pub(super) fn fit_leases(&mut self, cx: &Context) {
-        let led = self.numbered().filter(|(_, post)| post.is_primary());
+    pub(super) fn renew_leases(&mut self, cx: &Context) {
+        let led = self.numbered().filter(|(_, state)| state.is_primary());
         let led: Shards = led.map(|(shard, _)| shard).collect();
         let mut last: Option<(u16, Instant)> = None;
         for shard in led {
             let same = last.filter(|(of, _)| cx.write_sets(*of) == cx.write_sets(shard));
             let since = same.map_or_else(|| self.confirmed_since(cx, shard), |(_, since)| since);
             last = Some((shard, since));
-            let Some(post) = self.post_mut(shard) else { continue };
-            let had_no_end = post.lease_end == Instant(u64::MAX);
-            if let Role::Primary { confirmed, .. } = &mut post.role {
+            let Some(state) = self.state_mut(shard) else { continue };
+            let had_no_end = state.lease_end == Instant(u64::MAX);
+            if let Role::Primary { confirmed, .. } = &mut state.role {
                 // Others own the shard now, and will say whom they follow.
                 let at_least = if had_no_end { cx.now } else { *confirmed };
                 *confirmed = since.max(at_least);
             }
-            self.fit_lease(cx, shard);
+            self.update_lease(cx, shard);
         }
-        self.fit_tenure_end(cx);
+        self.update_tenure_end(cx);
     }
 
     /// The latest moment since which a majority follows this node: for ever if that is itself.
@@ -208,7 +209,7 @@ impl Primaries {
         }
         let confirmed = |node: NodeId| {
             let moment = self.confirmed.get(&node).copied();
-            moment.filter(|_| cx.acts_with_me(node))
+            moment.filter(|_| cx.shares_view(node))
         };
         let mut moments: SmallVec<[Instant; 6]> =
             near(cx.topology.all_owners(shard)).filter_map(confirmed).collect();
@@ -222,19 +223,19 @@ impl Primaries {
     }
 
     /// Sets until when this node carries out calls on a shard.
-    pub(super) fn fit_lease(&mut self, cx: &Context, shard: u16) {
+    pub(super) fn update_lease(&mut self, cx: &Context, shard: u16) {
         let lease_ms = if cx.is_mutated(Mutation::LeaseTooLong) { 3 * LEASE_MS } else { LEASE_MS };
-        let Some(post) = self.post_mut(shard) else { return };
-        post.lease_end = match &post.role {
+        let Some(state) = self.state_mut(shard) else { return };
+        state.lease_end = match &state.role {
             Role::Primary { confirmed, leaves_for: None, .. } => confirmed.plus(lease_ms),
             _ => Instant(0),
         };
     }
 
     /// Notes when this node is primary no more unless claims are confirmed.
-    pub(super) fn fit_tenure_end(&mut self, cx: &Context) {
+    pub(super) fn update_tenure_end(&mut self, cx: &Context) {
         let tenure_ms = tenure_ms(cx);
-        let ends = self.posts.iter().filter_map(|post| match &post.role {
+        let ends = self.shards.iter().filter_map(|state| match &state.role {
             Role::Primary { confirmed, .. } => Some(confirmed.plus(tenure_ms)),
             _ => None,
         });
@@ -251,36 +252,36 @@ impl Primaries {
             Role::Primary { confirmed, .. } => confirmed.plus(tenure_ms) <= cx.now,
             _ => false,
         };
-        let over = self.numbered().filter(|(_, post)| is_over(&post.role));
+        let over = self.numbered().filter(|(_, state)| is_over(&state.role));
         let over: Shards = over.map(|(shard, _)| shard).collect();
         for shard in over {
             self.leave(cx, shard);
         }
-        self.fit_tenure_end(cx);
+        self.update_tenure_end(cx);
     }
 
     /// This node is primary of a shard no more, if it was: others answer its calls, or nobody.
     pub(super) fn leave(&mut self, cx: &mut Context, shard: u16) {
-        let Some(post) = self.post_mut(shard) else { return };
-        let was_primary = post.is_primary();
-        post.role = Role::Owner;
+        let Some(state) = self.state_mut(shard) else { return };
+        let was_primary = state.is_primary();
+        state.role = Role::Owner;
         self.version += 1;
         if was_primary {
             self.counts.lost += 1;
-            self.in_step.retain(|(_, held)| *held != shard);
+            self.in_sync.retain(|(_, held)| *held != shard);
             self.early.retain(|(_, held, _)| *held != shard);
-            self.fit_lease(cx, shard);
-            self.fit_tenure_end(cx);
+            self.update_lease(cx, shard);
+            self.update_tenure_end(cx);
             cx.emit(Effect::Deposed { shard });
         }
     }
 
     /// Follows the holder of a term in a shard from now on.
     pub(super) fn follow(&mut self, cx: &mut Context, shard: u16, term: Term) {
-        let Some(post) = self.post_mut(shard) else { return };
-        let before = std::mem::replace(&mut post.term, term);
-        let was_released = matches!(post.vacancy, Vacancy::Released(..));
-        (post.heard, post.vacancy) = (cx.now, Vacancy::No);
+        let Some(state) = self.state_mut(shard) else { return };
+        let before = std::mem::replace(&mut state.term, term);
+        let was_released = matches!(state.vacancy, Vacancy::Released(..));
+        (state.heard, state.vacancy) = (cx.now, Vacancy::No);
         self.leave(cx, shard);
         // A primary that hands a shard over has answered everything; one voted out may never.
         if before.count > 0 && before.node != term.node && !was_released {
@@ -298,11 +299,11 @@ impl Primaries {
         shards: &[u16],
     ) {
         for shard in shards {
-            let role = self.post(*shard).map(|post| &post.role);
+            let role = self.state(*shard).map(|state| &state.role);
             let is_of_this_term = matches!(
                 role, Some(Role::Primary { first_claim, .. }) if *first_claim <= number
             );
-            if is_of_this_term && self.in_step.insert((from, *shard)) {
+            if is_of_this_term && self.in_sync.insert((from, *shard)) {
                 let all = (from, *shard, RequestId(0))..=(from, *shard, RequestId(u64::MAX));
                 let early = self.early.extract_if(all, |_| true);
                 let acknowledged = early.map(|(.., request)| request).collect();
@@ -321,20 +322,20 @@ impl Primaries {
         shard: u16,
         ops: &[OwnedOp],
     ) -> bool {
-        let Some(post) = self.post(shard).filter(|_| cx.topology.is_near(origin)) else {
+        let Some(state) = self.state(shard).filter(|_| cx.topology.is_near(origin)) else {
             return true;
         };
         if cx.is_mutated(Mutation::TermsIgnored) {
             return true;
         }
-        let follows_other = post.holder(cx.now).is_some_and(|holder| holder != origin);
-        let is_sure = self.is_sure(cx);
+        let follows_other = state.holder(cx.now).is_some_and(|holder| holder != origin);
+        let knows_own_votes = self.knows_own_votes(cx);
         let has_gap = || {
             let replica = cx.replicas.get(shard);
             !cx.is_mutated(Mutation::GapsCount)
                 && replica.is_none_or(|replica| ops.iter().any(|op| replica.has_gap_before(op.dot)))
         };
-        is_sure && !follows_other && !has_gap()
+        knows_own_votes && !follows_other && !has_gap()
     }
 
     /// Whether an acknowledgement counts for a call that waits: now, or once the owner has said
@@ -352,16 +353,16 @@ impl Primaries {
         if counting == Counting::All || !cx.topology.is_near(owner) || is_mutated {
             return true;
         }
-        if !is_in_order && self.in_step.remove(&(owner, shard)) {
+        if !is_in_order && self.in_sync.remove(&(owner, shard)) {
             self.claim_soon(cx.now);
         }
-        let is_in_step = counting == Counting::Unled
-            || self.in_step.contains(&(owner, shard))
+        let is_in_sync = counting == Counting::Unled
+            || self.in_sync.contains(&(owner, shard))
             || cx.is_mutated(Mutation::GapsCount);
-        if is_in_order && !is_in_step {
+        if is_in_order && !is_in_sync {
             self.early.insert((owner, shard, request));
         }
-        is_in_order && is_in_step
+        is_in_order && is_in_sync
     }
 
     /// Something has come that other owners of this datacenter have written. Of more than three, a
@@ -373,14 +374,14 @@ impl Primaries {
         shard: u16,
         mut dots: impl Iterator<Item = Dot>,
     ) {
-        let is_primary = self.post(shard).is_some_and(Post::is_primary);
+        let is_primary = self.state(shard).is_some_and(ShardPrimary::is_primary);
         if !is_primary || near(cx.topology.all_owners(shard)).count() <= MINTER_AND_PRIMARY_OF {
             return;
         }
         let me = cx.config.me;
         let is_of_other = |node: NodeId| node != me && cx.topology.is_near(node);
         if dots.any(|dot| is_of_other(dot.actor.node())) {
-            self.in_step.retain(|(_, held)| *held != shard);
+            self.in_sync.retain(|(_, held)| *held != shard);
             self.claim_soon(cx.now);
         }
     }
@@ -388,14 +389,14 @@ impl Primaries {
     /// Asks owners soon whether they have everything.
     fn claim_soon(&mut self, now: Instant) {
         self.next_claim = self.next_claim.min(now.plus(CLAIM_SOON_MS));
-        self.next_look = self.next_look.min(self.next_claim);
+        self.next_tick = self.next_tick.min(self.next_claim);
     }
 
     /// The process of a node is gone: its port refuses connections.
     pub(crate) fn peer_is_gone(&mut self, now: Instant, peer: NodeId) {
-        for post in &mut self.posts {
-            if post.term.node == peer && post.vacancy == Vacancy::No {
-                post.vacancy = Vacancy::Gone(now);
+        for state in &mut self.shards {
+            if state.term.node == peer && state.vacancy == Vacancy::No {
+                state.vacancy = Vacancy::Gone(now);
             }
         }
         self.hurry();
@@ -404,7 +405,7 @@ impl Primaries {
     /// What a node had may be lost with its process, and it may have to be told again.
     pub(crate) fn forget_follower(&mut self, now: Instant, peer: NodeId) {
         self.unlinked.insert(peer, now);
-        self.in_step.retain(|(node, _)| *node != peer);
+        self.in_sync.retain(|(node, _)| *node != peer);
         self.early.retain(|(node, ..)| *node != peer);
         self.confirmed.remove(&peer);
     }

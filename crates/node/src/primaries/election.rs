@@ -10,8 +10,10 @@ use api::Level;
 use causality::{Instant, NodeId};
 use smallvec::smallvec;
 
-use super::messages::{Shards, Term, Told};
-use super::{Post, Primaries, Purpose, Role, Vacancy, is_majority, near, near_peers, send_message};
+use super::messages::{PrimaryMessage, Shards, Term};
+use super::{
+    Primaries, Purpose, Role, ShardPrimary, Vacancy, is_majority, near, near_peers, send_message,
+};
 use crate::cluster::levels::Requirement;
 use crate::context::Context;
 use crate::fetch::{Fetch, Fetched, fetch_shard};
@@ -29,16 +31,16 @@ const ANSWERS_PATIENCE_MS: u64 = 500;
 impl Primaries {
     /// Asks for votes in the shards that have no primary, when it is this node's turn.
     pub(super) fn stand_for_election(&mut self, cx: &mut Context) {
-        self.give_up_elections(cx.now);
+        self.time_out_elections(cx.now);
         if self.is_leaving || cx.is_starting() {
             return;
         }
         let (sure_from, me) = (self.sure_from, cx.config.me);
-        let is_open = |post: &Post| {
-            let is_free = post.term.node == me || post.free_from(sure_from) <= cx.now;
-            matches!(post.role, Role::Owner) && is_free && sure_from <= cx.now
+        let is_open = |state: &ShardPrimary| {
+            let is_free = state.term.node == me || state.free_from(sure_from) <= cx.now;
+            matches!(state.role, Role::Owner) && is_free && sure_from <= cx.now
         };
-        let open = self.numbered().filter(|(_, post)| is_open(post));
+        let open = self.numbered().filter(|(_, state)| is_open(state));
         let open: Shards = open.map(|(shard, _)| shard).collect();
         let stands = |shard: &u16| cx.serves(*shard) && self.is_my_turn(cx, *shard);
         let shards: Shards = open.into_iter().filter(stands).collect();
@@ -48,14 +50,14 @@ impl Primaries {
         self.highest += 1;
         let count = self.highest;
         for shard in &shards {
-            let Some(post) = self.post_mut(*shard) else { continue };
-            post.role = Role::Candidate { count, since: cx.now, votes: smallvec![me] };
+            let Some(state) = self.state_mut(*shard) else { continue };
+            state.role = Role::Candidate { count, since: cx.now, votes: smallvec![me] };
         }
         for peer in near_peers(cx) {
             let owned = shards.iter().copied().filter(|shard| cx.topology.is_owner(*shard, peer));
             let shards: Shards = owned.collect();
             if !shards.is_empty() {
-                send_message(cx, peer, &Told::VoteWanted { count, shards });
+                send_message(cx, peer, &PrimaryMessage::VoteWanted { count, shards });
             }
         }
         self.count_votes(cx, &shards);
@@ -63,7 +65,7 @@ impl Primaries {
 
     /// Whether those who come before this node have had their time to ask for votes.
     fn is_my_turn(&self, cx: &Context, shard: u16) -> bool {
-        let Some(post) = self.post(shard) else { return false };
+        let Some(state) = self.state(shard) else { return false };
         let mut before = 0;
         for node in cx.topology.candidates(shard) {
             if *node == cx.config.me {
@@ -71,21 +73,21 @@ impl Primaries {
             }
             before += u64::from(cx.is_reachable(*node));
         }
-        if let Vacancy::Released(_, Some(successor)) = post.vacancy {
+        if let Vacancy::Released(_, Some(successor)) = state.vacancy {
             before = if successor == cx.config.me { 0 } else { before + 2 };
         }
-        let turn_ms = if post.term.count == 0 { FIRST_TURN_MS } else { TURN_MS };
-        let free = post.free_from(self.sure_from);
-        let free = if post.term.node == cx.config.me { post.heard } else { free };
+        let turn_ms = if state.term.count == 0 { FIRST_TURN_MS } else { TURN_MS };
+        let free = state.free_from(self.sure_from);
+        let free = if state.term.node == cx.config.me { state.heard } else { free };
         free.plus(before * turn_ms) <= cx.now
     }
 
     /// Lets elections end that came to nothing.
-    fn give_up_elections(&mut self, now: Instant) {
+    fn time_out_elections(&mut self, now: Instant) {
         // Where the network or the disks are slow, no election would end otherwise.
         let patience_ms = VOTES_PATIENCE_MS << self.late_votes_count.min(3);
-        for post in &mut self.posts {
-            let is_over = match &post.role {
+        for state in &mut self.shards {
+            let is_over = match &state.role {
                 Role::Candidate { since, .. } => since.plus(patience_ms) <= now,
                 Role::CatchingUp { since, .. } => {
                     since.plus(ANSWERS_PATIENCE_MS.max(2 * patience_ms)) <= now
@@ -93,15 +95,15 @@ impl Primaries {
                 Role::Owner | Role::Primary { .. } => false,
             };
             if is_over {
-                post.role = Role::Owner;
+                state.role = Role::Owner;
             }
         }
-        let posts = &self.posts;
+        let shards = &self.shards;
         let is_open = |shard: u16| {
-            let post = posts.get(usize::from(shard));
-            post.is_some_and(|post| matches!(post.role, Role::CatchingUp { .. }))
+            let state = shards.get(usize::from(shard));
+            state.is_some_and(|state| matches!(state.role, Role::CatchingUp { .. }))
         };
-        self.questions.retain(|_, (shard, purpose)| match purpose {
+        self.fetches.retain(|_, (shard, purpose)| match purpose {
             Purpose::CatchUp => is_open(*shard),
             Purpose::Follow => true,
             Purpose::Reconcile => now < self.reconciling_until,
@@ -117,7 +119,7 @@ impl Primaries {
         shards: Shards,
     ) {
         let (sure_from, me) = (self.sure_from, cx.config.me);
-        let is_sure = self.is_sure(cx);
+        let knows_own_votes = self.knows_own_votes(cx);
         let term = Term { count, node: from };
         let (mut granted, mut highest) = (Shards::new(), 0);
         let mut given_up: BTreeMap<u64, Shards> = BTreeMap::new();
@@ -125,34 +127,34 @@ impl Primaries {
             if !cx.topology.is_owner(shard, me) {
                 continue;
             }
-            let Some(post) = self.post_mut(shard) else { continue };
+            let Some(state) = self.state_mut(shard) else { continue };
             let is_own_idea =
-                post.term.node == me && matches!(post.role, Role::Owner | Role::Candidate { .. });
-            let is_free = post.term.node == from
+                state.term.node == me && matches!(state.role, Role::Owner | Role::Candidate { .. });
+            let is_free = state.term.node == from
                 || is_own_idea
-                || post.free_from(sure_from) <= cx.now
+                || state.free_from(sure_from) <= cx.now
                 // Only a wrong rule is sure of that.
-                || post.term.count == 0;
-            if is_sure && (term == post.term || term > post.term && is_free) {
-                if let Role::Candidate { count, .. } = &post.role {
+                || state.term.count == 0;
+            if knows_own_votes && (term == state.term || term > state.term && is_free) {
+                if let Role::Candidate { count, .. } = &state.role {
                     given_up.entry(*count).or_default().push(shard);
                 }
                 granted.push(shard);
                 self.follow(cx, shard, term);
             } else {
-                highest = highest.max(post.term.count);
+                highest = highest.max(state.term.count);
             }
         }
         // Who has voted for this node is free again: two that vote for each other are both not
         // chosen.
         for (count, shards) in given_up {
             for peer in near_peers(cx) {
-                let told = Told::Released { count, to: None, shards: shards.clone() };
-                send_message(cx, peer, &told);
+                let message = PrimaryMessage::Released { count, to: None, shards: shards.clone() };
+                send_message(cx, peer, &message);
             }
         }
         self.highest = self.highest.max(count);
-        send_message(cx, from, &Told::Voted { count, shards: granted, highest });
+        send_message(cx, from, &PrimaryMessage::Voted { count, shards: granted, highest });
     }
 
     pub(super) fn on_votes(
@@ -164,13 +166,13 @@ impl Primaries {
         highest: u64,
     ) {
         self.highest = self.highest.max(highest);
-        let role = shards.first().and_then(|shard| self.post(*shard)).map(|post| &post.role);
+        let role = shards.first().and_then(|shard| self.state(*shard)).map(|state| &state.role);
         if matches!(role, Some(Role::Candidate { count: asked, .. }) if *asked > count) {
             self.late_votes_count = self.late_votes_count.saturating_add(1);
         }
         for shard in shards {
             if let Some(Role::Candidate { count: asked, votes, .. }) =
-                self.post_mut(*shard).map(|post| &mut post.role)
+                self.state_mut(*shard).map(|state| &mut state.role)
                 && *asked == count
                 && !votes.contains(&from)
             {
@@ -183,24 +185,24 @@ impl Primaries {
     /// Goes on where a majority has voted for this node: it asks the others what they have.
     fn count_votes(&mut self, cx: &mut Context, shards: &[u16]) {
         for shard in shards {
-            let Some(post) = self.post(*shard) else { continue };
-            let Role::Candidate { count, since, votes } = &post.role else { continue };
+            let Some(state) = self.state(*shard) else { continue };
+            let Role::Candidate { count, since, votes } = &state.role else { continue };
             let (term, since) = (Term { count: *count, node: cx.config.me }, *since);
-            let has_voted = |node| votes.contains(&node) && cx.acts_with_me(node);
+            let has_voted = |node| votes.contains(&node) && cx.shares_view(node);
             if !is_majority(cx, *shard, has_voted) {
                 continue;
             }
             // Its own vote is under the same rules. Who has voted for it is no primary.
-            let is_free = post.term.node == cx.config.me
-                || post.free_from(self.sure_from) <= cx.now
-                || votes.contains(&post.term.node);
-            if term <= post.term || !is_free {
+            let is_free = state.term.node == cx.config.me
+                || state.free_from(self.sure_from) <= cx.now
+                || votes.contains(&state.term.node);
+            if term <= state.term || !is_free {
                 continue;
             }
             let answered = smallvec![cx.config.me];
             self.follow(cx, *shard, term);
-            if let Some(post) = self.post_mut(*shard) {
-                post.role = Role::CatchingUp { since, answered };
+            if let Some(state) = self.state_mut(*shard) {
+                state.role = Role::CatchingUp { since, answered };
             }
             if self.is_caught_up(cx, *shard) || cx.is_mutated(Mutation::PrimaryNotCaughtUp) {
                 self.lead(cx, *shard, since);
@@ -210,19 +212,19 @@ impl Primaries {
             let others = near(&owners).filter(|node| cx.is_reachable(*node));
             let others: Vec<NodeId> = others.filter(|node| *node != cx.config.me).collect();
             for node in others {
-                self.ask_what_is_missing(cx, node, *shard, Purpose::CatchUp);
+                self.fetch_missing(cx, node, *shard, Purpose::CatchUp);
             }
         }
     }
 
     /// Whether a majority of the owners in this datacenter has given what was missing here.
     fn is_caught_up(&self, cx: &Context, shard: u16) -> bool {
-        let post = self.post(shard);
-        let Some(Role::CatchingUp { answered, .. }) = post.map(|post| &post.role) else {
+        let state = self.state(shard);
+        let Some(Role::CatchingUp { answered, .. }) = state.map(|state| &state.role) else {
             return false;
         };
         let requirement = Requirement::new(Level::LocalQuorum, &cx.topology.owners(shard));
-        requirement.can_be_met(|node| answered.contains(&node) && cx.acts_with_me(node))
+        requirement.can_be_met(|node| answered.contains(&node) && cx.shares_view(node))
     }
 
     /// A node has given everything that was missing here, or could not.
@@ -234,12 +236,12 @@ impl Primaries {
             Fetched::Completely { .. } => true,
         };
         let Fetch { peer: from, request, .. } = fetch;
-        let Some((shard, purpose)) = self.questions.remove(&request) else { return };
+        let Some((shard, purpose)) = self.fetches.remove(&request) else { return };
         if purpose != Purpose::CatchUp || !is_complete {
             return;
         }
-        let Some(post) = self.post_mut(shard) else { return };
-        let Role::CatchingUp { since, answered } = &mut post.role else { return };
+        let Some(state) = self.state_mut(shard) else { return };
+        let Role::CatchingUp { since, answered } = &mut state.role else { return };
         answered.push(from);
         let since = *since;
         if self.is_caught_up(cx, shard) {
@@ -251,18 +253,18 @@ impl Primaries {
     pub(super) fn lead(&mut self, cx: &mut Context, shard: u16, since: Instant) {
         let first_claim = cx.new_request();
         let since = self.confirmed_since(cx, shard).max(since);
-        let Some(post) = self.post_mut(shard) else { return };
-        post.role = Role::Primary { confirmed: since, first_claim, leaves_for: None };
-        post.heard = cx.now;
-        let count = post.term.count;
+        let Some(state) = self.state_mut(shard) else { return };
+        state.role = Role::Primary { confirmed: since, first_claim, leaves_for: None };
+        state.heard = cx.now;
+        let count = state.term.count;
         self.highest = self.highest.max(count);
-        self.in_step.retain(|(_, held)| *held != shard);
+        self.in_sync.retain(|(_, held)| *held != shard);
         self.next_claim = cx.now;
         self.version += 1;
         self.counts.won += 1;
         self.late_votes_count = 0;
         self.hurry();
-        self.fit_lease(cx, shard);
-        self.fit_tenure_end(cx);
+        self.update_lease(cx, shard);
+        self.update_tenure_end(cx);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use causality::NodeId;
 use wire::RequestId;
 
-use super::messages::{Shards, Term, Told};
+use super::messages::{PrimaryMessage, Shards, Term};
 use super::{Primaries, Vacancy, is_sole, near, send_message};
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -14,28 +14,28 @@ use crate::shard_set::ShardSet;
 impl Primaries {
     /// Takes news about primaries. What makes no sense is dropped: all of it is told again.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
-        let Ok(told) = Told::decode(bytes) else { return };
+        let Ok(message) = PrimaryMessage::decode(bytes) else { return };
         if !cx.has_primaries() || !cx.topology.is_near(from) {
             return;
         }
-        match told {
-            Told::VoteWanted { count, shards } => {
+        match message {
+            PrimaryMessage::VoteWanted { count, shards } => {
                 self.on_vote_wanted(cx, from, count, shards);
             }
-            Told::Voted { count, shards, highest } => {
+            PrimaryMessage::Voted { count, shards, highest } => {
                 self.on_votes(cx, from, count, &shards, highest);
             }
-            Told::Claimed { number, terms, clocks } => {
+            PrimaryMessage::Claimed { number, terms, clocks } => {
                 self.on_claims(cx, from, number, terms, clocks);
             }
-            Told::Confirmed { number, lost } => {
+            PrimaryMessage::Confirmed { number, lost } => {
                 self.on_confirmed(cx, from, RequestId(number), &lost);
             }
-            Told::Covered { number, shards } => {
+            PrimaryMessage::Covered { number, shards } => {
                 self.on_covered(cx, from, RequestId(number), &shards);
             }
-            Told::Known { terms } => self.on_known_terms(cx, from, terms),
-            Told::Released { count, to, shards } => {
+            PrimaryMessage::Known { terms } => self.on_known_terms(cx, from, terms),
+            PrimaryMessage::Released { count, to, shards } => {
                 self.on_released(cx.now, Term { count, node: from }, to, &shards);
             }
         }
@@ -59,7 +59,7 @@ impl Primaries {
         for (term, shards) in terms {
             self.highest = self.highest.max(term.count);
             for shard in shards {
-                if self.post(shard).is_some_and(|post| term > post.term) {
+                if self.state(shard).is_some_and(|state| term > state.term) {
                     self.follow(cx, shard, term);
                 }
             }
@@ -80,34 +80,34 @@ impl Primaries {
             return;
         }
         let mut terms: BTreeMap<Term, Shards> = BTreeMap::new();
-        for (shard, post) in self.numbered() {
-            if post.holder(cx.now).is_some() {
-                terms.entry(post.term).or_default().push(shard);
+        for (shard, state) in self.numbered() {
+            if state.holder(cx.now).is_some() {
+                terms.entry(state.term).or_default().push(shard);
             }
         }
-        send_message(cx, peer, &Told::Known { terms: terms.into_iter().collect() });
+        send_message(cx, peer, &PrimaryMessage::Known { terms: terms.into_iter().collect() });
     }
 
     /// Sets who is primary where there is nobody to vote, and follows a change of owners.
-    pub(crate) fn fit_primaries(&mut self, cx: &mut Context) {
+    pub(crate) fn on_view_changed(&mut self, cx: &mut Context) {
         let mut given_up = Shards::new();
-        for shard in 0..u16::try_from(self.posts.len()).unwrap_or(u16::MAX) {
+        for shard in 0..u16::try_from(self.shards.len()).unwrap_or(u16::MAX) {
             let is_sole = is_sole(cx, shard);
             let is_reader = cx.topology.is_reader(shard, cx.config.me);
             let highest = self.highest + 1;
             let me = cx.config.me;
-            let Some(post) = self.post_mut(shard) else { return };
-            if is_sole && !post.is_primary() {
-                post.term = Term { count: highest, node: me };
-                (post.heard, post.vacancy) = (cx.now, Vacancy::No);
+            let Some(state) = self.state_mut(shard) else { return };
+            if is_sole && !state.is_primary() {
+                state.term = Term { count: highest, node: me };
+                (state.heard, state.vacancy) = (cx.now, Vacancy::No);
                 let now = cx.now;
                 self.lead(cx, shard, now);
-            } else if !is_reader && post.is_primary() {
+            } else if !is_reader && state.is_primary() {
                 given_up.push(shard);
             }
         }
         self.release(cx, &given_up);
-        self.fit_leases(cx);
+        self.renew_leases(cx);
         self.hurry();
     }
 }

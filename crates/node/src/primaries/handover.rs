@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
 
-use super::messages::{Shards, Term, Told};
-use super::{Post, Primaries, Role, Vacancy, has_one_primary, near_peers, send_message};
+use super::messages::{PrimaryMessage, Shards, Term};
+use super::{Primaries, Role, ShardPrimary, Vacancy, has_one_primary, near_peers, send_message};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::shard_set::ShardSet;
@@ -26,7 +26,7 @@ impl Primaries {
 
     /// Whether calls of others still rest on this node as their primary, and somebody could follow.
     pub(crate) fn is_awaited_as_primary(&self, cx: &Context) -> bool {
-        let mut led = self.numbered().filter(|(_, post)| post.is_primary());
+        let mut led = self.numbered().filter(|(_, state)| state.is_primary());
         led.any(|(shard, _)| self.successor(cx, shard, Instant(u64::MAX)).is_some())
     }
 
@@ -35,7 +35,7 @@ impl Primaries {
         let is_well = |node: &&NodeId| {
             let peer = cx.peers.get(node).filter(|peer| peer.is_linked);
             peer.is_some_and(|peer| peer.linked_since.plus(RETURN_MS) <= now)
-                && self.in_step.contains(&(**node, shard))
+                && self.in_sync.contains(&(**node, shard))
         };
         let (me, candidates) = (cx.config.me, cx.topology.candidates(shard));
         if self.is_leaving {
@@ -46,45 +46,46 @@ impl Primaries {
 
     /// Gives away what others should have, once everything is answered.
     pub(super) fn hand_over(&mut self, cx: &mut Context, busy: &ShardSet) {
-        let led = self.numbered().filter(|(_, post)| post.is_primary());
+        let led = self.numbered().filter(|(_, state)| state.is_primary());
         let led: Shards = led.map(|(shard, _)| shard).collect();
         // Commands about several shards wait while those that belong together have two primaries.
         let is_of_other =
-            |post: &Post| post.holder(cx.now).is_some_and(|node| node != cx.config.me);
-        let is_split = !led.is_empty() && self.posts.iter().any(is_of_other) && has_one_primary(cx);
+            |state: &ShardPrimary| state.holder(cx.now).is_some_and(|node| node != cx.config.me);
+        let is_split =
+            !led.is_empty() && self.shards.iter().any(is_of_other) && has_one_primary(cx);
         let at = if self.is_leaving || is_split { Instant(u64::MAX) } else { cx.now };
         let mut released: BTreeMap<(u64, NodeId), Shards> = BTreeMap::new();
         for shard in led {
             let successor = self.successor(cx, shard, at);
-            let Some(post) = self.post_mut(shard) else { continue };
-            let Role::Primary { leaves_for, .. } = &mut post.role else { continue };
+            let Some(state) = self.state_mut(shard) else { continue };
+            let Role::Primary { leaves_for, .. } = &mut state.role else { continue };
             if *leaves_for != successor {
                 *leaves_for = successor;
-                self.fit_lease(cx, shard);
+                self.update_lease(cx, shard);
             }
             let Some(to) = successor else { continue };
             if busy.contains(shard) {
                 continue;
             }
-            let Some(post) = self.post_mut(shard) else { continue };
-            let count = post.term.count;
-            post.vacancy = Vacancy::Released(cx.now, Some(to));
-            post.role = Role::Owner;
+            let Some(state) = self.state_mut(shard) else { continue };
+            let count = state.term.count;
+            state.vacancy = Vacancy::Released(cx.now, Some(to));
+            state.role = Role::Owner;
             self.counts.handed_over += 1;
             released.entry((count, to)).or_default().push(shard);
         }
         if released.is_empty() {
             return;
         }
-        self.fit_tenure_end(cx);
-        self.in_step.retain(|(_, shard)| {
+        self.update_tenure_end(cx);
+        self.in_sync.retain(|(_, shard)| {
             !released.values().any(|shards| shards.binary_search(shard).is_ok())
         });
         for ((count, to), shards) in released {
             for peer in near_peers(cx) {
                 let shards = shards.clone();
-                let told = Told::Released { count, to: Some(to), shards };
-                send_message(cx, peer, &told);
+                let message = PrimaryMessage::Released { count, to: Some(to), shards };
+                send_message(cx, peer, &message);
             }
         }
     }
@@ -95,13 +96,13 @@ impl Primaries {
         for shard in shards {
             cx.emit(Effect::Released { shard: *shard });
             let to = cx.topology.candidates(*shard).first().copied();
-            let Some(post) = self.post_mut(*shard) else { continue };
-            let count = post.term.count;
-            post.vacancy = Vacancy::Released(cx.now, to);
+            let Some(state) = self.state_mut(*shard) else { continue };
+            let count = state.term.count;
+            state.vacancy = Vacancy::Released(cx.now, to);
             self.leave(cx, *shard);
             for peer in near_peers(cx) {
-                let told = Told::Released { count, to, shards: vec![*shard] };
-                send_message(cx, peer, &told);
+                let message = PrimaryMessage::Released { count, to, shards: vec![*shard] };
+                send_message(cx, peer, &message);
             }
         }
     }
@@ -115,8 +116,8 @@ impl Primaries {
         shards: &[u16],
     ) {
         for shard in shards {
-            if let Some(post) = self.post_mut(*shard).filter(|post| post.term == term) {
-                post.vacancy = Vacancy::Released(now, to);
+            if let Some(state) = self.state_mut(*shard).filter(|state| state.term == term) {
+                state.vacancy = Vacancy::Released(now, to);
             }
         }
         self.hurry();

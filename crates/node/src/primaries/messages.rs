@@ -17,7 +17,7 @@ pub(super) type Shards = Vec<u16>;
 
 /// What is told.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum PrimaryMessage {
     /// The sender wants to be primary of shards under a term of this count.
     VoteWanted { count: u64, shards: Shards },
     /// The sender votes for that in some shards. In others it has promised another term; the
@@ -38,7 +38,7 @@ pub(crate) enum Told {
     Released { count: u64, to: Option<NodeId>, shards: Shards },
 }
 
-impl Told {
+impl PrimaryMessage {
     pub(super) fn encode(&self) -> Box<[u8]> {
         let mut out = Vec::new();
         match self {
@@ -103,7 +103,7 @@ impl Told {
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let told = match reader.byte()? {
+        let message = match reader.byte()? {
             0 => Self::VoteWanted { count: reader.varint()?, shards: read_shards(&mut reader)? },
             1 => {
                 let (count, shards) = (reader.varint()?, read_shards(&mut reader)?);
@@ -141,7 +141,7 @@ impl Told {
             _ => return Err(DecodeError::Unknown("kind of news about primaries")),
         };
         reader.finish()?;
-        Ok(told)
+        Ok(message)
     }
 }
 
@@ -214,23 +214,23 @@ mod tests {
         let shards = vec![0, 1, 2, 7, 9, 10, u16::MAX];
         let term = Term { count: 900, node: NodeId(3) };
         let all = [
-            Told::VoteWanted { count: 3, shards: shards.clone() },
-            Told::Voted { count: 3, shards: Vec::new(), highest: 700 },
-            Told::Claimed {
+            PrimaryMessage::VoteWanted { count: 3, shards: shards.clone() },
+            PrimaryMessage::Voted { count: 3, shards: Vec::new(), highest: 700 },
+            PrimaryMessage::Claimed {
                 number: 1 << 40,
                 terms: vec![(3, shards.clone()), (4, vec![5])],
                 clocks: vec![(5, clock)],
             },
-            Told::Confirmed { number: 1, lost: vec![(7, term)] },
-            Told::Covered { number: 1, shards: vec![3] },
-            Told::Released { count: 3, to: Some(NodeId(2)), shards: shards.clone() },
-            Told::Known { terms: vec![(term, shards)] },
+            PrimaryMessage::Confirmed { number: 1, lost: vec![(7, term)] },
+            PrimaryMessage::Covered { number: 1, shards: vec![3] },
+            PrimaryMessage::Released { count: 3, to: Some(NodeId(2)), shards: shards.clone() },
+            PrimaryMessage::Known { terms: vec![(term, shards)] },
         ];
-        for told in all {
-            let bytes = told.encode();
-            assert_eq!(Told::decode(&bytes), Ok(told));
+        for message in all {
+            let bytes = message.encode();
+            assert_eq!(PrimaryMessage::decode(&bytes), Ok(message));
             for size in 0..bytes.len() {
-                assert!(Told::decode(&bytes[..size]).is_err());
+                assert!(PrimaryMessage::decode(&bytes[..size]).is_err());
             }
         }
     }

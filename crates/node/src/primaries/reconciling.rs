@@ -13,7 +13,7 @@ const PATIENCE_MS: u64 = 300;
 impl Primaries {
     pub(super) fn is_reconciling(&self, now: Instant) -> bool {
         now < self.reconciling_until
-            && self.questions.values().any(|(_, purpose)| *purpose == Purpose::Reconcile)
+            && self.fetches.values().any(|(_, purpose)| *purpose == Purpose::Reconcile)
     }
 
     /// Fetches what a node has of every shard, if this one is primary of all.
@@ -25,7 +25,7 @@ impl Primaries {
         self.reconciling_until = cx.now.plus(PATIENCE_MS);
         for shard in 0..cx.topology.shard_count() {
             if cx.topology.is_reader(shard, peer) {
-                self.ask_what_is_missing(cx, peer, shard, Purpose::Reconcile);
+                self.fetch_missing(cx, peer, shard, Purpose::Reconcile);
             }
         }
     }

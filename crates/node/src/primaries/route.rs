@@ -58,9 +58,9 @@ impl Primaries {
             };
         }
         let me = cx.config.me;
-        let post = self.post(shard);
-        let holder = post.and_then(|post| post.holder(cx.now));
-        let is_claimed = post.is_some_and(|post| cx.now < post.heard.plus(DOUBT_MS));
+        let state = self.state(shard);
+        let holder = state.and_then(|state| state.holder(cx.now));
+        let is_claimed = state.is_some_and(|state| cx.now < state.heard.plus(DOUBT_MS));
         match holder {
             Some(holder) if holder == me => return Route::Later,
             Some(holder) if is_claimed && cx.is_reachable(holder) => {
@@ -75,7 +75,7 @@ impl Primaries {
         let owners = cx.topology.owners(shard);
         let is_other = |node: &NodeId| *node != me && Some(*node) != holder;
         let mut others = near(&owners).filter(|node| is_other(node) && is_heard(cx, *node));
-        let is_late = post.is_some_and(|post| post.heard.plus(DOUBT_MS + SILENCE_MS) <= cx.now);
+        let is_late = state.is_some_and(|state| state.heard.plus(DOUBT_MS + SILENCE_MS) <= cx.now);
         // A process that has ended is soon known to be gone, and others have not noticed yet.
         let broken = holder.and_then(|holder| self.unlinked.get(&holder));
         let is_fresh = broken.is_some_and(|at| cx.now < at.plus(BROKEN_MS));

@@ -32,11 +32,11 @@ const PATIENCE_PART: u64 = 4;
 /// The batches that wait, by their shards, in the order in which they came.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingOps {
-    waiting: BTreeMap<u16, Vec<Waiting>>,
+    waiting: BTreeMap<u16, Vec<WaitingBatch>>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct WaitingBatch {
     origin: NodeId,
     batch: Batch,
     ops: Ops,
@@ -67,7 +67,7 @@ impl WaitingOps {
         of_shard.any(|held| (held.origin, held.batch.request) == (origin, batch.request))
     }
 
-    fn push(&mut self, waiting: Waiting) {
+    fn push(&mut self, waiting: WaitingBatch) {
         self.waiting.entry(waiting.batch.shard.0).or_default().push(waiting);
     }
 
@@ -96,30 +96,25 @@ impl WaitingOps {
         let timeout_ms = cx.config.request_timeout_ms;
         let asks_at = Some(cx.now.plus(timeout_ms / PATIENCE_PART));
         let (ops, deadline) = (ops.clone(), cx.now.plus(timeout_ms));
-        self.push(Waiting { origin, batch, ops, asks_at, deadline });
+        self.push(WaitingBatch { origin, batch, ops, asks_at, deadline });
         true
     }
 
     /// Applies what has waited for operations that have come now.
-    pub(crate) fn apply_explained(
-        &mut self,
-        cx: &mut Context,
-        primaries: &mut Primaries,
-        shard: u16,
-    ) {
+    pub(crate) fn apply_ready(&mut self, cx: &mut Context, primaries: &mut Primaries, shard: u16) {
         while let Some(of_shard) = self.waiting.get(&shard)
             && let Some(place) =
                 of_shard.iter().position(|held| !lacks_dependencies(cx, shard, &held.ops))
             && let Some(of_shard) = self.waiting.get_mut(&shard)
         {
-            let Waiting { origin, batch, ops, .. } = of_shard.remove(place);
+            let WaitingBatch { origin, batch, ops, .. } = of_shard.remove(place);
             let outcome = apply_in_order(cx, primaries, origin, shard, &ops);
             acknowledge(cx, origin, batch, outcome);
         }
     }
 
     /// Asks for what is missing, and refuses what has waited for too long.
-    pub(crate) fn look_after_waiting_ops(&mut self, cx: &mut Context) {
+    pub(crate) fn time_out(&mut self, cx: &mut Context) {
         if self.next_deadline().is_none_or(|deadline| cx.now < deadline) {
             return;
         }

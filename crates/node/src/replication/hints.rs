@@ -19,7 +19,7 @@ use smallvec::{SmallVec, smallvec};
 use wire::RequestId;
 
 use crate::cluster::levels::Nodes;
-use crate::fallbacks::{Named, Place};
+use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::requests::{ByRequest, Deadlines};
 
 /// The most batches of operations whose acknowledgements are waited for at once.
@@ -46,7 +46,7 @@ pub struct HintCounts {
 
 #[derive(Clone, Copy, Debug)]
 struct Hint {
-    named: Named,
+    op_ref: OpRef,
     since: Instant,
 }
 
@@ -69,12 +69,12 @@ struct Flight {
 }
 
 /// The names of one batch: nearly always of one operation.
-pub(super) type Names = SmallVec<[Named; 1]>;
+pub(super) type OpRefs = SmallVec<[OpRef; 1]>;
 
 /// A batch sent to owners that have not all acknowledged it.
 #[derive(Debug)]
 struct Unacked {
-    named: Names,
+    op_ref: OpRefs,
     owners: Nodes,
     deadline: Instant,
 }
@@ -97,7 +97,7 @@ impl Hints {
 
 impl Queue {
     fn push(&mut self, hint: Hint) {
-        self.bytes += u64::from(hint.named.size);
+        self.bytes += u64::from(hint.op_ref.size);
         self.hints.push_back(hint);
     }
 
@@ -107,7 +107,7 @@ impl Queue {
 
     fn remove(&mut self, at: usize) -> Option<Hint> {
         let hint = self.hints.remove(at)?;
-        self.bytes -= u64::from(hint.named.size);
+        self.bytes -= u64::from(hint.op_ref.size);
         Some(hint)
     }
 
@@ -131,7 +131,7 @@ impl Hints {
     pub(crate) fn sent(
         &mut self,
         request: RequestId,
-        named: Names,
+        op_ref: OpRefs,
         owners: Nodes,
         deadline: Instant,
     ) {
@@ -139,12 +139,12 @@ impl Hints {
             return;
         }
         if self.unacked.len() >= UNACKED_MAX {
-            let each = owners.iter().flat_map(|to| named.iter().map(|named| (*to, *named)));
-            each.for_each(|(to, named)| self.store(deadline, to, named, (0, 0)));
+            let each = owners.iter().flat_map(|to| op_ref.iter().map(|op_ref| (*to, *op_ref)));
+            each.for_each(|(to, op_ref)| self.store(deadline, to, op_ref, (0, 0)));
             return;
         }
         self.deadlines.insert(deadline, request);
-        self.unacked.insert(request, Box::new(Unacked { named, owners, deadline }));
+        self.unacked.insert(request, Box::new(Unacked { op_ref, owners, deadline }));
     }
 
     /// Notes a name for an owner, unless its bound is reached. What the comparison of clocks can
@@ -153,19 +153,19 @@ impl Hints {
         &mut self,
         now: Instant,
         to: NodeId,
-        named: Named,
+        op_ref: OpRef,
         (bytes_max, patience_ms): (u64, u64),
     ) {
         let queue = self.queues.entry(to).or_default();
-        let is_bounded = named.place == Place::Owned;
+        let is_bounded = op_ref.place == ReplicaKind::Owned;
         if is_bounded && queue.hints.is_empty() {
             queue.not_before = queue.not_before.max(now.plus(patience_ms));
         }
-        if is_bounded && queue.bytes + u64::from(named.size) > bytes_max {
+        if is_bounded && queue.bytes + u64::from(op_ref.size) > bytes_max {
             self.counts.dropped += 1;
         } else {
             self.counts.stored += 1;
-            queue.push(Hint { named, since: now });
+            queue.push(Hint { op_ref, since: now });
         }
     }
 
@@ -175,13 +175,13 @@ impl Hints {
     }
 
     /// What a batch was, and the owners that have not acknowledged it; nothing when all have.
-    pub(crate) fn lacking(&self, request: RequestId) -> Option<(Names, &[NodeId])> {
+    pub(crate) fn lacking(&self, request: RequestId) -> Option<(OpRefs, &[NodeId])> {
         let unacked = self.unacked.get(request)?;
-        Some((unacked.named.clone(), &unacked.owners))
+        Some((unacked.op_ref.clone(), &unacked.owners))
     }
 
     /// Notes that an owner has applied a batch; returns what it was.
-    pub(crate) fn acknowledged(&mut self, from: NodeId, request: RequestId) -> Names {
+    pub(crate) fn acknowledged(&mut self, from: NodeId, request: RequestId) -> OpRefs {
         let Some(unacked) = self.unacked.get_mut(request) else {
             return self.landed(from, request);
         };
@@ -190,11 +190,11 @@ impl Hints {
         };
         unacked.owners.swap_remove(at);
         if !unacked.owners.is_empty() {
-            return unacked.named.clone();
+            return unacked.op_ref.clone();
         }
         let unacked = self.unacked.remove(request).expect("it was found just now");
         self.deadlines.remove(unacked.deadline, request);
-        unacked.named
+        unacked.op_ref
     }
 
     /// Notes that an owner did not take a batch of hints.
@@ -207,7 +207,7 @@ impl Hints {
     }
 
     /// A part of the batch under way has landed; when all of it has, the queue moves on.
-    fn landed(&mut self, from: NodeId, request: RequestId) -> Names {
+    fn landed(&mut self, from: NodeId, request: RequestId) -> OpRefs {
         let Some(queue) = self.queues.get_mut(&from) else { return smallvec![] };
         let Some(flight) = &mut queue.flight else { return smallvec![] };
         if !flight.requests.remove(&request) || !flight.requests.is_empty() {
@@ -217,18 +217,18 @@ impl Hints {
         queue.flight = None;
         queue.pause_ms = 0;
         self.counts.replayed += count as u64;
-        (0..count).filter_map(|_| queue.pop()).map(|hint| hint.named).collect()
+        (0..count).filter_map(|_| queue.pop()).map(|hint| hint.op_ref).collect()
     }
 
     /// Takes the batches whose time is over, with the owners that have not acknowledged them.
-    pub(crate) fn overdue(&mut self, now: Instant) -> Vec<(Names, Nodes)> {
+    pub(crate) fn overdue(&mut self, now: Instant) -> Vec<(OpRefs, Nodes)> {
         let mut overdue = Vec::new();
         while let Some((deadline, request)) = self.deadlines.first()
             && deadline <= now
         {
             self.deadlines.remove(deadline, request);
             if let Some(unacked) = self.unacked.remove(request) {
-                overdue.push((unacked.named, unacked.owners));
+                overdue.push((unacked.op_ref, unacked.owners));
             }
         }
         overdue

@@ -8,7 +8,7 @@ use super::Replication;
 use super::apply::{apply_hints, apply_in_order, has_room_for};
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::fallbacks::{Named, Place};
+use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 
@@ -85,8 +85,8 @@ impl Replication {
         let time = cx.time();
         let owners = cx.topology.owners(shard);
         let is_owner = |node: NodeId| owners.iter().any(|owner| owner.node == node);
-        let is_of_the_past = ops.iter().any(|op| cx.is_over(op.dot.actor));
-        if !is_owner(target) || is_owner(cx.config.me) || is_of_the_past {
+        let is_retired = ops.iter().any(|op| cx.is_over(op.dot.actor));
+        if !is_owner(target) || is_owner(cx.config.me) || is_retired {
             return Outcome::Refused;
         }
         let is_full = cx.fallbacks.bytes() > cx.config.coordination.hint_bytes_max;
@@ -100,10 +100,10 @@ impl Replication {
             if replica.apply(&mut cx.store, time, &op.borrow()).is_err() {
                 return Outcome::Busy;
             }
-            let named = Named::of(op, shard, Place::Fallback);
+            let op_ref = OpRef::of(op, shard, ReplicaKind::Fallback);
             let minter = (op.dot.actor.node(), op.dot.actor.incarnation());
-            cx.fallbacks.owe(named, vec![target], is_owner(minter.0).then_some(minter));
-            self.hints.hint(cx, target, named);
+            cx.fallbacks.owe(op_ref, vec![target], is_owner(minter.0).then_some(minter));
+            self.hints.hint(cx, target, op_ref);
         }
         Outcome::Applied
     }

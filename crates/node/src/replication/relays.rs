@@ -15,7 +15,7 @@ use causality::{Instant, NodeId};
 use wire::{Batch, Message, Ops, RequestId, ShardId};
 
 use super::hints::Hints;
-use super::hints::replay::named_op;
+use super::hints::replay::logged_op;
 use crate::cluster::levels::Owner;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
@@ -146,12 +146,12 @@ impl Relays {
         if cx.is_mutated(Mutation::LostRelayNotReplaced) {
             return;
         }
-        let Some((named, lacking)) = hints.lacking(request) else { return };
-        let Some(shard) = named.first().map(|named| ShardId(named.shard)) else { return };
+        let Some((op_ref, lacking)) = hints.lacking(request) else { return };
+        let Some(shard) = op_ref.first().map(|op_ref| ShardId(op_ref.shard)) else { return };
         let others: Vec<NodeId> = legs.into_iter().flat_map(|leg| leg.others).collect();
         let is_due = |to: &NodeId| lacking.contains(to) && cx.is_reachable(*to);
         let others: Vec<NodeId> = others.into_iter().filter(is_due).collect();
-        let ops: Ops = named.into_iter().filter_map(|of| named_op(cx, of)).collect();
+        let ops: Ops = op_ref.into_iter().filter_map(|of| logged_op(cx, of)).collect();
         for owner in others.into_iter().filter(|_| !ops.is_empty()) {
             self.counts.resent += 1;
             replicate_to(cx, owner, Batch { shard, request }, &ops);

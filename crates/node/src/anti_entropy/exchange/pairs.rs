@@ -44,8 +44,8 @@ fn is_elected(
     (left, right): (NodeId, NodeId),
     Turn(turn): Turn,
 ) -> bool {
-    let Some(left_at) = place_of(owners, left) else { return false };
-    let Some(right_at) = place_of(owners, right) else { return false };
+    let Some(left_at) = rank_of(owners, left) else { return false };
+    let Some(right_at) = rank_of(owners, right) else { return false };
     let is_same_datacenter = left_at.datacenter == right_at.datacenter;
     let pairs = left_at.owner_count * right_at.owner_count;
     let turn = turn.wrapping_add(u64::from(shard)) % pairs;
@@ -60,19 +60,19 @@ fn is_elected(
 
 /// Where an owner stands among those of its datacenter.
 #[derive(Clone, Copy)]
-struct Place {
+struct Rank {
     datacenter: usize,
     number: u64,
     owner_count: u64,
 }
 
-fn place_of(owners: &[Owner], node: NodeId) -> Option<Place> {
+fn rank_of(owners: &[Owner], node: NodeId) -> Option<Rank> {
     let datacenter = owners.iter().find(|owner| owner.node == node)?.datacenter;
     let mut nodes: Vec<NodeId> =
         owners.iter().filter(|o| o.datacenter == datacenter).map(|o| o.node).collect();
     nodes.sort_unstable();
     let number = nodes.iter().position(|held| *held == node)? as u64;
-    Some(Place { datacenter, number, owner_count: nodes.len() as u64 })
+    Some(Rank { datacenter, number, owner_count: nodes.len() as u64 })
 }
 
 #[cfg(test)]

@@ -7,11 +7,11 @@ use causality::NodeId;
 use wire::{News, ShardId};
 
 use crate::cluster::gossiping::send_news;
-use crate::cluster::shard_reports::SHARDS_PER_QUESTION;
+use crate::cluster::shard_reports::SHARDS_PER_REQUEST;
 use crate::context::Context;
 
 /// Asks the owners that cannot be reached whether they have what was written here.
-pub(super) fn ask_the_unlinked(cx: &mut Context) {
+pub(super) fn probe_unlinked(cx: &mut Context) {
     let is_asked = |peer: &NodeId| {
         !cx.is_reachable(*peer) && cx.is_member(*peer) && cx.ledger.writes_behind(*peer) > 0
     };
@@ -30,7 +30,7 @@ pub(super) fn ask_the_unlinked(cx: &mut Context) {
     let questions: Vec<_> = unlinked.into_iter().map(|peer| (peer, owned_by(&peer))).collect();
     let view = cx.view_hash();
     for (peer, mut shards) in questions {
-        shards.truncate(SHARDS_PER_QUESTION);
+        shards.truncate(SHARDS_PER_REQUEST);
         send_news(cx, peer, &News::ReportsWanted { view, shards });
     }
 }

@@ -58,7 +58,7 @@ impl Verification {
     }
 
     /// When verification has something to do.
-    pub(crate) const fn next_verification(&self) -> Instant {
+    pub(crate) const fn next_deadline(&self) -> Instant {
         self.wake
     }
 
@@ -76,9 +76,9 @@ impl Verification {
         self.rate_limit.refill(cx.now, &cx.config.verification, waiting);
         if cx.now >= self.next_follow {
             self.next_follow = cx.now.plus(FOLLOW_MS);
-            self.follow_pairs(cx);
+            self.refresh_pairs(cx);
         }
-        self.give_up_late_checks(cx);
+        self.time_out_checks(cx);
         self.read_for_repair(cx);
         self.begin_repair_checks(cx, snapshot_syncs);
         self.begin_checks(cx, snapshot_syncs);
@@ -91,7 +91,7 @@ impl Verification {
             }
             self.ask_next_step(cx, snapshot_syncs, shard);
         }
-        self.follow_repairs(cx.now);
+        self.update_repairs(cx.now);
         self.wake = self.verification_wake(cx);
     }
 
@@ -117,7 +117,7 @@ impl Verification {
     }
 
     /// Gathers the pairs of this node: every shard that it owns whole, with every other owner.
-    fn follow_pairs(&mut self, cx: &mut Context) {
+    fn refresh_pairs(&mut self, cx: &mut Context) {
         let me = cx.config.me;
         let owned = cx.replicas.shards().filter(|shard| cx.topology.is_owner(*shard, me));
         let mut pairs: BTreeSet<Pair> = BTreeSet::new();
@@ -140,7 +140,7 @@ impl Verification {
         }
     }
 
-    fn give_up_late_checks(&mut self, cx: &Context) {
+    fn time_out_checks(&mut self, cx: &Context) {
         let late = |check: &Check| matches!(check.at, At::Asked(deadline) if deadline <= cx.now);
         let open = self.open.iter().filter(|(_, check)| late(check));
         let late: Vec<u16> = open.map(|(shard, _)| *shard).collect();
@@ -264,7 +264,7 @@ impl Verification {
                 let apart_count = check.apart_count;
                 check.at = At::Due(cx.now.plus(APART_PAUSE_MS * u64::from(apart_count)));
                 self.counts.apart += 1;
-                self.stand_apart(cx, from, shard, horizon, apart_count);
+                self.on_clocks_differ(cx, from, shard, horizon, apart_count);
             }
             Comparison::Different => {
                 check.rounds += 1;
@@ -283,7 +283,7 @@ impl Verification {
     }
 
     /// The clocks differ. Usually an operation is under way, and a moment later they do not.
-    fn stand_apart(
+    fn on_clocks_differ(
         &mut self,
         cx: &mut Context,
         peer: NodeId,
@@ -356,7 +356,7 @@ impl Verification {
     }
 
     /// Ends the comparison that is under way, if there is one, without a verdict.
-    pub(crate) fn give_up_check(&mut self, cx: &Context, shard: u16) {
+    pub(crate) fn abort_check(&mut self, cx: &Context, shard: u16) {
         self.end_check(cx, shard, Verdict::Unknown);
     }
 

@@ -185,7 +185,7 @@ impl Repairs {
 }
 
 impl Verification {
-    pub(super) fn follow_repairs(&mut self, now: Instant) {
+    pub(super) fn update_repairs(&mut self, now: Instant) {
         let counts = self.counts;
         self.repairs.follow(now, &counts);
     }

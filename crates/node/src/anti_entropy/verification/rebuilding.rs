@@ -22,7 +22,7 @@ use super::Verification;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::cluster::bootstrap::begin_bootstrap;
 use crate::cluster::incarnations::begin_incarnation_for;
-use crate::cluster::shard_reports::ask_what_is_held;
+use crate::cluster::shard_reports::request_reports;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
@@ -81,7 +81,7 @@ impl Verification {
     }
 
     /// Asks about damaged shards, and empties those of which another owner has everything.
-    pub(crate) fn follow_damage(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs) {
+    pub(crate) fn rebuild_damaged(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs) {
         self.read_suspect(cx);
         let held = cx.replicas.iter();
         let damaged = held.filter(|(_, one)| one.condition() == Condition::Quarantined);
@@ -98,7 +98,7 @@ impl Verification {
                 questions.entry(owner).or_default().push(ShardId(shard));
             }
         }
-        ask_what_is_held(cx, questions);
+        request_reports(cx, questions);
     }
 
     /// Takes what another owner holds of a shard that is damaged here.

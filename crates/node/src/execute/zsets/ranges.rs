@@ -13,7 +13,7 @@ use cells::types::{TypeError, zset};
 use cells::{KeyAddress, ReadCells, ReadControl};
 
 use super::Scored;
-use crate::execute::outcomes::{Ran, Stop};
+use crate::execute::outcomes::{Evaluated, Stop};
 
 /// Which part of a range is wanted, and which way.
 #[derive(Clone, Copy, Debug)]
@@ -95,7 +95,7 @@ pub(super) fn rank<R: ReadCells>(
     key: KeyAddress<'_>,
     member: &[u8],
     order: Order,
-) -> Ran {
+) -> Evaluated {
     let Some(score) = zset::score(cells, key, member)? else { return Ok(Outcome::Nothing) };
     let place = zset::index_key(score, member);
     let before = match order {

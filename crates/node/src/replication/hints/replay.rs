@@ -10,7 +10,7 @@ use super::{Flight, Hint, Hints, PAUSE_MS, Queue};
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::fallbacks::{Named, Place};
+use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::mutation::Mutation;
 use crate::replication::apply::apply_hints;
 
@@ -58,10 +58,10 @@ impl Hints {
 
     /// Turns what was not acknowledged in time into hints, and hands over those that are due.
     pub(crate) fn replay_hints(&mut self, cx: &mut Context) {
-        for (named, owners) in self.overdue(cx.now) {
+        for (op_ref, owners) in self.overdue(cx.now) {
             let is_mutated = cx.is_mutated(Mutation::TimeoutNotHinted);
             for owner in owners.into_iter().filter(|_| !is_mutated) {
-                named.iter().for_each(|named| self.hint(cx, owner, *named));
+                op_ref.iter().for_each(|op_ref| self.hint(cx, owner, *op_ref));
             }
         }
         for owner in self.due(cx.now) {
@@ -75,9 +75,9 @@ impl Hints {
     }
 
     /// Notes an operation for an owner.
-    pub(crate) fn hint(&mut self, cx: &Context, owner: NodeId, named: Named) {
+    pub(crate) fn hint(&mut self, cx: &Context, owner: NodeId, op_ref: OpRef) {
         let bytes_max = cx.config.coordination.hint_bytes_max;
-        self.store(cx.now, owner, named, (bytes_max, hint_patience_ms(cx)));
+        self.store(cx.now, owner, op_ref, (bytes_max, hint_delay_ms(cx)));
     }
 
     /// Drops the hints that are over, of owners that are down too.
@@ -96,15 +96,15 @@ impl Hints {
 
     /// The first hint that an owner needs, from a place in its queue on; those before it that it
     /// does not need are dropped. It would refuse the whole batch for a shard that it has lost.
-    fn next_wanted(&mut self, cx: &mut Context, owner: NodeId, at: usize) -> Option<Named> {
+    fn next_wanted(&mut self, cx: &mut Context, owner: NodeId, at: usize) -> Option<OpRef> {
         loop {
             let hint = *self.queues.get(&owner)?.hints.get(at)?;
             match fate(cx, owner, &hint) {
-                Fate::Send => return Some(hint.named),
+                Fate::Send => return Some(hint.op_ref),
                 Fate::Covered => self.counts.covered += 1,
                 Fate::Expired => self.counts.expired += 1,
             }
-            settle(cx, owner, hint.named);
+            settle(cx, owner, hint.op_ref);
             self.queues.get_mut(&owner)?.remove(at);
         }
     }
@@ -114,12 +114,12 @@ impl Hints {
         let mut by_shard: BTreeMap<u16, Vec<OwnedOp>> = BTreeMap::new();
         while size < BATCH_SIZE_MAX
             && count < BATCH_COUNT_MAX
-            && let Some(named) = self.next_wanted(cx, owner, count)
+            && let Some(op_ref) = self.next_wanted(cx, owner, count)
         {
             count += 1;
-            size += u64::from(named.size);
-            if let Some(op) = named_op(cx, named) {
-                by_shard.entry(named.shard).or_default().push(op);
+            size += u64::from(op_ref.size);
+            if let Some(op) = logged_op(cx, op_ref) {
+                by_shard.entry(op_ref.shard).or_default().push(op);
             }
         }
         if owner == cx.config.me {
@@ -176,7 +176,7 @@ impl Hints {
         for _ in 0..count {
             let queue = self.queues.get_mut(&owner);
             if let Some(hint) = queue.and_then(Queue::pop) {
-                settle(cx, owner, hint.named);
+                settle(cx, owner, hint.op_ref);
             }
         }
     }
@@ -186,36 +186,36 @@ impl Hints {
     pub(crate) fn retarget_hints(&mut self, cx: &mut Context) {
         let topology = &cx.topology;
         let hints = cx.fallbacks.retarget(|shard| topology.everyone(shard).to_vec());
-        hints.into_iter().for_each(|(owner, named)| self.hint(cx, owner, named));
+        hints.into_iter().for_each(|(owner, op_ref)| self.hint(cx, owner, op_ref));
     }
 }
 
 /// How long it takes until the comparison of clocks has usually brought what is missing.
-pub(crate) fn hint_patience_ms(cx: &Context) -> u64 {
+pub(crate) fn hint_delay_ms(cx: &Context) -> u64 {
     (2 * cx.config.exchange_interval_ms + EXCHANGE_MS).min(PATIENCE_MS_MAX)
 }
 
 fn fate(cx: &Context, owner: NodeId, hint: &Hint) -> Fate {
-    let Named { shard, dot, place, .. } = hint.named;
+    let OpRef { shard, dot, place, .. } = hint.op_ref;
     let has_expired = hint.since.plus(cx.config.coordination.hint_ttl_ms) <= cx.now;
     match place {
-        Place::Owned => match cx.replicas.get(shard) {
+        ReplicaKind::Owned => match cx.replicas.get(shard) {
             _ if !cx.topology.is_owner(shard, owner) => Fate::Covered,
             Some(replica) if replica.is_reported(owner, dot) => Fate::Covered,
             Some(_) if has_expired => Fate::Expired,
             Some(_) => Fate::Send,
             None => Fate::Covered,
         },
-        Place::Fallback if !cx.fallbacks.owes(shard, dot, owner) => Fate::Covered,
-        Place::Fallback if has_expired && may_expire(cx, hint) => Fate::Expired,
-        Place::Fallback => Fate::Send,
+        ReplicaKind::Fallback if !cx.fallbacks.owes(shard, dot, owner) => Fate::Covered,
+        ReplicaKind::Fallback if has_expired && may_expire(cx, hint) => Fate::Expired,
+        ReplicaKind::Fallback => Fate::Send,
     }
 }
 
 /// What no owner is known to have never expires: none that is up, in the incarnation in which
 /// it took it, and was still there when the hint's time was over. One that seems to be up may
 /// have died before that, and one that is down may have lost its disk.
-fn may_expire(cx: &Context, Hint { named, since }: &Hint) -> bool {
+fn may_expire(cx: &Context, Hint { op_ref, since }: &Hint) -> bool {
     let end = since.plus(cx.config.coordination.hint_ttl_ms);
     let is_presumed = cx.is_mutated(Mutation::HolderPresumed);
     let has_lived =
@@ -225,28 +225,29 @@ fn may_expire(cx: &Context, Hint { named, since }: &Hint) -> bool {
             && cx.liveness(node) == Liveness::Up
             && has_lived(node)
     };
-    cx.fallbacks.is_held(named.shard, named.dot, is_there) || cx.is_mutated(Mutation::UnheldExpires)
+    cx.fallbacks.is_held(op_ref.shard, op_ref.dot, is_there)
+        || cx.is_mutated(Mutation::UnheldExpires)
 }
 
-pub(crate) fn named_op(cx: &mut Context, named: Named) -> Option<OwnedOp> {
-    let replica = match named.place {
-        Place::Owned => cx.replicas.get(named.shard)?,
-        Place::Fallback => cx.fallbacks.replica(named.shard)?,
+pub(crate) fn logged_op(cx: &mut Context, op_ref: OpRef) -> Option<OwnedOp> {
+    let replica = match op_ref.place {
+        ReplicaKind::Owned => cx.replicas.get(op_ref.shard)?,
+        ReplicaKind::Fallback => cx.fallbacks.replica(op_ref.shard)?,
     };
-    replica.logged(&mut cx.store, named.dot).ok().flatten()
+    replica.logged(&mut cx.store, op_ref.dot).ok().flatten()
 }
 
 /// An owner has an operation.
-pub(crate) fn note_held(cx: &mut Context, owner: NodeId, named: Named) {
-    if named.place == Place::Fallback {
+pub(crate) fn note_held(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
+    if op_ref.place == ReplicaKind::Fallback {
         let holder = (owner, cx.incarnation_of(owner));
-        cx.fallbacks.note_held(named.shard, named.dot, holder);
+        cx.fallbacks.note_held(op_ref.shard, op_ref.dot, holder);
     }
 }
 
 /// An owner no longer needs an operation from here.
-pub(crate) fn settle(cx: &mut Context, owner: NodeId, named: Named) {
-    if named.place == Place::Fallback {
-        cx.fallbacks.settle(named.shard, named.dot, owner);
+pub(crate) fn settle(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
+    if op_ref.place == ReplicaKind::Fallback {
+        cx.fallbacks.settle(op_ref.shard, op_ref.dot, owner);
     }
 }

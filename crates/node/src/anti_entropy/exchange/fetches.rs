@@ -19,7 +19,7 @@ const OPEN_COUNT_MAX: usize = 16;
 
 /// The questions that are open; at most one per shard.
 #[derive(Debug, Default)]
-pub(crate) struct Asks {
+pub(crate) struct OpenFetches {
     open: BTreeMap<u16, Ask>,
     /// Shards that are asked for when others are done, and of whom.
     waiting: BTreeMap<u16, NodeId>,
@@ -40,7 +40,7 @@ struct Ask {
     next: Option<NodeId>,
 }
 
-impl Asks {
+impl OpenFetches {
     /// Notes that a peer's shard differs; says whether it is asked now.
     pub(crate) fn begin(&mut self, shard: u16, peer: NodeId, moment: Moment) -> bool {
         self.open.retain(|_, ask| !ask.is_silent(moment));
@@ -119,44 +119,44 @@ mod tests {
 
     #[test]
     fn one_peer_is_asked_at_a_time_and_the_next_when_it_is_done() {
-        let (mut asks, now) = (Asks::default(), at(10));
-        assert!(asks.begin(1, PEERS[0], now));
-        assert!(!asks.begin(1, PEERS[0], now));
-        assert!(!asks.begin(1, PEERS[1], now));
-        assert!(asks.begin(2, PEERS[1], now));
-        assert_eq!(asks.end(1, PEERS[2], now), None, "it was not asked");
-        assert_eq!(asks.end(1, PEERS[0], now), Some((1, PEERS[1])));
-        assert!(!asks.begin(1, PEERS[2], now));
-        assert_eq!(asks.end(1, PEERS[1], now), Some((1, PEERS[2])));
-        assert_eq!(asks.end(1, PEERS[2], now), None);
-        assert!(asks.begin(1, PEERS[0], now));
+        let (mut fetches, now) = (OpenFetches::default(), at(10));
+        assert!(fetches.begin(1, PEERS[0], now));
+        assert!(!fetches.begin(1, PEERS[0], now));
+        assert!(!fetches.begin(1, PEERS[1], now));
+        assert!(fetches.begin(2, PEERS[1], now));
+        assert_eq!(fetches.end(1, PEERS[2], now), None, "it was not asked");
+        assert_eq!(fetches.end(1, PEERS[0], now), Some((1, PEERS[1])));
+        assert!(!fetches.begin(1, PEERS[2], now));
+        assert_eq!(fetches.end(1, PEERS[1], now), Some((1, PEERS[2])));
+        assert_eq!(fetches.end(1, PEERS[2], now), None);
+        assert!(fetches.begin(1, PEERS[0], now));
     }
 
     #[test]
     fn silence_and_lost_links_end_a_question_and_answers_prolong_it() {
-        let mut asks = Asks::default();
-        assert!(asks.begin(1, PEERS[0], at(10)));
-        asks.go_on(1, PEERS[0], Instant(11));
-        assert!(!asks.begin(1, PEERS[1], at(10 + PATIENCE_MS)));
+        let mut fetches = OpenFetches::default();
+        assert!(fetches.begin(1, PEERS[0], at(10)));
+        fetches.go_on(1, PEERS[0], Instant(11));
+        assert!(!fetches.begin(1, PEERS[1], at(10 + PATIENCE_MS)));
         let late = Instant(11 + PATIENCE_MS);
-        assert!(!asks.begin(1, PEERS[1], Moment { now: late, waited_ms: 1 }), "it may be here");
-        assert!(asks.begin(1, PEERS[1], at(late.0)));
-        asks.forget(PEERS[1]);
-        assert!(asks.begin(1, PEERS[2], at(late.0)));
+        assert!(!fetches.begin(1, PEERS[1], Moment { now: late, waited_ms: 1 }), "it may be here");
+        assert!(fetches.begin(1, PEERS[1], at(late.0)));
+        fetches.forget(PEERS[1]);
+        assert!(fetches.begin(1, PEERS[2], at(late.0)));
     }
 
     #[test]
     fn few_shards_are_asked_for_at_once_and_the_others_follow() {
-        let mut asks = Asks::default();
+        let mut fetches = OpenFetches::default();
         let room = u16::try_from(OPEN_COUNT_MAX).unwrap();
-        let asked = |shard: &u16| asks.begin(*shard, PEERS[0], at(10));
+        let asked = |shard: &u16| fetches.begin(*shard, PEERS[0], at(10));
         assert_eq!((0..room + 3).filter(asked).count(), OPEN_COUNT_MAX);
-        assert_eq!(asks.end(5, PEERS[0], at(10)), Some((room, PEERS[0])));
-        asks.forget_shard(room + 1);
-        assert_eq!(asks.end(6, PEERS[0], at(10)), Some((room + 2, PEERS[0])));
-        assert_eq!(asks.end(7, PEERS[0], at(10)), None);
-        assert!(asks.begin(5, PEERS[1], at(10)));
-        assert!(!asks.begin(6, PEERS[1], at(10)));
-        assert!(asks.begin(6, PEERS[1], at(10 + PATIENCE_MS)), "who is silent makes room");
+        assert_eq!(fetches.end(5, PEERS[0], at(10)), Some((room, PEERS[0])));
+        fetches.forget_shard(room + 1);
+        assert_eq!(fetches.end(6, PEERS[0], at(10)), Some((room + 2, PEERS[0])));
+        assert_eq!(fetches.end(7, PEERS[0], at(10)), None);
+        assert!(fetches.begin(5, PEERS[1], at(10)));
+        assert!(!fetches.begin(6, PEERS[1], at(10)));
+        assert!(fetches.begin(6, PEERS[1], at(10 + PATIENCE_MS)), "who is silent makes room");
     }
 }
