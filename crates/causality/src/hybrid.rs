@@ -6,8 +6,6 @@
 
 use std::fmt;
 
-use thiserror::Error;
-
 /// How far the times that a node gives to what it writes are ahead of its clock at most, because
 /// they follow those of others.
 pub const SKEW_BOUND_MS: u64 = 500;
@@ -82,16 +80,6 @@ impl fmt::Debug for HybridTime {
     }
 }
 
-/// A time from outside lies further ahead than the bound allows. Nothing was written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the time is {ahead_ms} ms ahead of this node's clock, more than {bound_ms} ms")]
-pub struct SkewError {
-    /// How far ahead it is.
-    pub ahead_ms: u64,
-    /// How far it may be.
-    pub bound_ms: u64,
-}
-
 /// The clock of one actor: strictly rising, near wall time.
 #[derive(Clone, Debug)]
 pub struct HybridClock {
@@ -135,18 +123,6 @@ impl HybridClock {
         if seen < self.limit(now) {
             self.last = self.last.max(seen);
         }
-    }
-
-    /// Refuses a time from a client that lies beyond the bound.
-    ///
-    /// # Errors
-    /// [`SkewError`]; the clock has not moved.
-    pub fn check_ingress(&self, now: Millis, given: Millis) -> Result<(), SkewError> {
-        let ahead_ms = given.0.saturating_sub(now.0);
-        if ahead_ms > self.bound_ms {
-            return Err(SkewError { ahead_ms, bound_ms: self.bound_ms });
-        }
-        Ok(())
     }
 
     /// Notes that an operation with a time is here, and does not follow it.
@@ -211,13 +187,5 @@ mod tests {
         let end = HybridTime::from_bits((7 << LOGICAL_BITS) | 0xffff);
         assert_eq!(end.next(), HybridTime::at(Millis(8)));
         assert_eq!(HybridTime::from_bits(u64::MAX).next().bits(), u64::MAX);
-    }
-
-    #[test]
-    fn ingress_names_the_excess() {
-        let clock = HybridClock::new(HybridTime::default(), BOUND);
-        assert_eq!(clock.check_ingress(Millis(0), Millis(500)), Ok(()));
-        let refused = clock.check_ingress(Millis(0), Millis(501));
-        assert_eq!(refused, Err(SkewError { ahead_ms: 501, bound_ms: 500 }));
     }
 }

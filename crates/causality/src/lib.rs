@@ -19,6 +19,6 @@ pub use clock::Clock;
 pub use context::{Context, ContextError, ContextKey, ContextScope};
 pub use counters::{Counters, Run};
 pub use dot::{Dot, Dots};
-pub use hybrid::{HybridClock, HybridTime, Millis, SKEW_BOUND_MS, SkewError};
+pub use hybrid::{HybridClock, HybridTime, Millis, SKEW_BOUND_MS};
 pub use instant::Instant;
 pub use sealed::Sealed;

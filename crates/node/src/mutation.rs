@@ -231,10 +231,7 @@ impl Mutation {
     pub const OF_ECHOES: [Self; 1] = [Self::AnswerMistaken];
 
     /// Wrong rules of snapshot syncs that show where there are many.
-    pub const OF_TAKEOVERS: [Self; 1] = [Self::SnapshotSyncUnsaved];
-
-    /// The wrong rules of calls that only rare worlds show.
-    pub const OF_ORDER: [Self; 1] = [Self::EarlyApplied];
+    pub const OF_SNAPSHOT_SYNCS: [Self; 1] = [Self::SnapshotSyncUnsaved];
 
     /// The wrong rules of housekeeping.
     pub const OF_HOUSEKEEPING: [Self; 2] = [Self::ActorsNeverRetired, Self::RetiredTooEarly];
@@ -247,7 +244,7 @@ impl Mutation {
     pub const OF_TIME: [Self; 1] = [Self::WallClockFollowed];
 
     /// The wrong rules of incarnations.
-    pub const OF_LIVES: [Self; 1] = [Self::PastIgnored];
+    pub const OF_INCARNATIONS: [Self; 1] = [Self::PastIgnored];
 
     /// The wrong rules of verification.
     pub const OF_VERIFICATION: [Self; 7] = [

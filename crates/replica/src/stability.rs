@@ -23,11 +23,6 @@ impl Replica {
         self.reported.get(&node).is_some_and(|clock| clock.contains(dot))
     }
 
-    /// Forgets what a node reported: it no longer owns the shard, or has lost its state.
-    pub fn forget_report(&mut self, node: NodeId) {
-        self.reported.remove(&node);
-    }
-
     /// Returns the counter up to which every owner has all of an actor's operations.
     #[must_use]
     pub fn stable_base(&self, actor: Actor, owners: &[NodeId]) -> u64 {

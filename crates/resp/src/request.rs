@@ -116,15 +116,6 @@ impl Parser {
         self.trust = trust;
     }
 
-    /// Replaces the bounds from the next header on.
-    ///
-    /// # Panics
-    /// When the limits contradict themselves, see [`Limits`].
-    pub const fn set_limits(&mut self, limits: Limits) {
-        limits.check();
-        self.limits = limits;
-    }
-
     /// Returns the bytes of memory that the parser holds beside the connection's buffer.
     #[must_use]
     pub const fn memory_size(&self) -> usize {

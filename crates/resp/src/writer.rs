@@ -150,12 +150,6 @@ impl<'a> Writer<'a> {
         put_bulk(self.out, b'$', bytes);
     }
 
-    /// Appends an integer as a bulk string.
-    #[inline]
-    pub fn bulk_integer(&mut self, value: i64) {
-        self.bulk(itoa::Buffer::new().format(value).as_bytes());
-    }
-
     /// Appends the absence of a value.
     #[inline]
     pub fn null(&mut self) {

@@ -229,7 +229,7 @@ fn what_is_put_back_is_not_read_before_it_has_caught_up() {
 
 #[test]
 fn rules_that_are_wrong_on_purpose_are_noticed() {
-    for mutation in Mutation::OF_LIVES {
+    for mutation in Mutation::OF_INCARNATIONS {
         for (at, run) in SCENARIOS.iter().enumerate() {
             let caught = (0..3).any(|seed| run(seed, Some(mutation)).is_err());
             assert!(caught, "scenario {at} does not notice {mutation:?}");

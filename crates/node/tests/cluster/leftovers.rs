@@ -145,7 +145,7 @@ fn keys_that_end_soon_are_gone_soon() {
 }
 
 /// A key expires on one side of a partition, after its expiry was extended on the other.
-fn a_longer_incarnation_beyond_a_cut(seed: u64, mutation: Option<Mutation>) -> Found {
+fn an_expiry_is_extended_beyond_a_cut(seed: u64, mutation: Option<Mutation>) -> Found {
     let mut net = slow(seed, mutation);
     let owners = [1, 2, 3].map(id);
     let end = net.now.plus(120 * SECOND_MS);
@@ -249,7 +249,7 @@ fn any_increment_outlives_its_owner(_: u64, mutation: Option<Mutation>) -> Found
 }
 
 const SCENARIOS: [fn(u64, Option<Mutation>) -> Found; 3] =
-    [a_longer_incarnation_beyond_a_cut, any_increment_outlives_its_owner, everything_goes];
+    [an_expiry_is_extended_beyond_a_cut, any_increment_outlives_its_owner, everything_goes];
 
 #[test]
 fn nothing_is_left_of_what_has_ended_or_was_reset() {
@@ -258,7 +258,7 @@ fn nothing_is_left_of_what_has_ended_or_was_reset() {
 
 #[test]
 fn a_longer_incarnation_given_beyond_a_cut_holds() {
-    (0..3).for_each(|seed| assert_eq!(a_longer_incarnation_beyond_a_cut(seed, None), Ok(())));
+    (0..3).for_each(|seed| assert_eq!(an_expiry_is_extended_beyond_a_cut(seed, None), Ok(())));
 }
 
 #[test]

@@ -43,7 +43,6 @@ fn strings_and_numbers_are_the_same_in_both_versions() {
     }
     check_same(|writer| writer.bulk(b""), "$0 ");
     check_same(|writer| writer.bulk(b"a\0b"), "$3 a\0b");
-    check_same(|writer| writer.bulk_integer(-15), "$3 -15");
 }
 
 #[test]

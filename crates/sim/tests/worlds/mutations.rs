@@ -115,7 +115,7 @@ fn wrong_rules_of_snapshot_syncs_are_caught() {
     for mutation in node::Mutation::OF_ECHOES {
         check_caught_in("echoes", Mutation::Node(mutation), 0..400);
     }
-    for mutation in node::Mutation::OF_TAKEOVERS {
+    for mutation in node::Mutation::OF_SNAPSHOT_SYNCS {
         check_caught_in("behind", Mutation::Node(mutation), 0..400);
     }
 }
