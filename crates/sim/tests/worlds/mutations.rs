@@ -28,7 +28,7 @@ fn noticed(mut plan: Plan, mutation: Mutation) -> Option<String> {
 }
 
 /// Worlds that have caught most wrong rules; tried first, to be quick.
-const LIKELY: [u64; 17] = [0, 1, 3, 7, 12, 19, 24, 25, 39, 48, 61, 93, 235, 304, 508, 1231, 2076];
+const LIKELY: [u64; 15] = [0, 1, 3, 5, 7, 12, 22, 25, 34, 48, 61, 193, 235, 1639, 2821];
 
 fn check_caught(mutation: Mutation) {
     // With a budget in the environment, the number of worlds that it really takes is shown.
@@ -69,7 +69,7 @@ fn wrong_rules_of_coordination_are_caught() {
 /// Wrong rules of members, each with a world of `members` that is known to break by it.
 const OF_MEMBERS: [(node::Mutation, u64); 3] = [
     (node::Mutation::DroppedEarly, 0),
-    (node::Mutation::ServedBeforeReady, 36),
+    (node::Mutation::ServedBeforeReady, 11),
     (node::Mutation::DetectorRemoves, 0),
 ];
 
@@ -92,7 +92,7 @@ fn check_caught_in(name: &str, mutation: Mutation, mut seeds: impl Iterator<Item
 
 #[test]
 fn wrong_rules_of_primaries_are_caught() {
-    check_caught_in("ordered", Mutation::Node(node::Mutation::PrimaryPassedOver), 0..400);
+    check_caught_in("ordered", Mutation::Node(node::Mutation::PrimaryPassedOver), 28..400);
 }
 
 #[test]
