@@ -17,6 +17,7 @@ mod std_paths;
 mod tree;
 
 // The rules about sources.
+mod components;
 mod dead_files;
 mod lengths;
 mod lines;
