@@ -97,8 +97,8 @@ impl AntiEntropy {
         self.exchange.fetches.is_asked(shard) || self.snapshot_syncs.has(shard)
     }
 
-    /// Applies the answer to a fetch. Returns how far it got and how many operations were new;
-    /// nothing when the shard is no longer here.
+    /// Applies the response to a fetch. Returns how far it got and how many operations were new;
+    /// `None` if the replica is gone.
     pub(crate) fn apply_given(
         &mut self,
         cx: &mut Context,
@@ -129,7 +129,7 @@ impl AntiEntropy {
         primaries.others_have_written(cx, shard, dots);
         let time = cx.time();
         let taken = cx.replicas.get_mut(shard)?.take_groups(&mut cx.store, time, horizon, &groups);
-        // A read that asked must not be answered without what was refused here.
+        // A read must not count this peer if some of its operations were refused.
         let is_mutated = cx.is_mutated(Mutation::RefusalForgotten);
         let is_taken = taken.as_ref().is_ok_and(|taken| !taken.is_refused || is_mutated);
         let taken = taken.unwrap_or_default();

@@ -5,7 +5,7 @@
 //! it misses, shard by shard, from one peer at a time. Equal hashes also prove what the peer has:
 //! logs are pruned by that, and the ledger closes writes.
 //!
-//! Clocks are compared as they were a moment ago (the lag), so that operations under way are not
+//! Clocks are compared as they were a moment ago (the lag), so that operations in flight are not
 //! taken for missing ones. The moment travels with the round: both sides cut at the same place.
 
 mod fetches;
@@ -33,11 +33,10 @@ use unlinked::probe_unlinked;
 /// The most shards asked for after one round; the rest follow with the next.
 const SHARDS_PER_ROUND_MAX: usize = 256;
 
-/// How large a shard may be whose state is offered: who takes it keeps all of it in memory until
-/// it is complete.
+/// The largest shard for which a snapshot is offered: the receiver buffers all of it in memory.
 const BYTES_MAX: u64 = 16 << 20;
 
-/// What exchanges have brought here.
+/// Statistics of the exchange.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExchangeCounts {
     /// Operations that were missing.
@@ -77,7 +76,7 @@ impl Exchange {
         if let Some(peer) = cx.peers.get_mut(&from) {
             peer.shards_differing = differing.len();
         }
-        // What is damaged takes nothing, and what takes over state nothing else.
+        // A damaged or syncing replica accepts no operations.
         differing.retain(|shard| !cx.is_damaged(*shard) && !snapshot_syncs.has(*shard));
         if !cx.store.has_room_for_copies() {
             return;
@@ -89,7 +88,8 @@ impl Exchange {
         }
     }
 
-    /// Asks again while a peer has more. Then another peer may have more, or another shard may wait.
+    /// Asks again while a peer has more. Then another peer may have more, or another shard may
+    /// wait.
     pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         if fetched == Fetched::Partly {
             fetch_shard(cx, fetch);
@@ -105,21 +105,21 @@ impl Exchange {
         Batch { shard, request }: Batch,
         wanted: &GroupsWanted,
     ) {
-        // A read that waits must not count an owner that is not whole.
+        // A read must not count an owner that is still bootstrapping.
         if request.0 != 0 && cx.transfers.is_bootstrapping(shard.0) {
             return;
         }
         let moment = cx.ledger.lag.moment(cx.time());
         detect_rollback(cx, from, shard.0, &wanted.applied);
         note_covered(cx, from, shard.0, &wanted.applied);
-        // Who gives a shard up asks nobody for it, and learns here what its owners do not count.
+        // A node that hands a shard off never fetches it, so it learns the sealed actors here.
         if let SealedPart::Whole(sealed) = &wanted.sealed
             && cx.transfers.is_leaving(shard.0)
         {
             learn_sealed(cx, from, shard.0, sealed);
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-        // What a peer asks from is what it has: the log is pruned by that.
+        // The request's clock shows what the peer has; the log is pruned by it.
         replica.report(from, wanted.applied.clone());
         if request == UNAWAITED && self.offers_snapshot(cx, from, shard.0, wanted) {
             let given = GroupsGiven::StateNeeded;
@@ -139,7 +139,7 @@ impl Exchange {
         }
     }
 
-    /// Says whether a peer is told to take this node's state of a shard.
+    /// Decides whether to offer a peer a snapshot instead of operations.
     pub(super) fn offers_snapshot(
         &mut self,
         cx: &Context,
@@ -152,7 +152,7 @@ impl Exchange {
         let is_less = missing_count > cx.config.coordination.ops_given_max
             && missing_count > replica.summary().element_count
             && replica.data_bytes() <= BYTES_MAX;
-        // Of two that were apart for long one goes first, and its calls go to the other meanwhile.
+        // After a long partition only the side that lacks more syncs; the other serves meanwhile.
         is_less
             && replica.condition() == Condition::Serving
             && !replica.has_losses()
@@ -165,7 +165,7 @@ impl Exchange {
 pub(crate) fn begin_exchange(cx: &mut Context) {
     cx.ledger.lag.turn(cx.now);
     for peer in cx.linked_peers() {
-        // Told again and again: a link that is over its bound drops messages, this one too.
+        // Resent every round: an overloaded link drops messages, including this one.
         send_view(cx, peer);
         send_digest(cx, peer);
     }

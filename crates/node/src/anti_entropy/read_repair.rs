@@ -1,12 +1,12 @@
-//! Read repair: who is found behind by a read takes what it misses of the keys that were read.
+//! Read repair: an owner that a read finds stale fetches what it lacks of the keys read.
 //!
-//! The question for some keys carries the clock of whoever asks and the sums of what it holds
-//! around them. Who is asked sees from that whether it may be behind itself, and then asks back for
-//! the keys: operations with evidence travel both ways, merged state neither way. Done before the
-//! answer, it makes reads at a quorum go forward only: what one has shown is then had by a quorum,
-//! and the next finds it, through whichever owner it goes.
+//! A key request carries the requester's clock and its hash sums around the keys. From these the
+//! receiver sees whether it may be stale itself, and if so requests the keys in turn. Operations
+//! with evidence travel both ways; merged state never does. Repairing before the response makes
+//! quorum reads monotonic: a quorum has what one read returned, so the next read finds it through
+//! any owner.
 //!
-//! Reads that look at one owner compare too, now and then, in the background.
+//! A sample of single-owner reads also triggers a repair, in the background.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,10 +23,10 @@ use crate::fetch::{Fetch, Fetched, fetch_keys};
 use crate::ledger::tracking::note_covered;
 use crate::mutation::Mutation;
 
-/// The most repairs under way at once; what is over is left to the comparison of clocks.
+/// The most concurrent repairs; the rest is left to the exchange.
 const REPAIRS_MAX: usize = 1_024;
 
-/// A part of all reads is so many of these.
+/// The denominator of the sampling rate.
 pub(crate) const THOUSAND: u32 = 1_000;
 
 /// What reads have repaired.
@@ -34,9 +34,9 @@ pub(crate) const THOUSAND: u32 = 1_000;
 pub struct RepairCounts {
     /// Reads at one owner that compared in the background.
     pub sampled: u64,
-    /// How often a read of another owner seemed to know more of its key than was known here.
+    /// How often a peer's read suggested that this replica was stale.
     pub behind: u64,
-    /// Operations that were taken for that.
+    /// Operations that repairs have fetched.
     pub moved: u64,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct ReadRepairs {
     pub(crate) counts: RepairCounts,
 }
 
-/// Keys that are being compared with others, and no call waits for it.
+/// Keys that are being compared with other owners. No local call waits for it.
 #[derive(Debug)]
 struct OpenRepair {
     keys: Vec<KeyOf>,
@@ -67,7 +67,7 @@ struct DeferredAnswer {
     given: GroupsGiven,
 }
 
-/// A question for some keys, as it came.
+/// A peer's request for some keys.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyRequest<'a> {
     pub(crate) from: NodeId,
@@ -84,7 +84,7 @@ impl ReadRepairs {
         self.open.contains_key(&request)
     }
 
-    /// Forgets what was not answered in time; nobody waits for it.
+    /// Drops the repairs that have timed out.
     pub(crate) fn time_out(&mut self, now: Instant) {
         self.open.retain(|_, open| now < open.deadline);
     }
@@ -98,7 +98,7 @@ impl ReadRepairs {
     ) {
         let KeyRequest { from, shard, request, keys, wanted, .. } = asked;
         let Some(patience_ms) = cx.time_left(asked.patience_ms) else { return };
-        // A read that waits must not count an owner that is not whole.
+        // A read must not count an owner that is still bootstrapping.
         if cx.transfers.is_bootstrapping(shard.0) {
             return;
         }
@@ -167,7 +167,7 @@ impl ReadRepairs {
         fetch_keys(cx, fetch, keys, open.repair, open.deadline);
     }
 
-    /// Goes on with a repair when a peer's answer has brought `count` operations.
+    /// Resumes a repair when a peer's answer has brought `count` operations.
     pub(crate) fn on_fetched(
         &mut self,
         cx: &mut Context,

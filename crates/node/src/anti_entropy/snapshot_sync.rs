@@ -1,11 +1,12 @@
-//! Taking over a shard's state from a peer whose log no longer tells what is missing here.
+//! Snapshot sync: copies a shard's state from a peer, when this replica is too far behind to catch
+//! up from the peer's log.
 //!
-//! What a range does not hold is read as deleted, so an answer must never be taken for that to
-//! another question: each question has a number of its own, and only its answer is taken, once.
+//! A version absent from a range counts as deleted, so a response must never be matched to the
+//! wrong request: each request has its own id, and only its response is accepted, once.
 //!
-//! While it lasts the replica changes nothing else, its calls go to other owners, and what those
-//! want of it waits; so a snapshot sync must end soon. Each publication needs a checkpoint in the
-//! same turn; what is complete at about the same time is published together.
+//! During a sync the replica accepts no other change, its calls go to other owners, and peers'
+//! requests wait; so a snapshot sync must end soon. Each publication needs a checkpoint in the same
+//! turn; syncs that complete at about the same time are published together.
 
 use std::collections::BTreeMap;
 
@@ -26,14 +27,14 @@ use crate::mutation::Mutation;
 /// How many bytes of cells travel at a time.
 const CELLS_BUDGET: u32 = 1024 * 1024;
 
-/// How long a snapshot sync may stand still before it is given up.
+/// How long a snapshot sync may stall before it is given up.
 const PATIENCE_MS: u64 = 10_000;
 
-/// How long an answer may take before the question is asked again: one lost message must not cost
+/// How long an answer may take before the request is asked again: one lost message must not cost
 /// all that was fetched before.
 const AGAIN_MS: u64 = 2_000;
 
-/// The most shards taken over at once.
+/// The most concurrent snapshot syncs.
 const SNAPSHOT_SYNCS_MAX: usize = 8;
 
 /// The most messages that wait for snapshot syncs to end; a peer sends what is dropped again.
@@ -44,7 +45,7 @@ const DELAYED_MAX: usize = 4_096;
 pub(crate) struct SnapshotSyncs {
     open: BTreeMap<u16, SnapshotSync>,
     waiting: BTreeMap<u16, NodeId>,
-    /// What came meanwhile and needs the replica, in the order in which it came.
+    /// Messages that need a syncing replica, in arrival order.
     delayed: Vec<(NodeId, Message)>,
 }
 
@@ -53,9 +54,9 @@ pub(crate) struct SnapshotSyncs {
 struct SnapshotSync {
     source: NodeId,
     deadline: Instant,
-    /// The question that is open.
+    /// The request in flight.
     request: RequestId,
-    /// What was asked, and when it is asked again; nothing that changes the source.
+    /// The request and when to resend it; never one that changes the source.
     asked: Option<(Message, Instant)>,
     step: Step,
 }
@@ -79,19 +80,19 @@ impl SnapshotSync {
 }
 
 impl SnapshotSyncs {
-    /// Whether the state of a shard is being taken over, or will be.
+    /// Whether a sync of a shard is running or queued.
     pub(crate) fn has(&self, shard: u16) -> bool {
         self.open.contains_key(&shard) || self.waiting.contains_key(&shard)
     }
 
-    /// Forgets a shard whose replica is gone or begins anew.
+    /// Forgets a shard whose replica is gone or begins again.
     pub(crate) fn forget(&mut self, shard: u16) {
         self.open.remove(&shard);
         self.waiting.remove(&shard);
     }
 
-    /// Keeps a message that a call of a peer waits for until its shard is taken over. Hands it back
-    /// when there is nothing to wait for.
+    /// Holds a message that a peer's call depends on until its shard has synced. Returns the
+    /// message if it is not held.
     pub(crate) fn delay(&mut self, from: NodeId, message: Message) -> Option<Message> {
         let is_delayed = !self.open.is_empty()
             && self.delayed.len() < DELAYED_MAX
@@ -108,7 +109,7 @@ impl SnapshotSyncs {
         std::mem::take(&mut self.delayed)
     }
 
-    /// Whether a replica changes nothing because it takes over state.
+    /// Whether a sync currently blocks all other changes to a replica.
     pub(crate) fn is_under_way(&self, shard: u16) -> bool {
         self.open
             .get(&shard)
@@ -135,7 +136,7 @@ impl SnapshotSyncs {
         cx.send(source, message);
     }
 
-    /// Takes the messages of state exchanges, of both sides.
+    /// Handles the messages of a snapshot sync, as source or as receiver.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
         match message {
             Message::StateWanted { shard, request, horizon } => {
@@ -171,7 +172,7 @@ impl SnapshotSyncs {
             Message::CellsGiven { shard, request, cells } => {
                 self.stage(cx, from, shard.0, request, cells);
             }
-            // Spoken by drivers, or by nodes of a later release.
+            // Meant for the driver, or from a later release.
             _ => {}
         }
     }
@@ -330,7 +331,7 @@ impl SnapshotSyncs {
         }
     }
 
-    /// Publishes what is complete, and begins with what has waited for that.
+    /// Publishes the completed syncs, and starts queued ones.
     pub(crate) fn publish_complete(&mut self, cx: &mut Context) {
         let complete = self.open.extract_if(.., |_, held| held.is_complete());
         for (shard, snapshot_sync) in complete.collect::<Vec<_>>() {
@@ -353,7 +354,7 @@ impl SnapshotSyncs {
         }
     }
 
-    /// Asks the source the next question, under a number of its own.
+    /// Sends the source the next request, with a new id.
     fn ask_source(
         &mut self,
         cx: &mut Context,
@@ -369,8 +370,7 @@ impl SnapshotSyncs {
         cx.send(source, message);
     }
 
-    /// The snapshot sync whose open question is answered; nothing when it is another one's answer,
-    /// or has been taken before.
+    /// Returns the sync that awaits this response; `None` for a stale or duplicate response.
     fn snapshot_sync_asked(
         &mut self,
         cx: &Context,
@@ -400,8 +400,7 @@ impl SnapshotSyncs {
         }
     }
 
-    /// Asks again what is not answered, and gives up what has stood still for too long; the next
-    /// exchange starts again.
+    /// Resends unanswered requests and aborts stalled syncs; the next exchange restarts them.
     pub(crate) fn retry_or_time_out(&mut self, cx: &mut Context) {
         let late = self.open.iter().filter(|(_, snapshot_sync)| snapshot_sync.deadline <= cx.now);
         let late: Vec<u16> = late.map(|(shard, _)| *shard).collect();
@@ -426,7 +425,7 @@ impl SnapshotSyncs {
         lost.into_iter().for_each(|shard| self.give_up(cx, shard));
     }
 
-    /// Whether this node can vouch for its rows of a shard.
+    /// Whether a replica can be compared: it is usable, bootstrapped and not syncing.
     pub(crate) fn is_comparable(&self, cx: &Context, shard: u16) -> bool {
         let replica = cx.replicas.get(shard);
         let is_serving = replica.is_some_and(|one| one.condition() == Condition::Serving);
@@ -434,8 +433,8 @@ impl SnapshotSyncs {
     }
 }
 
-/// Whether a peer's state may be taken. A shard that begins here begins with what its owners
-/// have: a node that was removed may not know what they have retired since.
+/// Whether a peer may be the source. A bootstrapping replica must copy from an owner: a removed
+/// node may not know which actors have been retired since.
 fn may_be_source(cx: &Context, shard: u16, source: NodeId) -> bool {
     !cx.transfers.is_bootstrapping(shard)
         || sources(cx, shard).contains(&source)
@@ -449,13 +448,13 @@ fn publish(cx: &mut Context, shard: u16, taking: StateTaking) {
     if published.is_ok() {
         cx.counts.delivered.shards_taken_over += 1;
     }
-    // The clock now names what no log entry here explains: it must not be told before a
+    // The clock now has dots without local log entries, so peers must not see it before a
     // checkpoint holds it.
     cx.out.is_checkpoint_due |= !cx.is_mutated(Mutation::SnapshotSyncUnsaved);
     cx.emit(Effect::Applied { shard });
 }
 
-/// The shard whose replica has to be whole before a peer's call can go on.
+/// The shard whose sync must end before this message of a peer's call can be handled.
 const fn shard_waited_for(message: &Message) -> Option<u16> {
     match message {
         Message::Replicate { shard, .. }

@@ -1,14 +1,14 @@
-//! Verification: equal clocks must mean equal rows, and every two owners of a shard see to it.
+//! Verification: every two owners of a shard check that equal clocks mean equal rows.
 //!
 //! Each owner compares each shard it owns with each other owner once per period: one message each
 //! way while all is well. Where clocks are equal and rows are not, rows were lost: the hash trees
-//! are walked to the ranges that differ, the versions there are named, and whoever holds one that
-//! the other has lost gives it back. Nothing is ever removed. A shard that is written to all the
-//! time never shows two equal clocks; it is walked too, and the log tells operations under way from
+//! are walked to the ranges that differ, the versions there are listed, and each side sends those
+//! that the other has lost. Nothing is ever removed. A shard that is written to all the time never
+//! shows two equal clocks; it is walked too, and the log distinguishes operations in flight from
 //! losses.
 //!
-//! Invariants: what is mended is counted and told, never mended in silence; a node asks for no more
-//! than its budget, which shrinks while clients wait; one comparison of a shard at a time.
+//! Invariants: every repair is counted and reported; a node asks for no more than its budget, which
+//! shrinks while clients wait; one comparison of a shard at a time.
 
 pub(crate) mod answering;
 mod checking;
@@ -42,9 +42,9 @@ pub(crate) struct Verification {
     rate_limit: RateLimit,
     pub(crate) counts: VerificationCounts,
     rebuilding: Rebuilding,
-    /// What a person should know, until it is handed out.
+    /// Notices for the operator, not yet in the outbox.
     notices: Vec<Notice>,
-    /// Versions taken back since they were last told, by shard and giver.
+    /// Versions restored since the last notice, by shard and source.
     mended: BTreeMap<(u16, NodeId), u64>,
     /// When there is something to do.
     wake: Instant,
@@ -56,7 +56,7 @@ pub(crate) struct Verification {
 #[derive(Debug)]
 struct Check {
     peer: NodeId,
-    /// The question that is open.
+    /// The request in flight.
     request: wire::RequestId,
     step: Step,
     at: At,
@@ -64,38 +64,38 @@ struct Check {
     apart_count: u32,
     /// How often the trees were walked because of rows that differ.
     rounds: u32,
-    /// The clocks were never seen equal: versions are compared while operations are under way.
+    /// The clocks were never seen equal: versions are compared while operations are in flight.
     is_moving: bool,
 }
 
-/// What is asked next.
+/// The next request of a comparison.
 #[derive(Debug)]
 enum Step {
-    /// Are we equal?
+    /// Compare the summaries.
     Compare,
-    /// Where do the trees differ?
+    /// Find the ranges where the hash trees differ.
     Walk(Box<Walk>),
-    /// What is live there?
+    /// List the live versions in those ranges.
     List { ranges: Vec<HashRange>, after: Option<OwnedCellAddress> },
 }
 
-/// Whose turn it is.
+/// What a comparison waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum At {
-    /// This node's, from a moment on.
+    /// The time at which the next request is due.
     Due(Instant),
-    /// The peer's, until a moment.
+    /// The peer's response, until this deadline.
     Asked(Instant),
 }
 
 /// How a comparison ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
-    /// The two hold the same, as far as they know the same.
+    /// The rows are equal for all operations that both replicas have applied.
     Verified,
-    /// They differ still, after everything that could be given back was.
+    /// The rows still differ after every possible repair.
     Unmended,
-    /// It could not be said.
+    /// The comparison could not be completed.
     Unknown,
 }
 

@@ -1,15 +1,14 @@
-//! Moving shards: a new owner fetches, and an old one gives up, only what is proven.
+//! Bootstrap and handoff: when a new owner may serve a shard, and when an old one may drop it.
 //!
 //! Rules:
-//! - A shard is whole here once everything is here that its owners of before had when they acted
-//!   by the present view. Only then it is read here, and counts for completing a change. An owner
-//!   that is down may be passed over while most of the others have been heard.
-//! - A shard that is no longer owned is dropped once the view is settled and every owner by it
-//!   holds, durably and whole, everything that is here. Until then it keeps comparing clocks, and
-//!   names anew what owners do not take under its old name ([`crate::sealing`]).
+//! - A replica is bootstrapped once it has everything that the previous owners had after adopting
+//!   the current view. Only then does it serve reads and count towards completing a change. An
+//!   owner that is down may be skipped if a majority has reported.
+//! - A replica that is no longer owned is dropped once the view is settled and every owner is
+//!   bootstrapped and durably has all its operations. Until then it keeps comparing clocks, and
+//!   mints again what the owners refuse under a sealed actor ([`super::retired`]).
 //!
-//! The fetching itself is the exchange's and the snapshot sync's; this file decides when it is
-//! enough.
+//! The exchange and the snapshot sync do the fetching; this file decides when it is complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,10 +23,10 @@ use crate::effect::Effect;
 use crate::ledger::tracking::note_dropped;
 use crate::mutation::Mutation;
 
-/// For how many rounds of gossip an owner must have been down before it is passed over.
+/// For how many rounds of gossip an owner must have been down before it is skipped.
 const ABSENCE_ROUNDS: u64 = 30;
 
-/// How far the shards are that this node fetches or gives up.
+/// Returns the progress of this node's bootstraps and handoffs.
 pub(crate) fn progress(cx: &Context) -> Progress {
     let mut progress = cx.transfers.progress;
     let bootstrapping = &cx.transfers.bootstrapping;
@@ -41,9 +40,9 @@ pub(crate) fn progress(cx: &Context) -> Progress {
     progress
 }
 
-/// Goes on where an earlier incarnation ended: `bootstrapping` is what it did not hold whole.
-/// Who kept nothing asks the others for everything, also one that begins with the cluster: it
-/// cannot tell that from an incarnation whose disk was lost.
+/// Resumes the transfers of the previous incarnation; `bootstrapping` lists its incomplete shards.
+/// A node without saved state bootstraps every shard, even as a founder: it cannot distinguish a
+/// first start from a lost disk.
 pub(crate) fn resume_transfers(cx: &mut Context, bootstrapping: Option<Vec<u16>>) {
     cx.transfers.is_unconfirmed = true;
     let owned = cx.topology.shards_of(cx.config.me);
@@ -53,7 +52,7 @@ pub(crate) fn resume_transfers(cx: &mut Context, bootstrapping: Option<Vec<u16>>
     cx.transfers.leaving = left.map(|shard| (shard, BTreeMap::new())).collect();
 }
 
-/// Notes shards that are not whole here.
+/// Marks shards as bootstrapping.
 pub(crate) fn begin_bootstrap(cx: &mut Context, shards: impl IntoIterator<Item = u16>) {
     let progress = &mut cx.transfers.progress;
     if cx.transfers.bootstrapping.is_empty() {
@@ -64,12 +63,12 @@ pub(crate) fn begin_bootstrap(cx: &mut Context, shards: impl IntoIterator<Item =
             progress.shards_total += 1;
         }
     }
-    // What nobody else can have is whole as it is.
+    // A shard without other sources is complete at once.
     finish_bootstrap(cx);
 }
 
-/// Everything must be fetched: the store is not what it was. What was whole still counts as the
-/// word of one owner when others are gone for long.
+/// Bootstraps every shard again, because the store was rolled back. A replica that was complete
+/// still counts as one source when other owners stay down.
 pub(super) fn refill(cx: &mut Context) {
     let mut owned = cx.topology.shards_of(cx.config.me);
     owned.retain(|shard| !cx.transfers.lacks(*shard));
@@ -115,12 +114,11 @@ pub(super) fn shards_changed(cx: &mut Context) {
     cx.transfers.leaving = kept.map(|shard| (shard, BTreeMap::new())).collect();
     cx.unstable.extend(cx.replicas.shards());
     cx.emit(Effect::OwnersChanged);
-    // What is fetched and what is whole is kept with the view.
+    // The bootstrap state is saved together with the view.
     cx.out.is_checkpoint_due = true;
 }
 
-/// A source may have lost what it said it had: it is asked again when it is in a later
-/// incarnation, and now and then.
+/// Forgets reports that are old or from an earlier incarnation: the source may have lost the data.
 pub(super) fn forget_old_answers(cx: &mut Context) {
     let incarnations: BTreeMap<NodeId, Incarnation> =
         cx.peers.keys().map(|node| (*node, cx.incarnation_of(*node))).collect();
@@ -135,18 +133,18 @@ pub(super) fn forget_old_answers(cx: &mut Context) {
     }
 }
 
-/// Notes which shards have become whole.
+/// Ends the bootstrap of the shards that are now complete.
 pub(super) fn finish_bootstrap(cx: &mut Context) {
     let shards = cx.transfers.bootstrapping.keys().copied();
     let whole: Vec<u16> = shards.filter(|shard| is_bootstrapped(cx, *shard)).collect();
     for shard in &whole {
         cx.transfers.bootstrapping.remove(shard);
     }
-    // A later incarnation would otherwise have to prove it again, perhaps when others are lost.
+    // Save it, or the next incarnation must prove it again, perhaps after the sources are lost.
     cx.membership.is_unsaved |= !whole.is_empty() && cx.transfers.bootstrapping.is_empty();
 }
 
-/// Whether everything is here that the owners of before had by the present view.
+/// Whether the replica has everything that the previous owners reported under the current view.
 fn is_bootstrapped(cx: &Context, shard: u16) -> bool {
     if cx.is_mutated(Mutation::ServedBeforeReady) || trusts_an_empty_store(cx) {
         return true;
@@ -160,7 +158,7 @@ fn is_bootstrapped(cx: &Context, shard: u16) -> bool {
     let me = cx.config.me;
     let told = bootstrapping.heard.values().filter_map(|heard| heard.clock.as_ref());
     let is_new = replica.clock().is_empty() && told.clone().all(Clock::is_empty);
-    // In a new cluster nobody has anything, so this node has as much as any.
+    // In a new cluster all replicas are empty, so this node is as good a source as any.
     if (bootstrapping.was_complete || is_new) && cx.topology.earlier_owners(shard).contains(&me) {
         sources.push(me);
     }
@@ -178,24 +176,24 @@ fn trusts_an_empty_store(cx: &Context) -> bool {
         && matches!(cx.config.gossip.origin, Origin::Founder)
 }
 
-/// Whether some of the sources are more than half of all, and of those in this datacenter: so
-/// that every quorum of before has one of them.
+/// Whether `heard` is a majority of all sources and of those in this datacenter, so that it
+/// overlaps every earlier quorum.
 fn are_most(cx: &Context, heard: &[NodeId], sources: &[NodeId]) -> bool {
     let is_local = |node: &&NodeId| is_in_my_datacenter(cx, **node);
     let local = (heard.iter().filter(is_local).count(), sources.iter().filter(is_local).count());
     heard.len() * 2 > sources.len() && (local.0 * 2 > local.1 || local.1 == 0)
 }
 
-/// Who may hold what a shard lacks here: its owners when everybody was whole last, and those
-/// of today, as far as they are members.
+/// The other members that may have data of a shard: its owners in the base view, and those before
+/// the current change.
 pub(crate) fn sources(cx: &Context, shard: u16) -> Vec<NodeId> {
     let mut sources = cx.topology.earlier_owners(shard);
     sources.retain(|node| *node != cx.config.me && cx.is_member(*node));
     sources
 }
 
-/// A checkpoint with the states as they are now is durable: a later incarnation knows what is
-/// to be dropped.
+/// Notes that a checkpoint of the current states is durable, so that a later incarnation knows
+/// which shards are being dropped.
 pub(crate) fn note_kept(cx: &mut Context) {
     for is_kept in cx.transfers.given_up.values_mut().filter(|is_kept| !**is_kept) {
         (*is_kept, cx.transfers.may_go) = (true, true);
@@ -209,7 +207,7 @@ pub(crate) fn drop_checkpointed(cx: &mut Context) {
     }
 }
 
-/// Drops what every owner has, once it is kept that it will be gone.
+/// Drops the replicas whose data every owner has, once a checkpoint records the intent.
 pub(super) fn drop_handed_off(cx: &mut Context) {
     let shards = cx.transfers.leaving.keys().copied();
     let over: Vec<u16> = shards.filter(|shard| may_drop(cx, *shard)).collect();
@@ -244,7 +242,7 @@ fn may_drop(cx: &Context, shard: u16) -> bool {
     !owners.is_empty() && owners.iter().all(has_all)
 }
 
-/// Whether a node has been down for so long that it is passed over.
+/// Whether a node has been down for so long that it is skipped.
 pub(super) fn is_long_absent(cx: &Context, node: NodeId) -> bool {
     let since = cx.peers.get(&node).and_then(|peer| peer.absent_since);
     since.is_some_and(|since| cx.now.minus(since.0).0 >= cx.rounds_ms(ABSENCE_ROUNDS))

@@ -1,9 +1,9 @@
 //! Changes that an operator asks for: checked, forecast, and then made.
 //!
-//! Rules: one change at a time, begun from a view that everybody who can be reached acts by, but
-//! for what takes a node out that is down, which the change before may be waiting for; ids are
-//! never used again; what would leave a shard without most of its owners is refused unless the
-//! loss is accepted. Nobody else changes who is a member.
+//! Rules: one change at a time, begun from a view that every reachable member has adopted. The
+//! exception is removing a node that is down, which the previous change may be waiting for. Ids are
+//! never reused. A change that would leave a shard without a majority of its owners is refused
+//! unless the loss is accepted. Only operators add and remove members.
 
 use std::collections::BTreeMap;
 
@@ -28,9 +28,9 @@ pub struct Admission {
     pub id: NodeId,
     /// Its incarnation.
     pub incarnation: Incarnation,
-    /// The datacenter it stands in.
+    /// The datacenter it is in.
     pub datacenter: String,
-    /// The rack it stands in.
+    /// The rack it is in.
     pub rack: String,
     /// How much it is to own, relative to others; 100 is usual.
     pub weight: u32,
@@ -38,7 +38,7 @@ pub struct Admission {
     pub redis: String,
     /// Where peers connect.
     pub peers: String,
-    /// Whose place it takes, if anybody's: that member leaves at once.
+    /// The member that it replaces, if any; that member begins to leave at once.
     pub replaces: Option<NodeId>,
 }
 
@@ -66,25 +66,25 @@ pub enum MemberChange {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// The members do not allow it.
+    /// The current view does not allow it.
     #[error(transparent)]
     View(#[from] ViewError),
     /// Another change is not complete.
     #[error("another change of members is under way: wait until `starling node list` is at rest")]
     UnderWay,
-    /// Not everybody has heard of the last change.
+    /// Some members have not adopted the last change yet.
     #[error("not every node that can be reached has the present view yet: try again in a moment")]
     Unsettled,
-    /// Somebody who was cut off may still be read by what was before the last change.
+    /// A node that was cut off may still serve reads under the previous view.
     #[error(
         "node {} owned shards before the last change and has not heard of it: bring it back, or \
          give it up with `starling node remove {} --yes --force`", .0.0, .0.0
     )]
     Unheard(NodeId),
-    /// A node that runs leaves by itself.
+    /// The node is up: it must leave instead of being removed.
     #[error("node {} is up: let it leave, which loses nothing", .0.0)]
     Alive(NodeId),
-    /// Its place is not free.
+    /// The node to replace is still up.
     #[error("node {} is up: stop it before another node takes its place", .0.0)]
     InPlace(NodeId),
     /// Too few owners are left to be sure that nothing is lost.
@@ -93,7 +93,7 @@ pub enum ChangeError {
          nodes back, or accept the loss"
     )]
     Endangered(usize),
-    /// Nobody would be left.
+    /// No owner would be left.
     #[error("nobody would own the shards any more")]
     Nobody,
     /// This node cannot compute what the change would mean.
@@ -138,8 +138,7 @@ pub(crate) fn forecast(
     Ok(forecast_of(cx, &transition))
 }
 
-/// Begins a change with the node's next turn, and returns what it will do and what is known
-/// of the members then. It goes on by itself; [`Node::progress`] says how far it is.
+/// Schedules a membership change for the next turn; returns its forecast and the new roster.
 pub(crate) fn change_members(
     cx: &mut Context,
     change: &MemberChange,
@@ -155,9 +154,9 @@ pub(crate) fn change_members(
     Ok((forecast, after))
 }
 
-/// Does what was ordered since the last turn.
+/// Applies the change that an operator has ordered since the last turn.
 pub(crate) fn apply_ordered_change(cx: &mut Context) {
-    // Who begins keeps what it was told, before it says anything.
+    // A new node saves its roster before it sends anything.
     cx.out.is_checkpoint_due |= std::mem::take(&mut cx.membership.is_unsaved);
     if let Some(roster) = cx.membership.ordered.take() {
         adopt_roster(cx, roster);
@@ -197,8 +196,8 @@ fn roster_after(cx: &Context, now: Instant, change: &MemberChange) -> Result<Ros
     }
 }
 
-/// Whether a node that asks is a member already. It may have lost its disk, or look for the
-/// others at old addresses; while it is up, somebody else uses its id.
+/// Whether a node that asks is a member already. It may have lost its disk, or look for the others
+/// at old addresses; while it is up, another node uses its id.
 fn is_admitted(cx: &Context, admission: &Admission) -> bool {
     let member = cx.membership.roster.view.get(MemberId(admission.id.0));
     let is_same = |member: &Member| {
@@ -233,8 +232,8 @@ fn admit(cx: &Context, roster: &mut Roster, admission: &Admission) -> Result<(),
     Ok(())
 }
 
-/// A member that has joined or left halfway owns nothing alone and can go at once; another
-/// one leaves, and what it held is fetched from the others; with loss accepted it is gone.
+/// Removes a member that is not up. A joining one owns nothing alone and goes at once, as does any
+/// if loss is accepted. Otherwise it leaves, and its shards are fetched from other owners.
 fn remove(
     cx: &Context,
     now: Instant,
@@ -260,12 +259,12 @@ fn remove(
     leave(view, node)
 }
 
-/// A change waits for the one before it, unless it takes somebody out who is down: the one
-/// before may wait for just that node.
+/// A change waits for the one before it, unless it removes a node that is down: the one before may
+/// wait for just that node.
 fn check_may_begin(cx: &Context, now: Instant, out: Option<NodeId>) -> Result<(), ChangeError> {
     let is_for_the_dead = out.is_some_and(|node| cx.liveness(node) == Liveness::Down);
     let view = &cx.membership.roster.view;
-    // Where all were told to leave, at the same time, they wait for somebody to come.
+    // If all members were told to leave at once, they wait for a new node to join.
     if !is_for_the_dead && view.has_future_owners() && !view.is_at_rest() {
         return Err(ChangeError::UnderWay);
     }
@@ -298,7 +297,7 @@ fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
             };
             owners.iter().filter(is_up).count()
         };
-        // Most of all, and of those next to each new owner: what every quorum meets.
+        // Needs a majority overall and in each new owner's datacenter, to overlap every quorum.
         let all: Vec<MemberId> = old.owners(moved.shard).collect();
         let homes = moved.gains.iter().filter_map(|id| transition.new_table().datacenter_of(*id));
         let local = homes.map(|home| old.owners_in(moved.shard, home));
@@ -328,7 +327,8 @@ fn copies_in(transition: &Transition) -> BTreeMap<String, Copies> {
     old.datacenters().chain(new.datacenters()).map(|name| (name.to_owned(), copies(name))).collect()
 }
 
-/// Who joins never leaves: it would own, for a while, what it has not fetched.
+/// Marks an active member as leaving. A joining one must not leave: it would own, for a while,
+/// shards that it has not fetched.
 fn leave(view: &mut View, node: NodeId) -> Result<(), ChangeError> {
     let id = MemberId(node.0);
     let now = view.get(id).ok_or(ViewError::NotAMember(id))?.state;

@@ -1,5 +1,4 @@
-//! Reading the clocks of other nodes: one question, one answer, and half of the time between them
-//! for the way of the answer.
+//! Reads the clocks of other nodes with one round trip, half of which counts as the delay.
 
 use causality::{Instant, NodeId};
 use wire::{Message, News};
@@ -23,7 +22,7 @@ pub(crate) struct PeerClock {
     pub(crate) trust: u32,
 }
 
-/// Compares clocks with the other members, and reads theirs anew when that is due.
+/// Compares clocks with the other members, and reads theirs again when that is due.
 pub(crate) fn sync_time(cx: &mut Context) {
     agree_on_time(cx);
     if cx.now < cx.clock.next_reading && cx.clock.is_certain() {
@@ -77,7 +76,7 @@ fn agree_on_time(cx: &mut Context) {
     check_horizons(cx);
     let standing = cx.clock.status().standing;
     let is_news = std::mem::discriminant(&standing) != std::mem::discriminant(&cx.clock.told);
-    // Who can reach too few to tell has heard of that already.
+    // `Unknown` means that too few peers are reachable, which is reported elsewhere.
     if is_news && standing != Standing::Unknown {
         cx.clock.told = standing;
         cx.out.notices.push(Notice::Clock(ClockNotice::Stands(standing)));

@@ -1,7 +1,7 @@
-//! What this node knows of the others: who they are, and how they seem to be.
+//! Runs gossip, publishes this node's load and view, and reads what peers have published.
 //!
 //! Invariants: gossip runs inside [`Node::handle`](crate::Node::handle), with its deadlines among
-//! the node's; liveness is opinion and says where to route, never who is a member.
+//! the node's; liveness is an estimate that decides routing, never membership.
 
 use causality::{Instant, NodeId};
 use gossip::{Identity, Outbox as GossipOutbox, Output};
@@ -13,31 +13,29 @@ use super::roster::Known;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
-/// After how many rounds of gossip a view is acted on though a live member has not said it has it.
+/// After this many gossip rounds a view is settled even if a live member has not confirmed it.
 pub(super) const SETTLE_ROUNDS: u64 = 30;
 
 /// For how many rounds after its start, or after a change, a node waits to hear of peers at all.
 const GRACE_ROUNDS: u64 = 3;
 
-/// The key under which a node publishes by which view it acts.
+/// The gossip key under which a node publishes its view.
 const VIEW_KEY: &str = "view";
 
-/// What a node says of itself to everybody.
+/// The state that a node publishes through gossip.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Published {
-    /// By which view it acts.
     pub(super) view: ViewHash,
-    /// What it knows of the members.
     roster: RosterHash,
-    /// Whether it holds its shards whole.
+    /// Whether all its shards are bootstrapped.
     pub(super) is_whole: bool,
-    /// Whether it keeps for others what was minted in incarnations that are over.
+    /// Whether it holds operations of past incarnations for other owners.
     keeps_retired_ops: bool,
-    /// Whether it knows that nobody can be read by an earlier view.
+    /// Whether it knows that no node serves reads under an earlier view.
     pub(super) rests: bool,
 }
 
-/// What the next incarnation has to know.
+/// The membership state to save for the next incarnation.
 pub(crate) fn known(cx: &Context) -> Known {
     Known {
         roster: cx.membership.roster.clone(),
@@ -57,7 +55,7 @@ pub(crate) fn gossip(cx: &mut Context, waiting_count: usize) {
     }
 }
 
-/// Tells every peer what this node says about itself.
+/// Sets a value that gossip spreads to every peer.
 fn publish_value(cx: &mut Context, key: &str, value: &[u8]) {
     let published = cx.membership.gossip.set(key, value);
     published.expect("a few short keys with short values are within all bounds");
@@ -81,8 +79,8 @@ pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
     }
 }
 
-/// The clock stood earlier at this start than at one before: peers take this node for its own
-/// past. It starts to gossip again, above what they have seen.
+/// Restarts gossip with a generation above the one that peers have seen. If the clock was earlier
+/// at this start than at a previous one, they mistake this process for an old one.
 fn outlive(cx: &mut Context, seen: Identity) {
     let peers = peers_of(&cx.membership.roster, cx.config.me);
     let generation = cx.time().0.max(seen.generation.0.saturating_add(1));
@@ -115,9 +113,8 @@ pub(super) fn published(cx: &Context, node: NodeId) -> Option<Published> {
     })
 }
 
-/// Whether every other member knows which incarnation each is in, as this node does, and keeps
-/// nothing for others that was minted in incarnations which are over. It takes no such thing
-/// any more.
+/// Whether every other member has this node's roster, and so knows the same incarnations, and holds
+/// no operations of past incarnations for other owners. It accepts no new ones either.
 pub(crate) fn peers_keep_no_retired_ops(cx: &Context) -> bool {
     let mine = cx.membership.roster_hash;
     let keeps_nothing = |node| {
@@ -130,7 +127,7 @@ pub(crate) fn peers_keep_no_retired_ops(cx: &Context) -> bool {
     others.all(|node| node == cx.config.me || keeps_nothing(node))
 }
 
-/// Whether a node acts by this node's view, as far as it has said on this link or in public.
+/// Whether a node has announced this node's view, on the link or through gossip.
 pub(crate) fn has_view(cx: &Context, node: NodeId) -> bool {
     let mine = Some(cx.membership.view_hash);
     node == cx.config.me
@@ -138,13 +135,13 @@ pub(crate) fn has_view(cx: &Context, node: NodeId) -> bool {
         || published(cx, node).map(|one| one.view) == mine
 }
 
-/// Whether every owner was whole by the present view, and nobody can be read by an earlier one.
+/// Whether every owner has bootstrapped under the current view, and no earlier view serves reads.
 fn rests(cx: &Context) -> bool {
     let view = &cx.membership.roster.view;
     cx.topology.is_settled() && cx.membership.base == *view && view.is_at_rest()
 }
 
-/// Whether this node acts by a view that everybody who can be reached has, or has waited.
+/// Whether every reachable member has adopted this node's view, or the wait has timed out.
 pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
     let age = now.minus(cx.membership.since.0).0;
     if age >= cx.rounds_ms(SETTLE_ROUNDS) || cx.is_mutated(Mutation::ActedUnsettled) {
@@ -157,7 +154,7 @@ pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
     others.all(|node| has_view(cx, node) || (age >= grace && !cx.seems_alive(node)))
 }
 
-/// Whether this node keeps for others what was minted in incarnations that are over.
+/// Whether this node holds operations of past incarnations for other owners.
 pub(crate) fn keeps_retired_ops(cx: &Context) -> bool {
     cx.fallbacks.minters().any(|actor| cx.is_over(actor))
 }

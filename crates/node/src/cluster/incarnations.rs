@@ -1,16 +1,15 @@
-//! Incarnations: a node that is behind its own past begins a new one.
+//! Incarnations: a node that finds its store rolled back begins a new one.
 //!
-//! A dot names one operation for ever, so nobody may mint under a name of which others know more
-//! than the one who mints. A store notices most copies of itself that were put back, and most ends
-//! of its log that were lost; whatever it does not notice, peers do: they still have what the node
-//! minted since. The evidence is a clock that names dots of this node's own actor which it does not
-//! know, a peer by which that actor is retired, or a later incarnation in what is told of the
-//! members.
+//! A dot names one operation for ever, so a node must not mint as an actor of which peers know more
+//! than it does. The store detects most restored backups and lost log tails; peers detect the rest:
+//! they still have what the node minted since. The evidence is a clock that names dots of this
+//! node's own actor which it does not know, a peer by which that actor is retired, or a later
+//! incarnation in the roster.
 //!
-//! Invariants: from the evidence on nothing is minted under the old name; the new one is above
-//! every incarnation of this node that it has ever seen named, and the driver keeps it durably
-//! ([`Outbox::incarnation`]) before anything of the turn leaves the node; nothing is read here
-//! before the node has what the other owners had.
+//! Invariants: after such evidence the old actor mints nothing; the new incarnation is above all
+//! that the node has seen of itself, and the driver persists it ([`crate::Outbox::incarnation`])
+//! before any output of the turn leaves; no reads are served until the node has caught up with the
+//! other owners.
 
 use causality::{Actor, Clock, Counters, Incarnation, Millis, NodeId, Sealed};
 
@@ -23,16 +22,16 @@ use crate::mutation::Mutation;
 use crate::notice::Notice;
 use crate::time::notice::ClockNotice;
 
-/// How far ahead of cluster time a node's writes may be: they follow those of others so far.
+/// How far a node's write times may be ahead of cluster time: they follow peers' times that far.
 const AHEAD_MS_MAX: u64 = 1_000;
 
-/// The last incarnation that is a moment, in 2053; there is room for a million after it.
+/// The last incarnation derived from the time, in 2053; there is room for a million after it.
 const LAST_MOMENT: u32 = LAST_INCARNATION - (1 << 20);
 
 /// The most incarnations that are left out between two.
 const INCARNATION_STEP_MAX: u64 = 256;
 
-/// Looks at a clock of one of this node's shards for operations of its own that are not here.
+/// Begins a new incarnation if a peer's clock has dots of this node's actor that are unknown here.
 pub(crate) fn detect_rollback(cx: &mut Context, peer: NodeId, shard: u16, clock: &Clock) {
     // A shard that comes back to a node comes empty, without what the node minted in it before;
     // nothing is minted in it until that is here again.
@@ -52,7 +51,7 @@ pub(crate) fn detect_rollback(cx: &mut Context, peer: NodeId, shard: u16, clock:
     begin_incarnation(cx, above);
 }
 
-/// Looks for this node's own actor among those that a peer knows to be retired.
+/// Begins a new incarnation if a peer has retired this node's current actor.
 pub(super) fn detect_own_retirement(cx: &mut Context, peer: NodeId, shard: u16, sealed: &Sealed) {
     let Some(replica) = cx.replicas.get(shard) else { return };
     if sealed.is_retired(replica.actor()) && !cx.is_mutated(Mutation::PastIgnored) {
@@ -61,7 +60,7 @@ pub(super) fn detect_own_retirement(cx: &mut Context, peer: NodeId, shard: u16, 
     }
 }
 
-/// The members have been told of an incarnation of this node that it does not remember.
+/// Begins a new incarnation if the roster has a later one of this node than the current one.
 pub(super) fn detect_newer_incarnation(cx: &mut Context, told: Incarnation) {
     if told > cx.config.incarnation && !cx.is_mutated(Mutation::PastIgnored) {
         cx.out.notices.push(Notice::Forgotten { told });
@@ -69,16 +68,15 @@ pub(super) fn detect_newer_incarnation(cx: &mut Context, told: Incarnation) {
     }
 }
 
-/// The operations of one shard are about to be forgotten here, those of this incarnation among
-/// them.
+/// Begins a new incarnation because one replica may lack, or is about to forget, its own dots.
 pub(crate) fn begin_incarnation_for(cx: &mut Context, shard: u16) {
     cx.out.notices.push(Notice::Renewed { shard });
     rename(cx, Incarnation::default());
     announce_incarnation(cx);
 }
 
-/// Looks for writes that were made here by a clock that was ahead. Those that follow would bear
-/// still later times, and win over newer ones of other nodes until that time has come.
+/// Begins a new incarnation if local writes carry future timestamps. Later writes would get still
+/// later ones, and win over newer writes of other nodes until that time has come.
 pub(super) fn check_write_times(cx: &mut Context) {
     let latest = cx.replicas.values().map(|replica| replica.last_time().millis()).max();
     let ahead_ms = latest.unwrap_or_default().minus(cx.time().0).0;
@@ -89,8 +87,8 @@ pub(super) fn check_write_times(cx: &mut Context) {
     }
 }
 
-/// Looks for data that was removed by a clock that was ahead: it may still be with others, and
-/// what is written now must not be taken for expired.
+/// Resets expiry horizons that lie in the future: peers may still have the removed data, and new
+/// writes must not count as expired.
 pub(super) fn check_horizons(cx: &mut Context) {
     if !cx.clock.is_agreed() {
         return;
@@ -108,7 +106,7 @@ pub(crate) fn begin_incarnation(cx: &mut Context, above: Incarnation) {
     announce_incarnation(cx);
 }
 
-/// The others learn of the new incarnation, and retire what is over.
+/// Announces the new incarnation, so that peers can retire the old one.
 fn announce_incarnation(cx: &mut Context) {
     let roster = cx.membership.roster.clone();
     adopt_roster(cx, roster);
@@ -117,7 +115,7 @@ fn announce_incarnation(cx: &mut Context) {
 fn renew_incarnation(cx: &mut Context, above: Incarnation) {
     cx.counts.incarnations_begun += 1;
     rename(cx, above);
-    // What is here is old: it is not shown before it has caught up, also after a restart.
+    // The local data is stale: it is not served until it has caught up, even after a restart.
     refill(cx);
 }
 
@@ -151,7 +149,7 @@ pub(crate) fn last_incarnation_in(cx: &Context, clock: &Clock) -> Option<Incarna
 }
 
 /// Returns the incarnation that begins at a moment: incarnations are counted in seconds, so that a
-/// node does not live one again of which it has lost all memory.
+/// node does not reuse one that it has no record of.
 #[must_use]
 pub fn incarnation_at(now: Millis) -> Incarnation {
     let seconds = (now.0 / 1_000).saturating_sub(EPOCH_SECONDS);
@@ -159,8 +157,8 @@ pub fn incarnation_at(now: Millis) -> Incarnation {
 }
 
 /// Returns the incarnation that follows one, which may lie in the future because a clock was wrong.
-/// A copy that is put back does not know which incarnations have followed since, so it must not
-/// count on by ones.
+/// A restored backup does not know which incarnations have followed since, so it must not count on
+/// by ones.
 #[must_use]
 pub fn incarnation_after(known: Incarnation, now: Millis) -> Incarnation {
     let step = u32::try_from(now.0 % INCARNATION_STEP_MAX).unwrap_or_default() + 1;

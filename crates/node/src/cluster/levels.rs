@@ -19,17 +19,17 @@ pub(crate) struct Owner {
 /// Whether an owner can take part in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It owns by the present view, or may: it does when it answers.
+    /// It is an owner in the current view, or may be: it counts when it answers.
     Present,
-    /// It owned by an earlier view and acts by a later one. Nobody reads by the earlier one from it
-    /// any more, which is as good as taking part in a write.
+    /// It was an owner in an earlier view and has adopted a later one. It serves no more reads
+    /// under the earlier view, so it counts as having acknowledged a write.
     MovedOn,
-    /// It may still act by an earlier view: whatever it answers does not count.
+    /// It may still use an earlier view: its answers do not count.
     Unheard,
 }
 
 impl Owner {
-    /// Whether it has part in a call, if an owner of today has.
+    /// Whether it counts towards a level; `has_part` decides for current owners.
     fn has_part(&self, has_part: impl Fn(&Self) -> bool) -> bool {
         match self.standing {
             Standing::Present => has_part(self),
@@ -39,7 +39,7 @@ impl Owner {
     }
 }
 
-/// The owners of one shard, shared by everybody who waits for them.
+/// The owners of one shard, shared by all calls that wait for them.
 pub(crate) type Owners = Arc<[Owner]>;
 
 /// Some owners of one shard.
@@ -49,7 +49,7 @@ pub(crate) type Nodes = SmallVec<[NodeId; 6]>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Requirement {
     level: Level,
-    /// The level must be met in each: while shards move, among the owners of before and of after.
+    /// The level must be met in each: while shards move, among the old and the new owners.
     sets: SmallVec<[Owners; 1]>,
     /// Owners that have taken part.
     answered: Nodes,
@@ -78,7 +78,7 @@ impl Requirement {
         self.level
     }
 
-    /// Says whether whoever meets this meets another requirement of the same owners too.
+    /// Says whether meeting this requirement also meets another one on the same owners.
     pub(crate) fn implies(&self, other: &Self) -> bool {
         let owners = self.sets.iter().flat_map(|set| set.iter());
         let far_count = owners.filter(|owner| !owner.is_local).count();
@@ -89,7 +89,7 @@ impl Requirement {
             (one, other) if one == other => true,
             (Level::EachQuorum, other) if is_near(other) => true,
             (_, Level::EachQuorum) => far_count == 0 && needed >= others,
-            // All that are far may be among those who answered.
+            // The answers may include every remote owner.
             (one, other) if is_near(other) && !is_near(one) => needed >= others + far_count,
             _ => needed >= others,
         }
@@ -133,8 +133,7 @@ impl Requirement {
         self.answered.len()
     }
 
-    /// The error that says by how much it was missed, when only some owners take part: it is about
-    /// the first set in which they are too few.
+    /// Returns the error for a missed level, with the counts of the first set that falls short.
     pub(crate) fn missed(&self, has_part: impl Fn(NodeId) -> bool) -> CallError {
         let has_part = |owner: &Owner| has_part(owner.node);
         let set = self.lacking(has_part);
@@ -218,7 +217,7 @@ pub(crate) enum Counting {
     Led,
 }
 
-/// A node that keeps operations, and the owner that it keeps them for.
+/// A node that stores writes in the place of an owner that is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FallbackNode {
     pub(crate) node: NodeId,

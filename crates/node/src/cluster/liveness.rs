@@ -1,19 +1,19 @@
-//! How a peer seems to be: what gossip says of it, and whether there is a link to it.
+//! A peer's liveness, from gossip and from the state of its link.
 
-/// How a node seems to be.
+/// A node's liveness, as this node estimates it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Liveness {
-    /// Ask it.
+    /// It responds.
     Up,
-    /// Somebody got no answer from it. Ask it only when nobody else can be asked.
+    /// A probe got no answer from it. Use it only if no other node is available.
     Suspect,
-    /// It cannot be asked, or would not answer.
+    /// It has no link, or gossip has declared it down.
     Down,
 }
 
 impl Liveness {
-    /// A peer without a link cannot be asked, whatever is said of it; one with a link that gossip
-    /// has not met yet has just come.
+    /// A peer without a link is down, whatever gossip says; a linked peer that gossip does not know
+    /// yet has just arrived, and is up.
     pub(crate) const fn of(is_reachable: bool, seems: gossip::Liveness) -> Self {
         match seems {
             _ if !is_reachable => Self::Down,

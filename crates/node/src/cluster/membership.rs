@@ -18,15 +18,15 @@ pub(crate) struct Membership {
     pub(crate) roster: Roster,
     pub(crate) view_hash: ViewHash,
     pub(super) roster_hash: RosterHash,
-    /// The last view by which every owner held its shards whole.
+    /// The last view under which every owner had bootstrapped its shards.
     pub(crate) base: View,
-    /// When the present view was taken over here.
+    /// When this node adopted the current view.
     pub(super) since: Instant,
-    /// How many peers were told addresses since the last round.
+    /// How many peers were sent addresses since the last round.
     pub(super) told_count: u32,
-    /// Whether nothing was kept of an earlier incarnation: then there may have been none.
+    /// Whether the store had no saved membership, so that this may be the first start.
     pub(crate) is_new: bool,
-    /// Whether the next incarnation would have to begin again with what this one knows already.
+    /// Whether there is progress that a restart would lose without a checkpoint.
     pub(crate) is_unsaved: bool,
     /// What an operator has ordered since the last turn.
     pub(super) ordered: Option<Roster>,
@@ -35,7 +35,7 @@ pub(crate) struct Membership {
 }
 
 impl Membership {
-    /// Begins with what is known of the members.
+    /// Starts from the saved roster and base view, or else from the configuration.
     pub(crate) fn new(
         (now, started): (Instant, Millis),
         config: &Config,
@@ -44,7 +44,7 @@ impl Membership {
         let is_new = kept.is_none();
         let (mut roster, base) = match kept {
             Some(mut kept) => {
-                // Where the others are may have changed while this node was away.
+                // Peers' addresses may have changed while this node was down.
                 if let Origin::Admitted(told) = &config.gossip.origin {
                     let others = told.contacts.iter().filter(|(id, _)| id.0 != config.me.0);
                     others.for_each(|(id, contact)| {
@@ -82,7 +82,7 @@ impl Membership {
         })
     }
 
-    /// Computes who owns what; an earlier incarnation may have acted on the base last.
+    /// Computes the topology, including the base view, which the last incarnation may have used.
     pub(crate) fn topology(&self, config: &Config) -> Result<Topology, String> {
         let (shards, replication) = (config.shard_count, config.replication);
         let mut topology = Topology::new(config.me, &self.roster.view, shards, replication)?;
@@ -96,13 +96,13 @@ impl Membership {
         Ok(topology)
     }
 
-    /// Every other node that is or was a member: who was removed may have something to tell.
+    /// Every other node that is or was a member: a removed node may still have data.
     pub(crate) fn others(&self, me: NodeId) -> Vec<NodeId> {
         let members = self.roster.view.members().map(|member| NodeId(member.id.0));
         members.filter(|id| *id != me).collect()
     }
 
-    /// When the machine wants to be woken.
+    /// When gossip is due next.
     pub(crate) fn next_deadline(&self) -> Instant {
         Instant(self.gossip.next_deadline().0)
     }
@@ -131,7 +131,7 @@ pub(super) const fn identity(me: NodeId, generation: u64) -> Identity {
     Identity { node: gossip::NodeId(me.0), generation: Generation(generation) }
 }
 
-/// Starts a machine that knows its peers.
+/// Starts gossip with the given peers.
 pub(super) fn start(
     now: Instant,
     config: &gossip::Config,

@@ -18,16 +18,16 @@ impl Peer {
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
     pub(crate) is_linked: bool,
-    /// Since when, the last time.
+    /// When the link last came up.
     pub(crate) linked_since: Instant,
     pub(crate) last_heard: Instant,
-    /// When it surely was up: what arrives may have left long ago.
+    /// The last time it was certainly up; a message may arrive long after it was sent.
     pub(crate) lived_until: Instant,
-    /// It keeps no operation for an owner that was written before this, as it said last.
+    /// By its last report, it holds no write older than this for another owner.
     pub(crate) handed_over: Millis,
     /// Shards that differed from ours when clocks were compared last.
     pub(crate) shards_differing: usize,
-    /// The view by which it acts, as it has said on the present link.
+    /// The view that it has announced on the current link.
     pub(crate) view: Option<ViewHash>,
     /// Since when it has seemed to be down.
     pub(crate) absent_since: Option<Instant>,

@@ -11,13 +11,13 @@ use crate::ledger::tracking::{note_covered, track};
 use crate::mutation::Mutation;
 use crate::notice::Notice;
 
-/// Learns which actors a peer knows to be retired. What is here of them and does not count, as
-/// after an old copy was put back, is minted anew: under its old name nobody takes it.
+/// Learns which actors a peer knows to be retired. Local operations that the seals exclude, as
+/// after restoring a backup, are minted again: no owner accepts their old dots.
 pub(crate) fn learn_sealed(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed) {
     detect_own_retirement(cx, from, shard, sealed);
     rename_uncounted(cx, from, shard, sealed);
     if let Some(replica) = cx.replicas.get_mut(shard) {
-        // Refused while taking over state; learnt again with the next exchange.
+        // Refused during a snapshot sync; learnt again with the next exchange.
         let _ = replica.learn_sealed(&mut cx.store, sealed);
     }
 }
@@ -42,7 +42,7 @@ fn rename_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed)
     let renamed = replica.rename(&mut cx.store, time, &uncounted, late_name);
     let Ok(Renamed { count, minted }) = renamed else { return };
     cx.out.notices.push(Notice::Uncounted { shard, peer: from, count });
-    // What it was called before is waited for no more; all else of its minters is everywhere.
+    // Stop waiting for the old dots; every owner has all other operations of their actors.
     let mut over = uncounted.clone();
     for (actor, counters) in sealed.iter().filter(|(actor, _)| uncounted.get(*actor).is_some()) {
         over.insert_all(actor, counters);

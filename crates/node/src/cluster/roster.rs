@@ -1,7 +1,7 @@
-//! Everything known of the members: merged from any side, kept across restarts.
+//! The roster: members and their addresses, merged from any peer and saved across restarts.
 //!
-//! Invariant: merging is commutative, associative and idempotent; what was merged is kept before
-//! anybody is told of it.
+//! Invariant: merging is commutative, associative and idempotent; a merged view is saved before it
+//! is sent to any peer.
 
 use causality::{Millis, NodeId};
 use codec::{Reader, put_slice, put_varint};
@@ -18,13 +18,13 @@ const fn place(shards: u16) -> u16 {
     2 * shards + 1
 }
 
-/// What a node keeps of the cluster.
+/// The membership state that a node saves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Known {
     pub(crate) roster: Roster,
-    /// The last view by which every owner held its shards whole.
+    /// The last view under which every owner had bootstrapped its shards.
     pub(crate) base: View,
-    /// The shards that this node does not hold whole yet.
+    /// The shards that this node has not bootstrapped yet.
     pub(crate) bootstrapping: Vec<u16>,
 }
 
@@ -66,7 +66,7 @@ impl Known {
     }
 }
 
-/// What a node knows of the members that has kept nothing.
+/// The initial roster of a node without saved state.
 pub(super) fn first(config: &Config) -> Result<Roster, String> {
     match &config.gossip.origin {
         Origin::Founder => Ok(founding(config)),
@@ -91,7 +91,7 @@ fn founding(config: &Config) -> Roster {
     Roster { view, contacts: Vec::new() }
 }
 
-/// Takes over what `other` knows better.
+/// Merges the newer entries of `other`.
 pub(super) fn merge(roster: &mut Roster, other: &Roster) -> Change {
     let mut change = roster.view.merge(&other.view);
     for (id, contact) in &other.contacts {
@@ -118,8 +118,8 @@ pub(crate) fn contact(roster: &Roster, id: NodeId) -> Option<&Contact> {
     Some(&roster.contacts[at].1)
 }
 
-/// Puts the configured addresses in: this node's own are said anew when they differ from what is
-/// known, those of others fill gaps.
+/// Adds the configured addresses. This node's own get a new stamp if they have changed; those of
+/// other nodes only fill gaps.
 pub(super) fn put_configured(roster: &mut Roster, now: Millis, config: &Config) {
     let incarnation = config.incarnation.0;
     let own = config.gossip.contacts.iter().find(|(id, ..)| *id == config.me);

@@ -1,4 +1,4 @@
-//! What nodes tell each other of the shards that they hold, asked by whoever fetches or gives up.
+//! Shard reports: a node that bootstraps or hands off a shard asks other owners for their clocks.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,8 @@ use crate::mutation::Mutation;
 /// The most shards asked about in one message.
 pub(crate) const SHARDS_PER_REQUEST: usize = 256;
 
-/// Asks a peer that has come within reach for what is not whole here, without waiting for the
-/// next round: a cluster that begins is read as soon as its founders have met.
+/// Requests reports on bootstrapping shards from a newly linked peer, without waiting for the next
+/// round, so that a new cluster serves reads as soon as its founders have met.
 pub(crate) fn request_reports_from(cx: &mut Context, peer: NodeId) {
     let unheard = cx.transfers.bootstrapping.iter();
     let unheard = unheard.filter(|(_, bootstrapping)| !bootstrapping.heard.contains_key(&peer));
@@ -42,7 +42,7 @@ pub(crate) fn request_reports(cx: &mut Context, questions: BTreeMap<NodeId, Vec<
     }
 }
 
-/// Tells what is held of some shards, if both sides act by one view.
+/// Reports on some shards, if both nodes use the same view.
 pub(crate) fn on_reports_wanted(
     cx: &mut Context,
     from: NodeId,
@@ -71,7 +71,7 @@ pub(crate) fn on_reports_wanted(
     send_news(cx, from, &News::Reports { view, reports });
 }
 
-/// Takes what a node holds of shards that are fetched or given up here.
+/// Handles a peer's reports on shards that this node bootstraps, hands off or has written to.
 pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardReport>) {
     for report in reports {
         let ShardReport { shard, standing, clock, element_count } = report;
@@ -104,7 +104,7 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
     }
 }
 
-/// Asks what is missing for bootstrapping and for giving up, and does what has become possible.
+/// Completes the bootstraps and handoffs that are ready, and requests reports for the rest.
 pub(crate) fn move_shards(cx: &mut Context) {
     note_absences(cx);
     forget_old_answers(cx);

@@ -1,8 +1,8 @@
-//! Who owns what: the owners of before and of after the present change of members, by shard.
+//! The owners of each shard, before and after the current membership change.
 //!
-//! Invariants: a read asks the owners of before the change; a write satisfies its level in every
-//! set of owners that somebody may still read from: those of before and of after the present
-//! view's change, and those of the views before it until they have moved on.
+//! Invariants: a read asks the old owners; a write meets its level in every owner set that may
+//! still serve reads: the old and the new owners of the current view, and the owners in earlier
+//! views until they have adopted a later one.
 
 pub(super) mod earlier;
 
@@ -16,7 +16,7 @@ use placement::{Change, MemberId, Placement, Replication, ShardCount, ShardId, T
 use super::levels::{Owner, Owners, Standing};
 use earlier::{Earlier, Heard, is_over};
 
-/// More views than could follow each other unsettled; of still more the oldest count.
+/// The most earlier views kept, more than should ever be unsettled; beyond it the oldest stay.
 const BEFORE_COUNT_MAX: usize = 16;
 
 /// The owners of every shard, seen from this node.
@@ -26,11 +26,11 @@ pub(crate) struct Topology {
     shards: ShardCount,
     replication: Replication,
     present: Transition,
-    /// What may still be acted on elsewhere.
+    /// Earlier views that other nodes may still use.
     before: Vec<Earlier>,
-    /// Who is not waited for alone.
+    /// Long-absent nodes, which writes wait for only if they could form a quorum.
     passed_over: BTreeSet<NodeId>,
-    /// Who owned what when every owner was whole last.
+    /// The placement under which every owner was last bootstrapped.
     base: Arc<Placement>,
     gainers: BTreeSet<NodeId>,
     datacenters: BTreeMap<NodeId, String>,
@@ -38,24 +38,24 @@ pub(crate) struct Topology {
     history: History,
     spreads_primaries: bool,
     rows: Vec<Row>,
-    /// Of shards that are none: peers may name them.
+    /// The empty row for invalid shard numbers, which peers may send.
     nowhere: Row,
 }
 
 /// The owners of one shard.
 #[derive(Debug, Default)]
 struct Row {
-    /// Whom a read asks.
+    /// The owners that serve reads.
     readers: Owners,
-    /// Where a write satisfies its level, in each; the readers are the first.
+    /// The owner sets in each of which a write must meet its level; the readers are the first.
     sets: Vec<Owners>,
-    /// Everybody in any set.
+    /// The union of the sets, without nodes that are owners only in settled earlier views.
     everyone: Vec<NodeId>,
-    /// The same, with where they stand.
+    /// The same, with their datacenters.
     all: Owners,
     /// The same, without this node.
     others: Owners,
-    /// The readers in this datacenter, by who should be primary.
+    /// The readers in this datacenter, in order of preference as primary.
     candidates: Vec<NodeId>,
 }
 
@@ -96,7 +96,7 @@ impl Topology {
         self.rank_candidates();
     }
 
-    /// Goes on to another view. What was acted on so far counts until its owners have moved on.
+    /// Adopts another view. The previous one counts until its owners have adopted a later one.
     pub(crate) fn move_on(&mut self, view: &View) -> Result<(), String> {
         let next = compute(view, &self.replication, self.shards)?;
         let last = std::mem::replace(&mut self.present, next);
@@ -104,16 +104,16 @@ impl Topology {
         Ok(())
     }
 
-    /// Also counts the owners by an earlier view: nobody knows who still acts on it.
+    /// Also counts the owners in an earlier view, which some nodes may still use.
     pub(crate) fn also(&mut self, earlier: &View, view: &View) -> Result<(), String> {
         let earlier = compute(earlier, &self.replication, self.shards)?;
         self.keep_before(earlier, view);
         Ok(())
     }
 
-    /// Everybody who can be reached acts on the present view: only they own from now on. Says
-    /// whether that made a difference. What was before counts for the levels of writes as long as
-    /// somebody may still be read by it.
+    /// Notes that every reachable member has adopted the current view, so that only its owners
+    /// remain; says whether that changed anything. Earlier views count for write levels as long as
+    /// they may still serve reads.
     pub(crate) fn settle(&mut self, view: &View, heard: Heard) -> Change {
         let change = self.change_when_settled();
         let mut is_news = !self.before.is_empty() && self.passed_over != heard.passed_over;
@@ -127,7 +127,7 @@ impl Topology {
         change
     }
 
-    /// What was before no longer counts. Says whether that made a difference.
+    /// Drops all earlier views. Says whether that made a difference.
     pub(crate) fn forget_earlier(&mut self, view: &View) -> Change {
         let change = self.change_when_settled();
         if !self.before.is_empty() {
@@ -137,7 +137,7 @@ impl Topology {
         change
     }
 
-    /// Whether somebody owns only by an earlier view, until that is settled.
+    /// Whether settling may change the owners, because an earlier view is still unsettled.
     fn change_when_settled(&self) -> Change {
         match self.before.iter().any(|earlier| !earlier.is_settled) {
             true => Change::Changed,
@@ -145,13 +145,13 @@ impl Topology {
         }
     }
 
-    /// Owners by earlier views who may still be read by them, since too few have moved on.
+    /// Owners that may still serve reads under earlier views, since too few have moved on.
     pub(crate) fn unheard(&self) -> impl Iterator<Item = NodeId> {
         let owners = self.rows.iter().flat_map(|row| &row.sets).flat_map(|set| set.iter());
         owners.filter(|owner| owner.standing == Standing::Unheard).map(|owner| owner.node)
     }
 
-    /// Whether nobody can be read by an earlier view.
+    /// Whether no earlier view can serve reads any more.
     pub(crate) const fn is_settled(&self) -> bool {
         self.before.is_empty()
     }
@@ -163,12 +163,12 @@ impl Topology {
         Transition::between(old, new).map_err(|error| error.to_string())
     }
 
-    /// Who can have changed what this node has.
+    /// Whether other nodes can ever have written to this node's data.
     pub(crate) const fn history(&self) -> History {
         self.history
     }
 
-    /// Who fetches shards by the present view.
+    /// The nodes that gain shards in the current view.
     pub(crate) const fn gainers(&self) -> &BTreeSet<NodeId> {
         &self.gainers
     }
@@ -188,7 +188,7 @@ impl Topology {
         rows.filter(|(_, row)| row.everyone.contains(&node)).map(|(shard, _)| shard).collect()
     }
 
-    /// Whom a read asks.
+    /// The owners that serve reads.
     pub(crate) fn owners(&self, shard: u16) -> Owners {
         Owners::clone(&self.row(shard).readers)
     }
@@ -198,29 +198,29 @@ impl Topology {
         &self.row(shard).sets
     }
 
-    /// The others whom a read asks.
+    /// The other owners that serve reads.
     pub(crate) fn other_readers(&self, shard: u16) -> Vec<NodeId> {
         let readers = self.row(shard).readers.iter().map(|owner| owner.node);
         readers.filter(|node| *node != self.me).collect()
     }
 
-    /// All other owners, before or after: whom a write reaches.
+    /// All other owners, old or new: the targets of a write.
     pub(crate) fn other_owners(&self, shard: u16) -> Vec<NodeId> {
         self.row(shard).others.iter().map(|owner| owner.node).collect()
     }
 
-    /// The same, with where they stand.
+    /// The same, with their datacenters.
     pub(crate) fn others(&self, shard: u16) -> Owners {
         Owners::clone(&self.row(shard).others)
     }
 
-    /// Whether nobody but this node owns a shard, before or after.
+    /// Whether this node is a shard's only owner, old or new.
     pub(crate) fn is_mine_alone(&self, shard: u16) -> bool {
         let row = self.row(shard);
         row.sets.len() == 1 && row.others.is_empty()
     }
 
-    /// Who would takes the place of a shard's owners in the datacenter of a node, best first.
+    /// The candidates for a shard's fallback nodes in a node's datacenter, best first.
     pub(crate) fn successors(&self, shard: u16, node: NodeId) -> Vec<NodeId> {
         let table = self.present.old_table();
         let Some(datacenter) = self.datacenters.get(&node) else { return Vec::new() };
@@ -233,7 +233,7 @@ impl Topology {
         &self.row(shard).everyone
     }
 
-    /// All owners, before or after, with where they stand.
+    /// All owners, old or new, with their datacenters.
     pub(crate) fn all_owners(&self, shard: u16) -> &[Owner] {
         &self.row(shard).all
     }
@@ -253,23 +253,23 @@ impl Topology {
         mine.is_some() && self.datacenters.get(&node) == mine
     }
 
-    /// The owners in this datacenter that a read asks, by who should be primary of the shard.
+    /// The readers in this datacenter, in order of preference as primary.
     pub(crate) fn candidates(&self, shard: u16) -> &[NodeId] {
         &self.row(shard).candidates
     }
 
-    /// The owners once everybody under way has arrived.
+    /// The owners once the current membership change is complete.
     pub(crate) fn final_owners(&self, shard: u16) -> Vec<NodeId> {
         nodes(self.present.new_table(), shard)
     }
 
-    /// Notes by which view every owner was whole last.
+    /// Sets the base view: the last under which every owner was bootstrapped.
     pub(crate) fn rest_on(&mut self, base: &View) -> Result<(), String> {
         self.base = Arc::clone(compute(base, &self.replication, self.shards)?.old_table());
         Ok(())
     }
 
-    /// The owners of before the present change, and those when everybody was whole last.
+    /// The owners before the current change, and those in the base view.
     pub(crate) fn earlier_owners(&self, shard: u16) -> Vec<NodeId> {
         let mut owners = nodes(self.present.old_table(), shard);
         owners.extend(nodes(&self.base, shard));
@@ -295,7 +295,7 @@ impl Topology {
         self.gainers = tallies.map(|(id, _)| NodeId(id.0)).collect();
         let datacenters = view.members().map(|one| (NodeId(one.id.0), one.datacenter.clone()));
         self.datacenters = datacenters.collect();
-        // A view keeps those who left.
+        // A view also lists former members.
         self.history = if view.members().count() == 1 { History::Own } else { History::Shared };
         let names: BTreeSet<&str> =
             view.members().map(|member| member.datacenter.as_str()).collect();
@@ -321,7 +321,7 @@ impl Topology {
         self.before.retain(|_| are_of_use.next() == Some(true));
     }
 
-    /// Orders the owners of each shard by who should be primary. Where all shards have the same
+    /// Orders the owners of each shard by preference as primary. Where all shards have the same
     /// ones, the same node comes first, so that whatever keys a command names have one primary.
     fn rank_candidates(&mut self) {
         for row in &mut self.rows {

@@ -7,16 +7,15 @@ use causality::{Clock, Incarnation, Instant, NodeId};
 /// The shards on the move at this node.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
-    /// Others have not said yet whether what is here is the latest that this node had.
+    /// Peers have not yet confirmed that the store holds this node's latest state.
     pub(super) is_unconfirmed: bool,
-    /// Shards that are not whole here.
     pub(super) bootstrapping: BTreeMap<u16, Bootstrap>,
-    /// Shards that others own: what those have said they hold, by the present view.
+    /// Shards being handed off, with the clocks that their owners reported under the current view.
     pub(super) leaving: BTreeMap<u16, BTreeMap<NodeId, Clock>>,
-    /// Those of them that were whole here when others took them over.
+    /// Those of them that were complete when the handoff began.
     pub(super) left_complete: BTreeSet<u16>,
     /// Those that are dropped next, and whether a checkpoint says so. A later incarnation may still
-    /// take itself for an owner of them, and has to know that it holds nothing.
+    /// consider itself an owner of them, and has to know that it holds nothing.
     pub(super) given_up: BTreeMap<u16, bool>,
     /// Some of them may go with the next turn.
     pub(super) may_go: bool,
@@ -24,7 +23,7 @@ pub(crate) struct Transfers {
 }
 
 impl Transfers {
-    /// Whether every owned shard is whole.
+    /// Whether every owned shard is bootstrapped, and startup is confirmed.
     pub(crate) fn is_whole(&self) -> bool {
         self.bootstrapping.is_empty() && !self.is_unconfirmed
     }
@@ -48,12 +47,12 @@ impl Transfers {
         self.bootstrapping.contains_key(&shard)
     }
 
-    /// What is here may be used, apart from what is still to be fetched.
+    /// Ends the startup check: all shards may be used, except those still bootstrapping.
     pub(crate) const fn confirm(&mut self) {
         self.is_unconfirmed = false;
     }
 
-    /// A node that cannot be reached may come back with less than it has said it holds.
+    /// Forgets the reports of an unreachable node: it may come back with less data.
     pub(crate) fn doubt(&mut self, node: NodeId) {
         self.leaving.values_mut().for_each(|heard| drop(heard.remove(&node)));
     }
@@ -69,12 +68,12 @@ impl Transfers {
     }
 }
 
-/// What is known of a shard that is not whole here.
+/// The state of one shard's bootstrap.
 #[derive(Debug, Default)]
 pub(super) struct Bootstrap {
-    /// What each source has said it had by the present view.
+    /// Each source's report under the current view.
     pub(super) heard: BTreeMap<NodeId, SourceReport>,
-    /// This node owned it before, and was whole then: it is a source itself.
+    /// This node had a complete replica before, so it counts as a source itself.
     pub(super) was_complete: bool,
     pub(super) element_count: u64,
 }
@@ -86,16 +85,16 @@ pub(super) struct SourceReport {
     pub(super) incarnation: Incarnation,
     /// When it said so.
     pub(super) at: Instant,
-    /// Nothing when it held nothing.
+    /// `None` if it had no replica.
     pub(super) clock: Option<Clock>,
 }
 
-/// How far the shards are that this node fetches.
+/// The progress of this node's bootstraps and handoffs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Shards to fetch in all, since nothing was to be fetched.
+    /// Shards to fetch in all, since the current bootstrap began.
     pub shards_total: u64,
-    /// Shards that are here and whole.
+    /// Shards that are bootstrapped.
     pub shards_done: u64,
     /// Live versions to fetch, as far as the sources have said.
     pub elements_total: u64,

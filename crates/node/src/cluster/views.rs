@@ -1,13 +1,13 @@
-//! Views: how they spread, when they are acted on, and when a change of members is complete.
+//! Views: how they spread, when they are adopted, and when a change of members is complete.
 //!
-//! A node tells its peers by which view it acts, before anything else it says by that view; links
-//! keep the order. So a coordinator knows by which view an answer was given, and counts answers
-//! only while both sides act by one view. Rosters travel when their hashes differ.
+//! A node announces its view to a peer before sending anything under that view, and links keep the
+//! order. So a coordinator knows the view of each answer, and counts answers only while both sides
+//! use the same view. Rosters are sent when their hashes differ.
 //!
-//! Rules: a view is settled when everybody who can be reached acts by it, or after a while; until
-//! then the owners by earlier views own as well, and the levels of writes ask for them as long as
-//! too few of them have moved on (`topology/earlier.rs`). Who joins becomes active, and who leaves
-//! is removed, when every new owner holds its shards whole. Whoever seems down stays a member.
+//! Rules: a view is settled when every reachable member has adopted it, or after a timeout. Until
+//! then the owners in earlier views remain owners, and write levels include them as long as too few
+//! have moved on (`topology/earlier.rs`). Joining nodes become active, and leaving ones are
+//! removed, when every new owner has bootstrapped. A node that seems down stays a member.
 
 use causality::{Actor, Incarnation, NodeId};
 use placement::{Change, Member, MemberId, MemberState, View, ViewHash};
@@ -27,20 +27,20 @@ use crate::notice::Notice;
 /// The most members: ids are never used again, and each is remembered.
 const MEMBERS_MAX: usize = 16_384;
 
-/// With so many peers at most, a node tells all of them at once of new addresses. Were that so with
-/// many, a start of N nodes would take N * N lists of N addresses, again and again.
+/// Up to this many peers, new addresses are announced to all at once. With more, starting N nodes
+/// would send N * N lists of N addresses, repeatedly.
 const FEW_PEERS: usize = 15;
 
-/// To how many peers a node tells addresses between two rounds, where there are many.
+/// In a large cluster, the most peers that are sent addresses per round.
 const TOLD_MAX: u32 = 8;
 
-/// Tells a peer by which view this node acts. Nothing is said by a view before this.
+/// Announces this node's view to a peer. It must precede every message under that view.
 pub(crate) fn send_view(cx: &mut Context, peer: NodeId) {
     let (view, roster) = (cx.membership.view_hash, cx.membership.roster_hash);
     cx.send(peer, Message::Gossip(News::Views { view, roster }.encode()));
 }
 
-/// Tells every peer by which view this node acts, and that it knows something new.
+/// Announces this node's view and roster hashes to every linked peer.
 fn broadcast_view(cx: &mut Context) {
     cx.linked_peers().into_iter().for_each(|peer| send_view(cx, peer));
 }
@@ -57,7 +57,7 @@ pub(crate) fn on_views(cx: &mut Context, from: NodeId, view: ViewHash, roster: R
     }
 }
 
-/// Takes what a peer knows; one that knows less is told.
+/// Merges a peer's roster, and sends this node's back if the peer's is older.
 pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
     let me = MemberId(cx.config.me.0);
     if !cx.has_member(from) && theirs.view.get(me).is_none() {
@@ -67,7 +67,7 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
     let was_lost = is_forgotten_member_of(cx, theirs);
     let mut merged = cx.membership.roster.clone();
     let change = roster::merge(&mut merged, theirs);
-    // Most news is of addresses: who owns what is computed only when it may have changed.
+    // Most changes are of addresses: the placement is computed only if the view has changed.
     let is_usable = merged.view == cx.membership.roster.view
         || (merged.view.members().len() <= MEMBERS_MAX
             && cx.topology.change_to(&merged.view).is_ok());
@@ -85,8 +85,8 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
     }
 }
 
-/// Whether others know this node from an incarnation that it does not remember, as a member of
-/// a cluster that it does not know: its disk was lost, and it has begun beside them.
+/// Whether others know this node from an incarnation that it does not remember, as a member of a
+/// cluster that it does not know: its disk was lost, and it has founded a separate cluster.
 fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
     let incarnation =
         roster::contact(theirs, cx.config.me).map_or(0, |contact| contact.incarnation);
@@ -101,7 +101,7 @@ fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
         && !is_remembered()
 }
 
-/// Takes its place in the cluster again, as if it had started with what the others know.
+/// Rejoins the cluster, as if this node had started with the peers' roster.
 fn rejoin(cx: &mut Context, roster: &Roster) {
     let (shards, replication) = (cx.config.shard_count, cx.config.replication);
     let topology = Topology::new(cx.config.me, &roster.view, shards, replication);
@@ -114,7 +114,7 @@ fn has_few_peers(cx: &Context) -> bool {
     cx.peers.len() <= FEW_PEERS
 }
 
-/// Tells a peer what is known of the members. Who acts by another view is always told.
+/// Sends the roster to a peer. The limit per round does not apply to peers with another view.
 fn send_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
     if view == cx.membership.view_hash && !has_few_peers(cx) {
         if cx.membership.told_count == TOLD_MAX {
@@ -126,8 +126,8 @@ fn send_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
     cx.send(peer, Message::Gossip(news.encode()));
 }
 
-/// Acts by another roster from now on. Peers are told at once; where there are many, new
-/// addresses wait for the next round.
+/// Adopts a roster. Peers are notified at once; where there are many, new addresses wait for the
+/// next round.
 pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
     let me = cx.config.me;
     let known = roster::contact(&roster, me).map_or(0, |contact| contact.incarnation);
@@ -150,7 +150,7 @@ pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
         begin_bootstrap(cx, missed.into_iter().filter(|shard| owned.contains(shard)));
         return;
     }
-    // Where members are reached is kept soon: after its next start, this node looks there.
+    // Save the addresses soon: this node connects to them after a restart.
     cx.store.ask_for_checkpoint();
     if has_few_peers(cx) {
         broadcast_view(cx);
@@ -195,13 +195,13 @@ fn apply_view(cx: &mut Context) {
         let _ = cx.topology.forget_earlier(&view);
     }
     shards_changed(cx);
-    // The view is kept before anybody hears of it.
+    // The view is saved before any peer learns of it.
     cx.out.is_checkpoint_due = true;
     broadcast_view(cx);
     cx.emit(Effect::ViewChanged);
 }
 
-/// Goes on with the present change of members, if that is possible.
+/// Resumes the current change of members, if that is possible.
 pub(crate) fn advance_view(cx: &mut Context) {
     cx.membership.told_count = 0;
     remove_by_detector(cx);
@@ -224,8 +224,8 @@ pub(crate) fn advance_view(cx: &mut Context) {
     }
 }
 
-/// Only those own who do by the present view, which everybody who can be reached has. Who has
-/// not heard of it may still be read by an earlier one, and counts for the levels of writes.
+/// Drops the owners of earlier views, now that every reachable member has the current one. Nodes
+/// without it may still serve reads under an earlier view, and count for write levels.
 fn settle_owners(cx: &mut Context, view: &View) -> Change {
     if cx.topology.is_settled() {
         return Change::Nothing;
@@ -250,13 +250,13 @@ fn settle_owners(cx: &mut Context, view: &View) -> Change {
     cx.topology.settle(view, heard)
 }
 
-/// Whether this node joins and nobody is known to have heard of it: who let it in may have died
-/// before it could tell.
+/// Whether this node is joining and no peer is known to have its view: the member that admitted it
+/// may have crashed before spreading it.
 fn is_unheard_of(cx: &Context) -> bool {
     cx.own_state() == MemberState::Joining && !cx.peers.keys().any(|peer| has_view(cx, *peer))
 }
 
-/// Whether everybody who fetches shards has them.
+/// Whether this node and every node that gains shards have bootstrapped.
 fn gainers_are_complete(cx: &Context) -> bool {
     let mine = cx.membership.view_hash;
     let is_whole = |node: &NodeId| match *node == cx.config.me {

@@ -3,9 +3,9 @@
 //! Two peers asked at once would both send what both have. The second waits until the first has
 //! given everything, and is then asked with the clock that is true then.
 //!
-//! A node that was away lacks something in every shard. It asks for a few at a time: the answers
-//! wait in one queue with everything else that arrives here, and the writes of now, its clients and
-//! the signs of life that its peers want must not stand behind all that it has missed.
+//! A node that was down lacks operations in every shard. It fetches a few shards at a time: the
+//! responses share one queue with all other input, and new writes, client calls and liveness probes
+//! must not wait behind the whole backlog.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,15 @@ const PATIENCE_MS: u64 = 3_000;
 /// How many shards are asked for at once.
 const OPEN_COUNT_MAX: usize = 16;
 
-/// The questions that are open; at most one per shard.
+/// The fetches in flight; at most one per shard.
 #[derive(Debug, Default)]
 pub(crate) struct OpenFetches {
     open: BTreeMap<u16, Ask>,
-    /// Shards that are asked for when others are done, and of whom.
+    /// Queued shards, each with the peer to fetch from.
     waiting: BTreeMap<u16, NodeId>,
 }
 
-/// How late it is: now, and for how long what is handled now has waited here.
+/// The current time, and how long the current event has waited in the queue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
     pub(crate) now: Instant,
@@ -36,7 +36,7 @@ pub(crate) struct Moment {
 struct Ask {
     peer: NodeId,
     deadline: Instant,
-    /// Who differed as well meanwhile.
+    /// Another peer whose clock has differed meanwhile.
     next: Option<NodeId>,
 }
 
@@ -65,14 +65,14 @@ impl OpenFetches {
         self.open.contains_key(&shard) || self.waiting.contains_key(&shard)
     }
 
-    /// Notes that a peer goes on giving.
+    /// Extends the deadline, because the peer has more to send.
     pub(crate) fn go_on(&mut self, shard: u16, peer: NodeId, now: Instant) {
         if let Some(ask) = self.open.get_mut(&shard).filter(|ask| ask.peer == peer) {
             ask.deadline = now.plus(PATIENCE_MS);
         }
     }
 
-    /// Notes that a peer has given everything; returns for which shard who is asked next.
+    /// Ends the fetch from a peer; returns the shard and peer to fetch from next.
     pub(crate) fn end(
         &mut self,
         shard: u16,
@@ -86,7 +86,7 @@ impl OpenFetches {
         self.begin(shard, peer, moment).then_some((shard, peer))
     }
 
-    /// Forgets whom a shard was asked from: its state is taken over instead.
+    /// Cancels a shard's fetch, because a snapshot sync replaces it.
     pub(crate) fn forget_shard(&mut self, shard: u16) {
         self.open.remove(&shard);
         self.waiting.remove(&shard);
@@ -100,8 +100,7 @@ impl OpenFetches {
 }
 
 impl Ask {
-    /// Whether there was no answer in time. One that came and has not been looked at is none of the
-    /// peer's silence.
+    /// Whether the fetch has timed out. Time in the local queue does not count against the peer.
     fn is_silent(&self, Moment { now, waited_ms }: Moment) -> bool {
         self.deadline.plus(waited_ms) <= now
     }

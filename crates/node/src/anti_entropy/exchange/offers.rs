@@ -1,11 +1,10 @@
-//! When a peer that is far behind is told to take the state as it is, instead of the operations
-//! that led to it.
+//! Limits how often a peer that is far behind is offered a snapshot instead of operations.
 //!
-//! Many writes to few keys leave few versions. Who missed more operations than there are versions
-//! is sent less that way, and nothing is read back from the log.
+//! Many writes to few keys leave few versions. If a peer missed more operations than there are
+//! versions, a snapshot is smaller, and nothing is read back from the log.
 //!
-//! An offer is never insisted on: who asks for operations again soon after one could not take it,
-//! and gets them. So a snapshot sync that fails cannot keep two replicas apart.
+//! A peer that asks for operations again soon after an offer could not use it, and gets them. So a
+//! snapshot sync that fails cannot keep two replicas apart.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +13,7 @@ use causality::{Instant, NodeId};
 /// For how long operations are given after an offer.
 const PAUSE_MS: u64 = 30_000;
 
-/// What was offered to whom, and when.
+/// When each peer was last offered a snapshot of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Offers(BTreeMap<(NodeId, u16), Instant>);
 

@@ -1,11 +1,11 @@
 //! Which shards two nodes compare.
 //!
-//! Within a datacenter, all that both own, before or after the present change of members. Who no
-//! longer owns a shard and still holds it compares it with every owner. Between two datacenters,
-//! each shard is compared by one pair of owners, and the pair changes with every round: what one
-//! pair has found missing spreads within its datacenters, and a pair that is down holds nothing up.
-//! The turn follows from the moment that the round names, so both sides agree on it, and goes on by
-//! one from round to round, so that no pair is passed over for ever.
+//! Within a datacenter, all that both own, before or after the current change of members. A node
+//! that no longer owns a shard and still holds it compares it with every owner. Between two
+//! datacenters, each shard is compared by one pair of owners, and the pair changes with every
+//! round: what one pair has found missing spreads within its datacenters, and a pair that is down
+//! holds nothing up. The turn follows from the moment that the round names, so both sides agree on
+//! it, and goes on by one from round to round, so that no pair is skipped for ever.
 
 use causality::{Millis, NodeId};
 

@@ -1,7 +1,8 @@
-//! Owners without a link between them ask through others what each of them holds.
+//! Owners without a direct link request each other's clocks through a third node.
 //!
-//! Writes reach such an owner through a third one, with the exchange. Without this, nobody would
-//! tell their writer: convergence would stay unknown, and the log would grow, while a link is down.
+//! Writes reach such an owner through a third one, with the exchange. Without this, the writer
+//! would never learn that: convergence would stay unknown, and the log would grow, while a link is
+//! down.
 
 use causality::NodeId;
 use wire::{News, ShardId};
@@ -19,7 +20,7 @@ pub(super) fn probe_unlinked(cx: &mut Context) {
     if unlinked.is_empty() {
         return;
     }
-    // Where more shards are open than fit into a question, each round begins with another one.
+    // Where more shards are open than fit into a request, each round begins with another one.
     let mut open: Vec<ShardId> = cx.ledger.open_shards().into_iter().map(ShardId).collect();
     let first = cx.next_request % open.len().max(1) as u64;
     open.rotate_left(usize::try_from(first).expect("less than a length"));

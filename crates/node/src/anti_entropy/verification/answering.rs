@@ -1,4 +1,4 @@
-//! The side that is asked: every answer says what is here at this moment, and nothing is kept.
+//! The responder's side of verification: it answers from the live replica and keeps no session.
 
 use causality::NodeId;
 use merkle::Ask;
@@ -12,17 +12,17 @@ use crate::cluster::incarnations::detect_rollback;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
-/// The most bytes of names that are given at a time.
+/// The most bytes of version listings in one response.
 const NAMES_BUDGET_MAX: u32 = 1 << 20;
 
-/// The most versions given back for one question; the asking side finds the rest the next time.
+/// The most versions sent for one request; the next comparison finds the rest.
 const GIVEN_COUNT_MAX: usize = 1_024;
 
-/// The bytes of values after which nothing more is given back for one question.
+/// No more versions are sent for one request after this many bytes.
 const GIVEN_SIZE_MAX: usize = 4 << 20;
 
 impl Verification {
-    /// Compares what a peer holds with what is here.
+    /// Compares a peer's summary with the local replica.
     pub(crate) fn on_summary(
         &mut self,
         cx: &mut Context,
@@ -40,7 +40,7 @@ impl Verification {
         cx.send(from, Message::Compared { shard, request, comparison });
     }
 
-    /// Names what is live in a range.
+    /// Lists the live versions in a range.
     pub(crate) fn on_names_wanted(
         &mut self,
         cx: &mut Context,
@@ -89,7 +89,7 @@ fn compare(
     let is_blind = cx.is_mutated(Mutation::DifferenceUnseen);
     let time = cx.time();
     let Some(replica) = cx.replicas.get_mut(shard) else { return Comparison::Unable };
-    // One that lies in this node's future is not adopted, and the two differ in it.
+    // A horizon in this node's future is not adopted, and the horizons then differ.
     let _ = replica.adopt_horizon(&mut cx.store, time, theirs.horizon);
     let mine = replica.summary();
     let is_apart = (&mine.clock, mine.horizon) != (&theirs.clock, theirs.horizon);

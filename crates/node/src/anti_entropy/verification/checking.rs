@@ -1,4 +1,4 @@
-//! The side that compares: one step after the other, each when the budget allows it.
+//! The initiator's side of verification: runs comparisons step by step, within the rate limit.
 
 use std::collections::BTreeSet;
 
@@ -24,19 +24,19 @@ const PATIENCE_MS: u64 = 5_000;
 /// After how long clocks that differed are compared again; a little longer each time.
 const APART_PAUSE_MS: u64 = 150;
 
-/// How often clocks may differ before versions are compared while operations are under way.
+/// How often clocks may differ before versions are compared while operations are in flight.
 const APART_COUNT_MAX: u32 = 6;
 
-/// How often a difference is mended before it is called one that cannot be.
+/// How many rounds of repair are tried before a difference is reported as unrepairable.
 const ROUNDS_MAX: u32 = 3;
 
 /// After how long a pair is tried again that could not be compared.
 const RETRY_MS: u64 = 10_000;
 
-/// How often the pairs are gathered anew: owners change rarely.
+/// How often the pairs are gathered again: owners change rarely.
 const FOLLOW_MS: u64 = 5_000;
 
-/// How many bytes of rows are named at a time.
+/// How many bytes of rows are listed per request.
 const NAMES_BUDGET: u32 = 64 * 1024;
 
 /// What a message takes beside what it carries, roughly.
@@ -116,12 +116,12 @@ impl Verification {
         steps.chain(first).chain(repair).chain([self.next_follow]).min().unwrap_or(self.next_follow)
     }
 
-    /// Gathers the pairs of this node: every shard that it owns whole, with every other owner.
+    /// Gathers the pairs of this node: every shard that it owns, with every other owner.
     fn refresh_pairs(&mut self, cx: &mut Context) {
         let me = cx.config.me;
         let owned = cx.replicas.shards().filter(|shard| cx.topology.is_owner(*shard, me));
         let mut pairs: BTreeSet<Pair> = BTreeSet::new();
-        // A period of 0: nothing is compared unless somebody asks for it.
+        // With a period of 0, shards are compared only on demand.
         let is_off = cx.config.verification.period_ms == 0;
         for shard in owned.filter(|_| !is_off) {
             let others = cx.topology.other_owners(shard).into_iter();
@@ -191,7 +191,7 @@ impl Verification {
         }
         let request = cx.new_request();
         let Some(message) = self.step_message(cx, shard, request) else {
-            // A walk that asks nothing more has ended on the way.
+            // A walk without a next request has already ended.
             self.compare_again(cx, shard);
             return;
         };
@@ -236,7 +236,7 @@ impl Verification {
         Some(message)
     }
 
-    /// Takes a peer's word on how the two compare.
+    /// Handles the result of a peer's comparison of summaries.
     pub(crate) fn on_compared(
         &mut self,
         cx: &mut Context,
@@ -293,7 +293,7 @@ impl Verification {
     ) {
         let time = cx.time();
         if let Some(replica) = cx.replicas.get_mut(shard) {
-            // One that lies in this node's future is waited for.
+            // A horizon in this node's future is adopted later.
             let _ = replica.adopt_horizon(&mut cx.store, time, horizon);
         }
         if apart_count < APART_COUNT_MAX {
@@ -343,8 +343,8 @@ impl Verification {
         }
     }
 
-    /// What there was to mend is mended: are the two equal now? While operations are under way,
-    /// nobody could say, and the versions have been compared.
+    /// Compares again after a repair. With operations in flight the summaries cannot be compared,
+    /// so the comparison of versions counts as the verification.
     pub(super) fn compare_again(&mut self, cx: &Context, shard: u16) {
         let Some(check) = self.open.get_mut(&shard) else { return };
         if check.is_moving {
@@ -387,7 +387,7 @@ impl Verification {
         self.scrub_shard(cx, shard);
         let is_usable =
             cx.replicas.get(shard).is_some_and(|one| one.condition() == Condition::Serving);
-        // A shard that cannot be used is compared with nobody, and was counted as damaged.
+        // An unusable shard is not compared; it was counted as damaged.
         let peers = if is_usable { cx.topology.other_owners(shard) } else { Vec::new() };
         self.repairs.has_read(cx.now, shard, peers.into_iter().collect());
     }

@@ -1,8 +1,8 @@
 //! Full repair on demand: every row is read again, then each shard is compared with every owner.
 //!
 //! One repair at a time. Shards are read one after the other, so that a turn reads one at most; a
-//! shard is done when every other owner was compared, or could not be reached. What is found is
-//! mended and counted as by verification, of which a repair is the impatient form.
+//! shard is done when every other owner was compared, or could not be reached. Differences are
+//! repaired and counted as in periodic verification.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,10 +17,10 @@ use crate::context::Context;
 /// How many repairs are remembered.
 const REMEMBERED_MAX: usize = 16;
 
-/// How often an owner is tried that does not answer, or cannot say.
+/// How often an owner is tried that does not answer, or cannot compare.
 const TRIES_MAX: u32 = 5;
 
-/// How long it is left alone in between.
+/// The pause between two tries.
 const TRY_PAUSE_MS: u64 = 500;
 
 /// The most shards that are read and not compared yet.
@@ -50,7 +50,7 @@ pub struct Repair {
     pub shards_total: u64,
     /// Shards whose rows were read and that were compared with every owner.
     pub shards_done: u64,
-    /// Shards whose rows did not add up.
+    /// Shards whose rows failed the integrity check.
     pub damaged: u64,
     /// Comparisons that ended with equal rows.
     pub equal: u64,
@@ -60,11 +60,11 @@ pub struct Repair {
     pub mended: u64,
     /// Versions given back to other owners.
     pub given: u64,
-    /// Comparisons that still met different rows after everything that could be was given back.
+    /// Comparisons whose rows still differed after every possible repair.
     pub unmended: u64,
-    /// Comparisons that could not be made: the owner does not answer, or takes over state.
+    /// Comparisons that could not be made: the owner does not answer, or is syncing.
     pub skipped: u64,
-    /// Bytes of questions and answers, roughly.
+    /// Bytes of requests and answers, roughly.
     pub bytes: u64,
 }
 
@@ -87,7 +87,7 @@ struct Active {
     open: BTreeMap<u16, BTreeMap<NodeId, Try>>,
 }
 
-/// How an owner is tried.
+/// The retry state for one owner.
 #[derive(Clone, Copy, Debug)]
 struct Try {
     due: Instant,
@@ -95,7 +95,7 @@ struct Try {
 }
 
 impl Repair {
-    /// When it will have ended, if it goes on as it did.
+    /// Estimates when it ends, from its rate so far.
     #[must_use]
     pub const fn ends_at(&self, now: Instant) -> Option<Instant> {
         if self.ended.is_some() || self.shards_done == 0 {
@@ -150,7 +150,7 @@ impl Repairs {
         }
     }
 
-    /// Takes over what has been counted, and ends a repair with nothing left to do.
+    /// Updates the active repair's counts, and ends it when nothing is left to do.
     pub(super) fn follow(&mut self, now: Instant, counts: &VerificationCounts) {
         let (Some(active), Some(repair)) = (&self.active, self.held.back_mut()) else { return };
         let before = &active.before;

@@ -1,7 +1,7 @@
-//! The budget of verification: so many questions and bytes each second, fewer while clients wait.
+//! The rate limit of verification: requests and bytes per second, lower while clients wait.
 //!
 //! Invariants: over any span, no more is spent than the rates allow for it, one second's worth and
-//! the last answer, whose size nobody knew before; however many clients wait, a sixteenth of the
+//! the last answer, whose size is unknown in advance; however many clients wait, a sixteenth of the
 //! rates is left, so that every shard has its turn.
 
 use causality::Instant;
@@ -22,7 +22,7 @@ const MILLI: i64 = 1_000;
 pub(super) struct RateLimit {
     bytes: i64,
     requests: i64,
-    /// Up to when credit was given; nothing before the first time.
+    /// Up to when credit was given; `None` before the first time.
     at: Option<Instant>,
     slowdown: u64,
 }
@@ -43,7 +43,7 @@ impl RateLimit {
         give(&mut self.requests, config.requests_per_second);
     }
 
-    /// Whether a question may be asked now.
+    /// Whether a request may be sent now.
     pub(super) const fn may_ask(&self) -> bool {
         self.bytes > 0 && self.requests >= MILLI
     }
@@ -52,13 +52,13 @@ impl RateLimit {
         self.requests -= MILLI;
     }
 
-    /// Counts what was sent or has come. It may exceed what is there: then there is a pause.
+    /// Charges bytes sent or received. The credit may go negative, which causes a pause.
     pub(super) fn spend_bytes(&mut self, bytes: usize) {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX / MILLI);
         self.bytes = self.bytes.saturating_sub(bytes.saturating_mul(MILLI));
     }
 
-    /// When a question may be asked, if nothing else is spent.
+    /// When the next request may be sent, if nothing else is spent.
     pub(super) fn ready_at(&self, now: Instant, config: &VerificationConfig) -> Instant {
         let slowdown = self.slowdown.max(1).cast_signed();
         let wait = |lacking: i64, rate: u64| {

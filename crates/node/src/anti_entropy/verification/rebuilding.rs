@@ -1,15 +1,15 @@
-//! Shards whose rows are not to be trusted: given away, emptied, and fetched again.
+//! Rebuilds replicas with untrusted rows: they hand off their log, are emptied and bootstrap.
 //!
 //! ```text
 //! damaged -> not used; its operations are still given from the log
-//!         -> another owner is whole and has every operation that is here
-//!         -> emptied, under a name that has minted nothing in the shard
-//!         -> fetched as a new owner would, and used again when it is whole
+//!         -> another owner is complete and has every operation that is here
+//!         -> emptied, under an actor that has minted nothing in the shard
+//!         -> fetched as a new owner would, and used again when it is complete
 //! ```
 //!
-//! Invariants: a damaged shard answers nothing and takes nothing, so nobody is told of an absence
-//! that is a loss; it is emptied only when what it knew is held elsewhere, whole and sound. When no
-//! owner of a shard is sound, nothing is emptied: that is for a person to decide.
+//! Invariants: a damaged replica serves no reads and accepts no writes, so a lost row is never
+//! reported as absent; it is emptied only when a complete, sound owner has all its operations. If
+//! no owner is sound, nothing is emptied: an operator must decide.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,10 +27,10 @@ use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
 
-/// For how long a shard that was read as a whole is not read again because something is amiss.
+/// The shortest time between two scrubs of a suspect shard.
 const READ_PAUSE_MS: u64 = 60_000;
 
-/// Why what is left of a shard was not taken for the truth. It is as it was.
+/// Why the remaining rows of a shard were not accepted. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum AcceptError {
     /// The shard has no replica here.
@@ -39,7 +39,7 @@ pub enum AcceptError {
     /// It is not damaged, so there is nothing to decide.
     #[error("shard {0} is not damaged here, and has lost nothing that is not back")]
     NotDamaged(u16),
-    /// The store does not give what is left.
+    /// The remaining rows cannot be read.
     #[error("what is left of shard {0} cannot be read")]
     Unreadable(u16),
 }
@@ -48,26 +48,26 @@ pub enum AcceptError {
 #[derive(Debug, Default)]
 pub(super) struct Rebuilding {
     heard: BTreeMap<u16, BTreeMap<NodeId, (Standing, Clock)>>,
-    /// Shards in which something could not be read, or made no sense.
+    /// Shards with a row that could not be read or decoded.
     suspects: BTreeSet<u16>,
-    /// When all of a shard was read for that last.
+    /// When each suspect shard was last scrubbed.
     read: BTreeMap<u16, Instant>,
 }
 
 impl Verification {
     pub(super) fn tell(&mut self, notice: Notice) {
-        // Whoever never takes them must not let them pile up.
+        // Bounded, in case they are never collected.
         if self.notices.len() < 1_024 {
             self.notices.push(notice);
         }
     }
 
-    /// Something of a shard could not be read, or made no sense: all of it is read again.
+    /// Schedules a scrub of a shard in which a row could not be read or decoded.
     pub(crate) fn suspect(&mut self, shard: u16) {
         self.rebuilding.suspects.insert(shard);
     }
 
-    /// Reads a shard that is suspected; one with a round, and none again at once.
+    /// Scrubs one suspect shard per round, skipping those scrubbed recently.
     fn read_suspect(&mut self, cx: &mut Context) {
         let rebuilding = &mut self.rebuilding;
         rebuilding.read.retain(|_, at| cx.now.0.saturating_sub(at.0) < READ_PAUSE_MS);
@@ -101,7 +101,7 @@ impl Verification {
         request_reports(cx, questions);
     }
 
-    /// Takes what another owner holds of a shard that is damaged here.
+    /// Records another owner's reports on shards that are damaged here.
     pub(crate) fn note_standing(&mut self, cx: &Context, from: NodeId, reports: &[ShardReport]) {
         if !cx.is_reachable(from) {
             return;
@@ -113,9 +113,9 @@ impl Verification {
         }
     }
 
-    /// Takes what is left here of a shard in doubt for the truth, because a person says so: the way
-    /// out when no owner of it is sound. The others are emptied and fetch it from here; what was
-    /// lost at all of them is lost. Returns how many versions are left. The driver must make a
+    /// Accepts the remaining rows of a damaged shard as correct, on an operator's order: the way
+    /// out when no owner is sound. The other owners empty their replicas and fetch this one; data
+    /// lost at all owners stays lost. Returns the number of versions left. The driver must make a
     /// checkpoint next, and wake the node.
     pub(crate) fn accept_rows(&mut self, cx: &mut Context, shard: u16) -> Result<u64, AcceptError> {
         let replica = cx.replicas.get_mut(shard).ok_or(AcceptError::NotOwned(shard))?;
@@ -143,7 +143,7 @@ impl Verification {
     fn rebuild(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs, shard: u16) {
         let Some(replica) = cx.replicas.get(shard) else { return };
         if replica.clock().get(replica.actor()).is_some() {
-            // What was minted under the present name is forgotten here: it must not be minted anew.
+            // Emptying forgets the current actor's dots, and they must not be minted again.
             begin_incarnation_for(cx, shard);
         }
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
@@ -160,7 +160,7 @@ impl Verification {
         cx.out.is_checkpoint_due = true;
     }
 
-    /// Takes stock of the shards that were found damaged when they were opened.
+    /// Scrubs the shards that were found damaged when they were opened.
     pub(crate) fn scrub_quarantined(&mut self, cx: &mut Context) {
         let damaged =
             |(_, one): &(u16, &replica::Replica)| one.condition() == Condition::Quarantined;

@@ -1,4 +1,4 @@
-//! Giving back what was lost: both ways, one version at a time, each with its proof.
+//! Restores lost versions in both directions, one at a time, each with its proof.
 
 use causality::NodeId;
 use replica::ReplicaError;
@@ -15,8 +15,8 @@ use crate::notice::Notice;
 const LOST_COUNT_MAX: usize = 1_024;
 
 impl Verification {
-    /// Takes what a peer holds in a range: what this node has lost is asked for, what the peer has
-    /// lost is given.
+    /// Handles a peer's listing of a range: requests the versions lost here, and sends those that
+    /// the peer has lost.
     pub(crate) fn on_names(
         &mut self,
         cx: &mut Context,
@@ -68,7 +68,7 @@ impl Verification {
         }
     }
 
-    /// Sends a version to a peer that seems to have lost it; returns how much that was.
+    /// Sends a version to a peer that seems to have lost it; returns its size.
     pub(super) fn give_back(
         &mut self,
         cx: &mut Context,
@@ -78,7 +78,7 @@ impl Verification {
         lost: &LostVersion,
     ) -> usize {
         let Some(replica) = cx.replicas.get(shard.0) else { return 0 };
-        // One that was removed meanwhile is not there to be given.
+        // The version may have been removed meanwhile.
         let Ok(reinstate) = replica.give_back(&mut cx.store, &lost.cell, lost.dot) else {
             return 0;
         };
@@ -90,7 +90,7 @@ impl Verification {
         size
     }
 
-    /// Takes a version back, if it was lost here.
+    /// Restores a version, if it was lost here.
     pub(crate) fn on_reinstate(
         &mut self,
         cx: &mut Context,
@@ -112,12 +112,12 @@ impl Verification {
                 self.wake = cx.now;
             }
             Err(ReplicaError::NotReinstated { .. }) => self.counts.refused += 1,
-            // A replica that changes nothing at the moment is offered it again.
+            // The replica accepts no changes now; a later comparison offers the version again.
             Err(_) => {}
         }
     }
 
-    /// Hands out what a person should know.
+    /// Moves the pending notices to the outbox.
     pub(super) fn flush_notices(&mut self, cx: &mut Context) {
         cx.out.notices.append(&mut self.notices);
         for ((shard, peer), count) in std::mem::take(&mut self.mended) {
@@ -126,7 +126,7 @@ impl Verification {
     }
 }
 
-/// The bytes of what is named, roughly.
+/// The approximate size of a listing, in bytes.
 pub(super) fn size_of_names(names: &Names) -> usize {
     let cells = names.cells.iter().map(|one| size_of_cell(&one.cell) + 16 * one.versions.len());
     clock_size(&names.clock) + cells.sum::<usize>()

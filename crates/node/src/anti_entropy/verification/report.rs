@@ -1,4 +1,4 @@
-//! What verification tells about itself.
+//! The counters and status of verification.
 
 use causality::Instant;
 use replica::Condition;
@@ -13,21 +13,21 @@ pub struct VerificationCounts {
     pub verified: u64,
     /// Comparisons that met clocks which differed, and were made again.
     pub apart: u64,
-    /// Comparisons that met equal clocks and different rows: somebody had lost some.
+    /// Comparisons that met equal clocks and different rows: one side had lost rows.
     pub different: u64,
     /// Versions that were lost here and were given back by others.
     pub mended: u64,
-    /// Versions given back to others, as far as those had lost them.
+    /// Versions sent to peers that seemed to have lost them.
     pub given: u64,
     /// Versions offered to this node that were not lost, as far as could be proven.
     pub refused: u64,
-    /// Comparisons that still met different rows after everything that could be was given back.
+    /// Comparisons whose rows still differed after every possible repair.
     pub unmended: u64,
-    /// Shards whose rows did not add up when they were read.
+    /// Shards whose rows failed the integrity check.
     pub damaged: u64,
-    /// Shards that were emptied because their rows were not to be trusted, and fetched again.
+    /// Shards that were emptied because their rows were untrusted, and fetched again.
     pub rebuilt: u64,
-    /// Bytes of questions and answers, roughly.
+    /// Bytes of requests and answers, roughly.
     pub bytes: u64,
 }
 
@@ -40,9 +40,9 @@ pub struct VerificationStatus {
     pub pair_count: usize,
     /// Those that were seen equal since the node started.
     pub verified_count: usize,
-    /// Since when the one that waits longest has not been seen equal.
+    /// The oldest time at which any pair was last verified, or else created.
     pub oldest: Option<Instant>,
-    /// Shards that are not used because their rows are not to be trusted.
+    /// Shards that are not used because their rows are untrusted.
     pub damaged_count: usize,
     /// Shards that have lost rows which are not known to be all back.
     pub mending_count: usize,

@@ -1,8 +1,8 @@
 //! Which shard is compared with which owner next.
 //!
-//! Invariant: every pair of a shard and another owner has one moment at which it is due. Whoever
-//! compared a pair is due again after three quarters of a period, the other side after a whole one:
-//! so one of the two compares, and the other takes over when it does not.
+//! Invariant: every pair of a shard and another owner has one moment at which it is due. The node
+//! that compared a pair is due again after three quarters of a period, the other side after a whole
+//! one: so one of the two compares, and the other takes over when it does not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,8 +30,8 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Takes new pairs in and lets go of those that are no more. New ones are spread over a period,
-    /// differently at each node. Shards of which something was lost are compared at once.
+    /// Adds new pairs and drops obsolete ones. New ones are spread over a period, differently at
+    /// each node. Shards of which something was lost are compared at once.
     pub(super) fn follow(
         &mut self,
         now: Instant,
@@ -70,8 +70,8 @@ impl Schedule {
         }
     }
 
-    /// The shards of which something was lost, and that every other owner has been seen to hold as
-    /// they are here since: nobody has more.
+    /// The shards with losses that have since compared equal with every other owner, so that no
+    /// owner has more to restore.
     pub(super) fn complete_again(&self) -> Vec<u16> {
         let is_equal = |shard: &u16| {
             let pairs = (*shard, NodeId(0))..=(*shard, NodeId(u32::MAX));
@@ -90,7 +90,7 @@ impl Schedule {
         self.by_due.iter().take_while(move |(due, _)| *due <= now).map(|(_, pair)| *pair)
     }
 
-    /// Puts a pair off until a moment, or calls it in.
+    /// Reschedules a pair, to a later or an earlier time.
     pub(super) fn put_off(&mut self, pair: Pair, due: Instant) {
         if let Some(turn) = self.turns.get_mut(&pair) {
             self.by_due.remove(&(turn.due, pair));
@@ -108,8 +108,8 @@ impl Schedule {
         self.put_off(pair, due);
     }
 
-    /// How many pairs there are, how many were equal since the node started, and since when the
-    /// one that waits longest has not been seen equal.
+    /// How many pairs there are, how many were equal since the node started, and the oldest
+    /// `since`.
     pub(super) fn tally(&self) -> (usize, usize, Option<Instant>) {
         let verified = self.turns.values().filter(|turn| turn.is_verified).count();
         (self.turns.len(), verified, self.turns.values().map(|turn| turn.since).min())

@@ -1,12 +1,12 @@
-//! Owners by earlier views: who may still be read by somebody who has not heard of the present one.
+//! Owners in earlier views, which may still serve reads to nodes that lack the current view.
 //!
-//! A reader counts the answers of those who act by its own view, and nobody goes back to a view. So
-//! an owner that has moved on takes part in no read by an earlier view any more: for a write, that
-//! is as good as having the write. Whoever is cut off while members change, with others or alone,
-//! may still be read by what it knew; then writes elsewhere wait for it, or fail, as they would
-//! have without the change.
+//! A read counts only owners that use the coordinator's view, and no node returns to an earlier
+//! view. So an owner that has moved on serves no more reads under the earlier one, and a write may
+//! count it as acknowledged. Nodes that are cut off during a membership change may still serve
+//! reads under their old view; writes elsewhere then wait for them, or fail, as they would have
+//! without the change.
 //!
-//! Who has been away for long is passed over when those who are left could not answer a quorum.
+//! Long-absent owners are skipped if those still in the earlier view cannot form a quorum.
 
 use std::collections::BTreeSet;
 
@@ -15,22 +15,22 @@ use placement::Transition;
 
 use crate::cluster::levels::{Owner, Standing};
 
-/// The owners by a view that was acted on before the present one.
+/// The owners in a view that this node used before the current one.
 #[derive(Debug)]
 pub(super) struct Earlier {
     pub(super) transition: Transition,
-    /// Who acts by a later view.
+    /// The nodes that have adopted a later view.
     pub(super) moved_on: BTreeSet<NodeId>,
-    /// Whether everybody who can be reached does.
+    /// Whether every reachable member has.
     pub(super) is_settled: bool,
 }
 
-/// Who has heard of the present view.
+/// Which members have adopted the current view.
 #[derive(Debug, Default)]
 pub(crate) struct Heard {
-    /// They act by it.
+    /// Those that have, or that an operator has given up.
     pub(crate) moved_on: BTreeSet<NodeId>,
-    /// They have been away for so long that nobody waits for them alone.
+    /// Those absent for so long that writes wait for them only if they could form a quorum.
     pub(crate) passed_over: BTreeSet<NodeId>,
 }
 
@@ -39,7 +39,7 @@ impl Earlier {
         Self { transition, moved_on: BTreeSet::new(), is_settled: false }
     }
 
-    /// Notes who has moved on; true when somebody had not before.
+    /// Records the nodes that have moved on and settles the view; true if anything changed.
     pub(super) fn note(&mut self, moved_on: &BTreeSet<NodeId>) -> bool {
         let before = (self.moved_on.len(), self.is_settled);
         self.moved_on.extend(moved_on);
@@ -47,13 +47,13 @@ impl Earlier {
         before != (self.moved_on.len(), true)
     }
 
-    /// How an owner by this view stands to it.
+    /// Whether an owner in this view has moved on.
     pub(super) fn standing(&self, node: NodeId) -> Standing {
         if self.moved_on.contains(&node) { Standing::MovedOn } else { Standing::Unheard }
     }
 }
 
-/// Whether nobody can read what these owners had any more, so that writes need not care for them.
+/// Whether these owners can serve no more reads, so that writes may ignore them.
 pub(super) fn is_over(owners: &[Owner], present: &[Owner], passed_over: &BTreeSet<NodeId>) -> bool {
     let is_left = |owner: &&Owner| owner.standing != Standing::MovedOn;
     if !owners.iter().filter(is_left).all(|owner| passed_over.contains(&owner.node)) {
@@ -69,7 +69,7 @@ pub(super) fn is_over(owners: &[Owner], present: &[Owner], passed_over: &BTreeSe
         let of = |owner: &&Owner| owner.datacenter == datacenter;
         let before: Vec<&Owner> = owners.iter().filter(of).collect();
         let now: Vec<&Owner> = present.iter().filter(of).collect();
-        // With the owners it had its quorums meet anyway.
+        // If a datacenter's owners are unchanged, its quorums overlap anyway.
         are_same(&before, &now) || !can_answer(&before)
     };
     !can_answer(&all) && datacenters.into_iter().all(is_over_in)
