@@ -83,7 +83,7 @@ impl Coordinator {
         self.calls.latencies.turn(now);
     }
 
-    /// Takes the replies from the `first` on that belong to transactions or to peers out of the outbox.
+    /// Takes the replies for transaction parts and for peers out of the outbox, from `first` on.
     pub(crate) fn route_replies(&mut self, cx: &mut Context, first: usize) {
         self.transactions.collect_parts(cx, first);
         self.forwards.return_forwarded(cx, first);
@@ -99,7 +99,7 @@ impl Coordinator {
         self.parked.push(Parked { shard, asked, since: cx.now });
     }
 
-    /// Whether as many calls wait here as may, or as many bytes of them.
+    /// Whether the pending calls have reached their limit, in number or in bytes.
     fn is_full(&self, cx: &Context) -> bool {
         let (count, bytes) = self.forwards.load();
         let limits = &cx.config.coordination;
@@ -107,13 +107,13 @@ impl Coordinator {
             || self.calls.bytes + bytes >= limits.call_bytes_max
     }
 
-    /// Whether a command is under way that nobody else's calls may come into.
+    /// Whether a transaction spans several turns, so that other calls must wait.
     fn is_script_running(&self) -> bool {
         self.transactions.span != Span::Short
     }
 }
 
-/// Whose acknowledgements count for a write that no primary carries out.
+/// Whose acknowledgements count for a write that no primary runs.
 fn counting_near(cx: &Context, call: &Call) -> Counting {
     match call.order {
         _ if cx.is_mutated(Mutation::PrimaryPassedOver) => Counting::All,

@@ -1,4 +1,4 @@
-//! Carrying a call out on the replica here: read, decide, mint.
+//! Runs a call on the local replica: read, decide, mint.
 
 mod batches;
 mod bits;
@@ -34,7 +34,7 @@ use receipts::execute_once;
 use shards::execute_on_shard;
 use streams::stream_replication;
 
-/// Carries a call out here. Either all of its operations are minted or none.
+/// Runs a call here. Either all of its operations are minted or none.
 pub(crate) fn execute(
     cx: &mut Context,
     primaries: &Primaries,
@@ -56,7 +56,7 @@ fn execute_at(
     call: &Call,
 ) -> Result<Executed, CallError> {
     match &call.operation {
-        // Who only has a fallback replica knows too little of it.
+        // A fallback replica has too little of the shard for these.
         Operation::OnShard { .. } | Operation::Whole { .. } if place == ReplicaKind::Fallback => {
             return Err(CallError::NoOwner);
         }

@@ -1,26 +1,26 @@
-//! Primaries: in each datacenter one owner of a shard carries out the calls on its keys, one after
-//! another. So an application that was written for one Redis is right on several nodes.
+//! Primaries: in each datacenter one owner of a shard runs the calls on its keys, one after
+//! another. So an application that was written for one Redis works correctly on several nodes.
 //!
 //! An owner is primary under a term that a majority of the shard's owners in the datacenter has
 //! voted for. They acknowledge its writes as in order only as long as they know of no later term,
 //! so of two nodes that take themselves for primary only one can answer. Operations are applied and
-//! merged as all others are: a term decides who answers, and never what is kept.
+//! merged as all others are: a term decides which node answers, and never what is kept.
 //!
 //! ```text
 //! a majority votes -> the new primary fetches what they have -> it claims its shards, now and then
-//!                      it carries out calls while a majority has confirmed a recent claim <-+
+//!                      it runs calls while a majority has confirmed a recent claim <--------+
 //! ```
 //!
 //! Invariants: an owner votes only when the primary that it follows is gone, has given the shard
-//! up, or was silent for [`SILENCE_MS`]; a primary answers nothing when a majority has not
-//! confirmed a claim of the last [`LEASE_MS`]; an owner counts for a write only when it has
+//! up, or has sent no claim for [`SILENCE_MS`]; a primary answers nothing when a majority has not
+//! confirmed a claim of the last `LEASE_MS`; an owner counts for a write only when it has
 //! everything that the primary had before.
 //!
-//! No vote is kept on disk. Who has just started may have voted before, so it neither votes nor
-//! counts until every other owner has said whom it follows, one of whom has voted for the same; or
-//! for [`FORGOTTEN_MS`]: a primary that it has helped to replace has lost its majority by then, and
-//! knows it. Without a majority in reach there is no primary, and calls are carried out
-//! as if their order were [`CallOrder::Near`](api::CallOrder::Near).
+//! Votes are not persisted. A node that has just started may have voted before, so it neither votes
+//! nor counts for writes until every other owner has reported its terms (one of them cast the same
+//! vote), or for [`FORGOTTEN_MS`]: by then a primary that it helped to replace has lost its
+//! majority, and knows it. Without a majority in reach there is no primary, and calls run as if
+//! their order were [`CallOrder::Near`](api::CallOrder::Near).
 
 mod claims;
 mod election;
@@ -45,10 +45,10 @@ use messages::{PrimaryMessage, Term};
 /// After how long without a claim an owner may vote for another node.
 const SILENCE_MS: u64 = 1_000;
 
-/// For how long a node that has started neither votes nor counts when it does not hear from all.
+/// How long a restarted node neither votes nor counts, unless all owners report their terms.
 const FORGOTTEN_MS: u64 = 1_200;
 
-/// How often it is looked whether something is to be done, while calls wait and otherwise.
+/// The interval of the periodic work while calls or fetches wait, and otherwise.
 const BUSY_MS: u64 = 10;
 const IDLE_MS: u64 = 100;
 
@@ -60,11 +60,11 @@ pub struct PrimaryCounts {
     /// Shards of which it is primary no more, because others voted for another node, or too few
     /// could be reached.
     pub lost: u64,
-    /// Shards that it has handed to another node.
+    /// Shards that it has handed over to another node.
     pub handed_over: u64,
     /// Calls that had to wait for a primary.
     pub waited: u64,
-    /// Calls that were passed on to another node as the primary.
+    /// Calls that were forwarded to the primary.
     pub passed_on: u64,
 }
 
@@ -77,7 +77,7 @@ struct ShardPrimary {
     heard: Instant,
     vacancy: Vacancy,
     role: Role,
-    /// Until when this node carries out calls: it is primary, and a majority has confirmed that.
+    /// The end of this node's lease: until then it runs calls as primary.
     lease_end: Instant,
     /// The last operation that each other owner has acknowledged with no gap before it.
     acknowledged: Vec<(NodeId, Dot)>,
@@ -94,22 +94,22 @@ enum Vacancy {
     Released(Instant, Option<NodeId>),
 }
 
-/// What this node is for a shard.
+/// This node's role in a shard.
 #[derive(Debug, Default)]
 enum Role {
-    /// An owner as others, or none.
+    /// A follower, or no owner at all.
     #[default]
     Owner,
-    /// It has asked for votes under a term of this count. Until it has enough it follows whom it
-    /// followed: whoever is cut off asks again and again, and must not depose anybody by that.
+    /// It has requested votes for this term. Until it wins it keeps following the old term: a
+    /// partitioned node asks repeatedly, and that must not depose a primary.
     Candidate { count: u64, since: Instant, votes: Nodes },
     /// It was voted for, and fetches what the others have.
     CatchingUp { since: Instant, answered: Nodes },
-    /// It is primary. Claims from the number on were made under the present term.
+    /// It is primary. Claims from `first_claim` on were made under the current term.
     Primary { confirmed: Instant, first_claim: RequestId, leaves_for: Option<NodeId> },
 }
 
-/// What an open question for missing operations is for.
+/// The purpose of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     /// To become primary.
@@ -120,7 +120,7 @@ enum Purpose {
     Reconcile,
 }
 
-/// What this node is to have of a shard before it counts for its primary.
+/// The clock that this replica must cover before it counts for its primary's writes.
 #[derive(Debug)]
 struct Covering {
     primary: NodeId,
@@ -134,9 +134,9 @@ struct Covering {
 pub(crate) struct Primaries {
     /// By shard; none when there are no primaries in this cluster.
     shards: Vec<ShardPrimary>,
-    /// From when on it is known here whom this node may have voted for before it started.
+    /// From when on any vote that this node cast before its start is known or harmless.
     sure_from: Instant,
-    /// Who has said whom it follows, since this node started.
+    /// The peers that have reported their terms since this node started.
     told_by: BTreeSet<NodeId>,
     /// The highest count of a term that was heard of.
     highest: u64,
@@ -148,7 +148,7 @@ pub(crate) struct Primaries {
     confirmed: BTreeMap<NodeId, Instant>,
     /// When the links to nodes broke last.
     unlinked: BTreeMap<NodeId, Instant>,
-    /// Who has everything that this node had as primary of a shard.
+    /// The followers, by shard, that have caught up with this node as primary.
     in_sync: BTreeSet<(NodeId, u16)>,
     /// Acknowledgements of owners that may still have lacked something: owner, shard, call.
     early: BTreeSet<(NodeId, u16, RequestId)>,
@@ -159,7 +159,7 @@ pub(crate) struct Primaries {
     reconciling_until: Instant,
     fetches: BTreeMap<RequestId, (u16, Purpose)>,
     covering: BTreeMap<u16, Covering>,
-    /// It is about to stop.
+    /// Whether this node is about to stop.
     is_leaving: bool,
     /// Changes whenever a shard has another primary.
     version: u64,
@@ -167,7 +167,7 @@ pub(crate) struct Primaries {
 }
 
 impl ShardPrimary {
-    /// From when on somebody may be voted for who does not hold the term.
+    /// From when on this node may vote for a node other than the term's holder.
     fn free_from(&self, sure_from: Instant) -> Instant {
         let free = match self.vacancy {
             _ if self.term.count == 0 => Instant(0),
@@ -194,7 +194,7 @@ impl Primaries {
         Self { shards, sure_from: now.plus(FORGOTTEN_MS), ..Self::default() }
     }
 
-    /// Whether this node carries out the calls on a shard.
+    /// Whether this node runs the calls on a shard.
     #[inline]
     pub(crate) fn leads(&self, now: Instant, shard: u16) -> bool {
         self.shards.get(usize::from(shard)).is_some_and(|state| now < state.lease_end)
@@ -213,7 +213,7 @@ impl Primaries {
         self.shards.iter().filter(|state| state.is_primary()).count()
     }
 
-    /// Whether this node carries out the calls on all shards.
+    /// Whether this node runs the calls on all shards.
     fn leads_all(&self, now: Instant) -> bool {
         self.shards.iter().all(|state| now < state.lease_end)
     }
@@ -230,7 +230,7 @@ impl Primaries {
         (0..).zip(&self.shards)
     }
 
-    /// Whether what a node gives is an answer to a question of this module.
+    /// Whether a request is one of this component's fetches.
     pub(crate) fn is_asked(&self, request: RequestId) -> bool {
         self.fetches.contains_key(&request)
     }
@@ -252,13 +252,13 @@ impl Primaries {
         self.next_tick = self.next_tick.min(now.plus(BUSY_MS));
     }
 
-    /// When there is something to do next; nothing without primaries.
+    /// When there is something to do next; `None` without primaries.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let next = self.next_tick.min(self.tenure_end.unwrap_or(self.next_tick));
         (!self.shards.is_empty()).then_some(next)
     }
 
-    /// Looks at everything as soon as possible.
+    /// Makes the periodic work due at once.
     pub(crate) const fn hurry(&mut self) {
         self.next_tick = Instant(0);
     }
@@ -290,7 +290,7 @@ impl Primaries {
         self.version
     }
 
-    /// Whether this node knows whom it has voted for: not when it has just started.
+    /// Whether this node knows its earlier votes: not when it has just started.
     fn knows_own_votes(&self, cx: &Context) -> bool {
         let is_mutated = cx.is_mutated(Mutation::VotesForgotten);
         self.sure_from <= cx.now || is_mutated
@@ -309,12 +309,12 @@ impl Primaries {
     }
 }
 
-/// Whether the owners of a shard in this datacenter, of those that count, are a majority.
+/// Whether the owners that `counts` accepts are a majority in this datacenter.
 fn is_majority(cx: &Context, shard: u16, counts: impl Fn(NodeId) -> bool) -> bool {
     Requirement::across(Level::LocalQuorum, cx.write_sets(shard)).can_be_met(counts)
 }
 
-/// Whether nobody else in the datacenter owns a shard.
+/// Whether this node is a shard's only owner in its datacenter.
 fn is_sole(cx: &Context, shard: u16) -> bool {
     let me = cx.config.me;
     cx.topology.is_owner(shard, me) && is_majority(cx, shard, |node| node == me)
@@ -330,8 +330,8 @@ fn send_message(cx: &mut Context, to: NodeId, message: &PrimaryMessage) {
     cx.send(to, Message::Primaries(message.encode()));
 }
 
-/// Whether the same node is to be primary of all shards in this datacenter, whoever is at the
-/// moment.
+/// Whether all shards have the same preferred primary in this datacenter, regardless of the current
+/// primaries.
 pub(crate) fn has_one_primary(cx: &Context) -> bool {
     let first = cx.topology.candidates(0);
     let mut shards = 1..cx.topology.shard_count();

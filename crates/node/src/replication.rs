@@ -39,7 +39,8 @@ impl Replication {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Sends a write to the owners in reach and to its fallback nodes, and keeps hints for the rest.
+    /// Sends a write to the owners in reach and to its fallback nodes, and keeps hints for the
+    /// rest.
     pub(crate) fn send_write(&mut self, cx: &mut Context, write: &Write) {
         let Batch { shard, request } = write.batch;
         let op_ref: OpRefs =

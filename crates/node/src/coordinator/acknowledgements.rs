@@ -54,7 +54,7 @@ impl Coordinator {
         }
     }
 
-    /// Goes on with the calls whose sessions have seen what has just arrived.
+    /// Resumes the calls that waited for the operations just applied.
     pub(crate) fn on_applied(&mut self, cx: &mut Context, shard: u16) {
         self.primaries.note_covered_primary(cx, shard);
         let all = (shard, wire::RequestId(0))..=(shard, wire::RequestId(u64::MAX));
@@ -111,7 +111,7 @@ impl Coordinator {
     }
 }
 
-/// Whether a call can go on: by owners that act by this node's view.
+/// Whether a call can proceed, counting only owners that use this node's view.
 fn is_ready(cx: &Context, waiting: &PendingCall) -> bool {
     let replica = cx.replicas.get(waiting.shard);
     waiting.is_ready(replica, |node| cx.shares_view(node))

@@ -16,7 +16,7 @@ pub(crate) struct IncomingCall {
     pub(crate) call: Call,
     /// What its session has seen of the shard.
     pub(crate) needs: Needs,
-    /// When whoever asked no longer waits.
+    /// When the caller stops waiting.
     pub(crate) deadline: Instant,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct PendingCall {
     pub(crate) shard: u16,
     pub(crate) requirement: Requirement,
     pub(crate) phase: Phase,
-    /// Those who keep its operations for owners that are down.
+    /// The nodes that store its operations for owners that are down.
     pub(crate) fallback_nodes: Vec<FallbackNode>,
     /// What it takes in memory, roughly.
     pub(crate) size: usize,
@@ -35,17 +35,17 @@ pub(crate) struct PendingCall {
 
 #[derive(Debug)]
 pub(crate) enum Phase {
-    /// Owners are asked what they have; then the call is carried out.
+    /// The read phase: missing operations are fetched from other owners, then the call runs.
     CatchingUp {
         call: Call,
-        /// What must be here as well, for the session that asks.
+        /// A clock that the replica must also cover, for the call's session.
         until: Option<Clock>,
         /// What the owners are asked for.
         scope: Scope,
         /// Which of them.
         plan: Box<ReadPlan>,
     },
-    /// The operations are out; then this is the answer.
+    /// The operations are being replicated; this is the reply once the level is met.
     Replicating(Outcome),
 }
 
@@ -61,7 +61,7 @@ impl PendingCall {
         self.requirement.answered(from);
     }
 
-    /// Wrong, and kept for the suite to catch.
+    /// A known-wrong rule: counts a repeated answer for another owner.
     pub(super) fn answered_again(&mut self, from: NodeId, owners: &[Owner]) {
         let before = self.requirement.answered_count();
         self.answered(from);
@@ -72,7 +72,7 @@ impl PendingCall {
         }
     }
 
-    /// Who counts is said by `counts`; a sloppy write promises nothing about owners.
+    /// Whether the call can proceed. `counts` filters the owners, unless the write is sloppy.
     pub(super) fn is_ready(
         &self,
         replica: Option<&Replica>,
@@ -85,7 +85,7 @@ impl PendingCall {
             }
     }
 
-    /// Why it is not carried out when only these nodes answer.
+    /// The error to return when only these nodes answer.
     pub(super) fn refusal(&self, answers: impl Fn(NodeId) -> bool) -> CallError {
         match &self.phase {
             Phase::CatchingUp { until: Some(_), .. } if self.requirement.is_met() => {
@@ -99,7 +99,7 @@ impl PendingCall {
         }
     }
 
-    /// The call, if nothing of it was done; otherwise to whom it is answered.
+    /// Returns the call if it has not run yet, or else the id to reply to.
     pub(crate) fn into_incoming(self) -> Result<IncomingCall, RequestId> {
         let ReplyTo { client, deadline, .. } = self.reply_to;
         match self.phase {
@@ -119,13 +119,13 @@ impl PendingCall {
         }
     }
 
-    /// Whether it waits for operations, whoever brings them.
+    /// Whether it waits for the replica to cover a clock, with operations from any source.
     pub(super) const fn is_behind(&self) -> bool {
         matches!(self.phase, Phase::CatchingUp { until: Some(_), .. })
     }
 }
 
-/// Whom a call has asked, and whom it has not.
+/// The owners that a read has asked, and those in reserve.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadPlan {
     pub(crate) asked: Nodes,
@@ -135,28 +135,28 @@ pub(crate) struct ReadPlan {
     pub(crate) rest: Nodes,
     /// When the rest is asked too.
     pub(crate) rest_at: Option<Instant>,
-    /// That has been put off, because too many calls wanted it.
+    /// Whether that was postponed because the hedge budget was spent.
     pub(crate) is_postponed: bool,
-    /// What was held around the keys when owners were asked.
+    /// The local hash around the keys when the owners were asked.
     pub(crate) held: u128,
-    /// Who said that it holds the same as that.
+    /// The owners that had nothing to add to that.
     pub(crate) equal: Nodes,
-    /// Owners give whatever is missing, also if they hold the same.
+    /// Whether owners send every missing operation, even if their versions are equal.
     pub(crate) is_exact: bool,
 }
 
 impl ReadPlan {
-    /// Who was asked at first.
+    /// The owners that were asked first.
     pub(crate) fn first(&self) -> &[NodeId] {
         self.asked.get(..self.first_count).unwrap_or_default()
     }
 }
 
-/// What must be here before a call is carried out.
+/// What a call fetches from other owners before it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// What the others have of its keys.
+    /// Missing operations on its keys.
     Keys,
-    /// What the others have of the shard.
+    /// Missing operations of the whole shard.
     Shard,
 }

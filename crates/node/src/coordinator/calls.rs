@@ -35,7 +35,7 @@ impl Calls {
         self.waiting.len()
     }
 
-    /// A call that waits for what other owners have, and how much of that it needs.
+    /// Returns a call if it is in its read phase.
     pub(crate) fn catching_up(&self, request: wire::RequestId) -> Option<CatchingUp<'_>> {
         let PendingCall { phase, reply_to, .. } = self.waiting.get(request)?;
         match phase {
@@ -64,7 +64,7 @@ impl Calls {
         self.waiting.iter().map(|(request, _)| request).collect()
     }
 
-    /// Those of a shard that this node carries out as its primary.
+    /// Those of a shard that this node runs as its primary.
     pub(crate) fn led(&self, shard: u16) -> impl Iterator<Item = (wire::RequestId, &Phase)> {
         let waiting = self.waiting.iter();
         let led = waiting.filter(move |(_, held)| {
@@ -73,13 +73,13 @@ impl Calls {
         led.map(|(request, held)| (request, &held.phase))
     }
 
-    /// The shards in which calls wait that this node carries out as primary.
+    /// The shards in which calls wait that this node runs as primary.
     pub(crate) fn led_shards(&self) -> impl Iterator<Item = u16> {
         let led = self.waiting.iter().filter(|(_, held)| held.reply_to.counting == Counting::Led);
         led.map(|(_, held)| held.shard)
     }
 
-    /// Lets what was written in a shard as its primary wait on as what any owner has written.
+    /// Lets the writes that this node ran as a shard's primary wait on as writes without a primary.
     pub(crate) fn lead_no_more(&mut self, shard: u16) {
         let led: Vec<wire::RequestId> = self
             .led(shard)
@@ -131,7 +131,7 @@ impl Calls {
         }
     }
 
-    /// Hands out the owners that a call has not asked; from now on it has.
+    /// Returns the owners that a call has not asked yet, and marks them as asked.
     pub(crate) fn take_rest(&mut self, request: wire::RequestId) -> Option<(u16, Nodes)> {
         let plan = self.plan(request)?;
         let (rest, due) = (std::mem::take(&mut plan.rest), plan.rest_at.take());
@@ -168,7 +168,7 @@ impl Calls {
         requests.filter(|request| self.waiting.get(*request).is_some_and(has_asked)).collect()
     }
 
-    /// An owner has nothing to give to a call: it may hold the same versions of its keys, and have
+    /// Notes an owner's empty response: it may hold the same versions of its keys, and have
     /// superseded others that come here later.
     pub(crate) fn note_equal(&mut self, from: NodeId, request: wire::RequestId) {
         if let Some(plan) = self.plan(request).filter(|plan| !plan.is_exact) {
@@ -176,7 +176,7 @@ impl Calls {
         }
     }
 
-    /// Whom a call has asked.
+    /// The owners that a call has asked.
     pub(super) fn asked(&mut self, request: wire::RequestId) -> Nodes {
         self.plan(request).map(|plan| plan.asked.clone()).unwrap_or_default()
     }
@@ -200,11 +200,11 @@ impl Calls {
     }
 }
 
-/// A call that waits for what other owners have.
+/// A call in its read phase.
 pub(crate) struct CatchingUp<'a> {
     pub(crate) call: &'a Call,
     pub(crate) scope: Scope,
     pub(crate) deadline: Instant,
-    /// It wants what is missing of its keys, whatever is held of them.
+    /// Whether it wants every missing operation on its keys, even if the versions are equal.
     pub(crate) is_exact: bool,
 }

@@ -1,4 +1,4 @@
-//! What goes around a forwarded call and its answer: what the session needs, what it has seen.
+//! The encoding of a forwarded call and its answer, with the session's clocks.
 //!
 //! ```text
 //! asked:  how long the asking node waits, in ms, varint | way 1 B
@@ -16,7 +16,7 @@ use codec::{DecodeError, Reader, put_varint};
 use super::sessions::Needs;
 use crate::format::{call_format, outcome_format};
 
-/// As whom the receiver is to carry a call out.
+/// The role in which the receiver runs a forwarded call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
     /// As any owner.
@@ -25,7 +25,7 @@ pub(crate) enum Way {
     Unled,
     /// As the primary of its shard.
     Primary,
-    /// As the primary of its shard, or as one who can reach that.
+    /// As the primary of its shard, or as a proxy that can reach the primary.
     Through,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct ForwardedCall {
     pub(super) call: Call,
     pub(super) way: Way,
     pub(super) needs: Needs,
-    /// The answer is to say what the owner had.
+    /// Whether the answer must include the owner's clock.
     pub(super) wants_seen: bool,
     /// How long the asking node waits.
     pub(super) patience_ms: u64,

@@ -1,4 +1,4 @@
-//! Who takes the place of owners that are down, where the configuration allows it.
+//! Chooses fallback nodes for owners that are down, if sloppy quorums are enabled.
 //!
 //! The fallback nodes of a datacenter's owners are the next healthy nodes there in the order of the
 //! placement, so that nodes with the same picture of the cluster choose the same ones, and reads
@@ -34,7 +34,7 @@ pub(super) fn fallback_nodes(cx: &Context, shard: u16) -> Vec<FallbackNode> {
     found
 }
 
-/// The first healthy node that would take their place here when no owner can be reached.
+/// The first healthy fallback node in this datacenter, for when no owner is reachable.
 pub(super) fn first_fallback_node(cx: &Context, shard: u16) -> NodeId {
     let nodes = cx.topology.successors(shard, cx.config.me);
     nodes.into_iter().find(|node| is_healthy(cx, *node)).unwrap_or(cx.config.me)

@@ -1,8 +1,6 @@
-//! Plain values that concern nobody but this node: they are read and written between two events,
-//! without a call.
+//! The fast path: reads and writes that involve no other node run directly, between two events.
 //!
-//! Invariant: it comes to what the same call would come to. Whatever is not sure to is left to a
-//! call.
+//! Invariant: the result equals that of the ordinary call. Any doubtful case is left to the call.
 
 use api::{
     Call, CallOrder, Consistency, Level, Operation, Outcome, PointCall, PointOperation,
@@ -19,8 +17,8 @@ use crate::ledger::tracking::track_unreplicated;
 use crate::mutation::calls::call_time;
 
 impl Coordinator {
-    /// Runs a point operation: a read that this replica may answer, or a write to a shard that has no
-    /// other owner. Errors are left to the call, which meets them again and reports them.
+    /// Runs a point operation: a read that this replica may answer, or a write to a shard that has
+    /// no other owner. Errors are left to the call, which meets them again and reports them.
     pub(crate) fn run_point<T>(
         &mut self,
         cx: &mut Context,
@@ -68,8 +66,8 @@ impl Coordinator {
             && !self.sampler.is_sampled_next(cx, shard)
     }
 
-    /// Carries a call out that concerns nobody but this node; nothing when it may concern others.
-    /// As with [`Self::run_point`], what rests on it has to wait for the store.
+    /// Runs a call that involves no other node; `None` if it might involve one. As with
+    /// [`Self::run_point`], the reply must wait until the store has written the turn.
     pub(crate) fn carry_out_alone(&mut self, cx: &mut Context, call: &Call) -> Option<Outcome> {
         let (operation, session) = (&call.operation, call.session?);
         if matches!(
@@ -100,7 +98,7 @@ impl Coordinator {
             && !self.is_script_running()
     }
 
-    /// Notes how much was minted for a session that was let in, and that nobody else has to have.
+    /// Records `count` operations of a session that need no replication.
     fn note_written(&mut self, cx: &mut Context, shard: u16, session: SessionId, count: u64) {
         self.sessions.wrote(Some(session), shard);
         cx.unstable.insert(shard);
@@ -113,15 +111,14 @@ impl Coordinator {
         order == CallOrder::Near || !cx.has_primaries() || is_first()
     }
 
-    /// Lets a session look at a shard if this node serves it and has all that the session has seen
-    /// of it.
+    /// Admits a session to a shard if this node serves it and has all that the session has seen.
     fn has_all(&mut self, cx: &Context, shard: u16, session: SessionId) -> bool {
         cx.serves(shard) && self.sessions.enter(session, shard)
     }
 }
 
-/// Carries a call out that reads one value, or writes one without an end, in a plain key of a
-/// shard of this node; nothing when it is another call, or takes a closer look.
+/// Runs a call that reads one value, or writes one without expiry, in a plain key of a local shard;
+/// `None` if the call needs the general path.
 pub(super) fn execute_point(cx: &mut Context, shard: u16, call: &Call) -> Option<Executed> {
     let operation = PointOperation::of(&call.operation)?;
     let at = (KeyAddress { keyspace: call.keyspace, key: &call.key }, operation.item());

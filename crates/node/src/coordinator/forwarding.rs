@@ -1,9 +1,9 @@
-//! Calls for keys that this node does not own: handed to an owner, its answer handed back.
+//! Forwards calls to an owner or to the primary, and returns their answers.
 //!
-//! A call is handed to another owner when the first one is known to have done nothing, or when it
-//! only reads. A read whose owner takes longer than it does 99 times in 100 is handed to a second
-//! one besides, a few in a hundred at most; the first answer counts. Invariant: a write is carried
-//! out by one owner at most, and by none that takes it when nobody waits any more.
+//! A call is retried at another owner if it is a read, or if the first owner is known to have done
+//! nothing. A read that exceeds its owner's 99th percentile is hedged to a second owner, for a few
+//! percent of calls at most; the first answer counts. Invariant: a write runs on at most one owner,
+//! and not at all if it is dequeued after its timeout.
 
 use api::{Call, CallError, CallOrder, Outcome};
 use causality::NodeId;
@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::mutation::Mutation;
 
 impl Coordinator {
-    /// Hands a call to the nearest owner, or to whoever may take its place when there is none.
+    /// Forwards a call to the nearest owner, or to a fallback node if there is none.
     pub(super) fn forward(&mut self, cx: &mut Context, shard: u16, asked: IncomingCall) {
         let way = way_near(cx, &asked.call);
         if let Some(to) = self.forwards.next_owner(cx, shard, &asked.call, &[]) {
@@ -31,7 +31,7 @@ impl Coordinator {
         let level = level_of(&asked.call);
         let mut others = owners.iter().filter(|owner| owner.node != cx.config.me);
         if cx.topology.is_owner(shard, cx.config.me) {
-            // Not whole yet, and nobody is there who is.
+            // This owner cannot serve the shard yet, and no other is available.
             cx.fail(asked.client, CallError::NoOwner);
             return;
         }
@@ -63,7 +63,7 @@ impl Coordinator {
         let request = cx.new_request();
         let bytes = self.forwards.envelope(cx.now, &asked, way);
         let (size, legs) = (bytes.len(), vec![(to, cx.steady_time())]);
-        // There is one primary, and nobody who could answer in its place.
+        // Calls for the primary are not hedged: no other node can answer them.
         let is_hedged = !way.is_ordered()
             && (!asked.call.operation.is_write() || cx.is_mutated(Mutation::WritesHedged));
         let slowest_ms = self.forwards.latencies.slowest_ms(to).filter(|_| is_hedged);
@@ -74,7 +74,7 @@ impl Coordinator {
         cx.send(to, Message::Forward { request, bytes });
     }
 
-    /// Hands the reads that take longer than usual to a second owner.
+    /// Sends the reads that take longer than usual to a second owner.
     pub(crate) fn hedge_forwards(&mut self, cx: &mut Context) {
         while let Some((due, request)) = self.forwards.hedges.first()
             && due <= cx.now
@@ -95,8 +95,8 @@ impl Coordinator {
         }
     }
 
-    /// Hands a call of which nothing was done to the next owner, or answers it. One that is for the
-    /// primary waits until that is known again.
+    /// Retries a call that had no effect at the next owner, or replies with `outcome`. A call for
+    /// the primary is parked until the primary is known again.
     fn forward_to_next(&mut self, cx: &mut Context, held: Box<Forwarded>, outcome: Outcome) {
         if held.way.is_ordered() {
             match outcome {
@@ -116,7 +116,7 @@ impl Coordinator {
         }
     }
 
-    /// Takes the answer to a call that was handed on.
+    /// Handles the answer to a forwarded call.
     pub(crate) fn on_forwarded(
         &mut self,
         cx: &mut Context,
@@ -160,8 +160,7 @@ impl Coordinator {
         cx.reply(held.asked.client, outcome);
     }
 
-    /// The owner of some calls is gone. Reads are handed to another one; a write may have been
-    /// done.
+    /// Handles a lost link to an owner. Reads are retried; writes fail, since they may have run.
     pub(crate) fn lose_forwards(&mut self, cx: &mut Context, owner: NodeId) {
         let lost = self.forwards.held_by(owner).collect();
         self.lose(cx, owner, lost);
@@ -196,7 +195,7 @@ impl Coordinator {
     }
 }
 
-/// As whom any owner carries a call out.
+/// The role for a call that is forwarded to any owner.
 const fn way_near(cx: &Context, call: &Call) -> Way {
     match call.order {
         CallOrder::Primary if cx.has_primaries() => Way::Unled,

@@ -25,17 +25,17 @@ pub(crate) const PEER_CALL_BIT: u64 = 1 << 63;
 /// How much longer than its own timeout an owner may take to answer.
 const GRACE_MS: u64 = 500;
 
-/// After how long without an answer the next calls are handed to other owners.
+/// After how long without an answer the next calls are forwarded to other owners.
 const SILENT_AFTER_MS: u64 = 50;
 
-/// Calls that other nodes carry out for this one, and those it carries out for them.
+/// Calls that other nodes run for this one, and those it runs for them.
 #[derive(Debug, Default)]
 pub(crate) struct Forwards {
     pub(super) out: ByRequest<Forwarded>,
-    /// Those that are out, by when they are given up, and by who has them.
+    /// The forwarded calls by deadline, and by owner.
     deadlines: Deadlines,
     by_owner: BTreeSet<(NodeId, wire::RequestId)>,
-    /// When those that only read are handed to a second owner.
+    /// When each read is hedged to a second owner.
     pub(super) hedges: Deadlines,
     pub(super) budget: HedgeBudget,
     pub(crate) latencies: Latencies,
@@ -46,10 +46,10 @@ pub(crate) struct Forwards {
     pub(super) next_taken: u64,
 }
 
-/// Second questions, asked because the first owner took longer than usual.
+/// Hedged reads: second requests, sent because the first owner took longer than usual.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HedgeCounts {
-    /// How many were asked.
+    /// How many were sent.
     pub asked: u64,
     /// How many were answered first.
     pub won: u64,
@@ -60,7 +60,7 @@ pub(super) struct Forwarded {
     pub(super) asked: IncomingCall,
     pub(super) way: Way,
     pub(super) shard: u16,
-    /// Who has it, and since when.
+    /// The nodes that it was sent to, and when.
     pub(super) legs: Vec<(NodeId, Micros)>,
     pub(super) hedge_at: Option<Instant>,
     pub(super) tried: Vec<NodeId>,
@@ -77,9 +77,9 @@ impl Forwarded {
 pub(super) struct PeerCall {
     pub(super) from: NodeId,
     pub(super) request: wire::RequestId,
-    /// The shard of which a session at the asking node wants to know what it has seen.
+    /// The shard whose clock the answer must include, for the session at the forwarding node.
     pub(super) seen_of: Option<u16>,
-    /// What the primary had of that shard, if this node only passed the call on.
+    /// The primary's clock of that shard, if this node was only a proxy.
     pub(super) seen: Option<Clock>,
     /// What the call wrote, if it was a transaction.
     pub(super) written: Vec<(u16, Clock)>,
@@ -132,7 +132,7 @@ impl Forwards {
         self.by_owner.range(all).map(|(_, request)| *request)
     }
 
-    /// The call that was handed on longest ago.
+    /// The call that was forwarded longest ago.
     pub(crate) fn oldest(&self) -> Option<wire::RequestId> {
         self.out.iter().next().map(|(request, _)| request)
     }
@@ -147,7 +147,7 @@ impl Forwards {
         waits.into_iter().flatten().map(|(at, _)| at).min()
     }
 
-    /// Fails the calls whose owner is silent. A write may have been done.
+    /// Fails the calls whose owner has not responded in time. A write may have been done.
     pub(crate) fn time_out(&mut self, cx: &mut Context) {
         while let Some((deadline, request)) = self.deadlines.first()
             && deadline <= cx.now
@@ -157,8 +157,7 @@ impl Forwards {
         }
     }
 
-    /// Turns the answers to calls that peers handed on into messages.
-    /// Those before the `first` one were looked at when they came.
+    /// Turns the replies to peers' calls into messages. Those before `first` were handled earlier.
     pub(crate) fn return_forwarded(&mut self, cx: &mut Context, first: usize) {
         if self.taken.is_empty() {
             return;
@@ -188,12 +187,12 @@ impl Forwards {
         self.counts.won += u64::from(is_second);
     }
 
-    /// Tells the nodes whose calls are here that they will be answered.
+    /// Sends a keep-alive for every call that a peer has forwarded here.
     pub(super) fn keep_forwards_waiting(&self, cx: &mut Context) {
         self.taken.values().for_each(|taken| keep_waiting(cx, taken));
     }
 
-    /// Gives a forwarded call its time anew, here and at the node that it came from.
+    /// Restarts a forwarded call's timeout, here and at the node that it came from.
     pub(crate) fn wait_longer(&mut self, cx: &mut Context, request: wire::RequestId) {
         let Some(mut held) = self.remove(request) else { return };
         held.asked.deadline = cx.deadline();
@@ -201,7 +200,7 @@ impl Forwards {
         self.insert(request, held);
     }
 
-    /// The call that was handed on and is answered.
+    /// The forwarded call that an answer belongs to.
     pub(super) fn answered_forward(
         &self,
         cx: &Context,
@@ -212,7 +211,7 @@ impl Forwards {
     }
 }
 
-/// What whoever was answered about a shard here has seen of it.
+/// The clock that covers everything a client can have seen of a shard at this node.
 fn seen_here(cx: &Context, shard: u16) -> Option<Clock> {
     let fallback = cx.fallbacks.replica(shard).filter(|_| !cx.serves(shard));
     fallback.or_else(|| cx.replicas.get(shard)).map(replica::Replica::whole_clock)

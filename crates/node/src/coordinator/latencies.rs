@@ -1,5 +1,4 @@
-//! How fast peers answer, measured: the nearest is asked first, and whoever takes longer than it
-//! usually does is not waited for alone.
+//! Measured peer latencies, used to ask the fastest peer first and to hedge slow requests.
 
 use std::collections::BTreeMap;
 
@@ -7,22 +6,22 @@ use causality::{Instant, NodeId};
 
 use crate::ledger::histogram::{Histogram, Micros};
 
-/// Answers are forgotten after one to two of these, so that a peer that was slow is tried again.
+/// Samples expire after one or two windows, so that a peer that was slow is tried again.
 const WINDOW_MS: u64 = 10_000;
 
-/// With fewer answers than these, nothing is said of a peer's slowest ones.
+/// The fewest samples from which a 99th percentile is computed.
 const SAMPLES_MIN: u64 = 32;
 
-/// After so many answers they are summed up less often.
+/// From this many samples on, the percentiles are recomputed less often.
 const SAMPLES_MANY: u64 = 1024;
 
-/// Extra questions are at most one in so many.
+/// At most one in this many requests is hedged.
 const HEDGE_EVERY: u32 = 20;
 
-/// How many may be asked at once after a quiet time.
+/// The largest burst of hedges.
 const HEDGES_SAVED_MAX: u32 = 16;
 
-/// How fast each peer answers one sort of question.
+/// How fast each peer answers one sort of request.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
     by_peer: BTreeMap<NodeId, Latency>,
@@ -33,7 +32,7 @@ pub(crate) struct Latencies {
 struct Latency {
     now: Histogram,
     before: Histogram,
-    /// Of both, as of when they were summed up.
+    /// The bit length of the larger median of both windows, as last computed.
     usual_bits: u32,
     slowest_ms: Option<u64>,
 }
@@ -60,7 +59,7 @@ impl Latencies {
         }
     }
 
-    /// Forgets what is old.
+    /// Starts a new window when it is due.
     pub(crate) fn turn(&mut self, now: Instant) {
         if now < self.next_window {
             return;
@@ -72,31 +71,31 @@ impl Latencies {
         }
     }
 
-    /// How many bits the time takes in which a peer usually answers, in microseconds; 0 when that
-    /// is not known, so that it will be.
+    /// The bit length of a peer's median latency in microseconds; 0 if unknown, so that the peer is
+    /// tried and measured.
     pub(crate) fn usual(&self, peer: NodeId) -> u32 {
         self.by_peer.get(&peer).map_or(0, |latency| latency.usual_bits)
     }
 
-    /// The time in which a peer answers 99 of 100 times, if there are enough to say.
+    /// A peer's 99th percentile latency, if there are enough samples.
     pub(crate) fn slowest_ms(&self, peer: NodeId) -> Option<u64> {
         self.by_peer.get(&peer)?.slowest_ms
     }
 }
 
-/// How many extra questions may be asked: a small part of all.
+/// Limits hedges to a small fraction of all requests.
 #[derive(Debug, Default)]
 pub(crate) struct HedgeBudget {
     saved: u32,
 }
 
 impl HedgeBudget {
-    /// Notes an ordinary question.
+    /// Notes an ordinary request.
     pub(crate) fn asked(&mut self) {
         self.saved = (self.saved + 1).min(HEDGES_SAVED_MAX * HEDGE_EVERY);
     }
 
-    /// Takes one extra question out of the budget, if there is one.
+    /// Takes one hedge out of the budget, if there is one.
     pub(crate) fn take(&mut self) -> bool {
         let left = self.saved.checked_sub(HEDGE_EVERY);
         self.saved = left.unwrap_or(self.saved);

@@ -8,13 +8,13 @@ use cells::OwnedOp;
 use crate::context::Context;
 use crate::event::RequestId;
 
-/// The numbers of the parts of a command have this bit; those of drivers do not.
+/// Set in the request ids of a transaction's parts, and never in drivers' ids.
 pub(super) const PART_BIT: u64 = 1 << 61;
 
-/// Commands that are being carried out, and those that wait for owners.
+/// The running transaction, and those that wait for acknowledgements.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    /// What the command of this moment has written, by shard.
+    /// What the running transaction has written, by shard.
     pub(super) written: BTreeMap<u16, Vec<OwnedOp>>,
     /// About how much memory that takes.
     pub(super) written_size: usize,
@@ -23,11 +23,11 @@ pub(crate) struct Transactions {
     /// Parts without an answer, also of transactions that have failed in another shard.
     pub(super) parts_left: usize,
     pub(super) last: u64,
-    /// Of the command that is under way.
+    /// How long the running transaction has taken.
     pub(crate) span: Span,
 }
 
-/// What a command has written that is not answered yet.
+/// A committed transaction that waits for acknowledgements.
 #[derive(Debug)]
 pub(super) struct PendingTransaction {
     pub(super) client: RequestId,
@@ -38,20 +38,20 @@ pub(super) struct PendingTransaction {
     pub(super) outcome: Outcome,
 }
 
-/// How long the command that is carried out now has taken.
+/// How long the running transaction has taken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Span {
     /// Less than a turn.
     #[default]
     Short,
-    /// Several turns: whatever comes behind it waits.
+    /// Several turns: later calls wait.
     Long,
-    /// So long that whatever comes behind it is refused.
+    /// So long that later calls are refused.
     TooLong,
 }
 
 impl Transactions {
-    /// Answers the commands of which every part is where it has to be, or of which one failed.
+    /// Answers the transactions whose parts have all met their level, or of which one has failed.
     pub(crate) fn collect_parts(&mut self, cx: &mut Context, first: usize) {
         if self.parts_left == 0 {
             return;

@@ -1,9 +1,9 @@
-//! Where a call for a shard of others is handed to: the nearest owner that seems able to answer.
+//! Chooses the owner to forward a call to: the nearest that seems able to answer.
 //!
 //! Local levels are met by owners of this datacenter or not at all. An owner that has left a call
 //! unanswered for longer than calls take comes after the others, long before gossip suspects it.
-//! Who usually takes more than twice as long as the fastest at the same distance comes after those.
-//! Owners that seem equally good take turns.
+//! One that usually takes more than twice as long as the fastest at the same distance comes after
+//! the faster ones. Owners that seem equally good take turns.
 
 use api::{Call, Level};
 use causality::NodeId;
@@ -65,7 +65,7 @@ impl Forwards {
     }
 }
 
-/// Returns the level that decides who may carry a call out.
+/// Returns the level that decides which owners may run a call.
 pub(super) fn level_of(call: &Call) -> Level {
     if call.operation.is_write() { call.write } else { call.read }
 }

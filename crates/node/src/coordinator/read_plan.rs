@@ -1,21 +1,21 @@
-//! What a call that looks at other owners asks them for: its keys, or the whole shard.
+//! Plans a read: which owners to ask, and whether for the call's keys or the whole shard.
 //!
-//! Ahead of a call, only what is missing on its keys is taken, so it never waits for what an
-//! outage has left to catch up on; the exchange brings that. Each cell comes with every operation
-//! that is missing on it, and after the clears that hit its key: the groups of the exchange, and no
-//! merged state. What is taken ahead leaves holes in the clock here, which says so to everyone.
+//! A call fetches only what is missing on its keys, so it never waits for the backlog of an outage;
+//! the exchange brings that. Each cell comes with every operation that is missing on it, and after
+//! the clears that hit its key: the groups of the exchange, and no merged state. Fetching out of
+//! order leaves gaps in the local clock, which peers can see.
 //!
-//! No more owners are asked than the level needs, the nearest first. When one of them takes longer
-//! than it did 99 times in 100, or cannot answer, the others are asked as well: a few calls in a
-//! hundred, and every call before a quarter of its time is over.
+//! No more owners are asked than the level needs, the nearest first. When one of them exceeds its
+//! 99th percentile, or cannot answer, the others are asked as well: a few calls in a hundred, and
+//! every call before a quarter of its time is over.
 //!
-//! An owner that holds the same versions of a key gives nothing. When other versions come here
-//! before the call is carried out, that owner may have superseded them long ago: it is asked once
-//! more, and gives whatever is missing.
+//! An owner that holds the same versions of a key sends nothing. When other versions come here
+//! before the call runs, that owner may have superseded them long ago: it is asked once more, and
+//! sends whatever is missing.
 //!
-//! A call is not keyed when more than its keys must be here afterwards: it walks the shard, or its
-//! session has seen of other keys what is not known to be here. The session would take the shard
-//! for caught up, and its next read of another key would miss what it has seen.
+//! A call fetches the whole shard if it scans the shard, or if its session has seen operations that
+//! the replica may lack. Otherwise the session would treat the shard as caught up, and its next
+//! read of another key could miss what it has seen.
 
 use std::collections::BTreeSet;
 
@@ -38,10 +38,10 @@ use crate::mutation::Mutation;
 /// The most keys that are asked for one by one; a batch of more takes the shard.
 const KEYS_MAX: usize = 64;
 
-/// How long an owner of which nothing is known is waited for alone.
+/// The hedge delay for an owner without latency samples.
 const UNKNOWN_MS: u64 = 20;
 
-/// At which part of a request's time everybody is asked.
+/// All owners are asked after the request timeout divided by this.
 const LAST_RESORT_PART: u64 = 4;
 
 impl Calls {
@@ -57,8 +57,8 @@ impl Calls {
         fetch_keys(cx, fetch, keys, repair, read.deadline);
     }
 
-    /// Chooses whom a call asks at first: no more owners than it needs, the nearest that seem well.
-    /// A session that is behind asks all: any of them may have what it has seen.
+    /// Chooses the owners to ask first: the nearest healthy ones, and no more than needed. A
+    /// session that is behind asks all: any of them may have what it has seen.
     pub(super) fn plan_read(
         &self,
         cx: &Context,
@@ -144,18 +144,18 @@ pub(super) fn scope_of(cx: &Context, call: &Call, is_session_ahead: bool) -> Sco
     if is_of_keys && keys_of(call).is_some() { Scope::Keys } else { Scope::Shard }
 }
 
-/// What is held here around the keys of a call.
+/// The local hash around the keys of a call.
 pub(super) fn held_near(cx: &Context, shard: u16, call: &Call) -> u128 {
     let held = cx.replicas.get(shard).zip(keys_of(call));
     held.map_or(0, |(replica, keys)| replica.held_near(keys))
 }
 
-/// After how long a call asks everybody, whatever that costs.
+/// After how long a call asks all owners, regardless of the hedge budget.
 pub(super) const fn last_resort_ms(cx: &Context) -> u64 {
     cx.config.request_timeout_ms / LAST_RESORT_PART
 }
 
-/// What those do that reads of this node find behind.
+/// The read repair that this node's reads request of stale owners.
 const fn repair(cx: &Context) -> Repair {
     match cx.config.coordination.read_repair {
         ReadRepair::Blocking => Repair::First,
@@ -164,7 +164,7 @@ const fn repair(cx: &Context) -> Repair {
     }
 }
 
-/// The keys that a call is about, each once; nothing when it is about the shard.
+/// The keys that a call is about, each once; `None` when it is about the shard.
 pub(super) fn keys_of(call: &Call) -> Option<SmallVec<[KeyAddress<'_>; 1]>> {
     match &call.operation {
         Operation::OnShard { .. } => None,

@@ -1,7 +1,8 @@
 //! The read phase of a call.
 //!
-//! A call above one owner first fetches what other owners have of its keys and this replica lacks.
-//! It then runs here, on everything that a quorum knows. [`super::read_plan`] chooses the owners.
+//! A call whose level needs several owners first fetches what other owners have of its keys and
+//! this replica lacks. It then runs here, on everything that a quorum knows. [`super::read_plan`]
+//! chooses the owners.
 
 use api::{Call, CallError, Level, Operation};
 use causality::NodeId;
@@ -48,7 +49,7 @@ impl Coordinator {
             self.run_call(cx, reply_to, shard, &call);
             self.sampler.sample(cx, shard, &call);
         } else {
-            // A command that is carried out whole may look at more than the key it is named by.
+            // A transaction may read more than the key that it is routed by.
             let is_whole = matches!(call.operation, Operation::Whole { .. });
             let scope = scope_of(cx, &call, is_whole || has_forgotten || until.is_some());
             let level = asked_level(cx, level);
@@ -60,7 +61,7 @@ impl Coordinator {
         }
     }
 
-    /// Asks enough other owners for what is missing here.
+    /// Starts the read phase: asks enough other owners for the operations that this replica lacks.
     pub(super) fn catch_up(&mut self, cx: &mut Context, mut waiting: Box<PendingCall>) {
         let (shard, requirement) = (waiting.shard, &mut waiting.requirement);
         requirement.answered(cx.config.me);
@@ -81,8 +82,8 @@ impl Coordinator {
         }
     }
 
-    /// Asks those again who held the same as was here, if other versions of the keys are here now.
-    /// Returns the call when nobody has to be asked.
+    /// If the keys have changed locally, asks the owners again that had reported equal versions.
+    /// Returns the call if no owner has to be asked.
     pub(super) fn reread_if_changed(
         &mut self,
         cx: &mut Context,
@@ -112,7 +113,7 @@ impl Coordinator {
         None
     }
 
-    /// Goes on with a call when an owner has answered its read.
+    /// Resumes a call when an owner has answered its read.
     pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         let Fetch { peer, request, .. } = fetch;
         match fetched {
@@ -144,10 +145,10 @@ impl Coordinator {
     }
 }
 
-/// How many owners a call looks at before it is carried out here.
+/// The level at which a call reads before it runs here.
 ///
-/// A write that acts on what it sees looks at as many as it writes to: then what was written
-/// at that level is there to be removed, extended or counted, whoever carries the call out.
+/// A read-modify-write reads at its write level too. So it sees everything written at that level,
+/// to remove, extend or count it, whichever owner runs the call.
 ///
 /// A primary has everything that a majority of its datacenter has, so it looks at others only
 /// for levels that go beyond that.
@@ -177,8 +178,8 @@ fn read_phase_level(cx: &Context, shard: u16, call: &Call, counting: Counting) -
     levels.into_iter().find(implies_both).unwrap_or(Level::All)
 }
 
-/// Fallback nodes let a write go on where too few owners can be asked; what it acts on is then
-/// what a few of them have.
+/// Whether a sloppy read-modify-write reaches too few owners for its level. It proceeds anyway, on
+/// the data of fewer owners.
 fn is_cut_off(cx: &Context, shard: u16, call: &Call) -> bool {
     if !cx.is_sloppy() || !call.operation.is_write() || call.operation.is_blind() {
         return false;

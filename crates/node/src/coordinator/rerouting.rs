@@ -1,4 +1,4 @@
-//! Calls that wait while their shard moves: they follow the view, or others answer them.
+//! Reroutes pending calls when the view, the primary or the state of their replica changes.
 
 use api::CallError;
 use wire::RequestId;
@@ -10,15 +10,15 @@ use crate::cluster::levels::{Counting, Requirement};
 use crate::context::Context;
 
 impl Coordinator {
-    /// Goes on with the calls whose owners have come to act by this node's view.
+    /// Resumes the calls whose owners have now adopted this node's view.
     pub(crate) fn recheck_calls(&mut self, cx: &mut Context) {
         for request in self.calls.all() {
             self.finish_if_ready(cx, request);
         }
     }
 
-    /// Lets the calls that wait follow the view: writes satisfy their levels among its owners too,
-    /// reads ask its owners anew.
+    /// Adapts pending calls to a new view: writes must also meet their level among its owners, and
+    /// reads start again.
     pub(crate) fn reroute_calls(&mut self, cx: &mut Context) {
         for request in self.calls.all() {
             let Some(waiting) = self.calls.waiting.get(request) else { continue };
@@ -32,14 +32,14 @@ impl Coordinator {
         }
     }
 
-    /// Lets others answer the calls that wait for what they have of a shard.
+    /// Reroutes all calls on a shard that are in their read phase.
     pub(crate) fn read_shard_elsewhere(&mut self, cx: &mut Context, shard: u16) {
         let calls = self.calls.waiting.iter().filter(|(_, waiting)| waiting.shard == shard);
         let requests: Vec<RequestId> = calls.map(|(request, _)| request).collect();
         requests.into_iter().for_each(|request| self.read_elsewhere(cx, request));
     }
 
-    /// Hands a call on that waits for what others have.
+    /// Forwards a call that is in its read phase, or parks it if it ran here as primary.
     pub(super) fn read_elsewhere(&mut self, cx: &mut Context, request: RequestId) {
         if self.calls.catching_up(request).is_some()
             && let Some(waiting) = self.calls.remove(request)
@@ -70,7 +70,7 @@ impl Coordinator {
         }
     }
 
-    /// The writes that this node carried out as primary before a claim, and that still wait.
+    /// The writes that this node run as primary before a claim, and that still wait.
     pub(crate) fn led_writes_before(&self, shard: u16, claim: RequestId) -> Vec<RequestId> {
         let led = self
             .calls
@@ -79,8 +79,8 @@ impl Coordinator {
         led.map(|(request, _)| request).collect()
     }
 
-    /// This node is primary of a shard no more. What it has written may be kept or not; what it has
-    /// not begun is carried out by another.
+    /// Handles the loss of the primary role. Pending writes fail with an unknown result; calls that
+    /// have not run are parked for the next primary.
     pub(crate) fn abandon_led_calls(&mut self, cx: &mut Context, shard: u16) {
         let led: Vec<RequestId> = self.calls.led(shard).map(|(request, _)| request).collect();
         for request in led {

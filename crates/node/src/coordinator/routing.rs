@@ -1,5 +1,4 @@
-//! Where a call enters, from a client or a peer: it runs here, is forwarded, or waits for a
-//! primary.
+//! Routes a call from a client or a peer: it runs here, is forwarded, or waits for a primary.
 
 use api::{Call, CallError, Operation};
 use causality::NodeId;
@@ -16,7 +15,7 @@ use crate::event::RequestId;
 use crate::mutation::Mutation;
 use crate::primaries::route::Route;
 
-/// For how long a call waits for a primary; then it is carried out as if there were none.
+/// For how long a call waits for a primary; then it runs as if there were none.
 const PATIENCE_MS: u64 = 1_500;
 
 impl Coordinator {
@@ -30,7 +29,7 @@ impl Coordinator {
         self.dispatch(cx, shard, asked);
     }
 
-    /// Returns where a call on a shard is carried out.
+    /// Returns where a call on a shard runs.
     fn route(&self, cx: &Context, shard: u16, call: &Call) -> Route {
         match self.primaries.route_to_primary(cx, shard, call) {
             Route::Here if self.is_script_running() => Route::Later,
@@ -38,7 +37,7 @@ impl Coordinator {
         }
     }
 
-    /// Has a call carried out where it belongs.
+    /// Runs, forwards or parks a call, according to its route.
     fn dispatch(&mut self, cx: &mut Context, shard: u16, mut asked: IncomingCall) {
         let route = self.route(cx, shard, &asked.call);
         let is_here = match route {
@@ -69,7 +68,7 @@ impl Coordinator {
         }
     }
 
-    /// Goes on with the calls that have waited for a primary.
+    /// Resumes the calls that have waited for a primary.
     fn retry_parked(&mut self, cx: &mut Context) {
         for Parked { shard, mut asked, mut since } in std::mem::take(&mut self.parked) {
             if self.is_script_running() {
@@ -90,8 +89,7 @@ impl Coordinator {
         }
     }
 
-    /// Carries out a call for a peer. Bytes that are no call are dropped: the peer's deadline ends
-    /// the wait.
+    /// Runs a call for a peer. Malformed requests are dropped: the peer's deadline ends the wait.
     pub(crate) fn on_forward(
         &mut self,
         cx: &mut Context,
@@ -128,16 +126,16 @@ impl Coordinator {
                 let counting = counting_near(cx, &asked.call);
                 self.coordinate(cx, shard, asked, counting);
             }
-            // Not whole yet: it is no fallback node for itself, and others may be whole.
+            // An owner that cannot serve yet is not its own fallback; other owners may serve.
             Some(shard) if cx.topology.is_owner(shard, cx.config.me) => {
                 cx.fail(here, CallError::NoOwner);
             }
-            // Never forwarded twice: two nodes that disagree would play ball with it.
+            // Never forwarded twice: two nodes that disagree would bounce it back and forth.
             Some(shard) => self.run_on_fallback(cx, shard, &asked),
         }
     }
 
-    /// Carries a call out that a peer takes to be this node's as primary.
+    /// Handles a call from a peer that takes this node for the primary, or for a proxy to it.
     fn on_forward_as_primary(
         &mut self,
         cx: &mut Context,
@@ -151,7 +149,7 @@ impl Coordinator {
             Route::Primary(node) if way == Way::Through => {
                 self.forward_to(cx, node, shard, (asked, Way::Primary), Vec::new());
             }
-            // Whoever asks knows more, or will soon.
+            // The sender has newer information on the primary, or will soon.
             Route::Primary(_) | Route::Through(_) | Route::Near => {
                 cx.fail(asked.client, CallError::NoPrimary);
             }
@@ -173,7 +171,7 @@ impl Coordinator {
     }
 }
 
-/// Returns the shard that a call is about; nothing when it names no key where it must.
+/// Returns the shard that a call is about; `None` when it names no key where it must.
 pub(super) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
     match call.operation {
         Operation::OnShard { shard, .. } => Some(shard),

@@ -11,12 +11,12 @@ use crate::effect::Effect;
 /// Chooses the reads at one owner that are compared with the other owners in the background.
 #[derive(Debug, Default)]
 pub(crate) struct Sampler {
-    /// How much of the next sample has come together, in thousandths.
+    /// The credit towards the next sample, in thousandths.
     sample: u32,
 }
 
 impl Sampler {
-    /// Counts a read, unless its turn has come.
+    /// Says whether a read is due for sampling, and counts it only if it is not.
     fn count(&mut self, part: u32) -> bool {
         let counted = self.sample + part.min(THOUSAND);
         let is_next = counted >= THOUSAND;
@@ -26,7 +26,7 @@ impl Sampler {
         is_next
     }
 
-    /// Says whether the turn of one of so many reads has come.
+    /// Counts a read, and says whether it is sampled.
     fn is_sampled(&mut self, part: u32) -> bool {
         let is_sampled = self.count(part);
         if is_sampled {

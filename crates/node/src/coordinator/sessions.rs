@@ -1,11 +1,11 @@
 //! Sessions: what a client has seen of each shard, so that it never sees less.
 //!
-//! A session's own writes and everything it has read stay visible to it, whichever owner answers:
-//! a call is carried out only where everything is that the session has seen of the shard. What an
-//! owner has applied only grows, so for the shards of this node it is enough to know that the
-//! session was here: what is here then goes with the calls that are handed on while the shard is
-//! not served. Of other shards the clock of the owner that answered is kept. A write is
-//! minted on top of what its session has seen, so every replica orders it after that.
+//! A session's own writes and everything it has read stay visible to it, whichever owner answers: a
+//! call runs only on a replica that has all that the session has seen of the shard. What an owner
+//! has applied only grows, so for the shards of this node it is enough to know that the session
+//! used them: the local clock then goes with the calls that are forwarded while the shard is not
+//! served. Of other shards the clock of the owner that answered is kept. A write is minted on top
+//! of what its session has seen, so every replica orders it after that.
 //!
 //! Bounds: clocks of [`SEEN_MAX`] shards are kept; for shards forgotten since, the session asks a
 //! quorum first.
@@ -27,7 +27,7 @@ use crate::shard_set::ShardSet;
 /// The most shards of which a session keeps a clock.
 const SEEN_MAX: usize = 1_024;
 
-/// What an owner must hold before it carries out a call.
+/// What an owner must hold before it runs a call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Needs {
     /// Nothing: no session, or it has seen nothing of the shard.
@@ -35,7 +35,7 @@ pub(crate) enum Needs {
     Nothing,
     /// Everything in this clock.
     Clock(Clock),
-    /// More than is remembered: what a quorum holds.
+    /// The session's clock was evicted: everything that a quorum holds.
     Forgotten,
 }
 
@@ -49,7 +49,7 @@ pub(crate) enum Touch {
 /// The open sessions.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
-    /// Found by a hash, since every call looks; nobody walks them.
+    /// A hash map, since every call looks its session up; it is never iterated.
     open: HashMap<SessionId, Session>,
 }
 
@@ -111,7 +111,7 @@ impl Sessions {
         self.open.remove(&session);
     }
 
-    /// Notes that a session looks at a shard of this node, unless it needs what may not be here.
+    /// Notes that a session uses a local shard; false if it needs data that the replica may lack.
     pub(crate) fn enter(&mut self, session: SessionId, shard: u16) -> bool {
         let session = self.open.entry(session).or_default();
         let has_all = session.needs_nothing(shard);
@@ -140,8 +140,8 @@ impl Sessions {
         self.open.entry(session).or_default().written.insert(shard);
     }
 
-    /// The shards where not every owner is known to have a session's writes, on disk if `is_durable`.
-    /// Each comes with a clock that covers those writes, unless that is forgotten.
+    /// The shards where not every owner is known to have a session's writes, on disk if
+    /// `is_durable`. Each comes with a clock that covers those writes, unless that is forgotten.
     pub(super) fn unconfirmed_writes(
         &self,
         cx: &Context,
@@ -185,8 +185,8 @@ impl Sessions {
         self.open.entry(session).or_default().saw(shard, clock);
     }
 
-    /// Returns what whoever carries out a call of a session on a shard must hold. `is_here` says
-    /// whether that is this node.
+    /// Returns what a replica must have to run a session's call. `is_here` says whether the call
+    /// runs at this node.
     pub(super) fn needs_of(
         &self,
         cx: &Context,
@@ -202,7 +202,7 @@ impl Sessions {
         if is_here || !session.touched.contains(shard) {
             return needs;
         }
-        // Some of what the session has seen is here, and others are asked: they may have less.
+        // The session has used the local replica, and the owner that runs the call may have less.
         let Some(held) = cx.replicas.get(shard).map(Replica::whole_clock) else { return needs };
         match needs {
             Needs::Nothing => Needs::Clock(held),

@@ -19,14 +19,14 @@ use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::mutation::Mutation;
 
 impl Coordinator {
-    /// Carries a call out for owners of whom none can be reached, if the call allows that.
+    /// Runs a call on a fallback replica, if its level or the quorum mode allows that.
     pub(super) fn run_on_fallback(&mut self, cx: &mut Context, shard: u16, asked: &IncomingCall) {
         let (client, call) = (asked.client, &asked.call);
         if self.is_full(cx) {
             cx.fail(client, CallError::Busy);
             return;
         }
-        // A write is taken all the same: it is kept beside what its session has seen.
+        // A write is accepted anyway: it becomes a sibling of what its session has seen.
         if !call.operation.is_write() && !fallback_has(cx, shard, &asked.needs) {
             cx.fail(client, CallError::SessionAhead);
             return;
@@ -118,7 +118,7 @@ impl Coordinator {
     }
 }
 
-/// Says whether what is kept here of a shard has all that a session has seen of it.
+/// Says whether a shard's fallback replica has all that a session has seen of it.
 fn fallback_has(cx: &Context, shard: u16, needs: &Needs) -> bool {
     match needs {
         Needs::Nothing => true,

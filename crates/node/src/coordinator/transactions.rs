@@ -1,8 +1,8 @@
-//! Commands about several keys, or in several rounds, as one moment: the driver carries all of a
-//! command out in one turn of the node that is primary of everything, call by call, and its reply
-//! waits until enough owners have whatever it has written.
+//! Transactions: commands with several keys or steps that run atomically. The driver runs one call
+//! by call on the node that is primary of all its keys, and the reply waits until enough owners
+//! have all its writes.
 //!
-//! Without a majority in reach there is no primary, and the node that is asked does the same for
+//! Without a majority in reach there is no primary, and the node that receives the command runs it
 //! itself, as far as levels allow.
 
 use std::collections::BTreeMap;
@@ -21,14 +21,15 @@ use crate::event::{Outbox, ReplyTo, RequestId, WholeCommand};
 use crate::execute::execute;
 use crate::fallbacks::ReplicaKind;
 
-/// What one command may write: it is held until the end. Removals may take four times as much.
+/// The most bytes that a transaction may write, buffered until commit. Removals may take four times
+/// as much.
 const WRITTEN_SIZE_MAX: usize = 256 << 20;
 
-/// What a command may have written for it to travel as one message.
+/// The largest transaction that is replicated as one message.
 const MESSAGE_SIZE_MAX: usize = 16 << 20;
 
 impl Coordinator {
-    /// Carries one call of a command out, here and now.
+    /// Runs one call of the current transaction on the local replica.
     pub(crate) fn carry_out_part(&mut self, cx: &mut Context, call: &Call) -> Outcome {
         let Some(shard) = shard_of_call(cx, call) else {
             return Outcome::Failed(CallError::EmptyKey);
@@ -58,14 +59,14 @@ impl Coordinator {
         }
     }
 
-    /// Notes that a command needs more than this turn: nobody else's calls on its keys come
-    /// between. Other nodes are still answered, and get what it has written when it ends.
+    /// Notes that a transaction outlasts this turn; other clients' calls on its keys must wait.
+    /// Peers are still answered, and get its writes when it ends.
     pub(crate) fn prolong_whole(&mut self, cx: &mut Context, span: Span) {
         self.forwards.keep_forwards_waiting(cx);
         self.transactions.span = span;
     }
 
-    /// Replicates what a command has written; says whether its shards are to travel as one message.
+    /// Replicates a transaction's writes; says whether its shards are to travel as one message.
     pub(crate) fn commit(
         &mut self,
         cx: &mut Context,
@@ -95,7 +96,7 @@ impl Coordinator {
             for (shard, ops) in written {
                 self.sessions.touch(session, shard, Touch::Written);
                 self.forwards.note_written(cx, client, shard);
-                // It may have taken longer than whoever asked would wait for owners.
+                // The transaction may have run past the caller's deadline.
                 let deadline = reply_to.deadline.max(cx.deadline());
                 let reply_to = ReplyTo { client: part, deadline, ..reply_to };
                 self.replicate(cx, reply_to, shard, level, (Outcome::Done, ops));

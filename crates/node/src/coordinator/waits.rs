@@ -4,8 +4,8 @@
 //! asked whether they have applied that clock, again and again, until enough have. So the count is
 //! exact or too low, whichever way the writes travelled, and nothing is kept for single writes.
 //!
-//! An answer leaves its node after the flush, like an acknowledgement. For `WAITAOF` an owner counts
-//! once its log is synced up to where it ended when the owner first had everything.
+//! An answer leaves its node after the flush, like an acknowledgement. For `WAITAOF` an owner
+//! counts once its log is synced up to where it ended when the owner first had everything.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ struct Wait {
 /// What a session has written to one shard.
 #[derive(Debug)]
 struct Written {
-    /// Nothing when the session has forgotten it: then no owner counts.
+    /// Covers the writes. `None` if the session has forgotten it: then no owner counts.
     clock: Option<Clock>,
     counted: Nodes,
     /// Owners that have it, and up to where their logs must be synced.
@@ -94,7 +94,7 @@ impl Waits {
         });
     }
 
-    /// Takes the shards of which an owner has everything that a wait asked for.
+    /// Handles an owner's list of the shards in which it has all the writes of a wait.
     pub(crate) fn on_applied(
         &mut self,
         now: Instant,
@@ -110,7 +110,7 @@ impl Waits {
         }
     }
 
-    /// Forgets where a peer's log stood: its next process counts anew.
+    /// Forgets where a peer's log stood: its next process counts again.
     pub(crate) fn link_down(&mut self, peer: NodeId) {
         for written in self.open.values_mut().flat_map(|wait| wait.shards.values_mut()) {
             written.unsynced.remove(&peer);
@@ -157,7 +157,7 @@ impl Wait {
         is_new
     }
 
-    /// The owners that count, in the shard where they are fewest; all when nothing is left to have.
+    /// The lowest count over all shards; the number of owners if no write is outstanding.
     fn reached(&self, cx: &Context) -> u64 {
         let fewest = self.shards.values().map(|written| written.counted.len()).min();
         fewest.unwrap_or_else(|| cx.topology.everyone(0).len()) as u64

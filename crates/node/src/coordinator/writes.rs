@@ -1,7 +1,7 @@
-//! Carrying calls out on a replica here, and sending what a write minted to whom it concerns.
+//! Runs calls on the local replica, and has the minted operations replicated.
 //!
-//! Invariants: a write whose level cannot be met by those who can be reached is refused before
-//! anything is minted; an operation that was minted is on its way to every owner, or hinted for it.
+//! Invariants: a write whose level cannot be met by the reachable nodes is refused before anything
+//! is minted; an operation that was minted is on its way to every owner, or hinted for it.
 
 use api::{Call, CallError, Level, Operation, Outcome};
 use causality::Instant;
@@ -25,7 +25,7 @@ use crate::mutation::Mutation;
 use crate::mutation::calls::promised_level;
 
 impl Coordinator {
-    /// Carries a call out on the replica of an owner.
+    /// Runs a call on the replica of an owner.
     pub(super) fn run_call(
         &mut self,
         cx: &mut Context,
@@ -34,7 +34,7 @@ impl Coordinator {
         call: &Call,
     ) {
         if let Operation::Whole { command, is_write, spans_all } = &call.operation {
-            // Which shards it needs is not known before, and half of it could not be taken back.
+            // Its shards are not known in advance, and a partial run could not be rolled back.
             let mut shards = 0..cx.topology.shard_count();
             if *is_write && *spans_all && !shards.all(|shard| cx.serves(shard)) {
                 return cx.fail(reply_to.client, CallError::NoOwner);
@@ -50,7 +50,7 @@ impl Coordinator {
             cx.fail(reply_to.client, error);
             return;
         }
-        // A node that is alone has tried this before the command became a call.
+        // A sole owner has tried the fast path before the command became a call.
         let is_shared = !cx.topology.others(shard).is_empty();
         let plainly = is_shared.then(|| execute_point(cx, shard, call)).flatten();
         let done = plainly.unwrap_or_else(|| {
@@ -85,7 +85,7 @@ impl Coordinator {
             track(cx, shard, request, &ops);
         }
         if !is_changed || is_alone {
-            // Nobody else has to have it. That the level can be met by one was asked before.
+            // Nothing to replicate. Admission has checked that one owner can meet the level.
             cx.out.sloppy.extend(is_sloppy.then_some(client));
             cx.reply(client, outcome);
             return;
@@ -123,7 +123,7 @@ impl Coordinator {
     }
 
     /// Says whether a message holds only what this node has written as primary. It need not wait
-    /// for the disk: no later process uses these names, and no reply leaves before the flush.
+    /// for the disk: no later process uses these dots, and no reply leaves before the flush.
     pub(crate) fn is_written_as_primary(
         &self,
         cx: &Context,
@@ -151,7 +151,7 @@ pub(super) fn admit_call(cx: &mut Context, shard: u16, call: &Call) -> Result<()
     refusal.or_else(|| lack_of_space(cx, call)).map_or(Ok(()), Err)
 }
 
-/// Why the store takes no call like this now. Repair and removals have a reserve.
+/// Returns an error if the store has no room for a call. Repair and removals have a reserve.
 pub(super) fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
     if !call.operation.needs_room() {
         return None;
@@ -163,7 +163,7 @@ pub(super) fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> 
     }
 }
 
-/// Says why a write cannot be carried out: too few can be reached.
+/// Returns an error if too few nodes are reachable for a write's level.
 pub(super) fn refusal(
     cx: &Context,
     shard: u16,

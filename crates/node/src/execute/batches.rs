@@ -1,7 +1,7 @@
 //! Batches: several operations on keys of one shard, with nothing between them.
 //!
-//! A batch is carried out in one turn of its coordinator. An operation that fails changes nothing
-//! by itself and does not undo the others, as in a transaction of Redis.
+//! A batch runs in one turn of its coordinator. An operation that fails changes nothing by itself
+//! and does not undo the others, as in a transaction of Redis.
 
 use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome};
 use cells::types::key;
@@ -14,13 +14,13 @@ use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
 
-/// Cells that a version of a key is made of; of a larger key it is the shard's.
+/// The most cells hashed into a key's version; a larger key uses the hash of the shard's clock.
 const CELLS_MAX: usize = 4_096;
 
-/// What one batch may write, in bytes, before nothing more is begun; it travels as one message.
+/// After this many written bytes a batch may add no more data; it travels as one message.
 const WRITTEN_SIZE_MAX: usize = 64 << 20;
 
-/// Carries a batch out here: `Nothing` when a key is not as it was.
+/// Runs a batch; the outcome is `Nothing` if a checked key has changed.
 pub(super) fn execute_batch(
     cx: &mut Context,
     primaries: &Primaries,
@@ -40,7 +40,7 @@ pub(super) fn execute_batch(
         let outcome = match &part.operation {
             Operation::Batch(_) | Operation::OnShard { .. } => Err(CallError::EmptyKey),
             _ if part.key.is_empty() => Err(CallError::EmptyKey),
-            // Each change of a long string is all of it, and they travel in one message.
+            // Each change of a string holds its full value, and all travel in one message.
             operation if written > WRITTEN_SIZE_MAX && operation.needs_room() => {
                 Err(CallError::TooLarge { what: "what a transaction writes".into() })
             }

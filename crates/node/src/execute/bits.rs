@@ -6,7 +6,7 @@ use cells::{KeyAddress, ReadCells};
 
 use super::outcomes::{Evaluated, count};
 
-/// Carries out what only reads.
+/// Runs the read-only operations.
 pub(super) fn read<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -92,8 +92,7 @@ fn put_bit(bytes: &mut [u8], offset: u64, is_set: bool) {
     }
 }
 
-/// Returns the first bit and the one behind the last, where a range has any.
-/// The bits from one place to another, both inclusive; nothing when none are meant.
+/// Converts an inclusive range to bit offsets, with an exclusive end; `None` if it is empty.
 fn span(bytes: &[u8], start: i64, end: i64, unit: BitUnit) -> Option<(u64, u64)> {
     let per_place = if unit == BitUnit::Byte { 8 } else { 1 };
     let total = i64::try_from(bytes.len() as u64 * 8 / per_place).unwrap_or(i64::MAX);
@@ -108,7 +107,7 @@ fn span(bytes: &[u8], start: i64, end: i64, unit: BitUnit) -> Option<(u64, u64)>
 
 fn count_bits(bytes: &[u8], range: Option<BitRange>) -> u64 {
     let range = range.unwrap_or(BitRange { start: 0, end: -1, unit: BitUnit::Byte });
-    // `BITCOUNT` looks at what is written, `BITPOS` at the places that come of it, as in Redis.
+    // As in Redis, `BITCOUNT` checks the indexes as given, and `BITPOS` the resolved ones.
     let is_backwards = range.start < 0 && range.end < 0 && range.start > range.end;
     let found = span(bytes, range.start, range.end, range.unit);
     let Some((first, end)) = found.filter(|_| !is_backwards) else { return 0 };
@@ -123,7 +122,7 @@ fn count_bits(bytes: &[u8], range: Option<BitRange>) -> u64 {
     at_edges + whole.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
 }
 
-/// How many bytes from one on are all alike, counted in blocks that are compared at once.
+/// How many bytes from `first` on equal `dull`, counted in whole blocks.
 fn dull_count(bytes: &[u8], first: u64, end: u64, dull: u8) -> u64 {
     const BLOCK: usize = 64;
     let index = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len());
@@ -154,7 +153,7 @@ fn find(bytes: &[u8], bit: Bit, (start, end): (Option<i64>, Option<i64>), unit: 
     if bit == Bit::Clear && end.is_none() { i64::try_from(last).unwrap_or(i64::MAX) } else { -1 }
 }
 
-/// Carries out one step; nothing when its number does not fit and that is to fail.
+/// Runs one step; `None` if it overflows and the overflow mode is to fail.
 fn take(bytes: &mut [u8], step: FieldStep) -> Option<i64> {
     match step {
         FieldStep::Get(field) => Some(shown(get(bytes, field))),

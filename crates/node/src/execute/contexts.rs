@@ -1,4 +1,4 @@
-//! Contexts of clients: which versions of a key somebody was shown.
+//! Client contexts: the versions of a key that a client has read.
 //!
 //! A context names exact dots and is bound to its cluster, shard and key, because one that named
 //! dots of the future would supersede writes before they are made.
@@ -9,8 +9,7 @@ use cells::KeyAddress;
 use cells::types::Fixed;
 use cells::types::string::Seen;
 
-/// What contexts of one key are sealed with, and opened. Most calls have none, so the key is hashed
-/// only then.
+/// Seals and opens the contexts of one key. Most calls have none, so the key is hashed only then.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Contexts<'a> {
     pub(crate) secret: &'a ContextKey,

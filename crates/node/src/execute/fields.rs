@@ -60,7 +60,7 @@ pub(super) fn run<R: ReadCells>(
     Ok(if values.is_empty() { Outcome::Integers(numbers) } else { Outcome::Optionals(values) })
 }
 
-/// What is answered for a field that is there, and its expiry afterwards.
+/// The reply for an existing field, and its new expiry.
 fn step(action: &FieldAction, before: Option<Millis>, now: Millis) -> (i64, Option<Millis>) {
     match *action {
         FieldAction::Expire { at, presence, comparison } => {

@@ -1,4 +1,4 @@
-//! Keys of any type: whether they are there, what they are, and until when.
+//! Operations on keys of any type: existence, type, deletion and expiry.
 
 use api::{Comparison, Operation, Outcome, Presence};
 use causality::Millis;
@@ -52,7 +52,7 @@ pub(super) const fn word(kind: Kind) -> &'static str {
     }
 }
 
-/// Says whether an expiry may become another one. To have none is the latest.
+/// Says whether an expiry may be changed to `at`. No expiry counts as the latest.
 pub(super) fn may_become(
     end: Option<Millis>,
     at: Millis,

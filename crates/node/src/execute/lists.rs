@@ -1,4 +1,4 @@
-//! What is done with lists: elements are pushed, taken, found, written over and removed.
+//! List operations: push, pop, find, overwrite and remove.
 
 use api::{ListEnd, ListOperation, ListSide, Outcome, PushRule};
 use cells::types::key::Kind;

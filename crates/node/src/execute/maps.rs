@@ -1,4 +1,4 @@
-//! What is done with maps: fields are written, read, removed, added to, and chosen at random.
+//! Map operations: write, read, remove, increment and randomly pick fields.
 
 use api::{Amount, Operation, Outcome, Pick};
 use cells::types::key::Kind;
@@ -12,7 +12,7 @@ use super::outcomes::{Evaluated, count, each_once, expect_kind, integer};
 /// Fields and values.
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// A field and its value, and how many stand before it.
+/// A field and its value, with their index.
 type Numbered<'a> = (usize, &'a (Vec<u8>, Vec<u8>));
 
 /// How many fields a map may have to be shown in the order of writing.
@@ -73,8 +73,8 @@ pub(super) fn run<R: ReadCells>(
     }
 }
 
-/// Returns the fields of a small map in the order in which they were written last, as whoever put
-/// them there knows them; those of a larger one as [`all`] does.
+/// Returns the fields of a small map in the order in which they were written last, as clients
+/// expect; those of a larger one as [`all`] does.
 pub(super) fn all_as_written<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,

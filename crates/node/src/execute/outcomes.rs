@@ -9,7 +9,7 @@ use replica::{Replica, ReplicaError};
 use smallvec::SmallVec;
 use storage::Store;
 
-/// What a call came to, and the operations that it minted.
+/// A call's outcome, and the operations that it minted.
 pub(crate) type Executed = (Outcome, Vec<OwnedOp>);
 
 /// Mints a draft: the clear first, if it asks for one, then every change.
@@ -20,7 +20,7 @@ pub(crate) fn mint(
     key: KeyAddress<'_>,
     draft: Draft,
 ) -> Result<Vec<OwnedOp>, ReplicaError> {
-    // All or nothing: what was written before a change that does not fit would stay.
+    // Check all sizes first: a failure halfway would leave the earlier changes written.
     draft.changes().iter().try_for_each(|change| replica.check_size(key, change))?;
     let count = draft.changes().len() + usize::from(draft.clears_key());
     let mut ops = Vec::with_capacity(count);

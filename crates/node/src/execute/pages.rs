@@ -1,7 +1,7 @@
 //! A collection page by page, in the order of its elements' names.
 //!
 //! Fields and members that were only ever incremented have no cell of their own in that order:
-//! where there are some, a page is cut from everything.
+//! where there are some, a page is cut from the full collection.
 
 use api::{Outcome, Paged, Score};
 use cells::types::key::Kind;
@@ -12,7 +12,7 @@ use cells::{Family, KeyAddress, ReadCells};
 use super::maps;
 use super::outcomes::{Evaluated, expect_kind};
 
-/// Behind which name a page begins, and how many elements it has at most.
+/// After which name a page begins, and how many elements it has at most.
 type Window<'w> = (Option<&'w [u8]>, u64);
 
 pub(super) fn run<R: ReadCells>(
@@ -98,7 +98,7 @@ fn members<R: ReadCells>(
     Ok(scored)
 }
 
-/// Cuts a page from everything, in the order of what the names' cells are called.
+/// Cuts a page from the full collection, ordered by the subkeys that `place` returns.
 fn cut<T>(
     mut all: Vec<(Vec<u8>, T)>,
     (after, limit): (Option<&[u8]>, usize),

@@ -1,4 +1,4 @@
-//! Idempotency keys: a batch that names one is carried out once, and answered alike when repeated.
+//! Idempotency keys: a batch that names one runs once, and answered alike when repeated.
 //!
 //! Its receipt, a hash of the batch and the outcome, is a string that expires, in the cluster's own
 //! keyspace and in the batch's shard. It is replicated in one message with what the batch wrote, so
@@ -23,7 +23,7 @@ const LIFETIME_MS: u64 = 3_600_000;
 /// The largest outcome that a receipt holds. Repeats of a batch with a larger one are refused.
 const OUTCOME_SIZE_MAX: usize = 1 << 20;
 
-/// Carries a batch out unless there is a receipt for its idempotency key.
+/// Runs a batch unless there is a receipt for its idempotency key.
 pub(super) fn execute_once(
     cx: &mut Context,
     primaries: &Primaries,

@@ -1,4 +1,4 @@
-//! What is done with sets: members are added, removed, looked for, and chosen at random.
+//! Set operations: add, remove, look up and randomly pick members.
 
 use api::{Amount, Operation, Outcome, Pick};
 use cells::types::key::Kind;

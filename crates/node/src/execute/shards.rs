@@ -19,7 +19,7 @@ const KEYS_MAX: u32 = 4_096;
 /// Keys with the names of their types, and where to go on.
 type Walked = (Vec<(Vec<u8>, &'static str)>, Option<Position>);
 
-/// Carries an operation on a shard out here.
+/// Runs an operation on a whole shard.
 pub(super) fn execute_on_shard(
     cx: &mut Context,
     shard: u16,
@@ -79,7 +79,7 @@ fn remove_counted(
     Ok(ops)
 }
 
-/// Looks at the keys from a place on, and keeps those that show a value.
+/// Scans the keys from a position on, and returns those that have a visible value.
 fn walk(
     replica: &Replica,
     store: &mut dyn Store,

@@ -1,4 +1,4 @@
-//! What is done with `HyperLogLog`s: elements are added, registers are handed out and merged.
+//! `HyperLogLog` operations: add elements, read and merge registers.
 
 use api::{Operation, Outcome};
 use cells::types::key::Kind;

@@ -1,5 +1,4 @@
-//! What is done with streams, and what the node's place in the cluster means for their ids and
-//! their readers.
+//! Stream operations, and the replication state that their ids and readers depend on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,12 +23,11 @@ use crate::primaries::Primaries;
 pub(super) struct StreamReplication {
     writers: Writers,
     committed: Committed,
-    /// An owner in each datacenter; nothing when some datacenter cannot be reached.
+    /// An owner in each datacenter; `None` when some datacenter cannot be reached.
     fenced_beside: Option<Vec<NodeId>>,
 }
 
-/// Works out as much of it as an operation needs. Refuses a fence that is another node's to
-/// write.
+/// Computes the state that an operation needs. Refuses a fence that another node must write.
 pub(super) fn stream_replication(
     cx: &Context,
     primaries: &Primaries,

@@ -115,7 +115,7 @@ fn write<R: ReadCells>(
     Ok(Outcome::Done)
 }
 
-/// Carries out what is more than reading or writing the whole string.
+/// Runs the operations beyond reading or writing the whole string.
 pub(super) fn run_more<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -129,7 +129,7 @@ pub(super) fn run_more<R: ReadCells>(
             write(cells, key, value, (*lifetime, *condition), draft)?;
             Ok(Outcome::Optionals(vec![before]))
         }
-        // Who carries a call out opens its context first.
+        // The caller opens the context and calls `resolve` instead.
         StringOperation::Resolve { .. } => Err(Stop::BadContext),
         StringOperation::IfEqual { expected, then } => match (string::get(cells, key)?, then) {
             (None, _) => Ok(Outcome::Nothing),

@@ -1,4 +1,4 @@
-//! Sorted sets: what is written and taken; ranges are found in `zsets/ranges.rs`.
+//! Sorted sets: writes and removals; ranges are found in `zsets/ranges.rs`.
 
 mod ranges;
 

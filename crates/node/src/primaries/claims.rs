@@ -1,8 +1,8 @@
-//! Claims: a primary says again and again what it is primary of, to every node of its datacenter.
+//! Claims: a primary's heartbeats, which list its shards, to every node of its datacenter.
 //!
-//! Owners confirm that. The confirmations keep its lease, and everybody else learns where calls on
-//! a shard are carried out. With its claims the primary asks owners that may lack something whether
-//! they have all that it has: until they say so, they do not count for its writes.
+//! Owners confirm each claim, which renews the lease; other nodes learn where to forward calls. A
+//! claim also carries the primary's clocks to owners that may lag: until they report that they
+//! cover them, they do not count for its writes.
 
 use causality::{Clock, Dot, Instant, NodeId};
 use cells::OwnedOp;
@@ -19,11 +19,11 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
 
-/// For how long a primary carries out calls after a claim that a majority has confirmed: less than
-/// owners wait, by more than clocks can run apart.
+/// For how long a primary runs calls after a claim that a majority has confirmed: less than the
+/// election timeout, by more than clocks can drift.
 const LEASE_MS: u64 = 600;
 
-/// After how long without a confirmed claim a primary is none any more.
+/// After how long without a confirmed claim a primary steps down.
 const TENURE_MS: u64 = 1_000;
 
 /// How often a primary claims its shards, and how soon when an owner may lack something.
@@ -39,7 +39,7 @@ const CLOCKS_MAX: usize = 256;
 /// After how long an owner asks its primary again for what it lacks.
 const ASK_AGAIN_MS: u64 = 300;
 
-/// Of so many owners, whoever has written something and the primary that has it are a majority.
+/// With up to this many owners, an operation's minter and the primary together are a majority.
 const MINTER_AND_PRIMARY_OF: usize = 3;
 
 const _: () = assert!(LEASE_MS < SILENCE_MS && TENURE_MS < FORGOTTEN_MS);
@@ -115,13 +115,13 @@ impl Primaries {
             if knows_own_votes {
                 self.cover(cx, from, number, clocks);
             }
-            // Who has just started says what it knows, and keeps nobody in office.
+            // A node that has just started reports later terms, but renews no lease.
             let number = if knows_own_votes { number } else { 0 };
             send_message(cx, from, &PrimaryMessage::Confirmed { number, lost });
         }
     }
 
-    /// Says of which shards everything is here that a primary has, and asks for what is missing.
+    /// Reports the shards in which this node covers the primary's clock, and fetches for the rest.
     fn cover(&mut self, cx: &mut Context, primary: NodeId, number: u64, clocks: Vec<(u16, Clock)>) {
         let mut shards = Shards::new();
         for (shard, clock) in clocks {
@@ -146,7 +146,7 @@ impl Primaries {
         }
     }
 
-    /// Tells a primary when everything has come that it had.
+    /// Reports to the primary once the replica covers the clock of its claim.
     pub(crate) fn note_covered_primary(&mut self, cx: &mut Context, shard: u16) {
         let Some(Covering { primary, number, clock, .. }) = self.covering.get(&shard) else {
             return;
@@ -159,7 +159,7 @@ impl Primaries {
         }
     }
 
-    /// An owner still follows this node, apart from some shards.
+    /// Handles the confirmation of a claim; `lost` lists the shards that have a later term.
     pub(super) fn on_confirmed(
         &mut self,
         cx: &mut Context,
@@ -193,7 +193,7 @@ impl Primaries {
             let Some(state) = self.state_mut(shard) else { continue };
             let had_no_end = state.lease_end == Instant(u64::MAX);
             if let Role::Primary { confirmed, .. } = &mut state.role {
-                // Others own the shard now, and will say whom they follow.
+                // The shard may have gained other owners, which need time to confirm a claim.
                 let at_least = if had_no_end { cx.now } else { *confirmed };
                 *confirmed = since.max(at_least);
             }
@@ -202,7 +202,7 @@ impl Primaries {
         self.update_tenure_end(cx);
     }
 
-    /// The latest moment since which a majority follows this node: for ever if that is itself.
+    /// The latest moment since which a majority follows this node: unbounded for a sole owner.
     pub(super) fn confirmed_since(&self, cx: &Context, shard: u16) -> Instant {
         if is_sole(cx, shard) {
             return Instant(u64::MAX);
@@ -222,7 +222,7 @@ impl Primaries {
         moments.into_iter().rev().find(is_majority).unwrap_or_default()
     }
 
-    /// Sets until when this node carries out calls on a shard.
+    /// Sets until when this node runs calls on a shard.
     pub(super) fn update_lease(&mut self, cx: &Context, shard: u16) {
         let lease_ms = if cx.is_mutated(Mutation::LeaseTooLong) { 3 * LEASE_MS } else { LEASE_MS };
         let Some(state) = self.state_mut(shard) else { return };
@@ -242,7 +242,7 @@ impl Primaries {
         self.tenure_end = ends.min();
     }
 
-    /// Leaves the shards whose owners have confirmed nothing for too long.
+    /// Steps down in the shards whose owners have confirmed nothing for too long.
     pub(crate) fn end_tenures(&mut self, cx: &mut Context) {
         if self.tenure_end.is_none_or(|end| cx.now < end) {
             return;
@@ -260,7 +260,7 @@ impl Primaries {
         self.update_tenure_end(cx);
     }
 
-    /// This node is primary of a shard no more, if it was: others answer its calls, or nobody.
+    /// Steps down as primary or candidate of a shard.
     pub(super) fn leave(&mut self, cx: &mut Context, shard: u16) {
         let Some(state) = self.state_mut(shard) else { return };
         let was_primary = state.is_primary();
@@ -283,14 +283,14 @@ impl Primaries {
         let was_released = matches!(state.vacancy, Vacancy::Released(..));
         (state.heard, state.vacancy) = (cx.now, Vacancy::No);
         self.leave(cx, shard);
-        // A primary that hands a shard over has answered everything; one voted out may never.
+        // A primary that hands a shard over has answered everything; one voted out may not.
         if before.count > 0 && before.node != term.node && !was_released {
             cx.emit(Effect::PrimaryReplaced { former: before.node, shard });
         }
         self.hurry();
     }
 
-    /// An owner has everything that this node had when it made a claim.
+    /// Handles an owner's report that it covers the clocks of a claim.
     pub(super) fn on_covered(
         &mut self,
         cx: &mut Context,
@@ -313,8 +313,8 @@ impl Primaries {
         }
     }
 
-    /// Whether operations of a node come in the order of the shard's primary: nobody else is
-    /// followed here, and nothing is missing that the node has written before.
+    /// Whether operations of a node come in the order of the shard's primary: this node follows no
+    /// other primary, and nothing is missing that the sender has written before.
     pub(crate) fn is_in_order(
         &self,
         cx: &Context,
@@ -365,9 +365,9 @@ impl Primaries {
         is_in_order && is_in_sync
     }
 
-    /// Something has come that other owners of this datacenter have written. Of more than three, a
-    /// majority may lack it that has what this primary writes next: they count again once they have
-    /// it.
+    /// Handles writes of other nodes in this datacenter. With more than three owners, the majority
+    /// that acknowledges the primary's next write may lack them, so followers must catch up again
+    /// before they count.
     pub(crate) fn others_have_written(
         &mut self,
         cx: &Context,
@@ -386,7 +386,7 @@ impl Primaries {
         }
     }
 
-    /// Asks owners soon whether they have everything.
+    /// Schedules an early claim, to check whether the followers have caught up.
     fn claim_soon(&mut self, now: Instant) {
         self.next_claim = self.next_claim.min(now.plus(CLAIM_SOON_MS));
         self.next_tick = self.next_tick.min(self.next_claim);
@@ -402,7 +402,7 @@ impl Primaries {
         self.hurry();
     }
 
-    /// What a node had may be lost with its process, and it may have to be told again.
+    /// Forgets a follower's state when its link breaks: it may restart with less data.
     pub(crate) fn forget_follower(&mut self, now: Instant, peer: NodeId) {
         self.unlinked.insert(peer, now);
         self.in_sync.retain(|(node, _)| *node != peer);

@@ -1,5 +1,5 @@
-//! Who becomes primary: an owner asks the others of its datacenter for their votes, and then for
-//! everything that they have.
+//! Elections: an owner asks the others of its datacenter for their votes, and then for everything
+//! that they have.
 //!
 //! The owners of a datacenter have an order. The first that can be reached asks at once, the others
 //! a little later, so that votes are rarely split.
@@ -63,7 +63,7 @@ impl Primaries {
         self.count_votes(cx, &shards);
     }
 
-    /// Whether those who come before this node have had their time to ask for votes.
+    /// Whether the candidates before this node have had their time to ask for votes.
     fn is_my_turn(&self, cx: &Context, shard: u16) -> bool {
         let Some(state) = self.state(shard) else { return false };
         let mut before = 0;
@@ -82,9 +82,9 @@ impl Primaries {
         free.plus(before * turn_ms) <= cx.now
     }
 
-    /// Lets elections end that came to nothing.
+    /// Ends the elections that have timed out.
     fn time_out_elections(&mut self, now: Instant) {
-        // Where the network or the disks are slow, no election would end otherwise.
+        // Back off, or no election would finish on a slow network or slow disks.
         let patience_ms = VOTES_PATIENCE_MS << self.late_votes_count.min(3);
         for state in &mut self.shards {
             let is_over = match &state.role {
@@ -110,7 +110,7 @@ impl Primaries {
         });
     }
 
-    /// Votes for a node where nobody is primary.
+    /// Grants a candidate's request in the shards that have no other live primary.
     pub(super) fn on_vote_wanted(
         &mut self,
         cx: &mut Context,
@@ -133,7 +133,7 @@ impl Primaries {
             let is_free = state.term.node == from
                 || is_own_idea
                 || state.free_from(sure_from) <= cx.now
-                // Only a wrong rule is sure of that.
+                // Matters only under `Mutation::VotesForgotten`.
                 || state.term.count == 0;
             if knows_own_votes && (term == state.term || term > state.term && is_free) {
                 if let Role::Candidate { count, .. } = &state.role {
@@ -145,8 +145,7 @@ impl Primaries {
                 highest = highest.max(state.term.count);
             }
         }
-        // Who has voted for this node is free again: two that vote for each other are both not
-        // chosen.
+        // Release this node's voters: of two candidates that vote for each other, neither wins.
         for (count, shards) in given_up {
             for peer in near_peers(cx) {
                 let message = PrimaryMessage::Released { count, to: None, shards: shards.clone() };
@@ -182,7 +181,7 @@ impl Primaries {
         self.count_votes(cx, shards);
     }
 
-    /// Goes on where a majority has voted for this node: it asks the others what they have.
+    /// Begins to catch up from the other owners in the shards where this node has a majority.
     fn count_votes(&mut self, cx: &mut Context, shards: &[u16]) {
         for shard in shards {
             let Some(state) = self.state(*shard) else { continue };
@@ -192,7 +191,7 @@ impl Primaries {
             if !is_majority(cx, *shard, has_voted) {
                 continue;
             }
-            // Its own vote is under the same rules. Who has voted for it is no primary.
+            // Its own vote follows the same rules. A holder that voted for it is primary no more.
             let is_free = state.term.node == cx.config.me
                 || state.free_from(self.sure_from) <= cx.now
                 || votes.contains(&state.term.node);
@@ -217,7 +216,7 @@ impl Primaries {
         }
     }
 
-    /// Whether a majority of the owners in this datacenter has given what was missing here.
+    /// Whether a majority of the owners in this datacenter has sent what was missing here.
     fn is_caught_up(&self, cx: &Context, shard: u16) -> bool {
         let state = self.state(shard);
         let Some(Role::CatchingUp { answered, .. }) = state.map(|state| &state.role) else {
@@ -227,7 +226,7 @@ impl Primaries {
         requirement.can_be_met(|node| answered.contains(&node) && cx.shares_view(node))
     }
 
-    /// A node has given everything that was missing here, or could not.
+    /// Handles the result of a fetch; an elected node becomes primary once it has caught up.
     pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         let is_complete = match fetched {
             Fetched::Partly => return fetch_shard(cx, fetch),
@@ -249,7 +248,7 @@ impl Primaries {
         }
     }
 
-    /// This node is primary: a majority has followed it since a moment.
+    /// Makes this node primary; a majority has followed it from `since` on.
     pub(super) fn lead(&mut self, cx: &mut Context, shard: u16, since: Instant) {
         let first_claim = cx.new_request();
         let since = self.confirmed_since(cx, shard).max(since);

@@ -12,7 +12,7 @@ use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 
 impl Primaries {
-    /// Takes news about primaries. What makes no sense is dropped: all of it is told again.
+    /// Handles a message about primaries. Malformed ones are dropped: the protocol retries.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
         let Ok(message) = PrimaryMessage::decode(bytes) else { return };
         if !cx.has_primaries() || !cx.topology.is_near(from) {
@@ -50,8 +50,8 @@ impl Primaries {
         }
     }
 
-    /// Follows whom a peer follows. When all owners have said so, this node has heard of every
-    /// primary that it may have voted for.
+    /// Adopts a peer's later terms. Once all owners have sent theirs, this node knows every primary
+    /// that it may have voted for.
     fn on_known_terms(&mut self, cx: &mut Context, from: NodeId, terms: Vec<(Term, Shards)>) {
         if cx.is_mutated(Mutation::VotesForgotten) {
             return;
@@ -74,7 +74,7 @@ impl Primaries {
         }
     }
 
-    /// Tells a peer whom this node follows: it may have just started.
+    /// Sends the terms that this node follows to a peer, which may have just started.
     pub(crate) fn send_terms(&self, cx: &mut Context, peer: NodeId) {
         if !cx.has_primaries() || !cx.topology.is_near(peer) {
             return;
@@ -88,7 +88,7 @@ impl Primaries {
         send_message(cx, peer, &PrimaryMessage::Known { terms: terms.into_iter().collect() });
     }
 
-    /// Sets who is primary where there is nobody to vote, and follows a change of owners.
+    /// Becomes primary where this node is the sole owner, and releases shards that it has lost.
     pub(crate) fn on_view_changed(&mut self, cx: &mut Context) {
         let mut given_up = Shards::new();
         for shard in 0..u16::try_from(self.shards.len()).unwrap_or(u16::MAX) {

@@ -1,7 +1,7 @@
-//! Handing shards over to another node without an error: the primary begins nothing new, answers
-//! what it has begun, and says who is to follow.
+//! Hands the primary role over without failing calls: the primary starts no new calls, answers the
+//! pending ones, and names its successor.
 //!
-//! The first owner in the order of candidates gets its shards back when it has been there for a
+//! The first owner in the order of candidates gets its shards back when it has been linked for a
 //! while, and a node that stops gives all of them away.
 
 use std::collections::BTreeMap;
@@ -18,13 +18,13 @@ use crate::shard_set::ShardSet;
 const RETURN_MS: u64 = 10_000;
 
 impl Primaries {
-    /// Gives every shard to another node from now on, since this one is about to stop.
+    /// Begins to hand the primary role of every shard over, because this node is about to stop.
     pub(crate) const fn resign(&mut self) {
         self.is_leaving = true;
         self.hurry();
     }
 
-    /// Whether calls of others still rest on this node as their primary, and somebody could follow.
+    /// Whether peers still depend on this node as primary, and another owner could succeed it.
     pub(crate) fn is_awaited_as_primary(&self, cx: &Context) -> bool {
         let mut led = self.numbered().filter(|(_, state)| state.is_primary());
         led.any(|(shard, _)| self.successor(cx, shard, Instant(u64::MAX)).is_some())
@@ -44,11 +44,11 @@ impl Primaries {
         candidates.iter().take_while(|node| **node != me).find(is_well).copied()
     }
 
-    /// Gives away what others should have, once everything is answered.
+    /// Hands over the shards that have a successor, once their pending calls are answered.
     pub(super) fn hand_over(&mut self, cx: &mut Context, busy: &ShardSet) {
         let led = self.numbered().filter(|(_, state)| state.is_primary());
         let led: Shards = led.map(|(shard, _)| shard).collect();
-        // Commands about several shards wait while those that belong together have two primaries.
+        // Multi-shard commands wait while the primary role is split, so skip the usual delay.
         let is_of_other =
             |state: &ShardPrimary| state.holder(cx.now).is_some_and(|node| node != cx.config.me);
         let is_split =
@@ -91,7 +91,7 @@ impl Primaries {
     }
 
     /// Gives up shards that others own now, at once. What this node has written as their primary is
-    /// answered when enough owners have it who follow nobody else yet.
+    /// answered when enough owners that follow no other primary yet have it.
     pub(super) fn release(&mut self, cx: &mut Context, shards: &[u16]) {
         for shard in shards {
             cx.emit(Effect::Released { shard: *shard });

@@ -1,4 +1,4 @@
-//! What owners tell each other about primaries.
+//! The messages of elections, claims and handovers, and their encoding.
 //!
 //! ```text
 //! kind 1 B | varints: count of the term, number, ...
@@ -15,26 +15,25 @@ const ITEMS_MAX: u64 = 1 << 16;
 /// Shards; they arrive in ascending order.
 pub(super) type Shards = Vec<u16>;
 
-/// What is told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PrimaryMessage {
     /// The sender wants to be primary of shards under a term of this count.
     VoteWanted { count: u64, shards: Shards },
-    /// The sender votes for that in some shards. In others it has promised another term; the
-    /// highest of their counts is told.
+    /// The sender votes for that in some shards. In others it has promised another term; `highest`
+    /// is the highest of their counts.
     Voted { count: u64, shards: Shards, highest: u64 },
-    /// The sender is primary of shards, each list under a term of the count before it. Of some, the
-    /// receiver is to say when it has everything in a clock. The number comes back.
+    /// The sender is primary of these shards, listed by term. The receiver must report when it
+    /// covers `clocks`. Responses repeat `number`.
     Claimed { number: u64, terms: Vec<(u64, Shards)>, clocks: Vec<(u16, Clock)> },
     /// The receiver is still the primary of all that it claimed, apart from shards for which
     /// the sender has promised a later term.
     Confirmed { number: u64, lost: Vec<(u16, Term)> },
-    /// The sender has everything of shards that it was asked for under a number.
+    /// The sender covers the clocks of claim `number` in these shards.
     Covered { number: u64, shards: Shards },
-    /// Whom the sender follows, or has voted for: shards by terms.
+    /// The terms that the sender follows or has voted for, each with its shards.
     Known { terms: Vec<(Term, Shards)> },
-    /// The sender is not, or no longer, primary of shards under a term of this count; perhaps a
-    /// node is to follow it.
+    /// The sender is not, or no longer, primary of shards under a term of this count; `to` is its
+    /// successor, if any.
     Released { count: u64, to: Option<NodeId>, shards: Shards },
 }
 
@@ -145,7 +144,7 @@ impl PrimaryMessage {
     }
 }
 
-/// The number of a term, and who holds it.
+/// The number of a term, and the node that holds it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Term {
     /// 0 for no term.

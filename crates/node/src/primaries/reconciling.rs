@@ -1,6 +1,6 @@
-//! Transactions that a lost primary had written and not sent reach the present one later, shard by
-//! shard. So that no command sees half of one, the primary fetches all that a node has as soon as
-//! that may begin, and commands about several shards wait for it.
+//! Reconciliation: a failed primary's unsent transactions reach the current primary later, shard by
+//! shard. So that no command sees half of one, the primary fetches all shards from a peer as soon
+//! as that may begin, and multi-shard commands wait for it.
 
 use causality::{Instant, NodeId};
 

@@ -1,7 +1,7 @@
-//! Where a call is carried out: at the primary of its shard, or at any owner while there is none.
+//! Where a call runs: at the primary of its shard, or at any owner while there is none.
 //!
-//! Between two primaries calls wait. They are not refused, and not carried out twice: a write that
-//! a lost primary had begun is answered with an error that says so.
+//! Between two primaries calls wait. They are not refused, and not run twice: a write that a lost
+//! primary had begun is answered with an error that says so.
 
 use api::streams::StreamOperation;
 use api::{Call, CallOrder, Operation, Staleness};
@@ -17,23 +17,23 @@ const DOUBT_MS: u64 = 450;
 /// For how long after its link broke no call is sent to a primary through others.
 const BROKEN_MS: u64 = 100;
 
-/// Where a call is carried out.
+/// Where a call runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
     /// Here: this node is the primary.
     Here,
-    /// At any owner: the caller wants that, or there is nobody to agree with.
+    /// At any owner: the caller wants that, or no primary is available.
     Near,
     /// At the primary.
     Primary(NodeId),
     /// At the primary, which only another node can reach.
     Through(NodeId),
-    /// Nowhere yet.
+    /// Nowhere yet: the call waits.
     Later,
 }
 
 impl Primaries {
-    /// Returns where a call is carried out, by what is known of its shard's primary.
+    /// Returns where a call runs, by what is known of its shard's primary.
     pub(crate) fn route_to_primary(&self, cx: &Context, shard: u16, call: &Call) -> Route {
         let is_bounded_read =
             matches!(call.staleness, Some(Staleness(_))) && !call.operation.is_write();
@@ -44,13 +44,13 @@ impl Primaries {
         if let Some(StreamOperation::Fence { beside, .. }) = call.operation.on_stream()
             && !cx.topology.is_near(*beside)
         {
-            // Whoever is not the primary of that datacenter refuses it.
+            // The receiver refuses it unless it is, or can reach, that datacenter's primary.
             return if cx.is_reachable(*beside) { Route::Through(*beside) } else { Route::Near };
         }
         let is_whole = matches!(call.operation, Operation::Whole { spans_all: true, .. });
         if self.leads(cx.now, shard) {
             return match cx.serves(shard) {
-                // While shards are handed over, one by one, there is no such moment.
+                // Shards are handed over one by one, and a transaction needs all of them.
                 true if is_whole && !self.leads_all(cx.now) => Route::Later,
                 true if is_whole && self.is_reconciling(cx.now) => Route::Later,
                 true => Route::Here,
@@ -71,12 +71,12 @@ impl Primaries {
             }
             _ => {}
         }
-        // The way to the primary may be cut, and another owner may know it.
+        // The link to the primary may be cut, while another owner still reaches it.
         let owners = cx.topology.owners(shard);
         let is_other = |node: &NodeId| *node != me && Some(*node) != holder;
         let mut others = near(&owners).filter(|node| is_other(node) && is_heard(cx, *node));
         let is_late = state.is_some_and(|state| state.heard.plus(DOUBT_MS + SILENCE_MS) <= cx.now);
-        // A process that has ended is soon known to be gone, and others have not noticed yet.
+        // If the primary has just died, that is soon known; a proxy would not have noticed yet.
         let broken = holder.and_then(|holder| self.unlinked.get(&holder));
         let is_fresh = broken.is_some_and(|at| cx.now < at.plus(BROKEN_MS));
         match others.next().filter(|_| !is_fresh && (holder.is_some() || is_late)) {
@@ -100,7 +100,7 @@ impl Primaries {
     }
 }
 
-/// Whether a node has said something lately.
+/// Whether a linked peer has sent a message recently.
 fn is_heard(cx: &Context, node: NodeId) -> bool {
     let pause_ms = cx.config.exchange_interval_ms.max(cx.config.gossip.interval_ms);
     let peer = cx.peers.get(&node).filter(|peer| peer.is_linked);

@@ -52,12 +52,12 @@ fn apply_ops(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outcome {
     outcome
 }
 
-/// Applies operations that were kept for this node. One whose actor was retired without it is
-/// given its late name: no replica has it, or its actor could not have been retired.
+/// Applies hinted operations. One whose actor was retired without it is given its late dot: no
+/// replica has it, or its actor could not have been retired.
 pub(super) fn apply_hints(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outcome {
     let time = cx.time();
     if cx.transfers.is_bootstrapping(shard) || !has_room_for(cx, ops) {
-        // It does not know yet which actors are retired, nor all that it has minted itself.
+        // A bootstrapping replica knows neither the retired actors nor all its own dots yet.
         return Outcome::Busy;
     }
     let Some(replica) = cx.replicas.get_mut(shard) else { return Outcome::Refused };

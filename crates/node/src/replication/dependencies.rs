@@ -1,15 +1,14 @@
-//! Operations that come before what they supersede: they wait for it.
+//! Holds operations that arrive before the ones that they supersede.
 //!
-//! A session's later write supersedes its earlier one, and what it had read. Another way through
-//! the network, another relay or a hint may bring the later one first; applied alone, it would
-//! stand beside what the earlier one has superseded. So it waits, unacknowledged. Mostly the
-//! earlier one is on its way; when it does not come for a while, this node asks the coordinator
-//! for the keys: operations come from there with everything that is missing on their cells,
-//! applied as one.
+//! A session's later write supersedes its earlier one, and what it had read. Another network path,
+//! another relay or a hint may bring the later one first; applied alone, it would become a sibling
+//! of what the earlier one has superseded. So it waits, unacknowledged. Mostly the earlier one is
+//! on its way; when it does not come for a while, this node asks the coordinator for the keys:
+//! operations come from there with everything that is missing on their cells, applied as one.
 //!
-//! Invariants: what waits is bounded and never for longer than a request; what does not fit, or is
-//! not explained in time, is refused as by a busy owner, and comes by hint or exchange. An owner
-//! that is not read, because it is being filled or is damaged, lets nothing wait.
+//! Invariants: the queue is bounded, and no batch waits longer than the request timeout; one that
+//! does not fit or times out is refused as busy, and arrives later by hint or exchange. A replica
+//! that serves no reads, because it is bootstrapping or damaged, holds nothing back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +25,7 @@ use crate::primaries::Primaries;
 /// The most batches that wait at once.
 const WAITING_MAX: usize = 1_024;
 
-/// Which part of a request's time what is missing may be on its way, before it is asked for.
+/// Missing operations are requested after the request timeout divided by this.
 const PATIENCE_PART: u64 = 4;
 
 /// The batches that wait, by their shards, in the order in which they came.
@@ -40,7 +39,7 @@ struct WaitingBatch {
     origin: NodeId,
     batch: Batch,
     ops: Ops,
-    /// When the coordinator is asked; nothing when it has been.
+    /// When the coordinator is asked; `None` when it has been.
     asks_at: Option<Instant>,
     deadline: Instant,
 }
@@ -51,7 +50,7 @@ impl WaitingOps {
         waiting.map(|held| held.asks_at.unwrap_or(held.deadline)).min()
     }
 
-    /// What waits.
+    /// The dots of the waiting operations, by shard.
     pub(crate) fn clocks(&self) -> impl Iterator<Item = (u16, Clock)> + '_ {
         self.waiting.iter().map(|(shard, waiting)| {
             let mut clock = Clock::new();
@@ -75,7 +74,8 @@ impl WaitingOps {
         self.waiting.values().map(Vec::len).sum()
     }
 
-    /// Takes a batch that must wait; says whether it does. A batch that cannot is refused.
+    /// Queues a batch that lacks dependencies, or refuses it if the queue is full. Returns false if
+    /// the batch can be applied now.
     pub(super) fn wait_for_dependencies(
         &mut self,
         cx: &mut Context,
@@ -100,7 +100,7 @@ impl WaitingOps {
         true
     }
 
-    /// Applies what has waited for operations that have come now.
+    /// Applies the batches whose dependencies have arrived.
     pub(crate) fn apply_ready(&mut self, cx: &mut Context, primaries: &mut Primaries, shard: u16) {
         while let Some(of_shard) = self.waiting.get(&shard)
             && let Some(place) =
@@ -113,7 +113,7 @@ impl WaitingOps {
         }
     }
 
-    /// Asks for what is missing, and refuses what has waited for too long.
+    /// Requests overdue dependencies, and refuses the batches that have timed out.
     pub(crate) fn time_out(&mut self, cx: &mut Context) {
         if self.next_deadline().is_none_or(|deadline| cx.now < deadline) {
             return;

@@ -1,14 +1,13 @@
-//! Hints: which operations an owner has not acknowledged, named until it has.
+//! Hinted handoff: records the operations that an owner has not acknowledged.
 //!
-//! A hint is a name. The operation itself is in the log of a replica here, that of a shard which
-//! this node owns or one of which it has a [fallback replica](crate::fallbacks), and outlives a
-//! restart there: for visited shards the hints are then named anew, for owned ones the comparison
-//! of clocks finds the same.
+//! A hint holds only a dot. The operation is in the log of an owned or a [fallback
+//! replica](crate::fallbacks), and survives a restart there. The hints of fallback replicas are
+//! then rebuilt; for owned shards the exchange finds the same operations.
 //!
-//! Invariants: what waits for one owner is bounded, and what is over the bound is counted and left
-//! to the comparison of clocks; an operation that no owner is known to hold is never dropped and
-//! never expires; one batch is under way to an owner, at a bounded rate, and an owner that is busy
-//! or silent is left in peace for longer and longer: overload is not answered with load.
+//! Invariants: each owner's queue is bounded, and the excess is counted and left to the exchange;
+//! an operation that no owner is known to hold is never dropped and never expires; one batch at a
+//! time is in flight to an owner, at a bounded rate, with exponential backoff if the owner is busy
+//! or does not respond.
 
 pub(crate) mod replay;
 
@@ -25,22 +24,22 @@ use crate::requests::{ByRequest, Deadlines};
 /// The most batches of operations whose acknowledgements are waited for at once.
 const UNACKED_MAX: usize = 65_536;
 
-/// How long an owner that was busy or silent is left in peace, at first and at most.
+/// The first and the longest backoff for an owner that is busy or does not respond.
 const PAUSE_MS: u64 = 1_000;
 const PAUSE_MS_MAX: u64 = 15_000;
 
 /// What became of hints since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HintCounts {
-    /// Operations noted for an owner that was down or did not acknowledge in time.
+    /// Operations hinted for an owner that was down or did not acknowledge in time.
     pub stored: u64,
-    /// Handed over and acknowledged.
+    /// Replayed and acknowledged.
     pub replayed: u64,
-    /// Not handed over, because the owner had come by the operation otherwise.
+    /// Not replayed, because the owner no longer needed the operation.
     pub covered: u64,
     /// Given up after their time to live; other owners have the operation.
     pub expired: u64,
-    /// Not noted, because the owner's bound was reached; other owners have the operation.
+    /// Not stored, because the owner's bound was reached; other owners have the operation.
     pub dropped: u64,
 }
 
@@ -50,7 +49,7 @@ struct Hint {
     since: Instant,
 }
 
-/// What waits for one owner, oldest first.
+/// The hints for one owner, oldest first.
 #[derive(Debug, Default)]
 struct Queue {
     hints: VecDeque<Hint>,
@@ -60,7 +59,7 @@ struct Queue {
     pause_ms: u64,
 }
 
-/// The front of a queue, on its way.
+/// The hints at the front of a queue that are in flight.
 #[derive(Debug)]
 struct Flight {
     requests: BTreeSet<RequestId>,
@@ -68,7 +67,7 @@ struct Flight {
     deadline: Instant,
 }
 
-/// The names of one batch: nearly always of one operation.
+/// The operations of one batch; nearly always just one.
 pub(super) type OpRefs = SmallVec<[OpRef; 1]>;
 
 /// A batch sent to owners that have not all acknowledged it.
@@ -126,8 +125,8 @@ impl Queue {
 }
 
 impl Hints {
-    /// Notes that a batch was sent to owners. When too many are waited for already, what only
-    /// this node holds is still noted; the rest is left to the comparison of clocks.
+    /// Notes that a batch was sent to owners. When too many are waited for already, operations of
+    /// fallback replicas are hinted at once; the rest is left to the exchange.
     pub(crate) fn sent(
         &mut self,
         request: RequestId,
@@ -147,8 +146,8 @@ impl Hints {
         self.unacked.insert(request, Box::new(Unacked { op_ref, owners, deadline }));
     }
 
-    /// Notes a name for an owner, unless its bound is reached. What the comparison of clocks can
-    /// bring too goes out only after `patience_ms`, in which most of it turns out to be needless.
+    /// Stores a hint, unless the owner's bound is reached. Hints of owned shards are replayed only
+    /// after `patience_ms`, by when the exchange has made most of them unnecessary.
     pub(crate) fn store(
         &mut self,
         now: Instant,
@@ -174,13 +173,13 @@ impl Hints {
         self.unacked.len() < UNACKED_MAX
     }
 
-    /// What a batch was, and the owners that have not acknowledged it; nothing when all have.
+    /// A batch's operations, and the owners that have not acknowledged it; `None` if all have.
     pub(crate) fn lacking(&self, request: RequestId) -> Option<(OpRefs, &[NodeId])> {
         let unacked = self.unacked.get(request)?;
         Some((unacked.op_ref.clone(), &unacked.owners))
     }
 
-    /// Notes that an owner has applied a batch; returns what it was.
+    /// Notes that an owner has applied a batch; returns its operations.
     pub(crate) fn acknowledged(&mut self, from: NodeId, request: RequestId) -> OpRefs {
         let Some(unacked) = self.unacked.get_mut(request) else {
             return self.landed(from, request);
@@ -206,7 +205,7 @@ impl Hints {
         }
     }
 
-    /// A part of the batch under way has landed; when all of it has, the queue moves on.
+    /// Notes that part of the replayed batch is acknowledged; when all is, its hints are removed.
     fn landed(&mut self, from: NodeId, request: RequestId) -> OpRefs {
         let Some(queue) = self.queues.get_mut(&from) else { return smallvec![] };
         let Some(flight) = &mut queue.flight else { return smallvec![] };
@@ -220,7 +219,7 @@ impl Hints {
         (0..count).filter_map(|_| queue.pop()).map(|hint| hint.op_ref).collect()
     }
 
-    /// Takes the batches whose time is over, with the owners that have not acknowledged them.
+    /// Takes the batches that have timed out, with the owners that have not acknowledged them.
     pub(crate) fn overdue(&mut self, now: Instant) -> Vec<(OpRefs, Nodes)> {
         let mut overdue = Vec::new();
         while let Some((deadline, request)) = self.deadlines.first()

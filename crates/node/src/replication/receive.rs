@@ -13,8 +13,7 @@ use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 
 impl Replication {
-    /// Applies operations that a coordinator has sent, whichever way, and tells it what became of
-    /// them.
+    /// Applies a coordinator's operations, sent directly or by a relay, and acknowledges them.
     pub(crate) fn on_replicate(
         &mut self,
         cx: &mut Context,
@@ -31,7 +30,7 @@ impl Replication {
         cx.emit(Effect::Acknowledge { origin, batch, outcome });
     }
 
-    /// Takes a write to pass on.
+    /// Passes a write on to its targets as their relay, and applies it here.
     pub(crate) fn on_relay(
         &mut self,
         cx: &mut Context,
@@ -50,7 +49,7 @@ impl Replication {
         self.on_replicate(cx, primaries, origin, batch, &ops);
     }
 
-    /// Takes operations that were kept for somebody: for this node, or for this node to keep.
+    /// Applies hints that are for this node, or stores operations for `target` as a fallback node.
     pub(crate) fn on_keep(
         &mut self,
         cx: &mut Context,
@@ -61,7 +60,7 @@ impl Replication {
     ) {
         let shard = batch.shard;
         let outcome = if target == cx.config.me {
-            // Another owner can tell what is missing; a fallback node may know no more than this.
+            // An owner can supply missing dependencies; a fallback node may have no more than this.
             let is_of_owner = cx.topology.owners(shard.0).iter().any(|owner| owner.node == from);
             if is_of_owner && self.waiting_ops.wait_for_dependencies(cx, from, batch, ops) {
                 return;

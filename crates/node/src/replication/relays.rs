@@ -2,12 +2,12 @@
 //!
 //! The coordinator sends a write once over the long link, to one owner of each remote datacenter,
 //! and names the others that are to have it from there. Every owner answers the coordinator itself:
-//! an acknowledgement says what its sender has applied and nothing about anybody else, so levels
-//! count as they do without relays, whichever view each owner acts by.
+//! an acknowledgement says what its sender has applied and nothing about other owners, so levels
+//! count as they do without relays, whichever view each owner uses.
 //!
-//! Invariants: whom a relay has not reached within its patience, or when its link is lost, is sent
-//! the write by the coordinator, under the same request; what does not arrive after all is hinted
-//! as any write. An owner may get a write twice and applies it once.
+//! Invariants: if a relay times out or its link is lost, the coordinator sends the write directly
+//! to the targets that have not acknowledged it, under the same request; what does not arrive after
+//! all is hinted as any write. An owner may get a write twice and applies it once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::mutation::calls::sent_ops;
 
-/// How much of a request's time a relay has, as a divisor.
+/// A relay times out after the request timeout divided by this.
 const PATIENCE_PART: u64 = 4;
 
 /// What relays have done for this node's writes.
@@ -46,7 +46,7 @@ pub(crate) struct Relays {
 #[derive(Debug)]
 struct Relayed {
     due: Instant,
-    /// Each relay, and whom it passes the write on to.
+    /// Each relay, with its targets.
     legs: Vec<Leg>,
 }
 
@@ -75,14 +75,14 @@ impl Relays {
         self.due.first().map(|(due, _)| *due)
     }
 
-    /// Forgets a write that everybody has.
+    /// Forgets a write once no acknowledgement of it is awaited.
     pub(crate) fn settled(&mut self, hints: &Hints, request: RequestId) {
         if self.open.contains_key(&request) && hints.lacking(request).is_none() {
             self.remove(request);
         }
     }
 
-    /// Those who were to have a write from a relay.
+    /// The targets of a relay for a write.
     pub(crate) fn behind(&self, relay: NodeId, request: RequestId) -> Vec<NodeId> {
         let legs = self.open.get(&request).into_iter().flat_map(|relayed| &relayed.legs);
         legs.filter(|leg| leg.relay == relay).flat_map(|leg| leg.others.clone()).collect()
@@ -125,7 +125,7 @@ impl Relays {
         }
     }
 
-    /// Sends to everybody whom relays have not reached in time.
+    /// Sends writes directly to the targets that relays have not reached in time.
     pub(crate) fn replace_slow_relays(&mut self, cx: &mut Context, hints: &Hints) {
         while let Some((due, request)) = self.due.first().copied()
             && due <= cx.now
@@ -134,7 +134,7 @@ impl Relays {
         }
     }
 
-    /// A relay can no longer be reached.
+    /// Sends writes directly to the targets of a relay whose link is lost.
     pub(crate) fn replace_relay(&mut self, cx: &mut Context, hints: &Hints, relay: NodeId) {
         let all = (relay, RequestId(0))..=(relay, RequestId(u64::MAX));
         let lost: Vec<RequestId> = self.by_relay.range(all).map(|(_, request)| *request).collect();
@@ -159,8 +159,7 @@ impl Relays {
     }
 }
 
-/// The owner of a remote datacenter that passes a write on: they take turns, as far as they
-/// seem well.
+/// Chooses the relay of a remote datacenter: the healthy owners take turns.
 fn relay_of(cx: &Context, nodes: &[NodeId], request: RequestId) -> NodeId {
     let well: Vec<NodeId> =
         nodes.iter().copied().filter(|node| cx.liveness(*node) == Liveness::Up).collect();

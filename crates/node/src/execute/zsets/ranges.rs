@@ -29,7 +29,7 @@ impl Window {
     }
 }
 
-/// How many members are passed before somebody asks for a rank.
+/// How many members are scanned before a rank lookup is used instead.
 const NEAR: u64 = 1_024;
 
 /// A part of the order, from one index key until before another.
@@ -106,7 +106,7 @@ pub(super) fn rank<R: ReadCells>(
     Ok(Outcome::Rank(before, score))
 }
 
-/// Counts the members behind one that is there.
+/// Counts the members after an existing one.
 fn count_behind<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -196,7 +196,7 @@ fn by_rank<R: ReadCells>(
     Ok(found)
 }
 
-/// Takes members rising, from a rank on.
+/// Returns members in ascending order, from a rank on.
 fn walk<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -212,7 +212,7 @@ fn walk<R: ReadCells>(
     Ok(found)
 }
 
-/// Takes members falling, behind so many from the end.
+/// Returns members in descending order, after skipping some from the end.
 fn walk_back<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -271,7 +271,7 @@ fn holds(min: &LexBound, max: &LexBound, member: &[u8]) -> bool {
     is_above_min && is_below_max
 }
 
-/// Finds where a range lies; nothing when the set is empty.
+/// Finds where a range lies; `None` when the set is empty.
 fn span<'r, R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -302,7 +302,7 @@ fn span<'r, R: ReadCells>(
     Ok(Some(Span { start, end, among: None }))
 }
 
-/// Behind the index keys of all scores.
+/// Sorts after the index keys of all scores.
 const END: [u8; 8] = [u8::MAX; 8];
 
 /// The first place among members of one score that a lower bound lets in.
@@ -325,7 +325,7 @@ fn end_of(score: f64, max: &LexBound) -> Vec<u8> {
     }
 }
 
-/// The first place behind every member of a score.
+/// The first place after every member of a score.
 fn behind(score: f64) -> Vec<u8> {
     let place = u64::from_be_bytes(zset::score_key(score)).saturating_add(1);
     place.to_be_bytes().to_vec()

@@ -1,4 +1,4 @@
-//! Handing hints over: one replayer for each owner, at a bounded rate.
+//! Hint replay: one replayer for each owner, at a bounded rate.
 
 use std::collections::BTreeMap;
 
@@ -14,17 +14,17 @@ use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::mutation::Mutation;
 use crate::replication::apply::apply_hints;
 
-/// How many bytes of operations are under way to one owner.
+/// The most bytes of operations in flight to one owner.
 const BATCH_SIZE_MAX: u64 = 256 * 1024;
 
 /// What an exchange takes besides waiting for its turn: clocks are compared as they were a moment
-/// ago, and told again when the operations have arrived.
+/// ago, and sent again when the operations have arrived.
 const EXCHANGE_MS: u64 = 2_000;
 
 /// How long hints wait at most for clocks to be compared.
 const PATIENCE_MS_MAX: u64 = 10_000;
 
-/// How many operations are.
+/// The most operations in flight to one owner.
 const BATCH_COUNT_MAX: usize = 1_024;
 
 /// What is to be done with the oldest hint of an owner.
@@ -35,7 +35,7 @@ enum Fate {
 }
 
 impl Hints {
-    /// The owners to whom something is due; what is under way for too long has failed.
+    /// Fails the replays that have timed out, and returns the owners whose next replay is due.
     fn due(&mut self, now: Instant) -> Vec<NodeId> {
         let mut due = Vec::new();
         for (owner, queue) in &mut self.queues {
@@ -56,7 +56,7 @@ impl Hints {
         }
     }
 
-    /// Turns what was not acknowledged in time into hints, and hands over those that are due.
+    /// Turns what was not acknowledged in time into hints, and replays those that are due.
     pub(crate) fn replay_hints(&mut self, cx: &mut Context) {
         for (op_ref, owners) in self.overdue(cx.now) {
             let is_mutated = cx.is_mutated(Mutation::TimeoutNotHinted);
@@ -74,13 +74,13 @@ impl Hints {
         }
     }
 
-    /// Notes an operation for an owner.
+    /// Stores a hint for an owner.
     pub(crate) fn hint(&mut self, cx: &Context, owner: NodeId, op_ref: OpRef) {
         let bytes_max = cx.config.coordination.hint_bytes_max;
         self.store(cx.now, owner, op_ref, (bytes_max, hint_delay_ms(cx)));
     }
 
-    /// Drops the hints that are over, of owners that are down too.
+    /// Drops expired and unnecessary hints, also for owners that are down.
     pub(crate) fn shed_hints(&mut self, cx: &mut Context) {
         let owners: Vec<NodeId> = self.queues.keys().copied().collect();
         for owner in owners {
@@ -142,7 +142,7 @@ impl Hints {
         let Some(queue) = self.queues.get_mut(&owner) else { return };
         queue.not_before = cx.now.plus(size * 1_000 / rate);
         if requests.is_empty() {
-            // The log has forgotten them all: every owner has them, or fetches state.
+            // All are pruned from the log: every owner has them, or will take a snapshot.
             for _ in 0..count {
                 queue.pop();
             }
@@ -152,7 +152,7 @@ impl Hints {
         }
     }
 
-    /// What this node kept for itself, while it did not hold a shard of its own whole, it takes.
+    /// Applies the hints for this node itself, stored while it could not serve the shard.
     fn replay_here(
         &mut self,
         cx: &mut Context,
@@ -181,8 +181,8 @@ impl Hints {
         }
     }
 
-    /// What was kept for a node that is no owner any more goes to the owners of today; what owners
-    /// have in their logs they compare anyway.
+    /// Redirects fallback hints for former owners to the current ones. The exchange covers the
+    /// operations of owned shards.
     pub(crate) fn retarget_hints(&mut self, cx: &mut Context) {
         let topology = &cx.topology;
         let hints = cx.fallbacks.retarget(|shard| topology.everyone(shard).to_vec());
@@ -190,7 +190,7 @@ impl Hints {
     }
 }
 
-/// How long it takes until the comparison of clocks has usually brought what is missing.
+/// How long it takes until the exchange has usually brought what is missing.
 pub(crate) fn hint_delay_ms(cx: &Context) -> u64 {
     (2 * cx.config.exchange_interval_ms + EXCHANGE_MS).min(PATIENCE_MS_MAX)
 }
@@ -212,9 +212,9 @@ fn fate(cx: &Context, owner: NodeId, hint: &Hint) -> Fate {
     }
 }
 
-/// What no owner is known to have never expires: none that is up, in the incarnation in which
-/// it took it, and was still there when the hint's time was over. One that seems to be up may
-/// have died before that, and one that is down may have lost its disk.
+/// Whether a fallback hint may expire. Some owner must have the operation, be up in the same
+/// incarnation, and have been alive when the hint's TTL ended. One that only seems up may have died
+/// before that, and one that is down may have lost its disk.
 fn may_expire(cx: &Context, Hint { op_ref, since }: &Hint) -> bool {
     let end = since.plus(cx.config.coordination.hint_ttl_ms);
     let is_presumed = cx.is_mutated(Mutation::HolderPresumed);
