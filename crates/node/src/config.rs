@@ -1,4 +1,4 @@
-//! What a node is told when it starts.
+//! The configuration of a node.
 
 use causality::{ContextKey, Incarnation, NodeId};
 
@@ -7,9 +7,9 @@ use causality::{ContextKey, Incarnation, NodeId};
 pub struct MemberConfig {
     /// Its id, never reused.
     pub id: NodeId,
-    /// Where it stands.
+    /// Its datacenter.
     pub datacenter: String,
-    /// Where in the datacenter.
+    /// Its rack.
     pub rack: String,
 }
 
@@ -22,7 +22,7 @@ pub struct GossipConfig {
     pub fanout: usize,
     /// Where members are reached: id, address for clients, address for peers.
     pub contacts: Vec<(NodeId, String, String)>,
-    /// How the node came to be a member. What it has kept of an earlier incarnation outweighs it.
+    /// How the node came to be a member. Saved membership state takes precedence.
     pub origin: Origin,
 }
 
@@ -31,9 +31,9 @@ pub struct GossipConfig {
 pub enum Origin {
     /// It founds the cluster with the other configured members.
     Founder,
-    /// A cluster has let it in, and said this.
+    /// A cluster has admitted it, and sent this roster.
     Admitted(wire::Roster),
-    /// It is one already, and has kept what it knew; without that it does not start.
+    /// It is a member already, and does not start without its saved membership state.
     Member,
 }
 
@@ -43,43 +43,42 @@ impl Default for GossipConfig {
     }
 }
 
-/// Who may take part in a write while owners are down.
+/// Which nodes may take part in a write while owners are down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum QuorumMode {
     /// Owners alone; what a fallback node keeps counts at the level `any` and nowhere else.
     #[default]
     Strict,
-    /// The next healthy nodes in the placement's order takes the place of owners that are down, and
+    /// The next healthy nodes in the placement's order take the place of owners that are down, and
     /// count. That reads and writes overlap is then no longer promised.
     Sloppy,
 }
 
-/// What an owner does that a read above one owner finds behind.
+/// What an owner does when a read of several owners finds it stale.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadRepair {
-    /// It takes what it misses of the key before it counts for the read: reads at a quorum never
-    /// go back.
+    /// It fetches what it lacks of the key before it answers: quorum reads are monotonic.
     #[default]
     Blocking,
-    /// It takes that after it has answered.
+    /// It answers first, and fetches afterwards.
     Background,
-    /// Nothing; the comparison of clocks brings it.
+    /// Nothing; the exchange repairs it.
     Off,
 }
 
 /// How calls are coordinated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CoordinationConfig {
-    /// Who may take part in a write.
+    /// Which nodes may take part in a write.
     pub quorum: QuorumMode,
-    /// For how long an operation is kept for an absent owner when other owners have it.
+    /// For how long a hint is kept for an absent owner when other owners have the write.
     pub hint_ttl_ms: u64,
-    /// How much is kept for one absent owner, in bytes of operations.
+    /// The most bytes of hinted operations for one absent owner.
     pub hint_bytes_max: u64,
-    /// How fast it is handed over when the owner is back, in bytes a second.
+    /// The rate of hint replay, in bytes per second.
     pub hint_bytes_per_second: u64,
-    /// How many missing operations of a shard are given one by one in any case; of more, an owner
-    /// that is behind is given the state instead when that is less.
+    /// An owner that lacks more operations of a shard than this is offered a snapshot instead, if
+    /// that is smaller.
     pub ops_given_max: u64,
     /// How many calls may wait for other nodes at once; more are refused.
     pub calls_max: usize,
@@ -87,12 +86,12 @@ pub struct CoordinationConfig {
     pub call_bytes_max: usize,
     /// Whether a write crosses once to each remote datacenter, where a relay passes it on.
     pub relays: bool,
-    /// What owners do that a read finds behind.
+    /// What owners do when a read finds them stale.
     pub read_repair: ReadRepair,
     /// How many of a thousand reads at one owner compare with the others in the background.
     pub read_repair_per_mille: u32,
-    /// Whether one owner in each datacenter carries out the calls on a shard, unless they say that
-    /// any may; the same on all nodes.
+    /// Whether one owner in each datacenter runs the calls on a shard, unless they say that any
+    /// may; the same on all nodes.
     pub has_primaries: bool,
     /// Whether each shard has a primary of its own also where one node could be that of all.
     pub spreads_primaries: bool,
@@ -126,8 +125,8 @@ pub struct Config {
     pub incarnation: Incarnation,
     /// This node's datacenter.
     pub datacenter: String,
-    /// The nodes that founded the cluster, this one included. They count where nothing is kept of
-    /// an earlier incarnation, and the node was not admitted to a cluster that was there.
+    /// The nodes that founded the cluster, this one included. Used only by a founder without saved
+    /// membership state.
     pub members: Vec<MemberConfig>,
     /// The cluster: contexts, tokens and news of another one are refused.
     pub cluster: u64,
@@ -156,7 +155,7 @@ pub struct VerificationConfig {
     pub period_ms: u64,
     /// Bytes asked for and answered, each second; fewer than 16 count as 16.
     pub bytes_per_second: u64,
-    /// Questions asked, each second; fewer than 16 count as 16.
+    /// Requests per second; fewer than 16 count as 16.
     pub requests_per_second: u64,
 }
 

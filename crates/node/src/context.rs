@@ -29,14 +29,14 @@ use crate::time::cluster_clock::ClusterClock;
 /// The state that the components share.
 #[derive(Debug)]
 pub(crate) struct Context<S: ?Sized = dyn Store> {
-    /// When the event that is handled now was handed in.
+    /// When the current event was passed in.
     pub(crate) now: Instant,
     /// The driver's outbox, while an event is handled.
     pub(crate) out: Outbox,
     /// Emitted and not yet delivered.
     pub(crate) effects: Vec<Effect>,
     pub(crate) clock: ClusterClock,
-    /// The driver's monotonic clock in microseconds, if it has said it.
+    /// The driver's monotonic clock in microseconds, if it has set it.
     pub(crate) steady: Option<Micros>,
     /// How long the event has waited in the driver's queue.
     pub(crate) waited_ms: u64,
@@ -66,7 +66,7 @@ pub(crate) struct Counts {
     pub(crate) leftovers: LeftoverCounts,
     /// Requests of peers that were dropped, because they had timed out in the queue.
     pub(crate) late_count: u64,
-    /// Incarnations begun since the start, each because peers knew more of the one before.
+    /// Incarnations begun since startup because peers knew more of the previous one than this node.
     pub(crate) incarnations_begun: u64,
 }
 
@@ -75,11 +75,11 @@ pub(crate) struct Counts {
 pub struct Delivered {
     /// Sent by the coordinator of the write.
     pub by_write: u64,
-    /// Kept for this node while it could not be reached.
+    /// Replayed from hints, stored while this node was unreachable.
     pub by_hint: u64,
-    /// Taken by comparing clocks.
+    /// Fetched from peers, as by the exchange or a read.
     pub by_exchange: u64,
-    /// Shards whose whole state was taken over.
+    /// Completed snapshot syncs.
     pub shards_taken_over: u64,
 }
 
@@ -88,12 +88,12 @@ pub struct Delivered {
 pub struct LeftoverCounts {
     /// Keys that were looked at.
     pub passed: u64,
-    /// Operations minted to remove what deleted and ended keys have left.
+    /// Operations minted to remove what deleted and expired keys have left.
     pub removed: u64,
 }
 
 impl Context {
-    /// Asks other components for something; it is done when the emitting one has returned.
+    /// Queues an effect, which is delivered after the emitting component has returned.
     pub(crate) fn emit(&mut self, effect: Effect) {
         self.effects.push(effect);
     }
@@ -123,7 +123,7 @@ impl Context {
         wire::RequestId(self.next_request)
     }
 
-    /// How much longer a peer waits for what it asked; nothing when it does not.
+    /// Returns what is left of a peer's timeout after the time in the queue; `None` if nothing.
     pub(crate) fn time_left(&mut self, patience_ms: u64) -> Option<u64> {
         if self.is_mutated(Mutation::DeadlineIgnored) {
             return Some(patience_ms);
@@ -153,7 +153,7 @@ impl Context {
         if is_mutated { self.clock.wall(now) } else { self.clock.time(now) }
     }
 
-    /// Whether data may be removed because its time is over.
+    /// Whether cluster time is certain enough to remove expired data.
     pub(crate) fn may_remove_by_time(&self) -> bool {
         self.clock.is_certain()
             || self.is_mutated(Mutation::TimeTrusted)
@@ -168,7 +168,7 @@ impl Context {
         self.steady.unwrap_or_else(|| Micros::from_millis(now))
     }
 
-    /// Whether calls have an order here.
+    /// Whether primaries order the calls.
     pub(crate) const fn has_primaries(&self) -> bool {
         self.config.coordination.has_primaries
     }

@@ -19,7 +19,7 @@ pub(crate) enum Effect {
     Broadcast { batch: Batch, ops: Ops },
     /// Operations of other nodes were applied: calls and operations may have waited for them.
     Applied { shard: u16 },
-    /// A coordinator gets its acknowledgement, after those of the writes that waited for its write.
+    /// Acknowledges a write to its coordinator, after the writes that it has unblocked.
     Acknowledge { origin: NodeId, batch: Batch, outcome: Outcome },
     /// Operations have waited long for those that they supersede.
     DependenciesMissing { origin: NodeId, shard: u16, ops: Ops },
@@ -29,7 +29,7 @@ pub(crate) enum Effect {
     StreamTrimmed(KeyOf),
     /// Rows of a shard could not be read or decoded.
     DamageSuspected { shard: u16 },
-    /// A replica takes a snapshot, and cannot be read meanwhile.
+    /// A replica has begun a snapshot sync, and cannot be read meanwhile.
     SyncBegan { shard: u16 },
     /// Snapshot syncs have ended: messages may have waited for that.
     SyncsEnded,
@@ -39,9 +39,9 @@ pub(crate) enum Effect {
     MemberRemoved(NodeId),
     /// Shards have other owners.
     OwnersChanged,
-    /// This node acts by another view.
+    /// This node has adopted another view.
     ViewChanged,
-    /// A peer has said that it acts by this node's view, so its answers count.
+    /// A peer has announced the same view as this node's, so its answers count.
     ViewConfirmed,
     /// This node gives up being primary of a shard that it owns no more.
     Released { shard: u16 },

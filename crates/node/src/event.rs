@@ -16,25 +16,25 @@ pub struct RequestId(pub u64);
 /// What happened.
 #[derive(Debug)]
 pub enum Event {
-    /// A client asked.
+    /// A client has sent a call.
     Called {
-        /// How to answer.
+        /// The id for the reply.
         request: RequestId,
-        /// What it asked.
+        /// The call.
         call: Call,
     },
-    /// A peer said something.
+    /// A peer has sent a message.
     Received {
-        /// Who.
+        /// The sender.
         from: NodeId,
-        /// What.
+        /// The message.
         message: Message,
     },
     /// A link to a peer is ready for messages.
     LinkUp(NodeId),
     /// The link to a peer is gone; what was on the way may be lost.
     LinkDown(NodeId),
-    /// The process of a peer is gone: its machine answers that nobody listens.
+    /// The process of a peer is gone: its machine refuses connections.
     Gone(NodeId),
     /// The deadline has come.
     Woken,
@@ -62,11 +62,11 @@ pub struct Outbox {
     pub sloppy: Vec<RequestId>,
     /// New counts of waits. Like answers, they hold once the turn is flushed.
     pub waits: Vec<WaitProgress>,
-    /// Transactions that are answered in this turn, here or to a peer, and whether each met its level.
+    /// Transactions answered in this turn, here or to a peer, and whether each met its level.
     pub answered: Vec<(RequestId, bool)>,
-    /// Commands that the driver carries out now, in this turn.
+    /// Transactions that the driver must run in this turn.
     pub commands: Vec<WholeCommand>,
-    /// What a person should know.
+    /// Notices for the operator.
     pub notices: Vec<Notice>,
     /// The node is in another incarnation from now on: the driver must keep its incarnation durably
     /// before it does anything else about this turn, and start the node with it from then on.
@@ -78,7 +78,7 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Empties it for another turn, which uses its memory again: as much as for so many words.
+    /// Empties it for the next turn, keeping capacity for at most this many messages and replies.
     pub fn clear(&mut self, words_count_max: usize) {
         let Self {
             sends,
@@ -105,12 +105,12 @@ impl Outbox {
     }
 }
 
-/// A command that the driver is to carry out now.
+/// A transaction that the driver must run now.
 #[derive(Debug)]
 pub struct WholeCommand {
-    /// The command, as the surface that asked wrote it.
+    /// The command, as encoded by the surface that received it.
     pub command: Vec<u8>,
-    /// Who asks, if that is a client of this node.
+    /// The session, if the client is connected to this node.
     pub(crate) session: Option<SessionId>,
     pub(crate) reply_to: ReplyTo,
 }
@@ -122,7 +122,6 @@ impl WholeCommand {
         self.reply_to.client
     }
 
-    /// A command for the driver.
     pub(crate) const fn new(
         command: Vec<u8>,
         session: Option<SessionId>,
@@ -132,12 +131,12 @@ impl WholeCommand {
     }
 }
 
-/// To whom a call is answered, until when, and what its answer promises.
+/// Where a call's reply goes, its deadline, and what the reply promises.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplyTo {
     pub(crate) client: RequestId,
     pub(crate) deadline: Instant,
-    /// A fallback node has taken part, or too few owners were asked what there is.
+    /// A fallback node has taken part, or the read phase reached too few owners.
     pub(crate) is_sloppy: bool,
     pub(crate) counting: Counting,
 }

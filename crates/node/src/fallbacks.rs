@@ -1,10 +1,9 @@
-//! Fallback replicas: shards that this node does not own, of which it keeps operations for absent
-//! owners.
+//! Fallback replicas: they hold writes for absent owners, in shards that this node does not own.
 //!
 //! A fallback replica is a replica like any other, with rows, log and clock of its own, beside
-//! those of the shards that the node owns: what is kept here survives a restart, is read while no
-//! owner can be, and is handed to the owners by hints. Operations come from a coordinator that asks
-//! this node to stand in, or are minted here when no owner can be reached.
+//! those of the shards that the node owns: its data survives a restart, is read while no owner can
+//! be, and is handed to the owners by hints. Operations come from a coordinator that asks this node
+//! to stand in, or are minted here when no owner can be reached.
 //!
 //! Invariants: a fallback replica mints as an actor of its own, whose incarnation no other fallback
 //! replica ever had; it ends only when every operation has reached the owners that it is kept for,
@@ -40,11 +39,11 @@ struct Fallback {
 /// An owner, and its incarnation.
 type Holder = (NodeId, Incarnation);
 
-/// Who has not got an operation yet.
+/// The owners that still need an operation.
 #[derive(Debug)]
 struct Owed {
     to: Vec<NodeId>,
-    /// Owners that have it, each in the incarnation in which it took it: in a later one it may not.
+    /// Owners that have it, each with its incarnation then: a later one may have lost it.
     held_by: Vec<Holder>,
     size: u32,
 }
@@ -55,14 +54,14 @@ pub(crate) struct Fallbacks {
     open: BTreeMap<u16, Fallback>,
     journal: Journal,
     me: NodeId,
-    /// Visited shards are kept under numbers after those of owned ones.
+    /// A fallback replica is stored under its shard's number plus this.
     shard_count: u16,
     bytes: u64,
 }
 
 impl Fallbacks {
     /// Opens what an earlier incarnation of the node left to deliver; every operation is owed to
-    /// every owner again, because who has got it is not kept.
+    /// every owner again, because deliveries are not persisted.
     pub(crate) fn open(
         (me, incarnation, shard_count): (NodeId, Incarnation, u16),
         owners: impl Fn(u16) -> Vec<NodeId>,
@@ -114,12 +113,12 @@ impl Fallbacks {
         owed.is_some_and(|owed| owed.to.contains(&owner))
     }
 
-    /// What is kept here for owners.
+    /// The clock of each fallback replica.
     pub(crate) fn clocks(&self) -> impl Iterator<Item = (u16, Clock)> + '_ {
         self.open.iter().map(|(shard, fallback)| (*shard, fallback.replica.whole_clock()))
     }
 
-    /// Who minted what is kept here for owners.
+    /// The actors of the operations that are still to be delivered.
     pub(crate) fn minters(&self) -> impl Iterator<Item = Actor> {
         self.open.values().flat_map(|fallback| {
             let of_next = |actor: &Actor| {
@@ -137,7 +136,7 @@ impl Fallbacks {
         owed.is_none_or(|owed| owed.held_by.iter().any(|holder| counts(*holder)))
     }
 
-    /// An owner has an operation.
+    /// Notes that an owner has an operation.
     pub(crate) fn note_held(&mut self, shard: u16, dot: Dot, holder: Holder) {
         let fallback = self.open.get_mut(&shard);
         if let Some(owed) = fallback.and_then(|fallback| fallback.owed.get_mut(&dot)) {
@@ -146,7 +145,7 @@ impl Fallbacks {
         }
     }
 
-    /// An owner need not get an operation from here.
+    /// Notes that an owner no longer needs an operation from this node.
     pub(crate) fn settle(&mut self, shard: u16, dot: Dot, owner: NodeId) {
         let Some(fallback) = self.open.get_mut(&shard) else { return };
         let Some(owed) = fallback.owed.get_mut(&dot) else { return };
@@ -157,7 +156,7 @@ impl Fallbacks {
         }
     }
 
-    /// Begins a fallback replica, or goes on with one that is under way.
+    /// Returns a shard's fallback replica, and opens it if necessary.
     pub(crate) fn fallback(
         &mut self,
         store: &mut dyn Store,
@@ -182,8 +181,7 @@ impl Fallbacks {
         }
     }
 
-    /// The owners have changed: what was kept for those that are none any more goes to those of
-    /// today. Returns the hints for them.
+    /// Redirects operations held for former owners to the current ones. Returns the new hints.
     pub(crate) fn retarget(&mut self, owners: impl Fn(u16) -> Vec<NodeId>) -> Vec<(NodeId, OpRef)> {
         let mut hints = Vec::new();
         for (shard, fallback) in &mut self.open {
@@ -225,12 +223,12 @@ impl Fallbacks {
         self.open.values_mut().try_for_each(|fallback| fallback.replica.save_state(store))
     }
 
-    /// Writes under which names fallback replicas have minted.
+    /// Saves the journal of incarnations that fallback replicas have used.
     pub(crate) fn save_names(&self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         self.journal.save(store)
     }
 
-    /// Wrong, and kept for the suite to catch.
+    /// A known-wrong rule: reuses an actor.
     pub(crate) const fn repeat_names(&mut self) {
         self.journal.repeat();
     }
@@ -242,7 +240,7 @@ impl Fallbacks {
 }
 
 impl Fallback {
-    /// Returns the bytes that are kept more than before.
+    /// Returns by how many bytes the undelivered operations have grown.
     fn owe(&mut self, op_ref: OpRef, to: Vec<NodeId>, holder: Option<Holder>) -> u64 {
         let size = op_ref.size;
         if let Some(owed) = self.owed.get_mut(&op_ref.dot) {
@@ -308,7 +306,7 @@ impl Fallbacks {
         delivered.map(|(shard, _)| *shard).collect()
     }
 
-    /// Notes that everybody has sealed an actor.
+    /// Notes that every owner has sealed an actor.
     pub(crate) fn sealed(&mut self, shard: u16, actor: Actor) {
         if let Some(fallback) = self.open.get_mut(&shard) {
             fallback.sealed.insert(actor);
@@ -319,13 +317,13 @@ impl Fallbacks {
 /// Which replica here has a hint's operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplicaKind {
-    /// That of a shard which this node owns.
+    /// The replica of an owned shard.
     Owned,
-    /// That of a shard of which this node has a fallback replica.
+    /// A fallback replica.
     Fallback,
 }
 
-/// The name of an operation, and what it takes to keep it.
+/// Locates a logged operation, and holds its size for accounting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OpRef {
     pub(crate) shard: u16,

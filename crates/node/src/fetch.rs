@@ -1,7 +1,7 @@
 //! Requests for the operations that a peer has and this node lacks.
 //!
-//! The exchange, reads above one owner, read repair and new primaries all send them. The answer is
-//! applied in one place, and the component that asked learns how far it got: [`Fetched`].
+//! The exchange, reads of several owners, read repair and new primaries all send them. The answer
+//! is applied in one place, and the component that asked learns how far it got: [`Fetched`].
 
 use causality::{Instant, NodeId};
 use replica::SealedDetail;
@@ -26,7 +26,7 @@ pub(crate) struct Fetch {
     pub(crate) peer: NodeId,
     pub(crate) shard: u16,
     pub(crate) request: RequestId,
-    /// How much is said of retired actors: their hash, until the request is repeated.
+    /// How the retired actors are sent: as a hash, until the request is repeated.
     pub(crate) sealed: SealedDetail,
 }
 
@@ -36,7 +36,7 @@ impl Fetch {
     }
 }
 
-/// What came of a request.
+/// The result of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fetched {
     /// The peer has more, and must be asked again.

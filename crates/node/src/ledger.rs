@@ -1,16 +1,16 @@
 //! The ledger: the convergence of every write, measured.
 //!
-//! Whoever mints a write watches it until every owner of the shard has said that it has applied
-//! it: by acknowledging it, or by a clock that covers it. Nothing is sampled, no write has a timer
-//! of its own, and the cost is one step per write and one per acknowledgement.
+//! The node that mints a write tracks it until every owner of the shard has said that it has
+//! applied it: by acknowledging it, or by a clock that covers it. Nothing is sampled, no write has
+//! a timer of its own, and the cost is one step per write and one per acknowledgement.
 //!
 //! Invariants: a write is reported converged only when every owner in the current placement has
-//! said that it has it, never on what is likely; and each is reported in the end, because clocks
-//! close what acknowledgements have missed.
+//! said that it has it, never by estimate; and each is reported in the end, because clocks close
+//! what acknowledgements have missed.
 //!
 //! A time is an upper bound: from minting to the moment its coordinator heard of it, on one clock.
 //! How old writes are when they arrive is measured too, at the receiver; that is closer to the
-//! truth and wrong by the skew of the two clocks. Both are told, and never mixed.
+//! truth and wrong by the skew of the two clocks. Both are reported, and never mixed.
 
 pub(crate) mod histogram;
 mod incarnations;
@@ -39,14 +39,14 @@ struct PeerStats {
     behind: u64,
     /// From minting to hearing that the peer has it.
     heard: Histogram,
-    /// How old writes were when the peer's own messages brought them.
+    /// The ages of the peer's writes on arrival here.
     ages: Histogram,
 }
 
 /// The ledger of one node.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
-    /// By shard and by whom of this node's incarnations minted them.
+    /// By shard and by this node's actor that minted them.
     open: Incarnations,
     peers: BTreeMap<NodeId, PeerStats>,
     watched: usize,
@@ -61,9 +61,8 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// Begins to watch the operations of one request; `owners` are the others. Operations of an
-    /// earlier incarnation, of which it is not known any more who has them, are taken up the same
-    /// way.
+    /// Begins to track the operations of one request; `owners` are the other owners. Also used for
+    /// operations of an earlier incarnation, whose acknowledgements are forgotten.
     pub(crate) fn minted<Owners>(&mut self, at: (u16, Actor), owners: Owners, minted: Minted)
     where
         Owners: ExactSizeIterator<Item = NodeId> + Clone,
@@ -94,7 +93,7 @@ impl Ledger {
         }
     }
 
-    /// Notes operations that nobody else has to have.
+    /// Counts operations that need no replication.
     pub(crate) fn minted_alone(&mut self, count: u64) {
         self.minted += count;
         self.note_converged(count, 0);
@@ -126,7 +125,7 @@ impl Ledger {
         }
     }
 
-    /// An owner has told its clock.
+    /// Closes, for an owner, the writes that its clock covers.
     pub(crate) fn covered(&mut self, now: Micros, shard: u16, owner: NodeId, clock: &Clock) {
         for at in self.open.of_shard(shard) {
             let Some(counters) = clock.get(at.1) else { continue };
@@ -138,8 +137,8 @@ impl Ledger {
         }
     }
 
-    /// Follows a change of owners: who has left is not waited for any more, and who is new must
-    /// have everything that is open.
+    /// Follows a change of owners: former owners are no longer awaited, and new ones must get every
+    /// open write.
     pub(crate) fn restate(&mut self, now: Micros, shard: u16, owners: &[NodeId]) {
         for at in self.open.of_shard(shard) {
             let Some(open) = self.open.get_mut(at) else { continue };
@@ -162,7 +161,7 @@ impl Ledger {
         }
     }
 
-    /// Forgets open writes that are nowhere any more: they are never reported.
+    /// Forgets open writes that every replica has lost: they are never reported.
     pub(crate) fn lost(&mut self, at: (u16, Actor)) {
         let Some(open) = self.open.get_mut(at) else { return };
         self.minted -= open.count();
@@ -174,7 +173,7 @@ impl Ledger {
         *open = OpenWrites::default();
     }
 
-    /// Gives back the places where nothing is open.
+    /// Frees the entries without open writes.
     pub(crate) fn tidy_up(&mut self) {
         self.open.tidy_up();
     }

@@ -47,12 +47,12 @@ impl Maintenance {
     }
 }
 
-/// Drops what is over: expired versions, log entries that every owner has, clears.
+/// Drops expired versions, log entries that every owner has, and obsolete clears.
 pub(crate) fn expire_and_prune(cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
     let (time, expired_by) = (cx.time(), expiry_time(cx));
     let may_expire = cx.may_remove_by_time();
     for (shard, replica) in cx.replicas.iter_mut() {
-        // A snapshot is of the horizon with which it was asked for.
+        // A snapshot sync depends on the horizon that it was requested with.
         if may_expire && !snapshot_syncs.has(shard) {
             let _ = replica.expire(&mut cx.store, expired_by);
         }

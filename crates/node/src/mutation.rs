@@ -1,7 +1,7 @@
 //! Known-wrong variants of the node's rules, each behind a switch that only the test suite can
 //! set: a rule that no test can break is not known to be tested.
 //!
-//! Without the feature `mutation` [`Node::is_mutated`] is constantly false.
+//! Without the feature `mutation` `Context::is_mutated` is constantly false.
 
 pub(crate) mod calls;
 
@@ -11,21 +11,21 @@ pub(crate) mod calls;
 pub enum Mutation {
     /// A shard is dropped as soon as the view says that others own it.
     DroppedEarly,
-    /// While shards move, a write satisfies its level among the owners of before alone.
+    /// While shards move, a write satisfies its level among the old owners alone.
     LevelInOldOwnersOnly,
-    /// A new owner counts as whole before it has fetched anything.
+    /// A new owner counts as bootstrapped before it has fetched anything.
     ServedBeforeReady,
-    /// A view is acted on before the others have it.
+    /// A view counts as settled before the other members have it.
     ActedUnsettled,
-    /// Who is cut off while members change is forgotten as an owner at once.
+    /// A node that is cut off while members change is forgotten as an owner at once.
     UnheardForgotten,
     /// The id of a node that was removed is given again.
     IdReused,
-    /// Who seems to be down is removed.
+    /// A member that seems to be down is removed.
     DetectorRemoves,
-    /// A node that was away while a member came and went takes its shards for whole.
+    /// A node that was away while a member came and went skips the bootstrap of its shards.
     ReturnIgnored,
-    /// A shard that begins here begins with what anybody has.
+    /// A bootstrapping replica accepts a snapshot from any node.
     BegunWithAnything,
     /// A write is answered before any other owner has it.
     WriteAnsweredEarly,
@@ -41,31 +41,31 @@ pub enum Mutation {
     AcknowledgementOfAnyCall,
     /// A write that too few owners have in time is answered with success.
     LateIsDone,
-    /// Two owners are one.
+    /// Level `Two` is treated as `One`.
     TwoIsOne,
-    /// Three owners are two.
+    /// Level `Three` is treated as `Two`.
     ThreeIsTwo,
     /// A quorum is one owner.
     QuorumIsOne,
     /// A local quorum is one local owner.
     LocalQuorumIsOne,
-    /// A quorum in each datacenter is one in this.
+    /// Level `EachQuorum` is treated as `LocalQuorum`.
     EachQuorumIsLocal,
-    /// All owners are a quorum of them.
+    /// Level `All` is treated as `Quorum`.
     AllIsQuorum,
-    /// A call that was handed on is carried out twice.
+    /// A forwarded call runs twice.
     ForwardedTwice,
-    /// The answer to a call that was handed on goes to whoever waits longest.
+    /// The answer to a forwarded call is matched to the oldest one.
     AnswerToAnyCall,
     /// What a session has seen is forgotten.
     SessionForgotten,
-    /// Any owner carries out calls that are for the primary.
+    /// Any owner runs calls that are for the primary.
     PrimaryPassedOver,
-    /// Owners say that they have applied a write in order, whomever they follow.
+    /// Owners say that they have applied a write in order, whichever primary they follow.
     TermsIgnored,
     /// A new primary begins without what its voters have.
     PrimaryNotCaughtUp,
-    /// Who has just started votes and counts as if it had never voted.
+    /// A node that has just started votes and counts as if it had never voted.
     VotesForgotten,
     /// Owners count for a write without what the primary had before.
     GapsCount,
@@ -83,15 +83,15 @@ pub enum Mutation {
     RemovalNotTaken,
     /// Strings are written without their expiry.
     ExpiryForgotten,
-    /// Calls are carried out as if no time passed.
+    /// Calls run as if no time passed.
     TimeStandsStill,
     /// Expired versions are dropped by a clock that is an hour ahead.
     ExpiredEarly,
     /// A snapshot sync is published before any cell has come.
     SnapshotSyncEarly,
-    /// Any answer of a snapshot sync's source is taken for the answer to what is asked now.
+    /// Any response from a snapshot sync's source is matched to the current request.
     AnswerMistaken,
-    /// A snapshot sync's clock is told before a checkpoint holds it.
+    /// A snapshot sync's clock is sent before a checkpoint holds it.
     SnapshotSyncUnsaved,
     /// A hint for an owner counts as if the owner had applied the operation.
     HintCountsAsOwner,
@@ -101,23 +101,23 @@ pub enum Mutation {
     FallbacksCountAsOwners,
     /// One node takes the place of several owners, and counts for each.
     OneStandsInForAll,
-    /// What is kept for others is forgotten at a restart.
+    /// Fallback replicas are forgotten at a restart.
     FallbacksForgotten,
     /// A fallback replica ends without its actor being sealed.
     FallbackNotSealed,
-    /// Every fallback replica mints under the same name.
+    /// Every fallback replica mints as the same actor.
     FallbackNameReused,
     /// Hints expire although no owner is known to have their operation.
     UnheldExpires,
     /// An owner that seems to be up counts as having what it took, though it may be dead by now.
     HolderPresumed,
-    /// A read is answered without what it was given and had to refuse.
+    /// A read counts a peer although some of its operations were refused.
     RefusalForgotten,
     /// Hints are dropped when they are sent, not when they are acknowledged.
     HintDroppedWhenSent,
     /// What is not acknowledged in time is not hinted.
     TimeoutNotHinted,
-    /// A write whose owner was lost after it was handed on is handed to another one.
+    /// A forwarded write is retried at another owner when the first is lost.
     LostWriteHandedOn,
     /// A write supersedes also what its context does not name.
     ContextIgnored,
@@ -129,11 +129,11 @@ pub enum Mutation {
     ActorsNeverRetired,
     /// Actors are retired that mint still.
     RetiredTooEarly,
-    /// Who held the same versions of a key as were here is not asked again when others have come.
+    /// An owner that reported equal versions is not asked again when the key changes locally.
     EqualForEver,
-    /// Actors are retired while others keep what they minted.
+    /// Actors are retired while fallback nodes hold what they minted.
     KeptUnasked,
-    /// What has ended by this node's clock is removed, whatever others may have done meanwhile.
+    /// What has expired by this node's clock is removed, whatever others may have done meanwhile.
     ReapedByClock,
     /// Floors of counters go with their entries, also where a copy of the entry may still come.
     FloorsForgotten,
@@ -145,13 +145,13 @@ pub enum Mutation {
     MendedByRemoval,
     /// A version that a peer holds is taken back without proof that it was lost.
     MendedUnproven,
-    /// What was lost is mended in silence.
+    /// Lost versions are restored without being counted or reported.
     MendedUncounted,
-    /// A shard whose rows are not to be trusted is read and written all the same.
+    /// A shard whose rows are untrusted is read and written all the same.
     DamagedServed,
     /// A damaged shard is emptied before another owner has what is here.
     EmptiedUnasked,
-    /// Verification takes what it can get.
+    /// Verification ignores its rate limit.
     VerificationUnpaced,
     /// A shard is compared with one other owner only.
     OneOwnerVerified,
@@ -161,31 +161,31 @@ pub enum Mutation {
     RestForgotten,
     /// An operation is applied before what it supersedes has come.
     EarlyApplied,
-    /// The acknowledgement of a relay counts for everybody behind it.
+    /// The acknowledgement of a relay counts for all its targets.
     RelayCountsForAll,
-    /// The ledger does not watch what is minted; tells what watching costs, too.
+    /// The ledger tracks no writes; this also measures the cost of tracking.
     WritesUnwatched,
     /// A relay applies a write and does not pass it on.
     RelayKeepsToItself,
-    /// Whom a lost relay was to reach is sent nothing.
+    /// A write is not resent to the targets of a lost relay.
     LostRelayNotReplaced,
-    /// A write whose owner is slow is handed to a second one besides.
+    /// Writes are hedged to a second owner, like reads.
     WritesHedged,
-    /// Who is found behind by a read answers before it has taken what it misses.
+    /// A stale owner answers a read before it has repaired itself.
     RepairedLater,
     /// An owner that does not answer is waited for, and no other one is asked.
     RestNeverAsked,
-    /// What a peer asked for is done however long it has waited.
+    /// A peer's request is handled even after its timeout.
     DeadlineIgnored,
     /// A founder that has lost its disk takes itself for new.
     LossIgnored,
-    /// What does not count of a retired actor is kept under its name.
+    /// Operations that a seal excludes keep their old dots.
     UncountedKept,
-    /// A node goes on minting under a name of which its peers know more than it does.
+    /// A node goes on minting as an actor of which its peers know more than it does.
     PastIgnored,
     /// The time of data is what the node's own wall clock shows.
     WallClockFollowed,
-    /// What has ended is removed also while it is not certain how late it is.
+    /// Expired data is removed even while cluster time is uncertain.
     TimeTrusted,
 }
 
@@ -236,7 +236,7 @@ impl Mutation {
     /// The wrong rules of housekeeping.
     pub const OF_HOUSEKEEPING: [Self; 2] = [Self::ActorsNeverRetired, Self::RetiredTooEarly];
 
-    /// The wrong rules of what deleted and ended keys leave behind.
+    /// The wrong rules of what deleted and expired keys leave behind.
     pub const OF_LEFTOVERS: [Self; 3] =
         [Self::ReapedByClock, Self::FloorsForgotten, Self::KeptUnasked];
 

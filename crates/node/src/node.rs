@@ -34,8 +34,8 @@ use crate::startup::Startup;
 
 /// One node. It owns its store; the driver reaches it through [`Node::store_mut`].
 ///
-/// All that a node does is written for `Node<dyn Store>`, which every node is read as. So it is
-/// compiled once, in this crate, and not again by whoever brings another store.
+/// The methods are implemented on `Node<dyn Store>`, to which every node dereferences. So they are
+/// compiled once, in this crate, and not again for each store type.
 #[derive(Debug)]
 pub struct Node<S: ?Sized> {
     pub(crate) coordinator: Coordinator,
@@ -113,26 +113,26 @@ impl Node<dyn Store> {
             Event::Woken => {}
         }
         self.run_effects();
-        // Once in a millisecond is enough: a task that comes due within it has the node woken.
+        // Once per millisecond is enough: a task that becomes due within it triggers a wake-up.
         if is_woken || now != self.timers_ran {
             self.timers_ran = now;
             self.run_timers();
         }
     }
 
-    /// Tells how long the next events have waited before they are handed in. What peers ask for
-    /// says for how long they wait; what is over when it is taken is left undone.
+    /// Sets how long the next events have waited in the driver's queue. Peers' requests carry a
+    /// timeout, and are dropped if it has passed by then.
     pub const fn set_waited(&mut self, waited_ms: u64) {
         self.cx.waited_ms = waited_ms;
     }
 
-    /// Tells what the wall clock shows: the date that people and other programs go by.
+    /// Sets the wall clock reading.
     pub fn set_wall_clock(&mut self, now: Instant, wall: Millis) {
         self.cx.clock.set_wall(now, wall);
     }
 
-    /// Tells what the driver's steady clock shows, in microseconds since any moment near the
-    /// epoch of its wall clock. A driver that never says it is measured in whole milliseconds.
+    /// Sets the driver's monotonic clock, in microseconds since any moment near the epoch of its
+    /// wall clock. If it is never set, durations are measured in whole milliseconds.
     pub const fn set_steady_time(&mut self, now: Micros) {
         self.cx.steady = Some(now);
     }

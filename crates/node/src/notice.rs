@@ -1,4 +1,4 @@
-//! What a person should know: a line of the log each.
+//! Notices for the operator; each is one log line.
 
 use std::fmt;
 
@@ -6,11 +6,11 @@ use causality::{Incarnation, NodeId};
 
 use crate::time::notice::ClockNotice;
 
-/// Something that verification has found or done.
+/// An event that an operator should know of.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Notice {
-    /// Two owners know the same and hold different rows: one has lost some.
+    /// Two owners have equal clocks and different rows: one has lost some.
     Different {
         /// The shard.
         shard: u16,
@@ -21,62 +21,62 @@ pub enum Notice {
     Mended {
         /// The shard.
         shard: u16,
-        /// Who gave them.
+        /// The peer that sent them.
         peer: NodeId,
         /// How many.
         count: u64,
     },
-    /// Two owners still differ after everything that could be given back was.
+    /// Two owners still differ after every possible repair.
     Unmended {
         /// The shard.
         shard: u16,
         /// The other owner.
         peer: NodeId,
     },
-    /// The rows of a shard do not add up to what was written.
+    /// The rows of a shard failed the integrity check.
     Damaged {
         /// The shard.
         shard: u16,
-        /// Whether what is left is used, and mended from others.
+        /// Whether what is left is used, and repaired from others.
         is_usable: bool,
     },
-    /// A shard whose rows were not to be trusted was emptied: another owner has everything, and it
-    /// is fetched from there.
+    /// A shard whose rows were untrusted was emptied: another owner has everything, and it is
+    /// fetched from there.
     Emptied {
         /// The shard.
         shard: u16,
     },
-    /// A damaged shard is about to be emptied, so the node begins a new incarnation: what it minted
-    /// there must not be minted anew.
+    /// A replica may lack, or is about to forget, this node's own dots. The node begins a new
+    /// incarnation, so that it does not mint them again.
     Renewed {
         /// The shard.
         shard: u16,
     },
-    /// A peer has operations of this node's own that are not here: the node is a past of itself.
-    /// It begins a new incarnation.
+    /// A peer has operations of this node's own that are not here: the store was rolled back. The
+    /// node begins a new incarnation.
     BehindItself {
         /// The shard.
         shard: u16,
-        /// Who has them.
+        /// The peer that has them.
         peer: NodeId,
         /// How many they are, at most.
         unknown: u64,
     },
     /// Operations were here of an incarnation that the others have retired without them, as after
-    /// an old copy was put back. They were minted anew, so that everybody takes them.
+    /// restoring a backup. They were minted again, so that every owner accepts them.
     Uncounted {
         /// The shard.
         shard: u16,
-        /// Who told what counts.
+        /// The peer that sent the seals.
         peer: NodeId,
         /// How many.
         count: u64,
     },
-    /// By a peer, this incarnation is over long ago. It begins a new one.
+    /// A peer has retired this node's current incarnation. The node begins a new one.
     Outlived {
         /// The shard.
         shard: u16,
-        /// Whose word it is.
+        /// The peer.
         peer: NodeId,
     },
     /// The members know of a later incarnation of this node than it does. It begins a new one.
@@ -84,8 +84,7 @@ pub enum Notice {
         /// The later incarnation.
         told: Incarnation,
     },
-    /// This node has begun alone, and others know it as a member of their cluster: its disk was
-    /// lost.
+    /// This node started alone, but peers know it as a member of their cluster: its disk was lost.
     Missed {
         /// How many others there are or were.
         count: usize,

@@ -1,12 +1,12 @@
 //! How likely a read is to see the latest write: probabilistically bounded staleness.
 //!
-//! The model of Bailis et al. (2012), as calls travel here. An owner of the key takes a write, has
-//! it at once, and sends it to the others; it is answered when as many as its level names have said
-//! so. Another owner takes the read, in any datacenter, and answers from what it has and what the
-//! first others tell, as many as the level names. The legs of these ways are drawn independently,
-//! each as half of a measured round trip. The model knows no hints, no read repair and no exchange,
-//! so it is pessimistic, except when owners stall together. A pure function: same samples and same
-//! random numbers, same prediction.
+//! The model of Bailis et al. (2012), adapted to this protocol. An owner of the key takes a write,
+//! has it at once, and sends it to the others; it is answered when as many as its level names have
+//! acknowledged. Another owner takes the read, in any datacenter, and answers from what it has and
+//! what the first others return, as many as the level names. The legs of these paths are drawn
+//! independently, each as half of a measured round trip. The model knows no hints, no read repair
+//! and no exchange, so it is pessimistic, except when owners stall together. A pure function: same
+//! samples and same random numbers, same prediction.
 
 use crate::ledger::histogram::Histogram;
 
@@ -35,13 +35,13 @@ pub struct Quorum {
 /// A write and a read after it.
 #[derive(Clone, Copy, Debug)]
 pub struct Question<'a> {
-    /// The owners beside the writer, who is one, too.
+    /// The owners other than the writer.
     pub peers: &'a [Peer<'a>],
-    /// Who answers the write.
+    /// The write quorum.
     pub write: Quorum,
     /// Where the owner is that takes the read.
     pub reader: Datacenter,
-    /// Who answers the read.
+    /// The read quorum.
     pub read: Quorum,
 }
 
@@ -77,8 +77,8 @@ impl Prediction {
     }
 }
 
-/// Predicts from measured round trips; nothing before anything was measured, or when more owners
-/// are asked to answer than there are, or nobody can take the read.
+/// Predicts from measured round trips; `None` before anything was measured, or when more owners are
+/// asked to answer than there are, or the reader's datacenter has no owner.
 #[must_use]
 pub fn predict(
     question: Question<'_>,
@@ -105,7 +105,7 @@ pub fn predict(
         let reader = readers[rng.usize(..readers.len())];
         let (arrivals, answered) = owners.write(question.write, rng);
         let reads = owners.read(reader, question.read, rng);
-        // The read sees the write if one of those who answer it had the write when asked.
+        // The read sees the write if a responding owner had the write when asked.
         let waits = reads.iter().map(|(_, there, owner)| {
             arrivals[*owner].saturating_sub(answered).saturating_sub(*there)
         });
@@ -121,9 +121,9 @@ pub fn predict(
 /// All owners of the key; the first is the one that writes.
 struct Owners {
     datacenters: Vec<Datacenter>,
-    /// The ways between the writer and each other owner.
+    /// The latencies between the writer and each other owner.
     to_peers: Vec<Sampler>,
-    /// The ways within a datacenter, and those between two.
+    /// The latencies within a datacenter, and those between two.
     near: Sampler,
     far: Sampler,
 }
@@ -187,7 +187,7 @@ impl Owners {
         (arrivals, said[quorum.answers - 1])
     }
 
-    /// Those who answer a read: when the answer is there, when they were asked, and who.
+    /// The owners that answer a read: when the response arrives, when the request did, and which.
     fn read(
         &self,
         reader: usize,
@@ -306,7 +306,7 @@ mod tests {
         // A histogram is off by a sixteenth.
         assert!((79_000..87_000).contains(&remote.wait_for(0.999)), "{}", remote.wait_for(0.999));
         assert_eq!(remote.read_latency.max(), 0);
-        // Who asks beyond its datacenter pays the way, and sees what is on it.
+        // A read across datacenters pays the round trip, and sees the writes in transit.
         let all = ask(THERE, of_all(3));
         assert!((all.seen_after(0) - 1.0).abs() < f64::EPSILON);
         assert!(all.read_latency.quantile(0.5) > 150_000);

@@ -1,20 +1,20 @@
-//! What waits for an answer, by the number of its request and by when it is over.
+//! Pending requests, indexed by id and by deadline.
 //!
-//! Requests are numbered as they come, and nearly all are over soon, in about the same order. So
-//! both kinds here are queues in which a place stays empty until all before it are over: adding and
-//! taking away is a step or two, where a tree takes many.
+//! Ids are sequential, and nearly all requests finish soon, in about the same order. So both
+//! indexes are queues in which a slot stays empty until all earlier ones have finished: inserting
+//! and removing take a step or two, where a tree takes many.
 
 use std::collections::VecDeque;
 
 use causality::Instant;
 use wire::RequestId;
 
-/// How many empty places may stand between those that wait, beside as many as those.
+/// The queue is compacted when the empty slots exceed half of it by this many.
 const EMPTY_MAX: usize = 64;
 
-/// Things by the numbers of their requests.
+/// A map from request ids to values.
 ///
-/// There is a place of eight bytes for each number since the oldest one that waits.
+/// It takes a slot of eight bytes for each id since the oldest pending one.
 #[derive(Debug)]
 pub(crate) struct ByRequest<T> {
     first: u64,
@@ -42,7 +42,7 @@ impl<T> ByRequest<T> {
         self.places.get_mut(place)?.as_deref_mut()
     }
 
-    /// Adds something; its number was given out for this.
+    /// Adds a value; its id must not be in use.
     pub(crate) fn insert(&mut self, request: RequestId, thing: Box<T>) {
         if self.places.is_empty() {
             self.first = request.0;

@@ -1,4 +1,4 @@
-//! Sets of shards, in which one is found in one step.
+//! A bit set of shards.
 
 /// Some shards, one bit each.
 #[derive(Debug, Default)]

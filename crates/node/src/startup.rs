@@ -1,15 +1,15 @@
-//! What a node makes sure of when it starts, before it answers, writes or promises anything.
+//! The checks that a node makes at startup, before it answers, writes or promises anything.
 //!
-//! Its disk may be an old copy that was put back, or may have lost its end: then others know more
-//! of the node than it does. So it asks every member what they know, and what time it is:
+//! Its disk may be a restored backup, or may have lost the tail of its log: then others know more
+//! of the node than it does. So it asks every member what it knows, and what time it is:
 //!
-//! - Somebody knows more: the node begins a new incarnation, and serves a shard when it has fetched
-//!   what the other owners have ([`crate::incarnations`]).
+//! - A member knows more: the node begins a new incarnation, and serves a shard when it has fetched
+//!   what the other owners have ([`crate::cluster::incarnations`]).
 //! - All have answered and know no more: it goes on where it left off.
-//! - Some have not answered in time: it goes on with what it holds, but under a new name, in case
-//!   they know of operations that bear the old one.
+//! - Some have not answered in time: it goes on with what it holds, which is safe because the
+//!   driver starts each process in a new incarnation.
 //!
-//! Calls wait for it, and peers are answered as by an owner that is not whole.
+//! Meanwhile calls wait, and peers are answered as if every replica were bootstrapping.
 
 use std::collections::BTreeSet;
 
@@ -26,26 +26,26 @@ use crate::mutation::Mutation;
 use crate::notice::Notice;
 use crate::replication::dependencies::WaitingOps;
 
-/// How often those who have not answered are asked: a link may drop messages.
+/// How often members that have not answered are asked: a link may drop messages.
 const ASK_EVERY_MS: u64 = 250;
 
-/// How many times. Links take a few round trips, also between continents: this is 1.5 seconds in
-/// which the process runs. One that was paused meanwhile has heard nobody.
+/// How many retries. Links take a few round trips, also between continents, so this allows 1.5
+/// seconds. It is a count and not a deadline, because a paused process receives no answers.
 const ASKS_COUNT: u8 = 5;
 
 /// The most calls that wait.
 const CALLS_MAX: usize = 16_384;
 
-/// What is known until the node serves.
+/// The state of the startup check.
 #[derive(Debug)]
 pub(crate) struct Startup {
     next_ask: Instant,
     asks_left: u8,
-    /// Who has answered.
+    /// The peers that have answered.
     heard: BTreeSet<NodeId>,
-    /// The latest incarnation of this node that anybody has named.
+    /// The latest incarnation of this node that a peer has reported.
     last_incarnation: Incarnation,
-    /// How others know more than this node does of itself.
+    /// Evidence that the store was rolled back.
     evidence: Option<Notice>,
     calls: Vec<(RequestId, Call)>,
 }
@@ -88,7 +88,7 @@ impl Startup {
         }
     }
 
-    /// Takes what a member knows of this node.
+    /// Handles a peer's report of this node's incarnation and dots.
     pub(crate) fn on_known(
         &mut self,
         cx: &Context,
@@ -134,7 +134,7 @@ impl Startup {
     }
 }
 
-/// Tells a node what it has minted, as far as that is known here.
+/// Sends a starting peer its own incarnation and dots, as far as they are known here.
 pub(crate) fn on_known_wanted(cx: &mut Context, waiting_ops: &WaitingOps, from: NodeId) {
     let minted = |(shard, clock): (u16, Clock)| {
         let own = clock
@@ -150,11 +150,11 @@ pub(crate) fn on_known_wanted(cx: &mut Context, waiting_ops: &WaitingOps, from: 
     cx.send(from, Message::Gossip(News::Known { incarnation, minted }.encode()));
 }
 
-/// Whether this node has minted something that a member knows and it does not.
+/// Returns a notice if a peer has dots of this node that the local replica lacks.
 fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) -> Option<Notice> {
     let shard = shard.0;
     let replica = cx.replicas.get(shard)?;
-    // What the node is yet to fetch, or fetches again, may well be its own.
+    // A bootstrapping or damaged replica is expected to lack its own operations.
     if cx.transfers.lacks(shard) || cx.is_damaged(shard) || replica.covers(clock) {
         return None;
     }
@@ -162,8 +162,8 @@ fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) 
     Some(Notice::BehindItself { shard, peer, unknown })
 }
 
-/// Whether this node begins a cluster alone, for all it knows: if its disk was lost, members
-/// that joined it since look for it.
+/// Whether this node seems to found a cluster alone. It may have lost its disk instead, and then
+/// members that joined it earlier will connect.
 fn may_have_lost_cluster(cx: &Context) -> bool {
     cx.membership.is_new
         && matches!(cx.config.gossip.origin, Origin::Founder)

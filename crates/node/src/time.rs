@@ -1,8 +1,8 @@
 //! Two kinds of time, which the compiler keeps apart.
 //!
-//! [`Instant`] is a reading of the node's monotonic clock: whatever waits, waits by it, so a wall
-//! clock that jumps delays nothing and ends nothing early. [`Millis`] is cluster time: when data
-//! was written and when it ends. All nodes agree on it, whatever their wall clocks show; see
+//! [`Instant`] is a reading of the node's monotonic clock: all timeouts use it, so a wall clock
+//! that jumps delays nothing and ends nothing early. [`Millis`] is cluster time: when data was
+//! written and when it expires. All nodes agree on it, whatever their wall clocks show; see
 //! [`cluster_clock`].
 
 pub(crate) mod cluster_clock;
@@ -19,7 +19,7 @@ pub struct Clocks {
     pub now: Instant,
     /// The wall clock.
     pub wall: Millis,
-    /// What an earlier process has kept, unless the monotonic clock has begun anew since.
+    /// What an earlier process has kept, unless the monotonic clock has begun again since.
     pub kept: Option<KeptTime>,
 }
 

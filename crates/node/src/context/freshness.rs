@@ -1,9 +1,9 @@
 //! Bounded staleness: up to which moment this replica provably has every owner's writes.
 //!
-//! When a comparison of clocks finds two owners equal as of a moment, everything that the other
-//! one had minted until then is here: its hybrid clock never goes back, so nothing older follows.
-//! The oldest such moment over all other owners bounds how stale an answer from here can be, up to
-//! the skew of clocks. An owner that cannot be reached freezes the bound; it is never left out.
+//! When the exchange finds two owners' clocks equal as of a moment, this replica has everything
+//! that the peer minted until then: the peer's hybrid clock never goes back, so nothing older
+//! follows. The oldest such moment over all other owners bounds the staleness of a local read, up
+//! to clock skew. An unreachable owner freezes the bound; it is never left out.
 
 use causality::{Instant, Millis, NodeId};
 
@@ -17,8 +17,8 @@ impl Context {
         until.copied().unwrap_or_default()
     }
 
-    /// Returns up to which moment the writes of every owner of a shard are here; 0 when that of
-    /// some owner is not known at all.
+    /// Returns the time up to which this replica has every owner's writes; 0 if that is unknown for
+    /// some owner.
     pub(crate) fn complete_until(&self, now: Instant, shard: u16) -> Millis {
         let others = self.topology.other_owners(shard).into_iter();
         others
@@ -27,9 +27,8 @@ impl Context {
             .unwrap_or_else(|| self.time_at(now))
     }
 
-    /// Returns for how long this node may have lacked what others of its datacenter have, over all
-    /// its shards and everyone of them that can be reached; nothing when it was not compared with
-    /// somebody yet.
+    /// Returns how far this node may lag behind the reachable owners in its datacenter, over all
+    /// its shards; `None` if one of them has not been found equal yet.
     #[must_use]
     pub(crate) fn behind(&self, now: Instant) -> Option<Millis> {
         let shards = self.topology.shards_of(self.config.me);
@@ -47,9 +46,9 @@ impl Context {
         }
     }
 
-    /// This node keeps nothing for an owner that was written before the moment that it returns.
+    /// Returns a time such that no fallback replica here holds an older write for an owner.
     pub(crate) fn handed_over_until(&self, moment: Millis) -> Millis {
-        // When it was written is not known of what is kept.
+        // The write times of those operations are not tracked.
         if self.fallbacks.len() == 0 { moment } else { Millis(0) }
     }
 }

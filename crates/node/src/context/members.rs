@@ -1,4 +1,4 @@
-//! Questions about members that every component asks.
+//! Membership queries that all components use.
 
 use causality::{Actor, Incarnation, NodeId};
 use placement::{MemberId, MemberState, ViewHash};
@@ -21,18 +21,19 @@ impl Context {
         node == self.config.me || self.peers.get(&node).is_some_and(|peer| peer.is_linked)
     }
 
-    /// Says how a node seems to be: for routing, never for deciding who is a member.
+    /// Returns a node's liveness. It is used for routing, never to decide membership.
     pub(crate) fn liveness(&self, node: NodeId) -> Liveness {
         let seems = match self.own_state().is_out() {
-            // Members do not gossip with a node that was removed. It still gives them what it has.
+            // Members do not gossip with a node that was removed. It still hands its data off to
+            // them.
             true => gossip::Liveness::Unknown,
             false => self.membership.gossip.liveness(gossip::NodeId(node.0)),
         };
         Liveness::of(self.is_reachable(node), seems)
     }
 
-    /// Says how busy a node said it is, if it did: how many bits the number of its waiting calls
-    /// takes, so that it is told anew only when it has doubled or halved.
+    /// Returns the load that a node has gossiped: the bit length of its number of pending calls, so
+    /// that the value changes only when that number doubles or halves.
     pub(crate) fn load(&self, node: NodeId) -> Option<u8> {
         let value = self.membership.gossip.get(gossip::NodeId(node.0), LOAD_KEY)?;
         value.first().copied()
@@ -55,24 +56,24 @@ impl Context {
         self.membership.roster.view.get(MemberId(node.0)).is_some()
     }
 
-    /// Returns the hash of the view by which this node acts.
+    /// Returns the hash of this node's current view.
     pub(crate) const fn view_hash(&self) -> ViewHash {
         self.membership.view_hash
     }
 
-    /// How far this node itself is on its way in or out.
+    /// This node's own membership state.
     pub(crate) fn own_state(&self) -> MemberState {
         let own = self.membership.roster.view.get(MemberId(self.config.me.0));
         own.map_or(MemberState::Removed, |own| own.state)
     }
 
-    /// Whether the answers of a node count: it acts by this node's view, as it said on this link.
+    /// Whether a node has announced this node's view on the current link, so its answers count.
     pub(crate) fn shares_view(&self, node: NodeId) -> bool {
         let view = Some(self.view_hash());
         node == self.config.me || self.peers.get(&node).is_some_and(|peer| peer.view == view)
     }
 
-    /// Where a write must satisfy its level, in each.
+    /// The owner sets in each of which a write must meet its level.
     pub(crate) fn write_sets(&self, shard: u16) -> &[Owners] {
         let sets = self.topology.sets(shard);
         if self.is_mutated(Mutation::LevelInOldOwnersOnly) {
@@ -81,7 +82,7 @@ impl Context {
         sets
     }
 
-    /// The incarnation that a node has said it is in; the first of all while it has said nothing.
+    /// The incarnation that a node has announced; 0 if it has announced none.
     pub(crate) fn incarnation_of(&self, node: NodeId) -> Incarnation {
         if node == self.config.me {
             return self.config.incarnation;
@@ -95,7 +96,7 @@ impl Context {
         member.is_some_and(|member| member.state.is_out())
     }
 
-    /// Whether an actor mints no more, provably.
+    /// Whether an actor provably mints no more dots.
     pub(crate) fn is_over(&self, actor: Actor) -> bool {
         let (node, incarnation) = (actor.node(), actor.incarnation());
         if actor == Actor::new(self.config.me, self.config.incarnation) {

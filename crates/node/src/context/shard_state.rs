@@ -8,32 +8,32 @@ use crate::mutation::Mutation;
 /// What a replica may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ShardState {
-    /// There is none here.
+    /// This node has no replica of the shard.
     Absent,
-    /// Its rows are not to be trusted: it gives away what its log has, and is fetched anew.
+    /// Its rows are untrusted: it still serves its log to peers, and will be rebuilt.
     Quarantined,
-    /// It takes a snapshot: nothing else changes it, and nobody reads it.
+    /// A snapshot sync is running: the replica takes no reads and no other changes.
     Syncing,
     /// It is fetched from other owners, which answer meanwhile. It takes writes.
     Bootstrapping,
     /// Other nodes own the shard now: it hands over what they lack.
     HandingOff,
-    /// It is whole, but the node has just started, and members may know more than it does.
+    /// It is complete, but the node has just started and peers may know more of its history.
     Unconfirmed,
     /// It is read and written.
     Serving,
 }
 
-/// Whether what is here of a shard can be built on.
+/// Whether a replica's data can be relied on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Soundness {
-    /// It is whole, as far as anyone knows.
+    /// It is complete, as far as is known.
     Sound,
     /// It is being fetched.
     Bootstrap,
     /// Some versions were lost, and are not known to be all back.
     Mending,
-    /// Its rows are not to be trusted: it is not used.
+    /// Its rows are untrusted: it is not used.
     Damaged,
 }
 
@@ -58,7 +58,7 @@ impl Context {
         }
     }
 
-    /// Whether reads of a shard are answered here, not handed on.
+    /// Whether this node serves reads of a shard, instead of forwarding them.
     pub(crate) fn serves(&self, shard: u16) -> bool {
         self.shard_state(shard) == ShardState::Serving
     }
@@ -68,13 +68,12 @@ impl Context {
         matches!(self.shard_state(shard), ShardState::Serving | ShardState::Unconfirmed)
     }
 
-    /// Whether the rows of a shard are not to be trusted.
+    /// Whether the rows of a shard are untrusted.
     pub(crate) fn is_damaged(&self, shard: u16) -> bool {
         self.shard_state(shard) == ShardState::Quarantined
     }
 
-    /// Says whether what is here of a shard can be built on, the worst of it first; nothing when it
-    /// is not held here.
+    /// Returns the worst condition that applies to a shard's replica; `None` without a replica.
     pub(crate) fn soundness(&self, shard: u16) -> Option<Soundness> {
         let replica = self.replicas.get(shard)?;
         Some(if self.is_damaged(shard) {
@@ -88,11 +87,11 @@ impl Context {
         })
     }
 
-    /// Whether this node does for a shard what one owner should. Two that do it harm nobody.
+    /// Whether this node is the one owner that maintains a shard. Two at once are harmless.
     pub(crate) fn maintains(&self, shard: u16) -> bool {
         let owners = self.topology.owners(shard);
         let able = owners.iter().map(|owner| owner.node).filter(|node| self.is_reachable(*node));
-        // Another one for each shard, so that the work is shared.
+        // The choice varies by shard, to spread the work.
         able.min_by_key(|node| (node.0 ^ u32::from(shard)).wrapping_mul(0x9E37_79B1))
             == Some(self.config.me)
     }

@@ -1,8 +1,8 @@
 //! The incarnations that fallback replicas have minted under: each only once, also after a restart.
 //!
 //! Each new one is an entry in the log of a shard of its own, written before anything is minted
-//! under it. A node whose disk was lost, or was put back, does not begin again where it began
-//! before: the least incarnation goes by the seconds since 2020 and by the incarnation of the node,
+//! under it. A node whose disk was lost, or restored from a backup, does not reuse earlier ones:
+//! the least incarnation derives from the seconds since 2020 and from the incarnation of the node,
 //! which is kept elsewhere.
 
 use causality::{Actor, Incarnation, Millis};
@@ -12,15 +12,15 @@ use storage::{Entry, EntryId, Store};
 /// Incarnations of fallback replicas have the top bit set; those of nodes do not.
 const FALLBACK_BIT: u32 = 1 << 31;
 
-/// How far the fallback replicas of one incarnation are from those of the next: more than there are
-/// seconds in half a year, or fallback replicas that an incarnation could have begun ahead of its
-/// clock.
+/// The offset between the fallback incarnations of two consecutive node incarnations: more than
+/// there are seconds in half a year, or fallback replicas that an incarnation could have begun
+/// ahead of its clock.
 const INCARNATION_SPAN: u32 = 1 << 24;
 
-/// After so many incarnations the distances begin anew; by then the seconds have gone on.
+/// The offsets wrap after this many incarnations; by then the seconds have advanced.
 const INCARNATION_COUNT: u32 = 64;
 
-/// The entries are all by one name.
+/// The actor of all journal entries.
 const ACTOR: u64 = 0;
 
 /// Seconds from 1970 to 2020, where incarnations begin.
@@ -49,12 +49,12 @@ impl Journal {
         Ok(Self { shard, incarnation, last: saved.unwrap_or(0).max(logged), is_repeating: false })
     }
 
-    /// What was noted in an earlier incarnation may be of an old copy.
+    /// Moves to the offset of a new node incarnation, since `last` may come from an old backup.
     pub(super) const fn begin_incarnation(&mut self, incarnation: Incarnation) {
         self.incarnation = incarnation;
     }
 
-    /// Wrong, and kept for the suite to catch: the next incarnation is the first again.
+    /// A known-wrong rule: the next incarnation is the first again.
     pub(super) const fn repeat(&mut self) {
         self.is_repeating = true;
     }

@@ -1,9 +1,8 @@
-//! Names for operations that come when their actor is retired.
+//! Late dots, for operations that arrive after their actor was retired.
 //!
-//! No owner had such an operation when all agreed on what the actor had minted, so it may count
-//! under another name only. That name follows from the first one: several owners may get the
-//! operation, and one may get it twice, before and after somebody has removed what it wrote. It is
-//! one operation all the same.
+//! No owner had such an operation when the actor was sealed, so it can count only under another
+//! dot. That dot is derived from the original, so that it remains one operation: several owners may
+//! receive it, and one may receive it twice, before and after a client deletes what it wrote.
 
 use causality::{Actor, Dot, Incarnation, Millis};
 use cells::Op;
@@ -12,14 +11,13 @@ use storage::Store;
 
 use super::journal::is_fallback;
 
-/// Set in the incarnations of late names; nodes do not live that often.
+/// Set in the incarnations of late dots; a node's own incarnation never gets that high.
 const LATE_BIT: u32 = 1 << 30;
 
-/// The last incarnation that there can be: above are late names and the actors of fallback
-/// replicas.
+/// The highest incarnation of a node; above it are late actors and those of fallback replicas.
 pub(crate) const LAST_INCARNATION: u32 = LATE_BIT - 1;
 
-/// Says whether an actor is a late name: nobody mints by it.
+/// Says whether an actor is that of late dots, under which no node mints.
 #[must_use]
 pub const fn is_late_name(actor: Actor) -> bool {
     is_late(actor.incarnation())
@@ -29,8 +27,8 @@ pub(crate) const fn is_late(incarnation: Incarnation) -> bool {
     !is_fallback(incarnation) && incarnation.0 & LATE_BIT != 0
 }
 
-/// Applies an operation under its late name. When that is retired too, or there is none, all that
-/// is left is a name of this replica's own.
+/// Applies an operation under its late dot. If there is none, or that actor is retired too, this
+/// replica mints it again as its own.
 pub(crate) fn apply_late(
     replica: &mut Replica,
     store: &mut dyn Store,
@@ -46,8 +44,8 @@ pub(crate) fn apply_late(
     }
 }
 
-/// The late name of an operation; fallback replicas have none, they end when everybody has what
-/// they kept.
+/// The late dot of an operation. Those minted by a fallback replica have none: its actor is sealed
+/// only when every owner has them.
 pub(crate) fn late_name(dot: Dot) -> Option<Dot> {
     let (node, Incarnation(incarnation)) = (dot.actor.node(), dot.actor.incarnation());
     let actor = Actor::new(node, Incarnation(incarnation | LATE_BIT));

@@ -1,4 +1,4 @@
-//! A call in bytes, as one node hands it to another.
+//! The encoding of a forwarded call.
 //!
 //! ```text
 //! keyspace varint | key | read level 1 B | write level 1 B | operation 1 B | its fields

@@ -1,4 +1,4 @@
-//! An outcome in bytes, as the node that carried a call out hands it back.
+//! The encoding of a forwarded call's outcome.
 //!
 //! ```text
 //! kind 1 B | its fields
@@ -17,7 +17,7 @@ const ITEMS_MAX: usize = 1 << 24;
 /// The outcome that holds others.
 const BATCH: u8 = 42;
 
-/// The words that an outcome may say.
+/// The type names that an outcome may hold.
 const WORDS: [&str; 9] =
     ["none", "string", "set", "hash", "zset", "list", "flag", "sketch", "stream"];
 
@@ -195,7 +195,7 @@ fn read_word(reader: &mut Reader<'_>) -> Result<&'static str, DecodeError> {
     Ok(WORDS[reader.count("word", WORDS.len() - 1)?])
 }
 
-/// A place is written as the one behind it, so that 0 can stand for none.
+/// A position is written plus one, so that 0 can stand for none.
 fn put_next(out: &mut Vec<u8>, next: Option<Position>) {
     put_varint(out, next.map_or(0, |next| next.number() + 1));
 }

@@ -1,7 +1,7 @@
 //! A small log-linear histogram: bounded, mergeable, and never off by more than a sixteenth.
 //!
-//! Values up to 16 have a bucket each; above, each power of two is cut into 16. Values beyond
-//! 2^40 share the last bucket. Units are whoever records'.
+//! Values up to 16 have a bucket each; above, each power of two is cut into 16. Values beyond 2^40
+//! share the last bucket. The caller chooses the unit.
 
 use causality::Instant;
 
@@ -102,7 +102,7 @@ impl Histogram {
     }
 }
 
-/// A point in time on the driver's steady clock, in microseconds.
+/// A point in time on the driver's monotonic clock, in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Micros(pub u64);
 

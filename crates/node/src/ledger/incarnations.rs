@@ -1,8 +1,8 @@
 //! Open writes by shard and by the incarnation of this node that minted them.
 //!
-//! A write is looked up once for each answer to it, so shards are places of an array. Nearly all
-//! writes are of the incarnation that runs; the few incarnations of a shard stand beside each
-//! other. Where nothing is open, the place is kept for the next write until it is tidied up.
+//! Each acknowledgement looks its write up, so shards index an array. Nearly all writes are of the
+//! current incarnation, so a short list per shard is enough. An empty entry is kept for the next
+//! write until `tidy_up`.
 
 use causality::Actor;
 

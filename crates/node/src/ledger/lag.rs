@@ -1,6 +1,6 @@
-//! How long ago clocks are compared: twice what operations need to arrive.
+//! The lag of the exchange: clocks are compared as of twice the replication delay ago.
 //!
-//! Measured is an operation's age when a coordinator's message brings it: travel and the skew of
+//! The delay is an operation's age when a coordinator's message brings it: travel and the skew of
 //! the minting clock together, which is what the comparison must allow for.
 
 use causality::{HybridTime, Instant, Millis};
@@ -31,7 +31,7 @@ impl Lag {
     #[inline]
     pub(crate) fn arrived(&mut self, now: Millis, minted: HybridTime) {
         let age_ms = now.0.saturating_sub(minted.millis().0);
-        // Older ones were kept for this node while it was away; they were not under way.
+        // Older ones were held back while this node was away, and do not measure transit.
         if age_ms <= LAG_MAX_MS {
             self.ages.record(age_ms);
         }
@@ -46,7 +46,7 @@ impl Lag {
         self.lag_ms = 2 * self.ages.quantile(0.99).max(self.ages_before.quantile(0.99));
     }
 
-    /// Returns how long ago clocks are compared.
+    /// Returns how far in the past clocks are compared.
     pub(crate) fn lag_ms(&self) -> u64 {
         self.lag_ms.clamp(LAG_MIN_MS, LAG_MAX_MS)
     }

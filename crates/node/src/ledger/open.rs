@@ -71,8 +71,7 @@ struct Range {
 pub(super) struct Collapsed {
     /// How many there were.
     pub(super) watched: usize,
-    /// How many operations owners are waited for again, because it is not known any more that
-    /// they have them.
+    /// Per owner, the operations that count as missing again because ranges were joined.
     pub(super) behind_again: Vec<(NodeId, u64)>,
 }
 
@@ -85,7 +84,7 @@ pub(super) struct OpenWrites {
 }
 
 impl OpenWrites {
-    /// Says whose arrivals are waited for, while nothing is open.
+    /// Sets the owners to wait for; only while no write is open.
     pub(super) fn set_owners(&mut self, owners: impl ExactSizeIterator<Item = NodeId> + Clone) {
         assert!(owners.len() <= OWNERS_MAX, "shards with more owners are not watched");
         if !self.owners.iter().copied().eq(owners.clone()) {
@@ -152,7 +151,7 @@ impl OpenWrites {
         closed
     }
 
-    /// Forgets what everyone has; returns how many of those watched one by one.
+    /// Drops the writes that every owner has; returns how many ring entries that freed.
     pub(super) fn forget_closed(&mut self) -> usize {
         self.ranges.retain(|range| range.waiting != 0);
         let before = self.ring.len();
@@ -208,11 +207,11 @@ impl OpenWrites {
         owners.map(|(at, owner)| (*owner, count(1 << at))).collect()
     }
 
-    /// Takes other owners; returns what nobody is waited for any more.
+    /// Changes the owners; returns the writes that now wait for none.
     pub(super) fn restate(&mut self, owners: &[NodeId]) -> Vec<Closed> {
         assert!(owners.len() <= OWNERS_MAX, "shards with more owners are not watched");
         let before = std::mem::replace(&mut self.owners, owners.to_vec());
-        // Who was an owner before keeps its bit, wherever that is now; who was not must have all.
+        // A remaining owner keeps its bit, at its new index; a new owner needs every write.
         let restated = |waiting: Waiting| -> Waiting {
             let bits = owners.iter().enumerate().map(|(at, owner)| {
                 let was = before.iter().position(|held| held == owner);
@@ -239,7 +238,7 @@ impl OpenWrites {
         closed
     }
 
-    /// Joins two ranges: both then wait for whoever either waited for.
+    /// Joins two ranges into one that waits for the owners of both.
     fn join_two_ranges(&mut self, behind_again: &mut Vec<(NodeId, u64)>) {
         let first = self.ranges.remove(0);
         let second = self.ranges[0];

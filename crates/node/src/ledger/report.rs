@@ -1,4 +1,4 @@
-//! What the ledger tells: plain data.
+//! The ledger's report, as plain data.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +19,10 @@ pub struct LedgerReport {
     pub answered: Histogram,
     /// From minting to hearing that the last owner has it.
     pub everywhere: Histogram,
-    /// Arrivals at an owner that its answer told.
+    /// Arrivals at an owner that its acknowledgement confirmed.
     pub closed_by_answer: u64,
-    /// Arrivals at an owner that its clock told: the answer was lost, or came by another way.
+    /// Arrivals that only the owner's clock confirmed: the acknowledgement was lost, or the write
+    /// took another path.
     pub closed_by_clock: u64,
     /// From this node's datacenter to each, as its coordinator heard of it (an upper bound), and
     /// from each to this node, as it saw the age of arriving writes (off by the clocks' skew).
@@ -59,14 +60,14 @@ pub struct PeerLag {
 pub struct Reads {
     /// How often a read compared what is here with another owner.
     pub compared: u64,
-    /// How often the key lacked a write here: a read of this replica alone had been stale.
+    /// How often the key lacked a write here: a read of this replica alone would have been stale.
     pub stale: u64,
-    /// How long the missing write had been out; off by the clocks' skew.
+    /// The age of the missing write; off by the clocks' skew.
     pub age: Histogram,
 }
 
 impl Reads {
-    /// Notes what a read of a key has found when another owner said what is missing here.
+    /// Records whether a peer's response to a read has operations on the key that were missing.
     pub(crate) fn compared(&mut self, now: Millis, key: &[u8], missing: &[Group]) {
         self.compared += 1;
         let of_key = missing.iter().filter(|group| &group.cell.key[..] == key);
@@ -87,7 +88,7 @@ impl LedgerReport {
 }
 
 impl Ledger {
-    /// Tells everything; `datacenter_of` says where a peer stands.
+    /// Builds the report; `datacenter_of` returns a peer's datacenter.
     pub(crate) fn report(
         &self,
         now: Micros,

@@ -1,4 +1,4 @@
-//! The ledger against the plain truth: every write with the set of owners that still lack it.
+//! The ledger against a naive model: every write with the set of owners that still lack it.
 
 use causality::Incarnation;
 
@@ -71,7 +71,7 @@ impl World {
         }
     }
 
-    /// An owner tells its clock.
+    /// An owner reports its clock.
     fn tell(&mut self) {
         let owner = self.owners[self.rng.usize(0..self.owners.len())];
         let shard = SHARDS[self.rng.usize(0..2)];
@@ -119,7 +119,7 @@ impl World {
         }
     }
 
-    /// Everyone applies everything and says so.
+    /// Every owner applies everything and says so.
     fn settle(&mut self) {
         self.writes.iter_mut().for_each(|write| write.lacking.clear());
         for _ in 0..200 {

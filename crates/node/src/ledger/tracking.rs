@@ -1,4 +1,4 @@
-//! Where the node's life meets the ledger.
+//! Feeds the ledger: minted writes, peers' clocks, restarts and changes of owners.
 
 use std::collections::BTreeMap;
 
@@ -25,14 +25,14 @@ pub(crate) fn track(cx: &mut Context, shard: u16, request: RequestId, ops: &[Own
     cx.ledger.minted((shard, first.actor), owners, minted);
 }
 
-/// Notes that so much was minted in a shard that nobody else owns.
+/// Counts operations minted in a shard that has no other owner.
 pub(crate) fn track_unreplicated(cx: &mut Context, count: u64) {
     if !cx.is_mutated(Mutation::WritesUnwatched) {
         cx.ledger.minted_alone(count);
     }
 }
 
-/// Takes up what earlier incarnations of this node have minted and not seen converge.
+/// Tracks what earlier incarnations of this node have minted and not seen converge.
 pub(crate) fn track_after_restart(cx: &mut Context) {
     for (shard, replica) in cx.replicas.iter() {
         let mine = replica.clock().iter().filter(|(actor, _)| actor.node() == cx.config.me);
@@ -41,7 +41,7 @@ pub(crate) fn track_after_restart(cx: &mut Context) {
             for run in counters.spans().filter(|run| run.last > floor) {
                 let (first, last) = (run.first.max(floor + 1), run.last);
                 let dot = Dot::new(actor, first);
-                // A log that cannot be read has other ways to say so; here the moment is lost.
+                // An unreadable log is reported elsewhere; here only the write's time is lost.
                 let time = replica.time_of(&mut cx.store, dot).ok().flatten();
                 let age_ms = time.map_or(0, |time| cx.time().minus(time.millis().0).0);
                 let at = Micros::from_millis(cx.now.minus(age_ms));
@@ -62,8 +62,8 @@ pub(crate) fn note_covered(cx: &mut Context, from: NodeId, shard: u16, clock: &C
     cx.ledger.covered(now, shard, from, clock);
 }
 
-/// Closes the writes of a shard that is given up, by what its owners have said they hold:
-/// nobody compares it with this node from now on.
+/// Closes the writes of a dropped replica by its owners' reported clocks: no exchange will cover
+/// the shard at this node again.
 pub(crate) fn note_dropped(cx: &mut Context, shard: u16, heard: &BTreeMap<NodeId, Clock>) {
     let owners = cx.topology.final_owners(shard);
     cx.ledger.restate(cx.steady_time(), shard, &owners);
@@ -73,8 +73,8 @@ pub(crate) fn note_dropped(cx: &mut Context, shard: u16, heard: &BTreeMap<NodeId
 /// Follows changes of owners. An earlier incarnation that is retired is in no clock any more:
 /// all owners have what it minted, or it could not have been retired.
 ///
-/// What an earlier incarnation minted can also be lost, with all disks that had it: then it is
-/// in no owner's clock, and nobody will ever say that it has it.
+/// What an earlier incarnation minted can also be lost, with all disks that had it: then it is in
+/// no owner's clock, and will never be confirmed.
 pub(crate) fn restate_ledger(cx: &mut Context) {
     let now = cx.steady_time();
     cx.ledger.tidy_up();
@@ -99,7 +99,7 @@ pub(crate) fn restate_ledger(cx: &mut Context) {
     }
 }
 
-/// Whether this replica is whole, and every other owner is up and has the same.
+/// Whether this replica is complete, and every other owner is up and has an equal clock.
 fn is_equal_everywhere(cx: &Context, shard: u16) -> bool {
     let is_equal = |owner: &NodeId| {
         let peer = cx.peers.get(owner).filter(|peer| peer.shards_differing == 0);

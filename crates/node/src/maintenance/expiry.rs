@@ -1,43 +1,44 @@
-//! Keys of many cells that have ended go soon after their end, in the order of their ends.
+//! Removes expired keys of many cells promptly, in order of expiry.
 //!
 //! Sessions and rate limiters make thousands of them each second, so they are found by an index and
 //! not by a walk over all keys, and each costs one operation: a clear that takes the key's record
-//! too. That is safe once nothing older than the end can come any more: every owner has what all
-//! had minted until then, and no other member keeps anything so old for owners. While some member
-//! cannot say so, the slower walk ([`super::leftovers`]) removes what the records hide.
+//! too. That is safe once nothing older than the expiry can arrive any more: every owner has what
+//! all had minted until then, and no other member keeps anything so old for owners. While some
+//! member cannot confirm that, the slower walk ([`super::leftovers`]) removes what the records
+//! hide.
 //!
-//! Bound: few keys in a turn, with a rest after it.
+//! Bound: a few keys per turn, then a pause.
 
 use causality::{Instant, SKEW_BOUND_MS};
 
 use super::leftovers::{Walk, settled_until};
 use crate::context::Context;
 
-/// Keys that are removed in one turn, and the rest before the next ones.
+/// Keys that are removed in one turn, and the pause before the next ones.
 const KEYS_PER_TURN: usize = 48;
 const REST_MS: u64 = 4;
 
 /// The most shards that are looked at in one turn.
 const SHARDS_PER_TURN: usize = 32;
 
-/// Where the search for ended keys stands.
+/// Where the search for expired keys stands.
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
     due: Instant,
     shard: u16,
-    /// The place in the shard's index of ends.
+    /// The position in the shard's expiry index.
     column: Vec<u8>,
     /// Something was removed since the search began at the first shard.
     has_removed: bool,
 }
 
 impl Expiry {
-    /// When ended keys are looked for next.
+    /// When expired keys are looked for next.
     pub(crate) const fn next_deadline(&self) -> Instant {
         self.due
     }
 
-    /// Removes the next few keys that have ended.
+    /// Removes the next few keys that have expired.
     pub(crate) fn remove_expired(&mut self, cx: &mut Context, walk: &mut Walk) {
         if cx.now < self.due {
             return;
@@ -52,8 +53,8 @@ impl Expiry {
             let Expiry { shard, column, .. } = self;
             let (at, from) = (*shard, std::mem::take(column));
             let Some(shard) = cx.replicas.first_from(at) else {
-                // All were looked at. What has ended since is found with the next round, and sooner
-                // when there was much to do.
+                // The pass is complete. The next begins with the next round, or sooner if this one
+                // removed keys.
                 let next_round = cx.next_round;
                 self.shard = 0;
                 if !std::mem::take(&mut self.has_removed) {
@@ -84,10 +85,10 @@ impl Expiry {
         if !cx.serves(shard) || !cx.maintains(shard) {
             return (0, None);
         }
-        // The record has to be over as well, which hides what clocks ahead have written.
+        // Wait out the skew bound too: the record also hides writes from clocks that are ahead.
         let until = settled_until(cx, shard).minus(SKEW_BOUND_MS);
         let Some(replica) = cx.replicas.get(shard) else { return (0, None) };
-        // Rows that cannot be read are the business of verification.
+        // Unreadable rows are left to verification.
         let Ok((found, next)) = replica.find_ended(&mut cx.store, (from, until), count_max) else {
             return (0, None);
         };

@@ -1,20 +1,20 @@
-//! What deleted and ended keys leave behind goes, once nothing on its way could need it.
+//! Removes what deleted and expired keys leave behind, once no operation in flight needs it.
 //!
-//! A key of many cells that has ended is hidden by a record; a counter that was reset is hidden by
+//! An expired key of many cells is hidden by a record; a counter that was reset is hidden by
 //! floors. Both must stay for as long as something that they hide may still come:
 //!
-//! - What a record hides is removed when everything that any owner had minted until the end, and a
-//!   margin for clocks that differ, is here: by then, nobody can have prolonged the key in a way
-//!   that is not known here. The record itself stays until no member keeps anything older for
-//!   owners, or for a day longer while some member cannot say so.
+//! - The cells that a record hides are removed when this replica has all that any owner minted
+//!   until the expiry, plus a margin for clock skew: then no unknown write can have extended the
+//!   key. The record itself stays until no member keeps anything older for owners, or for a day
+//!   longer while some member cannot confirm that.
 //! - The entry of a counter is removed when its floor hides all of it: by its owner, which alone
 //!   writes to it, or by any owner once its owner is retired.
-//! - The floor of this node's own births is removed when every owner has everything that was
-//!   minted until the entry was seen gone: no copy of the entry can come then, under any name.
-//!   Floors of retired actors stay: decision 0015.
+//! - The floor of this node's own births is removed when every owner has everything that was minted
+//!   until the entry was seen gone: no copy of the entry can come then, under any dot. Floors of
+//!   retired actors stay: decision 0015.
 //!
-//! Everything goes by ordinary operations, so that owners agree at every moment. The walk over the
-//! keys never ends, a few with each round.
+//! Everything is removed by ordinary operations, so that owners agree at every moment. The walk
+//! over the keys never ends, a few with each round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,14 +49,14 @@ const COUNTERS_MAX: u64 = 16_384;
 /// Walks over all keys begin no sooner than this after each other.
 const WALK_PERIOD_MS: u64 = 60_000;
 
-/// By how much clocks may differ, and more.
+/// A generous bound on clock skew.
 const MARGIN_MS: u64 = 10_000;
 
-/// For how long the record of a key that has ended stays after everything that it hides is gone.
+/// For how long the record of a key that has expired stays after everything that it hides is gone.
 const RECORD_KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// Members say that they keep nothing for owners every now and then; who has not for longer than
-/// this is not waited for.
+/// Members regularly report that they hold nothing for other owners. One whose report lags by more
+/// than this is not waited for.
 const SOON_MS: u64 = 60_000;
 
 /// The most births of one shard that wait for their floors to go.
@@ -71,7 +71,7 @@ pub(crate) struct Walk {
     orphans: BTreeMap<u16, Orphans>,
 }
 
-/// A place in a shard: a key to go on with and a column of it, or the beginning of either.
+/// A position in a shard: the key and the column to resume at; `None` means the beginning.
 #[derive(Clone, Debug, Default)]
 struct Cursor {
     key: Option<Vec<u8>>,
@@ -84,12 +84,12 @@ struct Orphans {
     births: BTreeSet<u64>,
     /// How much this node had minted by then.
     minted: u64,
-    /// Those of the present walk, and how much was minted when it began.
+    /// Those of the current walk, and how much was minted when it began.
     next: BTreeSet<u64>,
     minted_next: u64,
 }
 
-/// What decides about a birth.
+/// The inputs that decide whether a counter's entry or floor may be removed.
 struct BirthRules {
     me: Actor,
     settled: BTreeSet<u64>,
@@ -130,7 +130,7 @@ impl Orphans {
 }
 
 impl Walk {
-    /// Looks at the next few keys, and removes what nobody needs any more.
+    /// Scans the next few keys, and removes leftovers that are no longer needed.
     pub(crate) fn remove_leftovers(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
         if cx.now < self.due || !cx.may_remove_by_time() {
             return;
@@ -172,7 +172,7 @@ impl Walk {
             let minted = replica.next_dot().counter - 1;
             self.orphans.entry(shard).or_default().begin(minted);
         }
-        // Rows that cannot be read are the business of verification.
+        // Unreadable rows are left to verification.
         let Ok(found) = replica.find_leftovers(&mut cx.store, at.key.as_deref(), count_max) else {
             return (0, None);
         };
@@ -227,7 +227,7 @@ impl Walk {
         let mut draft = Draft::new(replica.next_dot());
         let mut stored = replica.stored_reader(&mut cx.store);
         let mut next = None;
-        // Cells that make no sense are left to a person.
+        // Malformed cells are left to an operator.
         if found.has_end && known.is_leader {
             match reap(&mut stored, key, from, limits, &mut draft) {
                 Ok(more) => next = more,
@@ -308,7 +308,7 @@ fn reap_limits(cx: &Context, shard: u16) -> ReapLimits {
     ReapLimits { complete_until, forget_before, count_max: EMPTIED_MAX, visit_max: LOOKED_AT_MAX }
 }
 
-/// Nothing that was written to a shard before this moment can come any more, whoever kept it.
+/// The time before which no write to a shard can still arrive, from an owner or a fallback node.
 pub(super) fn settled_until(cx: &Context, shard: u16) -> Millis {
     let members = cx.membership.roster.view.members().filter(|member| !member.state.is_out());
     let others = members.map(|member| NodeId(member.id.0)).filter(|id| *id != cx.config.me);

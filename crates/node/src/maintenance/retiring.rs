@@ -1,18 +1,17 @@
-//! Retiring actors that mint no more: those of members that were removed, and of earlier
-//! incarnations.
+//! Retires actors that mint no more: those of removed members and of earlier incarnations.
 //!
 //! An actor that is not retired stays in every clock for ever. The owner of a shard with the lowest
-//! id leads the rounds ([`crate::sealing`]), so that no two lead at once; rounds need every owner,
-//! so there is nobody to takes the place of it. A few shards are looked at with each round.
+//! id leads the rounds ([`super::sealing`]), so that no two lead at once; rounds need every owner,
+//! so a substitute leader would not help. A few shards are looked at with each round.
 //!
 //! What proves that an actor mints no more: its node was removed, which is for ever; or the node
 //! has said itself that it is in a later incarnation. A fallback replica's actors end with the
 //! fallback replica.
 //!
-//! What an actor minted may be with nodes that keep it for absent owners. Retired before it is
-//! handed over, it would be minted anew by whoever gets it, and a removal that was made meanwhile
-//! would not know the new name. So the rounds wait until no member keeps anything of incarnations
-//! that are over; each says so to everybody, and takes nothing more of them from then on.
+//! Fallback nodes may still hold an actor's operations. If it were retired before they are
+//! delivered, the receiver would give them new dots, which a removal made meanwhile would not name.
+//! So the rounds wait until no member holds operations of past incarnations; each member gossips
+//! that, and accepts no more of them from then on.
 
 use causality::Actor;
 
@@ -28,7 +27,7 @@ const SHARDS_PER_ROUND: usize = 128;
 /// The most rounds under way at once.
 const ROUNDS_MAX: usize = 16;
 
-/// Where the look at the shards stands.
+/// The position of the scan over the shards.
 #[derive(Debug, Default)]
 pub(crate) struct Retiring {
     /// The next shard to look at.
@@ -79,7 +78,7 @@ fn actor_to_retire(cx: &Context, snapshot_syncs: &SnapshotSyncs, shard: u16) -> 
     replica.clock().iter().map(|(actor, _)| actor).find(|actor| cx.is_over(*actor))
 }
 
-/// Whether no member keeps anything of incarnations that are over.
+/// Whether no member holds operations of past incarnations for other owners.
 fn are_retired_ops_delivered(cx: &Context) -> bool {
     let is_here = keeps_retired_ops(cx);
     (!is_here && peers_keep_no_retired_ops(cx)) || cx.is_mutated(Mutation::KeptUnasked)

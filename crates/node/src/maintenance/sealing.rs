@@ -1,9 +1,9 @@
 //! Retiring an actor of a shard: the rounds by which its owners agree what it minted.
 //!
-//! What the steps mean is the replica's business; here they travel. A promise that a replica makes
-//! in a round leaves this node only after a checkpoint holds it. A round that stands still is
-//! begun again under a higher ballot by whoever wanted it; and by an owner that has promised its
-//! part and hears no more, because the last step may be lost and its leader may be gone.
+//! The replica implements the steps; this file sends them. A replica's promise leaves this node
+//! only after a checkpoint holds it. A stalled round is restarted under a higher ballot by its
+//! leader, or by an owner that has promised and hears no more: the last step may be lost and the
+//! leader may be gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +19,12 @@ use crate::mutation::Mutation;
 /// How long a round may take at least before it is begun again.
 const PATIENCE_MS: u64 = 5_000;
 
-/// How many comparisons of clocks a round is given: what was agreed on comes with them, and a round
-/// that begins anew lets nothing in until it has come as far.
+/// How many exchange intervals a round is given: the exchange brings the agreed operations, and a
+/// restarted round admits none until it has reached the same step.
 const COMPARISONS: u64 = 3;
 
-/// For how many rounds an owner that has done its part waits for the end, before it leads one
-/// itself; and for one more for each owner before it, so that they do not lead against each other.
+/// How many round timeouts an owner that has promised waits before it leads a round itself; plus
+/// one for each owner with a lower id, so that leaders do not compete.
 const OWNER_PATIENCE_ROUNDS: u64 = 3;
 
 /// The rounds that this node leads, or takes part in.
@@ -42,7 +42,7 @@ struct Round {
 }
 
 impl SealingRounds {
-    /// How many rounds are under way; those that stand still are not.
+    /// How many rounds are running and have not timed out.
     pub(crate) fn open_count(&self, now: Instant) -> usize {
         self.open.values().filter(|round| now < round.deadline).count()
     }
@@ -51,7 +51,7 @@ impl SealingRounds {
     pub(super) fn start_sealing(&mut self, cx: &mut Context, shard: u16, actor: Actor) {
         let is_open = self.open.get(&(shard, actor)).is_some_and(|r| cx.now < r.deadline);
         let Some(owners) = owners_at_rest(cx, shard) else { return };
-        // Ballots are moments: one from the future would keep out all that follow.
+        // Ballots are timestamps: one from the future would block all later rounds.
         if is_open
             || !cx.clock.is_agreed()
             || owners.is_empty()
@@ -81,7 +81,7 @@ impl SealingRounds {
                 let owners = owners_at_rest(cx, shard);
                 let Some(held) = self.open.get_mut(&(shard, *actor)) else { return };
                 if owners.as_ref() != Some(held.round.replicas()) {
-                    // Who owns the shard since has promised nothing: the round is void.
+                    // New owners have promised nothing, so the round is void.
                     self.open.remove(&(shard, *actor));
                     return;
                 }
@@ -96,7 +96,7 @@ impl SealingRounds {
         }
     }
 
-    /// Leads the rounds that have stood still for long.
+    /// Takes the lead of the rounds that have stalled for long.
     pub(crate) fn finish_sealing(&mut self, cx: &mut Context) {
         let held = cx.replicas.iter();
         let frozen =
@@ -132,7 +132,7 @@ impl SealingRounds {
         }
     }
 
-    /// Goes on ending the fallback replicas whose operations have all been delivered.
+    /// Seals and closes the fallback replicas whose operations have all been delivered.
     pub(crate) fn close_fallbacks(&mut self, cx: &mut Context) {
         for shard in cx.fallbacks.delivered() {
             let time = cx.time();
@@ -149,7 +149,7 @@ impl SealingRounds {
     }
 }
 
-/// The owners of a shard; nothing while it moves: then those who hold it are more.
+/// The owners of a shard; `None` while it moves, because more nodes hold it then.
 fn owners_at_rest(cx: &Context, shard: u16) -> Option<BTreeSet<NodeId>> {
     let owners = cx.topology.owners(shard);
     let owners: BTreeSet<NodeId> = owners.iter().map(|owner| owner.node).collect();

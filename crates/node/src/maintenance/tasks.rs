@@ -1,8 +1,7 @@
-//! What a node has under way, for people to follow: shards it fetches, exchanges with peers, hints
-//! that wait for owners. Each has a beginning, how much of it is left, and an end.
+//! The progress of background tasks, for operators: bootstraps, exchanges and pending hints.
 //!
-//! Works are looked at with each round and steer nothing. Bound: the last ones that have ended are
-//! kept; what was over within two rounds is not, for a busy cluster is full of it.
+//! Tasks are sampled every round and control nothing. Bound: only the latest finished ones are
+//! kept, and none that ended within two rounds, since a busy cluster has many of those.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,14 +21,14 @@ pub enum WorkKind {
     Hints,
 }
 
-/// Something that a node has to do, or has done.
+/// A running or finished background task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Work {
     /// Its number at this node, since it started.
     pub id: u64,
     /// What it is.
     pub kind: WorkKind,
-    /// With whom or for whom; nobody where there are many.
+    /// The peer concerned; `None` if there are several.
     pub peer: Option<NodeId>,
     /// When it was seen first.
     pub began: Instant,
@@ -48,7 +47,7 @@ impl Work {
         self.total - self.left
     }
 
-    /// When it will have ended if it goes on as it did; nothing before anything is done.
+    /// Estimates when it ends, from its rate so far; `None` before any progress.
     #[must_use]
     pub const fn ends_at(&self, now: Instant) -> Option<Instant> {
         let took_ms = now.0.saturating_sub(self.began.0);
@@ -60,7 +59,7 @@ impl Work {
     }
 }
 
-/// All works of a node.
+/// The running and recently finished tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Works {
     open: BTreeMap<(WorkKind, Option<NodeId>), Work>,
@@ -70,7 +69,7 @@ pub(crate) struct Works {
 }
 
 impl Works {
-    /// Notes how much of something is left, and ends what nothing is said of.
+    /// Records how much is left of each task, and ends those that are not listed.
     pub(crate) fn note_all(
         &mut self,
         now: Instant,
@@ -80,7 +79,7 @@ impl Works {
         let mut before = std::mem::take(&mut self.open);
         for (kind, peer, left) in all.filter(|(_, _, left)| *left > 0) {
             let work = match before.remove(&(kind, peer)) {
-                // What came on top is to be done too.
+                // New work adds to the total.
                 Some(work) => {
                     Work { total: work.total + left.saturating_sub(work.left), left, ..work }
                 }
@@ -101,7 +100,7 @@ impl Works {
         self.ended.drain(..excess);
     }
 
-    /// What is under way, and what has ended lately, oldest first.
+    /// The running and recently finished background tasks, oldest first.
     pub(crate) fn works(&self) -> impl Iterator<Item = Work> {
         self.ended.iter().chain(self.open.values()).copied()
     }

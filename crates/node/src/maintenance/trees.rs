@@ -4,7 +4,7 @@ use causality::Instant;
 
 use crate::context::Context;
 
-/// Cells that are summed in one turn, and the rest before the next ones.
+/// Cells that are summed in one turn, and the pause before the next ones.
 const CELLS_PER_TURN: usize = 2_048;
 const REST_MS: u64 = 4;
 
@@ -29,7 +29,7 @@ impl Trees {
         let mut from = self.shard;
         while let Some(shard) = cx.replicas.first_from(from) {
             let Some(replica) = cx.replicas.get_mut(shard) else { break };
-            // Rows that cannot be read are the business of verification.
+            // Unreadable rows are left to verification.
             if replica.fit_tree(&mut cx.store, CELLS_PER_TURN).unwrap_or(true) {
                 from = shard + 1;
                 continue;

@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::event::KeyOf;
 use crate::primaries::Primaries;
 
-/// The rest between two ranges.
+/// The pause between two ranges.
 const REST_MS: u64 = 10;
 
 /// The streams that may have rows to reclaim.
@@ -48,7 +48,7 @@ impl TrimmedStreams {
         let Some(replica) = cx.replicas.get(shard) else { return };
         let mut draft = Draft::new(replica.next_dot());
         let mut reader = replica.reader(&mut cx.store, time);
-        // Rows that cannot be read are the business of verification.
+        // Unreadable rows are left to verification.
         if Stream::open(&mut reader, key).and_then(|mut one| one.reclaim(&mut draft)).is_ok() {
             let is_more = leaves_trimmed(&draft);
             if mint_unawaited(cx, shard, key, draft) > 0 && is_more {

@@ -1,5 +1,5 @@
-//! What wrong rules make of calls, of what is sent and of what is taken; without the feature, each
-//! of these functions hands back what it was given.
+//! The known-wrong rules that alter calls and the operations sent or received; without the feature,
+//! these functions change nothing.
 
 use std::borrow::Cow;
 
@@ -60,7 +60,7 @@ pub(crate) fn taken_groups(
     groups.into_iter().filter(|group| !is_removal(group)).collect()
 }
 
-/// The call as it is carried out.
+/// The call as it runs.
 pub(crate) fn carried_out<'a>(cx: &Context, call: &'a Call) -> Cow<'a, Call> {
     let condition = SetCondition::Always;
     let operation = match &call.operation {
@@ -90,7 +90,7 @@ pub(crate) fn is_pretended(cx: &Context, operation: &Operation) -> bool {
     is_removal && cx.is_mutated(Mutation::RemovalNotMade)
 }
 
-/// The moment at which a call is carried out.
+/// The moment at which a call runs.
 pub(crate) fn call_time(cx: &Context) -> Millis {
     let (time, is_still) = (cx.time(), cx.is_mutated(Mutation::TimeStandsStill));
     if is_still { time.minus(time.0 % 60_000) } else { time }

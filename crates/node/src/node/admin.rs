@@ -26,14 +26,14 @@ impl Node<dyn Store> {
         self.cx.time_at(now)
     }
 
-    /// Says how a node seems to be: for routing, never for deciding who is a member.
+    /// Returns a node's liveness. It is used for routing, never to decide membership.
     #[must_use]
     pub fn liveness(&self, node: NodeId) -> Liveness {
         self.cx.liveness(node)
     }
 
-    /// Says how busy a node said it is, if it did: how many bits the number of its waiting calls
-    /// takes, so that it is told anew only when it has doubled or halved.
+    /// Returns the load that a node has gossiped: the bit length of its number of pending calls, so
+    /// that the value changes only when that number doubles or halves.
     #[must_use]
     pub fn load(&self, node: NodeId) -> Option<u8> {
         self.cx.load(node)
@@ -51,33 +51,32 @@ impl Node<dyn Store> {
         self.cx.has_member(node)
     }
 
-    /// Returns the hash of the view by which this node acts.
+    /// Returns the hash of this node's current view.
     #[must_use]
     pub const fn view_hash(&self) -> ViewHash {
         self.cx.view_hash()
     }
 
-    /// How far this node itself is on its way in or out.
+    /// This node's own membership state.
     #[must_use]
     pub fn own_state(&self) -> MemberState {
         self.cx.own_state()
     }
 
-    /// Whether reads of a shard are answered here, not handed on.
+    /// Whether this node serves reads of a shard, instead of forwarding them.
     #[must_use]
     pub fn serves(&self, shard: u16) -> bool {
         self.cx.serves(shard)
     }
 
-    /// Says whether what is here of a shard can be built on, the worst of it first; nothing when it
-    /// is not held here.
+    /// Returns the worst condition that applies to a shard's replica; `None` without a replica.
     #[must_use]
     pub fn soundness(&self, shard: u16) -> Option<Soundness> {
         self.cx.soundness(shard)
     }
 
-    /// Returns up to which moment the writes of every owner of a shard are here; 0 when that of
-    /// some owner is not known at all.
+    /// Returns the time up to which this replica has every owner's writes; 0 if that is unknown for
+    /// some owner.
     #[must_use]
     pub fn complete_until(&self, now: Instant, shard: u16) -> Millis {
         self.cx.complete_until(now, shard)
@@ -97,8 +96,8 @@ impl Node<dyn Store> {
         forecast(&self.cx, now, change)
     }
 
-    /// Begins a change with the node's next turn, and returns what it will do and what is known
-    /// of the members then. It goes on by itself; [`Node::progress`] says how far it is.
+    /// Begins a membership change in the node's next turn; returns its forecast and the new roster.
+    /// The change then proceeds automatically; [`Node::progress`] reports on it.
     ///
     /// # Errors
     /// Says why it was refused; nothing was changed.
@@ -111,14 +110,14 @@ impl Node<dyn Store> {
         change_members(&mut self.cx, change)
     }
 
-    /// How far the shards are that this node fetches or gives up.
+    /// Returns the progress of this node's bootstraps and handoffs.
     #[must_use]
     pub fn progress(&self) -> Progress {
         progress(&self.cx)
     }
 
-    /// A checkpoint with the states as they are now is durable: a later incarnation knows what is
-    /// to be dropped.
+    /// Notes that a checkpoint of the current states is durable, so that a later incarnation knows
+    /// which shards are being dropped.
     pub fn note_kept(&mut self) {
         note_kept(&mut self.cx);
     }
@@ -135,19 +134,19 @@ impl Node<dyn Store> {
         self.coordinator.primaries.primaries_version()
     }
 
-    /// Whether the same node is to be primary of all shards in this datacenter, whoever is at the
-    /// moment.
+    /// Whether all shards have the same preferred primary in this datacenter, regardless of the
+    /// current primaries.
     #[must_use]
     pub fn has_one_primary(&self) -> bool {
         has_one_primary(&self.cx)
     }
 
-    /// Gives every shard to another node from now on, since this one is about to stop.
+    /// Begins to hand the primary role of every shard over, because this node is about to stop.
     pub const fn resign(&mut self) {
         self.coordinator.primaries.resign();
     }
 
-    /// Whether calls of others still rest on this node as their primary, and somebody could follow.
+    /// Whether peers still depend on this node as primary, and another owner could succeed it.
     #[must_use]
     pub fn is_awaited_as_primary(&self) -> bool {
         self.coordinator.primaries.is_awaited_as_primary(&self.cx)
@@ -160,9 +159,9 @@ impl Node<dyn Store> {
         self.coordinator.primaries.owners_for_clients(&self.cx)
     }
 
-    /// Takes what is left here of a shard in doubt for the truth, because a person says so: the way
-    /// out when no owner of it is sound. The others are emptied and fetch it from here; what was
-    /// lost at all of them is lost. Returns how many versions are left. The driver must make a
+    /// Accepts the remaining rows of a damaged shard as correct, on an operator's order: the way
+    /// out when no owner is sound. The other owners empty their replicas and fetch this one; data
+    /// lost at all owners stays lost. Returns the number of versions left. The driver must make a
     /// checkpoint next, and wake the node.
     ///
     /// # Errors
@@ -196,7 +195,7 @@ impl Node<dyn Store> {
         self.anti_entropy.verification.verification(&self.cx)
     }
 
-    /// What is under way, and what has ended lately, oldest first.
+    /// The running and recently finished background tasks, oldest first.
     pub fn works(&self) -> impl Iterator<Item = Work> {
         self.maintenance.works.works()
     }

@@ -12,7 +12,7 @@ use crate::coordinator::transactions::join_shards;
 use crate::event::{Outbox, WholeCommand};
 
 impl Node<dyn Store> {
-    /// Answers a command with what the surface has written, once enough owners have what it wrote.
+    /// Commits a transaction. `reply` is sent once enough owners have its writes.
     pub fn finish_whole(
         &mut self,
         now: Instant,
@@ -32,25 +32,25 @@ impl Node<dyn Store> {
     }
 
     /// Says whether a message holds only what this node has written as primary. It need not wait
-    /// for the disk: no later process uses these names, and no reply leaves before the flush.
+    /// for the disk: no later process uses these dots, and no reply leaves before the flush.
     #[must_use]
     pub fn is_written_as_primary(&self, now: Instant, message: &Message) -> bool {
         self.coordinator.is_written_as_primary(&self.cx, now, message)
     }
 
-    /// Carries one call of a command out, here and now.
+    /// Runs one call of the current transaction on the local replica.
     pub fn carry_out_part(&mut self, now: Instant, call: &Call) -> Outcome {
         self.cx.now = now;
         self.coordinator.carry_out_part(&mut self.cx, call)
     }
 
-    /// Notes that a command needs more than this turn: nobody else's calls on its keys come
-    /// between. Other nodes are still answered, and get what it has written when it ends.
+    /// Notes that a transaction outlasts this turn; other clients' calls on its keys must wait.
+    /// Peers are still answered, and get its writes when it ends.
     pub fn prolong_whole(&mut self, span: Span, out: &mut Outbox) {
         self.with_outbox(out, |node| node.coordinator.prolong_whole(&mut node.cx, span));
     }
 
-    /// Runs a point operation that needs no other node, and gives its result to `answer`; nothing
+    /// Runs a point operation that needs no other node, and gives its result to `answer`; `None`
     /// when it needs a call. The reply must wait until the store has written the turn.
     pub fn run_point<T>(
         &mut self,
@@ -62,8 +62,8 @@ impl Node<dyn Store> {
         self.coordinator.run_point(&mut self.cx, call, answer)
     }
 
-    /// Carries a call out that concerns nobody but this node; nothing when it may concern others.
-    /// As with [`Self::run_point`], what rests on it has to wait for the store.
+    /// Runs a call that involves no other node; `None` if it might involve one. As with
+    /// [`Self::run_point`], the reply must wait until the store has written the turn.
     pub fn carry_out_alone(&mut self, now: Instant, call: &Call) -> Option<Outcome> {
         self.cx.now = now;
         let outcome = self.coordinator.carry_out_alone(&mut self.cx, call);
@@ -80,8 +80,8 @@ impl Node<dyn Store> {
 
     /// Returns what a session has seen, for use at another node or in another session.
     ///
-    /// Of the shards of this node the token names everything that is here now, which is at least
-    /// what the session saw.
+    /// For local shards the token holds the replica's current clock, which covers at least what the
+    /// session saw.
     #[must_use]
     pub fn session_token(&self, session: SessionId) -> Token {
         self.session_token_within(session, usize::MAX)
@@ -96,8 +96,7 @@ impl Node<dyn Store> {
 
     /// Makes a session need everything that a token names.
     ///
-    /// # Errors
-    /// The token is none, or not of this cluster; the session is as it was.
+    /// # Errors The token is malformed or from another cluster; the session is unchanged.
     pub fn adopt_token(&mut self, session: SessionId, token: &Token) -> Result<(), TokenError> {
         self.coordinator.sessions.adopt_token(&self.cx, session, token)
     }

@@ -1,7 +1,7 @@
 //! The keys that have changed, for client-side caching.
 //!
-//! They are told by the node that answers reads of them, whoever wrote. Were another owner to tell,
-//! a client might read again before the primary has the write, and keep the old value.
+//! The node that serves a key's reads reports its changes, wherever they were written. If another
+//! owner did, a client might reread before the primary has the write, and cache the old value.
 
 use causality::{Instant, Millis, NodeId};
 use storage::Store;
@@ -25,12 +25,12 @@ impl Node<dyn Store> {
         changed.into_iter().flat_map(|(_, keys)| keys).collect()
     }
 
-    /// Notes changes no more.
+    /// Stops tracking changed keys.
     pub fn ignore_changes(&mut self) {
         self.cx.replicas.iter_mut().for_each(|(_, replica)| replica.ignore_changes());
     }
 
-    /// Notes as changed what has expired after one moment and until another.
+    /// Marks the keys that expired after `from` and up to `until` as changed.
     pub fn note_expired(&mut self, from: Millis, until: Millis) {
         for (_, replica) in self.cx.replicas.iter_mut() {
             replica.note_expired(&mut self.cx.store, from, until);

@@ -12,7 +12,7 @@ impl Node<dyn Store> {
         self.cx.mutation = mutation;
     }
 
-    /// Loses a version with everything that tells of it: only another owner can notice.
+    /// Drops a version and every local trace of it: only a comparison with a peer can notice.
     pub fn lose_unnoticed(
         &mut self,
         shard: u16,
@@ -23,12 +23,12 @@ impl Node<dyn Store> {
         replica.lose_unnoticed(&mut self.cx.store, cell, dot);
     }
 
-    /// Loses a version's row behind its replica's back.
+    /// Deletes a version's row in the store, bypassing the replica.
     pub fn lose_row(&mut self, shard: u16, cell: cells::CellAddress<'_>, dot: causality::Dot) {
         replica::lose_version(&mut self.cx.store, shard, cell, dot);
     }
 
-    /// Makes a row senseless, behind its replica's back.
+    /// Corrupts a row in the store, bypassing the replica.
     pub fn garble(&mut self, shard: u16, row: &LostVersion) {
         replica::garble(&mut self.cx.store, shard, row.cell.borrow());
     }

@@ -1,8 +1,7 @@
-//! Keys that go by themselves: which have ended of late, and which may go to make room.
+//! Finds recently expired keys, and chooses keys to evict.
 //!
-//! Both are for one owner of a shard to say: the first that can be reached. While owners cannot
-//! reach each other, each side has its own. What goes to make room goes by an ordinary removal,
-//! which is for the caller to ask for: nothing vanishes in silence.
+//! One reachable owner of each shard does both; during a partition each side has its own. Eviction
+//! is an ordinary delete, which the caller must issue: no key vanishes silently.
 
 use std::collections::BTreeSet;
 
@@ -16,26 +15,26 @@ use storage::Store;
 use super::Node;
 use crate::event::KeyOf;
 
-/// The most ended keys of one shard that are told of at once.
+/// The most expired keys reported per shard at once.
 const ENDED_MAX: usize = 4_096;
 
 /// How much this node's shards hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Holding {
-    /// Keys of all keyspaces; those whose time is over count until their rows are gone.
+    /// Keys of all keyspaces; expired ones count until their rows are gone.
     pub key_count: u64,
     /// Names and values.
     pub bytes: u64,
 }
 
 impl Node<dyn Store> {
-    /// Returns the keys that have ended after one moment and until another, of the shards that this
-    /// node speaks for.
+    /// Returns the keys that expired after `from` and up to `until`, in the shards that this node
+    /// maintains.
     pub fn ended(&mut self, from: Millis, until: Millis) -> Vec<KeyOf> {
         let mut ended = Vec::new();
         for shard in self.led_shards() {
             let Some(replica) = self.cx.replicas.get(shard) else { continue };
-            // Rows that cannot be read are the business of verification.
+            // Unreadable rows are left to verification.
             let found = replica.ended(&mut self.cx.store, (from, until), ENDED_MAX);
             ended.extend(found.into_iter().flatten().filter(|(of, _)| *of != Keyspace::OWN));
         }
@@ -57,8 +56,7 @@ impl Node<dyn Store> {
         self.cx.replicas.values().map(|replica| replica.key_count_of(keyspace)).sum()
     }
 
-    /// Chooses about so many keys to go, out of the shards that this node speaks for; nothing when
-    /// none may.
+    /// Chooses up to `count` keys to evict from the shards that this node maintains.
     pub fn choose_leaving(
         &mut self,
         now: Instant,
@@ -71,7 +69,7 @@ impl Node<dyn Store> {
         }
         let mut rng = Rng::with_seed(seed);
         let looks = if let Leaving::Oldest(looks) = leaving { looks } else { 1 };
-        // Some look where nothing is.
+        // Extra tries, since some samples find no key.
         let tries = 0..count + shards.len();
         let chosen = tries.filter_map(|_| {
             let replica = self.cx.replicas.get(*rng.choice(&shards)?)?;

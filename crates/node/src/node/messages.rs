@@ -19,7 +19,7 @@ use crate::replication::hints::replay::hint_delay_ms;
 use crate::startup::on_known_wanted;
 
 impl Node<dyn Store> {
-    /// Takes a peer's message. Answers of steps long over are ignored.
+    /// Routes a peer's message. Stale responses are ignored.
     pub(super) fn receive(&mut self, from: NodeId, message: Message) {
         let Self { coordinator, replication, anti_entropy, maintenance, cx, .. } = self;
         let Some(peer) = cx.peers.get_mut(&from) else { return };
@@ -93,7 +93,7 @@ impl Node<dyn Store> {
         cx.ledger.acknowledged(cx.steady_time(), shard.0, request, from);
     }
 
-    /// Has the answer to a fetch applied, and tells the component that asked.
+    /// Applies the response to a fetch, and notifies the component that sent it.
     fn on_given(&mut self, from: NodeId, Batch { shard, request }: Batch, given: GroupsGiven) {
         let fetch = Fetch { peer: from, shard: shard.0, request, sealed: SealedDetail::Whole };
         self.coordinator.measure_staleness(&mut self.cx, request, &given);
@@ -117,7 +117,7 @@ impl Node<dyn Store> {
         }
     }
 
-    /// Takes a peer's news. What makes no sense is dropped: gossip lives with loss.
+    /// Routes a peer's news. Malformed news is dropped: gossip tolerates loss.
     fn on_news(&mut self, from: NodeId, bytes: &[u8]) {
         let Self { coordinator, replication, anti_entropy, startup, cx, .. } = self;
         let Ok(news) = News::decode(bytes) else { return };
@@ -160,14 +160,14 @@ impl Node<dyn Store> {
         }
     }
 
-    /// Takes news that came through another node, or passes them on.
+    /// Handles news that another node has relayed, or relays it to its target.
     fn on_passed(&mut self, from: NodeId, to: NodeId, news: Box<[u8]>) {
         if to != self.cx.config.me {
             let passed = News::Passed { from: from.0, to: to.0, news };
             self.cx.send(to, Message::Gossip(passed.encode()));
             return;
         }
-        // What else is said on a link is about that link.
+        // All other news is valid only on a direct link.
         if let Ok(News::ReportsWanted { .. } | News::Reports { .. }) = News::decode(&news) {
             self.on_news(from, &news);
         }
@@ -175,8 +175,8 @@ impl Node<dyn Store> {
 
     pub(super) fn link_up(&mut self, peer: NodeId) {
         let Self { coordinator, replication, startup, cx, .. } = self;
-        // It may be somebody of whom this node has not heard: its links are made for those who know
-        // the cluster's secret only, and the two tell each other who the members are.
+        // The peer may be unknown. It has the cluster's secret, or there would be no link, and the
+        // two nodes will exchange rosters.
         let held = cx.peers.entry(peer).or_default();
         held.is_linked = true;
         (held.linked_since, held.last_heard) = (cx.now, cx.now);

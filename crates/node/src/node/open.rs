@@ -123,8 +123,8 @@ fn open_shard(store: &mut dyn Store, shard: u16, me: Actor) -> Result<Replica, O
     opened.map_err(|source| OpenError::Shard { shard, source })
 }
 
-/// Does again what the store's last checkpoint does not cover, and opens shards of which only that
-/// is left. Returns what is of no shard but of fallback replicas.
+/// Replays the log since the last checkpoint, opening shards that exist only in the log. Returns
+/// the entries that belong to fallback replicas.
 fn replay(
     replicas: &mut ByShard<Replica>,
     store: &mut dyn Store,
@@ -178,9 +178,9 @@ fn latest(replicas: &ByShard<Replica>) -> Option<Millis> {
     times.max().filter(|latest| *latest > Millis(0))
 }
 
-/// Where the numbers of requests begin. Peers may still answer what an earlier process of this
-/// node has asked, and must not be taken to answer this one: numbers go with the clock, and take
-/// five bytes at most for the first hours.
+/// The first request id. Peers may still answer an earlier process of this node, and those
+/// responses must not match new requests. So ids derive from the clock; they take at most five
+/// bytes for the first hours.
 const fn first_request(started: Millis) -> u64 {
     (started.0 % (1 << 25)) << 10
 }

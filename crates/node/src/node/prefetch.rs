@@ -1,4 +1,4 @@
-//! Looking ahead: what the next events look at is fetched from memory for all of them at once.
+//! Prefetching: loads the memory that the next events will read, for all of them at once.
 
 use api::PointOperation;
 use cells::KeyAddress;
@@ -11,12 +11,12 @@ use super::Node;
 use crate::event::Event;
 
 impl Node<dyn Store> {
-    /// Tells which events will be handed in next. They are handled as without, only sooner.
+    /// Prefetches for the events that come next. This affects only speed.
     pub fn prefetch<'a>(&self, events: impl Iterator<Item = &'a Event>) {
         prefetch(&self.cx.store, &self.cx.replicas, events.flat_map(|event| self.ahead_of(event)));
     }
 
-    /// Tells which items of keys will be looked at next, and whether each will be written.
+    /// Prefetches the items that are accessed next; the flag says whether one will be written.
     pub fn prefetch_items<'a>(
         &self,
         items: impl Iterator<Item = (KeyAddress<'a>, Item<'a>, bool)>,
@@ -27,7 +27,7 @@ impl Node<dyn Store> {
         prefetch(&self.cx.store, &self.cx.replicas, ahead);
     }
 
-    /// What an event is mostly about, each with its shard.
+    /// The main items that an event accesses, each with its shard.
     fn ahead_of<'a>(&self, event: &'a Event) -> impl Iterator<Item = (u16, Ahead<'a>)> + use<'a> {
         let called = match event {
             Event::Called { call, .. } if !call.key.is_empty() => Some(call),

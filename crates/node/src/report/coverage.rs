@@ -6,11 +6,11 @@ use storage::Store;
 use crate::cluster::levels::Requirement;
 use crate::node::Node;
 
-/// Levels that people ask about, from the one that needs fewest owners on.
+/// The reported levels, weakest first.
 const LEVELS: [Level; 5] =
     [Level::LocalOne, Level::LocalQuorum, Level::Quorum, Level::EachQuorum, Level::All];
 
-/// What can be reached of all shards, by a node's links.
+/// The availability of all shards, judged by this node's links.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     /// How many shards there are.

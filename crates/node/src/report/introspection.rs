@@ -1,4 +1,4 @@
-//! Everything a node can say of itself, as plain data: the one reading path of all surfaces.
+//! A node's status and measurements as plain data, which all surfaces read.
 
 use causality::{Instant, NodeId};
 use placement::MemberId;
@@ -9,26 +9,26 @@ use super::status::Status;
 use crate::ledger::report::LedgerReport;
 use crate::node::Node;
 
-/// The most meetings of values that are told.
+/// The most conflicts that are reported.
 const MEETINGS_COUNT_MAX: usize = 100;
 
 /// A node at this moment, with what it has measured since it started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introspection {
-    /// What it is and whom it sees.
+    /// Its state and its peers.
     pub status: Status,
-    /// How long ago clocks are compared, so that writes under way do not look missing.
+    /// How far in the past clocks are compared, so that writes under way do not look missing.
     pub lag_ms: u64,
     /// The convergence of its writes.
     pub ledger: LedgerReport,
-    /// Values that met others on this node which their writers had not seen.
+    /// Conflicts on this node: values written concurrently with another value.
     pub conflicts: u64,
     /// Of those, the losers that a later write has removed.
     pub losers_removed: u64,
 }
 
 impl Node<dyn Store> {
-    /// Tells where values met others lately that their writers had not seen, latest first.
+    /// Returns the recent conflicts between concurrent writes, latest first.
     #[must_use]
     pub fn last_meetings(&self) -> Vec<Meeting> {
         let all = self.cx.replicas.values().flat_map(replica::Replica::last_meetings);
@@ -39,7 +39,7 @@ impl Node<dyn Store> {
         all
     }
 
-    /// Looks at everything; this changes nothing.
+    /// Collects the status and all measurements.
     #[must_use]
     pub fn introspect(&self, now: Instant) -> Introspection {
         let members = &self.cx.membership.roster.view;

@@ -16,19 +16,19 @@ use crate::time::cluster_clock::ClockStatus;
 pub struct MemberStatus {
     /// Which node.
     pub id: NodeId,
-    /// How far it is on its way in or out.
+    /// Its membership state.
     pub state: MemberState,
-    /// The datacenter it stands in.
+    /// The datacenter it is in.
     pub datacenter: String,
-    /// The rack it stands in.
+    /// The rack it is in.
     pub rack: String,
     /// Where clients connect, if known.
     pub redis: String,
     /// Where peers connect, if known.
     pub peers: String,
-    /// How it seems to be.
+    /// Its liveness.
     pub liveness: Liveness,
-    /// Whether it acts by the view of this node.
+    /// Whether it uses the view of this node.
     pub agrees: bool,
 }
 
@@ -72,15 +72,15 @@ impl Node<dyn Store> {
         self.cx.membership.roster.view.epoch()
     }
 
-    /// The owners of every shard whom reads ask, by rising shard.
+    /// The owners that serve reads, for every shard in ascending order.
     #[must_use]
     pub fn owners(&self) -> Vec<Vec<NodeId>> {
         let owners = |shard| self.cx.topology.owners(shard).iter().map(|one| one.node).collect();
         (0..self.cx.topology.shard_count()).map(owners).collect()
     }
 
-    /// Whether everybody who owned shards before the last change is known to have heard of it: who
-    /// has may be stopped for good.
+    /// Whether the owners from before the last change are known to have adopted it, so that a
+    /// former owner may be stopped for good.
     #[must_use]
     pub fn is_heard_by_all(&self) -> bool {
         self.cx.topology.is_settled()
@@ -92,7 +92,7 @@ impl Node<dyn Store> {
         self.cx.clock.calendar_ahead_ms()
     }
 
-    /// Says how this node's clocks stand to those of the others.
+    /// Says how this node's clocks compare with those of the others.
     #[must_use]
     pub fn clock_status(&self) -> ClockStatus {
         self.cx.clock.status()

@@ -16,7 +16,7 @@ pub enum NotReady {
     /// It does not serve yet.
     #[error("the node asks the others whether it has the latest data")]
     Starting,
-    /// It is no member with all rights yet.
+    /// It is still joining.
     #[error("the node joins the cluster, and owns nothing before it has fetched it")]
     Joining,
     /// It lacks shards.
@@ -30,7 +30,7 @@ pub enum NotReady {
     /// It is no member any more.
     #[error("the node was removed from the cluster: once it has given up its shards, delete it")]
     Removed,
-    /// It has lost something that others may have.
+    /// This many shards are damaged or have lost versions that peers may have.
     #[error("the node has lost rows of {0} shards and is getting them back")]
     Mending(usize),
     /// Too few others have been reached since it started to know what it lacks.
@@ -48,9 +48,8 @@ pub enum NotReady {
 }
 
 impl Node<dyn Store> {
-    /// Says whether this node has what it should have, as far as the others of its datacenter that
-    /// can be reached know, up to so many milliseconds ago. Who cannot be reached any more is no
-    /// reason to doubt it: what it lacks then, it lacks because of them.
+    /// Checks that this node lags at most `lag_max_ms` behind the reachable owners in its
+    /// datacenter. A peer that has become unreachable does not count against it.
     ///
     /// # Errors
     /// [`NotReady`] says what it lacks.
@@ -89,8 +88,7 @@ impl Node<dyn Store> {
         }
     }
 
-    /// Whether a shard has been compared with so many owners since the start that, with this node,
-    /// they are most.
+    /// Whether this node and the owners that it has matched since its start are a majority.
     fn is_compared(&self, shard: u16) -> bool {
         let others = self.cx.topology.other_owners(shard);
         let compared =

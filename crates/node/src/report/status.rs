@@ -15,7 +15,7 @@ use crate::primaries::PrimaryCounts;
 use crate::replication::hints::HintCounts;
 use crate::replication::relays::RelayCounts;
 
-/// What a node keeps for others.
+/// The hints and fallback replicas that a node holds for other owners.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Kept {
     /// What became of hints since the node started.
@@ -35,7 +35,7 @@ pub struct Kept {
 pub struct Status {
     /// Which node.
     pub id: NodeId,
-    /// Where it stands.
+    /// Its datacenter.
     pub datacenter: String,
     /// How many shards it owns.
     pub shard_count: usize,
@@ -43,29 +43,29 @@ pub struct Status {
     pub element_count: u64,
     /// How many calls wait for other owners.
     pub waiting_count: usize,
-    /// How what came from others has come.
+    /// How the operations of other nodes have arrived.
     pub delivered: Delivered,
-    /// What comparing clocks has brought.
+    /// Statistics of the exchange.
     pub exchange: ExchangeCounts,
-    /// What is kept here for others.
+    /// Hints and fallback replicas.
     pub kept: Kept,
     /// How far equal clocks are proven to mean equal rows.
     pub verification: VerificationStatus,
     /// What relays have done for writes of this node.
     pub relays: RelayCounts,
-    /// Reads that were handed to a second owner.
+    /// Reads that were hedged to a second owner.
     pub hedges: HedgeCounts,
     /// What has happened to primaries.
     pub primaries: PrimaryCounts,
-    /// Shards on whose keys this node carries out the calls.
+    /// Shards of which this node is primary.
     pub led_count: usize,
-    /// Requests of peers that were left undone, because nobody waited for them any more.
+    /// Requests of peers that were dropped, because they had timed out in the queue.
     pub late_count: u64,
     /// Incarnations begun since the node started, each because peers knew more of the one before.
     pub incarnations_begun: u64,
     /// What reads have repaired.
     pub repairs: RepairCounts,
-    /// What was removed of what deleted and ended keys leave behind.
+    /// The cleanup after deleted and expired keys.
     pub leftovers: LeftoverCounts,
     /// The other nodes.
     pub peers: Vec<PeerStatus>,
@@ -78,7 +78,7 @@ pub struct PeerStatus {
     pub id: NodeId,
     /// Can messages be sent?
     pub is_linked: bool,
-    /// How it seems to be.
+    /// Its liveness.
     pub liveness: Liveness,
     /// When it was last heard.
     pub last_heard: Instant,
@@ -87,7 +87,7 @@ pub struct PeerStatus {
 }
 
 impl Node<dyn Store> {
-    /// Looks at the node; this changes nothing.
+    /// Returns the node's current status.
     #[must_use]
     pub fn status(&self) -> Status {
         let elements = self.cx.replicas.values().map(|replica| replica.summary().element_count);

@@ -1,7 +1,7 @@
-//! Where a key is, as one owner sees it: every live version, and which operations it has applied.
+//! Traces a key at one owner: every live version, and which operations it has applied.
 //!
-//! Reading only, bounded, and as of one moment. Whoever asks several owners can tell for each
-//! version who has it, who knows a newer one, and who has not heard of it yet.
+//! Reading only, bounded, and as of one moment. The traces of several owners show which of them
+//! have each version, have superseded it, or have not received it yet.
 
 use causality::{Dot, HybridTime, Instant, Millis, NodeId};
 use cells::types::register;
@@ -10,10 +10,10 @@ use storage::Store;
 
 use crate::node::Node;
 
-/// The most versions that are told of one key.
+/// The most versions that are reported for one key.
 const VERSIONS_COUNT_MAX: usize = 64;
 
-/// The bytes of a value that are told.
+/// The bytes of a value that are reported.
 const VALUE_SIZE_MAX: usize = 256;
 
 /// A key, as one node sees it.
@@ -21,11 +21,11 @@ const VALUE_SIZE_MAX: usize = 256;
 pub struct Trace {
     /// The key's shard.
     pub shard: u16,
-    /// Who owns it.
+    /// Its owners.
     pub owners: Vec<NodeId>,
-    /// The live versions by column and dot; nothing when this node is no owner.
+    /// The live versions by column and dot; `None` when this node is no owner.
     pub versions: Option<Vec<TracedVersion>>,
-    /// Whether there are more than are told.
+    /// Whether there are more than are listed.
     pub is_cut_off: bool,
 }
 
@@ -38,14 +38,14 @@ pub struct TracedVersion {
     pub dot: Dot,
     /// When.
     pub time: HybridTime,
-    /// From when on it is gone.
+    /// When it expires.
     pub expiry: Option<Millis>,
     /// The beginning of its value.
     pub value: Vec<u8>,
 }
 
 impl Node<dyn Store> {
-    /// Looks where a key is; this changes nothing.
+    /// Returns a key's shard, owners and local versions; this changes nothing.
     pub fn trace(&mut self, now: Instant, key: KeyAddress<'_>) -> Trace {
         let shard = self.cx.topology.shard_of(key.key);
         let owners = self.cx.topology.owners(shard).iter().map(|owner| owner.node).collect();
@@ -61,13 +61,13 @@ impl Node<dyn Store> {
                 });
             trace.is_cut_off = versions.len() > VERSIONS_COUNT_MAX;
             versions.truncate(VERSIONS_COUNT_MAX);
-            // A store that cannot be read tells nothing, which is not the same as no versions.
+            // A read error gives `None`, which is not the same as no versions.
             trace.versions = read.ok().map(|()| versions);
         }
         trace
     }
 
-    /// Says for each operation whether it is applied here; nothing when this node is no owner.
+    /// Says for each operation whether it is applied here; `None` when this node is no owner.
     #[must_use]
     pub fn applied(&self, shard: u16, dots: &[Dot]) -> Option<Vec<bool>> {
         let replica = self.cx.replicas.get(shard)?;

@@ -1,14 +1,15 @@
 //! Cluster time: one time for all data, whatever single wall clocks show.
 //!
-//! Each node keeps cluster time as a distance from its own monotonic clock, so a wall clock that
-//! jumps changes nothing. Nodes read each other's clocks ([`super::readings`]) and agree:
+//! Each node keeps cluster time as an offset from its own monotonic clock, so a wall clock that
+//! jumps changes nothing. Nodes read each other's clocks ([`crate::cluster::clock_sync`]) and
+//! agree:
 //!
-//! - A node that starts takes the time that most of the nodes which have agreed already tell. When
-//!   none has, a majority of the members must show about the same; who has just started hears all
-//!   of them, or waits for a moment, before it concludes that.
+//! - A starting node adopts the time of most of the nodes that have already agreed. If none has, a
+//!   majority of the members must show about the same; the node first hears all members, or waits
+//!   briefly.
 //! - Afterwards it follows the others, and all of them follow what most wall clocks show, by small
-//!   steps: a span of time is never measured wrong by more than [`CALENDAR_PERCENT`] because
-//!   somebody has set the clocks.
+//!   steps: a span of time is never measured wrong by more than [`CALENDAR_PERCENT`] because an
+//!   operator has set the clocks.
 //!
 //! Time alone justifies removing data only while [`ClusterClock::is_certain`]: a majority has
 //! agreed, nothing contradicts it, and it cannot be that all machines came up with a wrong date.
@@ -19,36 +20,36 @@ use causality::{Instant, Millis, NodeId};
 
 use super::Clocks;
 
-/// Clocks that differ by less show about the same.
+/// Clocks that differ by no more than this count as agreeing.
 const BOUND_MS: i64 = 500;
 
 /// With a larger error, two clocks that show the same would seem to differ.
 const ERROR_MS_MAX: i64 = BOUND_MS / 2;
 
-/// By how much of the time that passes a node is moved to what the others have.
+/// The fastest slew towards the peers' time, in percent of elapsed time.
 const PEERS_PERCENT: i64 = 5;
 
-/// By how much of the time that passes all nodes are moved to what most wall clocks show.
+/// The fastest slew towards the majority of wall clocks, in percent of elapsed time.
 const CALENDAR_PERCENT: i64 = 1;
 
-/// For how long a peer's clock is known after it was read, and for how many rounds of reading.
+/// How long a reading is valid: this time or this many rounds, whichever is longer.
 const KNOWN_MS: u64 = 30_000;
 const KNOWN_ROUNDS: u64 = 4;
 
-/// A monotonic clock that passes over so much more than it should may have leapt.
+/// If a timer fires this late, the monotonic clock may have jumped.
 const LEAP_MS: u64 = 30_000;
 
 /// How far two clocks drift apart while a reading is kept.
 const DRIFT_MS: u64 = 5;
 
-/// How long the date is doubted when all nodes come up after their machines were down: so long an
-/// operator has to set clocks right before anything is removed that had ended by them.
+/// How long the date is doubted when all nodes come up after their machines were down: the time
+/// that an operator has to correct the clocks before expired data is removed.
 const DOUBT_MS: u64 = 600_000;
 
 /// For how long a node that starts waits for a member which may know the time.
 const PATIENCE_MS: u64 = 1_000;
 
-/// By how much cluster time may move before it is kept anew.
+/// By how much cluster time may move before it is saved again.
 const KEPT_WITHIN_MS: u64 = 20;
 
 /// What the next process needs to go on with cluster time. It is of use for as long as the
@@ -72,7 +73,7 @@ pub(crate) enum Trust {
     Agreed = 2,
 }
 
-/// What is known of a peer's clocks, as distances from this node's monotonic clock.
+/// What is known of a peer's clocks, as offsets from this node's monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
     pub(crate) at: Instant,
@@ -83,7 +84,7 @@ pub(crate) struct Reading {
     pub(crate) trust: Trust,
 }
 
-/// How a node's wall clock stands to those of the other members.
+/// How a node's wall clock compares with those of the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// Too few members have been heard to tell.
@@ -112,21 +113,21 @@ impl Standing {
     }
 }
 
-/// What people are told of a node's clocks.
+/// The state of a node's clocks, for operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockStatus {
-    /// How the wall clock stands to the others.
+    /// How the wall clock compares with the others.
     pub standing: Standing,
     /// By how much it is ahead of most, as far as that is known.
     pub ahead_ms: i64,
-    /// Whether time alone justifies removing what has ended.
+    /// Whether time alone justifies removing what has expired.
     pub is_certain: bool,
 }
 
 /// Cluster time at one node.
 #[derive(Debug)]
 pub(crate) struct ClusterClock {
-    /// All four are distances from the monotonic clock.
+    /// `time`, `wall` and `calendar` are offsets from the monotonic clock.
     time: i64,
     wall: i64,
     /// What most wall clocks show, or the last that was known of it.
@@ -134,19 +135,19 @@ pub(crate) struct ClusterClock {
     standing: Standing,
     trust: Trust,
     doubted_until: Option<Instant>,
-    /// Nobody contradicted when clocks were compared last.
+    /// Whether enough members agreed at the last comparison.
     is_undisputed: bool,
     readings: BTreeMap<NodeId, Reading>,
     started: Instant,
     compared: Instant,
     /// For how long a reading counts.
     known_ms: u64,
-    /// Smaller differences are not seen.
+    /// Smaller differences are ignored.
     slack_ms: i64,
     kept: Option<KeptTime>,
     /// When the others' clocks are read again.
     pub(crate) next_reading: Instant,
-    /// What people were told last of the wall clock.
+    /// The standing that was last reported in a notice.
     pub(crate) told: Standing,
 }
 
@@ -240,8 +241,8 @@ impl ClusterClock {
         }
     }
 
-    /// Notes a reading of a peer's clocks; one that took too long tells nothing. One that came
-    /// faster, and so is more exact, is kept for a while, unless the peer's clocks were set since.
+    /// Notes a reading of a peer's clocks; one that took too long is ignored. One that came faster,
+    /// and so is more exact, is kept for a while, unless the peer's clocks were set since.
     pub(crate) fn read(&mut self, peer: NodeId, reading: Reading) {
         if signed(reading.error_ms) > ERROR_MS_MAX {
             return;
@@ -261,14 +262,13 @@ impl ClusterClock {
         }
     }
 
-    /// Forgets what was read of a peer: its process is gone.
+    /// Forgets the reading of a peer whose link is gone.
     pub(crate) fn forget(&mut self, peer: NodeId) {
         self.readings.remove(&peer);
     }
 
-    /// Notes that the node runs, which should have done something at `due`. If that is long ago,
-    /// the machine may have stood still, or its monotonic clock has leapt: the others are asked
-    /// before it is relied on.
+    /// Checks how late a timer for `due` has fired. If very late, the machine was suspended or its
+    /// monotonic clock has jumped, and the time is not trusted until peers confirm it.
     pub(crate) fn look(&mut self, now: Instant, due: Instant) {
         if now.since(due) > LEAP_MS {
             self.trust = Trust::Own;
@@ -303,7 +303,7 @@ impl ClusterClock {
         let own = (self.trust, self.time);
         let all = known.iter().map(|reading| (reading.trust, reading.time)).chain([own]);
         let all: Vec<(Trust, i64)> = all.collect();
-        // Those who have agreed have kept time since, and outweigh all that have not.
+        // Nodes that have agreed have kept time since, and outweigh all that have not.
         let best = all.iter().map(|(trust, _)| *trust).max()?;
         let heard: Vec<i64> =
             all.iter().filter(|(trust, _)| *trust == best).map(|(_, time)| *time).collect();
@@ -316,7 +316,7 @@ impl ClusterClock {
         };
         self.is_undisputed = is_enough;
         if !is_enough {
-            // Where nobody can say who is right, all at least go by the same.
+            // Without a majority, all nodes at least use the same time: the median.
             let is_shared = best == Trust::Own && all.len() == member_count;
             return is_shared.then(|| self.step(median(&sorted(&heard)))).flatten();
         }
@@ -339,7 +339,7 @@ impl ClusterClock {
     }
 
     /// Moves towards what most wall clocks show. As long as the date is doubted, it is followed at
-    /// once: what had seemed to have ended has not.
+    /// once: data that seemed expired may not be.
     fn follow_calendar(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! What a person should know of clocks.
+//! Notices about clocks, for the operator.
 
 use std::fmt;
 
@@ -13,8 +13,8 @@ pub enum ClockNotice {
         /// How far, backwards when negative.
         by_ms: i64,
     },
-    /// Writes were made here by a clock that was ahead. The node begins a new incarnation, in which
-    /// they are not followed.
+    /// Writes were made here by a clock that was ahead. The node begins a new incarnation, so that
+    /// later writes get the right time.
     WrittenAhead {
         /// How far.
         ahead_ms: u64,

@@ -1,4 +1,4 @@
-//! Every call there is, through its bytes and back.
+//! Round trips of every kind of call through its encoding.
 
 use api::{
     Batch, Bit, BitOverflow, BitRange, BitUnit, Bound, Check, Comparison, Counted, Field,
