@@ -1,8 +1,7 @@
-//! Commands that are one moment, for whichever node's client: carried out here in one turn, call by
-//! call.
+//! Runs transactions and scripts atomically, call by call, for clients of any node.
 //!
-//! A script may need more than a turn. Then whatever needs its keys waits, peers and everything
-//! else have their turns in between, and whoever waits too long is told to end it.
+//! A script may need more than one turn. Then calls on its keys wait, while peers and other work
+//! get turns in between. After `busy-reply-threshold`, waiting clients get a `BUSY` error.
 
 use std::collections::VecDeque;
 
@@ -16,10 +15,10 @@ use crate::log::Log;
 use crate::store::Body;
 use crate::{clock, status};
 
-/// How long a command runs until others have a turn.
+/// How long a command runs before it yields.
 const SLICE_MICROS: u64 = 50_000;
 
-/// How often others are told of a script that holds them up.
+/// How often peers are notified of a busy script.
 const TELL_MICROS: u64 = 200_000;
 
 /// A script is ended after so many times `busy-reply-threshold`, and no sooner than this. One that
@@ -27,14 +26,14 @@ const TELL_MICROS: u64 = 200_000;
 const LIMIT_FACTOR: u64 = 6;
 const LIMIT_MS_MIN: u64 = 10_000;
 
-/// A command under way.
+/// A running or queued transaction.
 #[derive(Debug)]
 pub(super) struct Carried {
     command: WholeCommand,
     run: CarriedCommand,
     /// When it began to run, once it has needed another turn.
     since: Option<Micros>,
-    /// When others were told last that it holds them up.
+    /// When peers were last notified that it is busy.
     told_at: Option<Micros>,
 }
 
@@ -46,7 +45,7 @@ pub(super) struct Notifications {
     fed: Vec<Fed>,
 }
 
-/// The first one is under way, the others wait for it.
+/// The first transaction is running; the others wait for it.
 pub(super) type Carrying = VecDeque<Carried>;
 
 /// The node as a command sees it.
@@ -102,7 +101,7 @@ impl Clients {
         !self.carrying.borrow().is_empty()
     }
 
-    /// Takes commands that are to be carried out now, behind those that are there.
+    /// Queues transactions behind the existing ones, and runs the queue.
     pub(crate) fn carry(
         &self,
         node: &mut Node<Body>,
@@ -132,7 +131,7 @@ impl Clients {
         self.carry_on(node, (now, at), out);
     }
 
-    /// Goes on with commands until they are done, or others should have a turn.
+    /// Runs the queued transactions until all are done, or one yields.
     fn carry_on(
         &self,
         node: &mut Node<Body>,
@@ -190,7 +189,8 @@ impl Clients {
         held.fed.into_iter().for_each(|key| self.hub.feed_later(key));
     }
 
-    /// Lets every node refuse what a script holds up.
+    /// Announces a busy script, so that every node refuses the commands that it blocks; a `took` of
+    /// 0 announces its end.
     fn tell_busy(&self, run: &CarriedCommand, took: Millis) {
         let script = run.busy_script();
         self.hub.set_busy((took.0 > 0).then(|| script.clone()), took, clock::now());
@@ -201,7 +201,7 @@ impl Clients {
         self.carrying.borrow_mut().pop_front()
     }
 
-    /// Ends the script that has run for long here, or says why not; nothing when there is none.
+    /// Kills the running script, or says why it cannot; `None` if there is none.
     pub(crate) fn end_script(&self, is_function: bool) -> Option<Result<(), &'static str>> {
         let mut carrying = self.carrying.borrow_mut();
         let run = &mut carrying.front_mut()?.run;

@@ -1,4 +1,4 @@
-//! What goes on with a client between two looks at its socket.
+//! The state of one client connection, and how each of its commands is started.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ use super::connection::Client;
 use super::replies::Replies;
 use crate::records::Answer;
 
-/// How many commands are looked at ahead.
+/// How many commands are prefetched.
 pub(super) const PREFETCH_COUNT: usize = 16;
 
 /// One client, as its task and the node's turns see it.
@@ -24,31 +24,31 @@ pub(super) const PREFETCH_COUNT: usize = 16;
 pub(super) struct State {
     pub(super) session: Session,
     pub(super) replies: Replies,
-    /// The client sends no more; what it sent is still carried out.
+    /// The client sends no more; what it sent is still run.
     pub(super) has_ended: bool,
     /// No more commands are taken; what is open is still answered.
     pub(super) is_closing: bool,
-    /// It took what it was sent too slowly, so nothing more is sent.
+    /// The client read its replies too slowly, so nothing more is sent.
     pub(super) is_cut_off: bool,
     pub(super) waiting: Option<Waiting>,
     /// The id under which the node counts replicas for its `WAIT`.
     pub(super) wait: Option<u64>,
-    /// Something that takes a while is found out, and no later command may begin.
+    /// A slow request, such as a login, is pending, and no later command may begin.
     pub(super) is_consulting: bool,
-    /// Its last command was carried out as it was parsed.
+    /// Its last command ran on the fast path.
     pub(super) is_served_at_once: bool,
     /// Its task waits for the next command and for nothing else.
     pub(super) is_listening: bool,
-    /// Its next command is held up until then: somebody has paused the clients.
+    /// Its next command waits until then, because of `CLIENT PAUSE`.
     pub(super) held_until: Option<causality::Instant>,
-    /// What it has sent and was not taken.
+    /// Input that is not processed yet.
     pub(super) left: Left,
 }
 
-/// What is left of what a client has sent.
+/// What remains in a client's input buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Left {
-    /// No whole command.
+    /// No complete command.
     Nothing,
     /// Perhaps commands, for which there was no room.
     NoRoom,
@@ -56,22 +56,22 @@ pub(super) enum Left {
     Others,
 }
 
-/// A client that waits for a key to get something, from its first look to its reply.
+/// A blocked client, from the first check of its keys to its reply.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiting {
     pub(super) look_at: Instant,
-    /// Something came while it was looking: it looks once more.
+    /// A wake-up came during a check, so it checks again.
     pub(super) looks_again: bool,
 }
 
 impl State {
-    /// How much may be sent: who has not said who it is gets little memory.
+    /// Selects the input limits: an unauthenticated client gets little memory.
     pub(super) fn trust(&self) -> Trust {
         let is_known = self.session.user().is_some();
         if is_known { Trust::Authenticated } else { Trust::Unauthenticated }
     }
 
-    /// Ends a connection on which something else than commands was sent.
+    /// Replies with a protocol error, and closes the connection.
     pub(super) fn refuse(&mut self, error: ProtocolError) {
         self.replies.write(|writer| writer.protocol_error(error));
         self.is_closing = true;
@@ -101,7 +101,7 @@ impl State {
             && !self.is_consulting
     }
 
-    /// Writes what a question came to.
+    /// Writes the reply to a slow request.
     pub(super) fn take_answer(&mut self, answer: &Answer, now: Now) {
         self.is_consulting = false;
         let protocol = self.session.protocol();
@@ -120,18 +120,18 @@ impl State {
         });
     }
 
-    /// Where the keys of its next commands are, if those will most likely be carried out at once.
+    /// The keyspace of the next commands, if they are likely to take the fast path.
     pub(super) fn prefetched_in(&self) -> Option<Keyspace> {
         self.is_served_at_once.then(|| self.session.keyspace())
     }
 
-    /// Looks ahead at the next [`PREFETCH_COUNT`] commands, if they will most likely be carried out
-    /// at once.
+    /// Prefetches for the next [`PREFETCH_COUNT`] commands, if they are likely to take the fast
+    /// path.
     pub(super) fn prefetch(&self, clients: &Clients, input: &[u8]) {
         let Some(keyspace) = self.prefetched_in() else { return };
         let commands = resp::commands_ahead(input).take(PREFETCH_COUNT);
         let mut items = commands.map(|command| redis::item_ahead(keyspace, command));
-        // One item needs no looking ahead, however often it comes.
+        // A single item needs no prefetch, however often it repeats.
         if let (Some(first), Some(second)) = (items.next(), items.next())
             && first != second
         {
@@ -165,8 +165,7 @@ impl State {
         clients.describer.node.borrow_mut().run_point(now.instant, &point.call, answer).is_some()
     }
 
-    /// Carries out a command that concerns nobody but this node; gives it back when it may not be
-    /// one.
+    /// Runs a command that involves no other node; returns it if it needs ordinary calls.
     fn serve(
         &mut self,
         clients: &Clients,
