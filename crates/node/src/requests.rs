@@ -152,8 +152,8 @@ mod tests {
         let mut next = 1_000;
         for step in 0..20_000_u64 {
             // Sometimes a request waits for long, and sometimes none is left.
-            let is_bootstrapping = step % 2_000 < 1_000;
-            if rng.u8(..10) < if is_bootstrapping { 7 } else { 2 } {
+            let is_filling = step % 2_000 < 1_000;
+            if rng.u8(..10) < if is_filling { 7 } else { 2 } {
                 next += rng.u64(1..4);
                 let at = Instant(step / 10 + rng.u64(..3) * 50);
                 things.insert(RequestId(next), Box::new(at));

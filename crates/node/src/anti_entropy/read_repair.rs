@@ -185,7 +185,7 @@ impl ReadRepairs {
         if open.left > 0 {
             return;
         }
-        let open = self.open.remove(&request).expect("it was found just cx.now");
+        let open = self.open.remove(&request).expect("it was found just now");
         if let Some(DeferredAnswer { to, shard, request, given }) = open.owed {
             cx.send(to, Message::Given { shard, request, given });
         }

@@ -90,7 +90,7 @@ fn walk(
     let mut at = None;
     let count_max = count_max.min(KEYS_MAX) as usize;
     let (mut seen, mut next) = (Vec::new(), None);
-    let fallback = replica.visit_keys(store, keyspace, from.first_hash(), &mut |key, hash| {
+    let scanned = replica.visit_keys(store, keyspace, from.first_hash(), &mut |key, hash| {
         let here = Position::of_hash(hash);
         if seen.len() >= count_max && at != Some(here) {
             next = Some(here);
@@ -100,7 +100,7 @@ fn walk(
         seen.push(key.to_vec());
         storage::ScanControl::Continue
     });
-    fallback.map_err(|error| replica_error(&error))?;
+    scanned.map_err(|error| replica_error(&error))?;
     let mut reader = replica.reader(store, now);
     let mut keys = Vec::with_capacity(seen.len());
     for key in seen {

@@ -37,11 +37,11 @@ impl Node<dyn Store> {
     pub fn live_versions(&mut self, shard: u16) -> Vec<LostVersion> {
         let mut live = Vec::new();
         let Some(replica) = self.cx.replicas.get(shard) else { return live };
-        let fallback = replica.for_each_cell(&mut self.cx.store, &mut |cell, held| {
+        let scanned = replica.for_each_cell(&mut self.cx.store, &mut |cell, held| {
             let dots = held.live.iter().map(|version| version.dot);
             live.extend(dots.map(|dot| LostVersion { cell: cell.into(), dot }));
         });
-        fallback.expect("a store in memory");
+        scanned.expect("a store in memory");
         live
     }
 }
