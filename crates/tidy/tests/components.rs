@@ -25,7 +25,10 @@ fn check(path: &str, text: &str) -> Vec<Finding> {
     for (index, line) in text.lines().enumerate() {
         let code = line.split("//").next().unwrap_or_default();
         for (other, _) in COMPONENTS {
-            if *other != own && !allowed.contains(other) && code.contains(&format!("crate::{other}")) {
+            if *other != own
+                && !allowed.contains(other)
+                && code.contains(&format!("crate::{other}"))
+            {
                 let advice = format!("`{own}` must not use `{other}`: emit an `Effect`");
                 found.push(Finding::new(path, index + 1, advice));
             }

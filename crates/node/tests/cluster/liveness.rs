@@ -59,9 +59,10 @@ fn a_cut_node_is_down_on_the_other_side_only_and_stays_an_owner() {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let trace = |seed| {
-        let mut net = Net::start(&[4], seed);
+        let mut net = Net::found(&[4], seed, |_| {});
+        net.trace = Some(0);
         net.run(20_000);
-        net.trace_hash()
+        net.trace
     };
     assert_eq!(trace(5), trace(5));
     assert_ne!(trace(5), trace(6));

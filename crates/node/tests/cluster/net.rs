@@ -43,8 +43,8 @@ pub struct Net {
     repeats: f64,
     mutation: Option<Mutation>,
     sent: u64,
-    /// A hash of every message, with its time, sender and recipient.
-    trace: u64,
+    /// A hash of every message, with its time, sender and recipient, once a test sets it: it is slow.
+    pub trace: Option<u64>,
     asked: u64,
     /// The part of replicated writes that gets lost.
     loss: f64,
@@ -165,7 +165,7 @@ impl Net {
             repeats: 0.0,
             mutation: None,
             sent: 0,
-            trace: 0,
+            trace: None,
             asked: 0,
             loss: 0.0,
             sizes: BTreeMap::new(),
@@ -460,11 +460,6 @@ impl Net {
         })
     }
 
-    /// Equal runs have equal ones.
-    pub fn trace_hash(&self) -> u64 {
-        self.trace
-    }
-
     fn next_due(&self) -> Millis {
         let flight = self.flights.iter().find(|(_, (_, to, _))| !self.frozen.contains(to));
         let flight = flight.map(|((at, _), _)| *at);
@@ -568,9 +563,10 @@ impl Net {
             if self.muted.contains(&peer) || self.silent.contains(&(to, peer)) {
                 continue;
             }
-            let line = format!("{:?} {to:?} {peer:?} {message:?}", self.now);
-            let hash = xxhash_rust::xxh3::xxh3_64(line.as_bytes());
-            self.trace = self.trace.rotate_left(1) ^ hash;
+            if let Some(trace) = &mut self.trace {
+                let line = format!("{:?} {to:?} {peer:?} {message:?}", self.now);
+                *trace = trace.rotate_left(1) ^ xxhash_rust::xxh3::xxh3_64(line.as_bytes());
+            }
             let is_exact = matches!(message, Message::Forward { .. } | Message::Forwarded { .. });
             if !is_exact && self.repeats > 0.0 && self.rng.f64() < self.repeats {
                 self.fly(to, peer, message.clone());
