@@ -46,6 +46,7 @@ impl Retiring {
             return;
         }
         let shards = self.shards_to_look_at(cx);
+        let is_last = shards.len() < SHARDS_PER_ROUND;
         for shard in shards {
             if rounds.open_count(cx.now) >= ROUNDS_MAX {
                 return;
@@ -58,7 +59,9 @@ impl Retiring {
                 rounds.start_sealing(cx, shard, actor);
             }
         }
-        self.next = 0;
+        if is_last {
+            self.next = 0;
+        }
     }
 
     fn shards_to_look_at(&self, cx: &Context) -> Vec<u16> {

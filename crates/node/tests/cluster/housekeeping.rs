@@ -82,6 +82,17 @@ fn clocks_and_logs_do_not_grow_with_the_incarnations_of_nodes() {
 }
 
 #[test]
+fn actors_are_retired_in_every_shard_of_many() {
+    let mut net = Net::start_with(&[3], 1, |config| config.shard_count = 256);
+    for key in 0..10 {
+        assert_eq!(net.ask(id(2), call(&format!("k{key}"), set(1))), Outcome::Done);
+    }
+    net.restart_as(id(2), 2);
+    net.run(20_000);
+    assert_eq!(kept(&mut net).0, 0);
+}
+
+#[test]
 fn rules_that_are_wrong_on_purpose_are_noticed() {
     for mutation in Mutation::OF_HOUSEKEEPING {
         let caught = (0..3).any(|seed| many_lives(seed, Some(mutation)).is_err());
