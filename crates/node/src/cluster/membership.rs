@@ -84,11 +84,7 @@ impl Membership {
 
     /// Computes the topology, including the base view, which the last incarnation may have used.
     pub(crate) fn topology(&self, config: &Config) -> Result<Topology, String> {
-        let (shards, replication) = (config.shard_count, config.replication);
-        let mut topology = Topology::new(config.me, &self.roster.view, shards, replication)?;
-        if config.coordination.spreads_primaries {
-            topology.spread_primaries();
-        }
+        let mut topology = Topology::new(config, &self.roster.view)?;
         if self.base != self.roster.view {
             topology.rest_on(&self.base)?;
             topology.also(&self.base, &self.roster.view)?;

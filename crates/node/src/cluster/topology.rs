@@ -14,6 +14,7 @@ use cells::types::History;
 use placement::{Change, MemberId, Placement, Replication, ShardCount, ShardId, Transition, View};
 
 use super::levels::{Owner, Owners, Standing};
+use crate::config::Config;
 use earlier::{Earlier, Heard, is_over};
 
 /// The most earlier views kept, more than should ever be unsettled; beyond it the oldest stay.
@@ -61,12 +62,8 @@ struct Row {
 
 impl Topology {
     /// Computes the owners by a view.
-    pub(crate) fn new(
-        me: NodeId,
-        view: &View,
-        shard_count: u16,
-        replication: u8,
-    ) -> Result<Self, String> {
+    pub(crate) fn new(config: &Config, view: &View) -> Result<Self, String> {
+        let Config { me, shard_count, replication, coordination, .. } = *config;
         let shards = ShardCount::new(u32::from(shard_count)).map_err(|error| error.to_string())?;
         let replication = Replication::Same(replication);
         let present = compute(view, &replication, shards)?;
@@ -82,18 +79,12 @@ impl Topology {
             gainers: BTreeSet::new(),
             datacenters: BTreeMap::new(),
             history: History::Shared,
-            spreads_primaries: false,
+            spreads_primaries: coordination.spreads_primaries,
             rows: Vec::new(),
             nowhere: Row::default(),
         };
         topology.fill(view);
         Ok(topology)
-    }
-
-    /// Lets each shard have a primary of its own.
-    pub(crate) fn spread_primaries(&mut self) {
-        self.spreads_primaries = true;
-        self.rank_candidates();
     }
 
     /// Adopts another view. The previous one counts until its owners have adopted a later one.

@@ -103,8 +103,7 @@ fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
 
 /// Rejoins the cluster, as if this node had started with the peers' roster.
 fn rejoin(cx: &mut Context, roster: &Roster) {
-    let (shards, replication) = (cx.config.shard_count, cx.config.replication);
-    let topology = Topology::new(cx.config.me, &roster.view, shards, replication);
+    let topology = Topology::new(&cx.config, &roster.view);
     cx.topology = topology.expect("the view was found to be usable");
     cx.membership.base = roster.view.clone();
     cx.out.notices.push(Notice::Missed { count: roster.view.members().len() - 1 });
