@@ -181,6 +181,10 @@ impl ReadRepairs {
         }
         let request = fetch.request;
         let Some(open) = self.open.get_mut(&request) else { return };
+        if !matches!(fetched, Fetched::Completely { .. }) {
+            // This replica still lacks what the read would show, so it must not count for it.
+            open.owed = None;
+        }
         open.left -= 1;
         if open.left > 0 {
             return;

@@ -63,6 +63,25 @@ fn who_is_found_behind_takes_what_it_misses_as_the_mode_says() {
 }
 
 #[test]
+fn an_owner_that_could_not_be_repaired_does_not_count_for_a_read() {
+    let mut net = Net::start_with(&[3], 1, |config| {
+        config.exchange_interval_ms = 10_000_000;
+        config.coordination.ops_given_max = 2;
+    });
+    net.run(100);
+    net.isolate(id(3));
+    net.mute(id(2));
+    // So many writes that node 2 is offered a snapshot in place of the key.
+    (0..10).for_each(|_| assert_eq!(net.ask(id(1), at(Level::One, set("new"))), Outcome::Done));
+    net.unmute_all();
+    let first = net.ask(id(1), at(Level::Quorum, Operation::Get));
+    net.rejoin(id(2), id(3));
+    net.isolate(id(1));
+    let second = net.ask(id(3), at(Level::Quorum, Operation::Get));
+    assert!(first != value("new") || second == first, "{first:?}, then {second:?}");
+}
+
+#[test]
 fn reads_at_one_owner_repair_now_and_then() {
     let mut net = ahead(1, ReadRepair::Blocking, 100);
     for _ in 0..9 {
