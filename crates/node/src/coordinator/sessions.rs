@@ -44,6 +44,8 @@ pub(crate) enum Needs {
 pub(crate) enum Touch {
     Read,
     Written,
+    /// A transaction wrote to it, without waiting for what the session had seen of it elsewhere.
+    WrittenUnchecked,
 }
 
 /// The open sessions.
@@ -126,10 +128,10 @@ impl Sessions {
         let Some(session) = session else { return };
         let session = self.open.entry(session).or_default();
         session.touched.insert(shard);
-        if touch == Touch::Written {
+        if touch != Touch::Read {
             session.written.insert(shard);
         }
-        if !session.seen.is_empty() {
+        if touch != Touch::WrittenUnchecked && !session.seen.is_empty() {
             session.seen.remove(&shard);
         }
     }
@@ -150,10 +152,12 @@ impl Sessions {
     ) -> Vec<(u16, Option<Clock>)> {
         let Some(session) = self.open.get(&session) else { return Vec::new() };
         let clock_of = |shard: u16| {
-            if let Some(seen) = session.seen.get(&shard) {
-                return Some((shard, Some(seen.clock.clone())));
-            }
             let here = cx.replicas.get(shard).filter(|_| session.touched.contains(shard));
+            if let Some(seen) = session.seen.get(&shard) {
+                let mut clock = here.map(Replica::whole_clock).unwrap_or_default();
+                clock.union(&seen.clock);
+                return Some((shard, Some(clock)));
+            }
             // The ledger tracks what was minted here until every owner has it.
             let is_tracked = here.is_some()
                 && !session.forwarded.contains(shard)

@@ -94,7 +94,7 @@ impl Coordinator {
                 PendingTransaction { client, left: written.len(), is_sloppy: false, outcome },
             );
             for (shard, ops) in written {
-                self.sessions.touch(session, shard, Touch::Written);
+                self.sessions.touch(session, shard, Touch::WrittenUnchecked);
                 self.forwards.note_written(cx, client, shard);
                 // The transaction may have run past the caller's deadline.
                 let deadline = reply_to.deadline.max(cx.deadline());

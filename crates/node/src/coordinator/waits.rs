@@ -159,8 +159,10 @@ impl Wait {
 
     /// The lowest count over all shards; the number of owners if no write is outstanding.
     fn reached(&self, cx: &Context) -> u64 {
-        let fewest = self.shards.values().map(|written| written.counted.len()).min();
-        fewest.unwrap_or_else(|| cx.topology.everyone(0).len()) as u64
+        let count = |(shard, written): (&u16, &Written)| {
+            written.counted.iter().filter(|node| cx.topology.is_owner(*shard, **node)).count()
+        };
+        self.shards.iter().map(count).min().unwrap_or_else(|| cx.topology.owners(0).len()) as u64
     }
 
     /// Gives the driver the count if it has changed; says whether the wait is over.
@@ -191,7 +193,8 @@ pub(crate) fn on_applied_wanted(cx: &mut Context, from: NodeId, request: u64, cl
 /// The shards whose replicas here have applied these clocks.
 fn applied(cx: &Context, clocks: &[MintedIn]) -> Vec<ShardId> {
     let is_applied = |one: &&MintedIn| {
-        cx.replicas.get(one.shard.0).is_some_and(|replica| replica.covers(&one.clock))
+        !cx.is_damaged(one.shard.0)
+            && cx.replicas.get(one.shard.0).is_some_and(|replica| replica.covers(&one.clock))
     };
     clocks.iter().filter(is_applied).map(|one| one.shard).collect()
 }

@@ -79,3 +79,17 @@ fn a_local_read_does_not_hide_a_forwarded_write() {
     assert_eq!(net.ask(id(2), read), Outcome::Value(b"1".to_vec()));
     assert_eq!(wait(&mut net, 2, false), 2);
 }
+
+#[test]
+fn an_older_token_does_not_hide_a_write() {
+    let mut net = start();
+    write(&mut net, 1);
+    let token = net.nodes[&id(1)].session_token(SESSION);
+    net.run(100);
+    net.mute(id(3));
+    write(&mut net, 1);
+    net.starve(id(3), true);
+    net.unmute_all();
+    net.nodes.get_mut(&id(1)).unwrap().adopt_token(SESSION, &token).unwrap();
+    assert_eq!(wait(&mut net, 1, false), 2);
+}
