@@ -78,12 +78,14 @@ impl Replication {
         owner: NodeId,
         request: wire::RequestId,
     ) -> Option<causality::Dot> {
+        // A replay of hints spans shards, and its receiver does not check it for gaps.
+        let is_write = self.hints.is_unacknowledged(request);
         let acknowledged = self.hints.acknowledged(owner, request);
         for op_ref in &acknowledged {
             note_held(cx, owner, *op_ref);
             settle(cx, owner, *op_ref);
         }
         self.relays.settled(&self.hints, request);
-        acknowledged.last().map(|last| last.dot)
+        acknowledged.last().filter(|_| is_write).map(|last| last.dot)
     }
 }

@@ -161,7 +161,8 @@ impl Coordinator {
         if !self.primaries.is_due(cx.now) {
             return;
         }
-        let busy = match self.is_script_running() {
+        // A transaction that the driver has yet to run may write to any shard.
+        let busy = match self.is_script_running() || !cx.out.commands.is_empty() {
             true => (0..cx.topology.shard_count()).collect(),
             false => self.calls.led_shards().collect(),
         };

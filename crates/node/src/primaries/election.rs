@@ -12,7 +12,8 @@ use smallvec::smallvec;
 
 use super::messages::{PrimaryMessage, Shards, Term};
 use super::{
-    Primaries, Purpose, Role, ShardPrimary, Vacancy, is_majority, near, near_peers, send_message,
+    Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, near, near_peers,
+    send_message,
 };
 use crate::cluster::levels::Requirement;
 use crate::context::Context;
@@ -105,7 +106,10 @@ impl Primaries {
         };
         self.fetches.retain(|_, (shard, purpose)| match purpose {
             Purpose::CatchUp => is_open(*shard),
-            Purpose::Follow => true,
+            Purpose::Follow => self
+                .covering
+                .get(shard)
+                .is_some_and(|covering| now < covering.asked_at.plus(SILENCE_MS)),
             Purpose::Reconcile => now < self.reconciling_until,
         });
     }

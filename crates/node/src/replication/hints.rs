@@ -173,6 +173,11 @@ impl Hints {
         self.unacked.len() < UNACKED_MAX
     }
 
+    /// Whether a request is a write that some owner has not acknowledged.
+    pub(super) fn is_unacknowledged(&self, request: RequestId) -> bool {
+        self.unacked.get(request).is_some()
+    }
+
     /// A batch's operations, and the owners that have not acknowledged it; `None` if all have.
     pub(crate) fn lacking(&self, request: RequestId) -> Option<(OpRefs, &[NodeId])> {
         let unacked = self.unacked.get(request)?;

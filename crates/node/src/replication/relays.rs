@@ -77,7 +77,7 @@ impl Relays {
 
     /// Forgets a write once no acknowledgement of it is awaited.
     pub(crate) fn settled(&mut self, hints: &Hints, request: RequestId) {
-        if self.open.contains_key(&request) && hints.lacking(request).is_none() {
+        if self.open.contains_key(&request) && !hints.is_unacknowledged(request) {
             self.remove(request);
         }
     }

@@ -4,11 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::streams::{NewId, ReadFrom, StreamId, StreamOperation, StreamOutcome, StreamReads};
 use api::{
     Call, CallOrder, Lifetime, ListEnd, ListOperation, Operation, Outcome, PushRule, SetCondition,
 };
 use causality::{Millis, NodeId};
-use node::{Event, Mutation, RequestId};
+use node::{Event, Mutation, Outbox, RequestId};
 
 use crate::net::{Net, call, id};
 
@@ -334,4 +335,70 @@ fn owners_count_once_they_have_what_the_primary_had_before() {
     assert_eq!(next, Outcome::Integer(2));
     let [first, next] = ids_around_a_restart(Some(Mutation::GapsCount));
     assert_eq!(first, next, "the wrong rule gives an id twice");
+}
+
+/// Three nodes of which the first is primary, and which do not compare clocks by themselves.
+fn without_exchange() -> Net {
+    let mut net = Net::start_with(&[3], 1, |config| {
+        config.coordination.has_primaries = true;
+        config.exchange_interval_ms = 10_000_000;
+    });
+    net.run(3_000);
+    net
+}
+
+#[test]
+fn no_shard_is_handed_over_before_a_transaction_that_was_let_in_has_run() {
+    let mut net = without_exchange();
+    let (now, mut out) = (net.instant().plus(1), Outbox::default());
+    let node = net.nodes.get_mut(&id(1)).unwrap();
+    node.resign();
+    let call =
+        ordered("k", Operation::Whole { command: Vec::new(), is_write: true, spans_all: true });
+    node.handle(now, Event::Called { request: RequestId(1), call }, &mut out);
+    assert_eq!(out.commands.len(), 1);
+    assert_eq!(node.status().primaries.handed_over, 0);
+}
+
+#[test]
+fn a_lost_fetch_does_not_keep_a_follower_busy() {
+    let mut net = without_exchange();
+    net.isolate(id(3));
+    net.ask(id(1), ordered("k", Operation::Increment { by: 1 }));
+    net.withheld = Some(id(1));
+    net.heal();
+    net.run(1_000);
+    net.withheld = None;
+    net.run(10_000);
+    let pauses = (0..100).map(|_| {
+        net.run(7);
+        net.nodes[&id(3)].next_deadline().unwrap().since(net.instant())
+    });
+    assert!(pauses.max().unwrap() > 50);
+}
+
+#[test]
+fn hints_of_other_shards_commit_no_stream_entry() {
+    let mut net = without_exchange();
+    let key_in = |shard| {
+        (0..1_000).map(|at| format!("k{at}")).find(|key| net.shard_of(key) == shard).unwrap()
+    };
+    let (counter, stream) = (key_in(1), key_in(2));
+    let on_stream = |operation| ordered(&stream, Operation::Stream(Box::new(operation)));
+    let fields = vec![b"f".to_vec(), b"v".to_vec()];
+    let add = on_stream(StreamOperation::Add { id: NewId::Any, fields, trim: None, creates: true });
+    net.starve(id(3), true);
+    net.ask(id(1), add.clone());
+    (0..20).for_each(|_| _ = net.ask(id(1), ordered(&counter, Operation::Increment { by: 1 })));
+    net.starve(id(3), false);
+    net.run(20_000);
+    assert!(net.nodes[&id(1)].status().kept.hints.replayed > 20);
+
+    net.lose_of_replication(1.0);
+    net.ask_later(id(1), add);
+    let from = ReadFrom::After(StreamId { millis: 0, sequence: 0 });
+    let read = on_stream(StreamOperation::Read { from, limit: 10, reads: StreamReads::Complete });
+    let Outcome::Stream(outcome) = net.ask(id(1), read) else { panic!("entries") };
+    let StreamOutcome::Read { entries, .. } = *outcome else { panic!("entries") };
+    assert_eq!(entries.len(), 1, "only the primary has the second one");
 }
