@@ -60,8 +60,8 @@ pub enum CallError {
     /// Another request on the key had this idempotency key. Nothing was written.
     #[error("the idempotency key was used for another request")]
     IdempotencyKeyReused,
-    /// A repeated request was done before. Nothing was written again.
-    #[error("the request was done before, and its answer was too large to keep")]
+    /// A request was done, now or before it was repeated, and only once.
+    #[error("the request was done, and its answer was too large to keep")]
     AnswerNotKept,
     /// Too few owners answered in time. A write may still spread: the state is unknown, not
     /// unchanged.

@@ -1,12 +1,18 @@
 //! How much memory an outcome takes, about: answers are bounded by it.
 
+pub use cells::types::ANSWER_SIZE_MAX;
+
 use crate::Outcome;
 
 /// What an element of a list takes besides its bytes.
 const ELEMENT_SIZE: usize = 32;
 
-/// What one command, or one transaction, may be answered with, in bytes.
-pub const ANSWER_SIZE_MAX: usize = 256 << 20;
+/// Up to this size an answer is kept also when its transaction has reached [`ANSWER_SIZE_MAX`].
+pub const SHORT_ANSWER_SIZE_MAX: usize = 1 << 10;
+
+/// Every element that is written holds a copy of its key. Up to this size, no write is refused for
+/// the size of its key.
+pub const SHORT_KEY_SIZE_MAX: usize = 1 << 10;
 
 impl Outcome {
     /// Returns about how many bytes it holds.

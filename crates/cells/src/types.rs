@@ -4,6 +4,7 @@
 //! puts its changes into a [`Draft`]. What it removes is exactly what it saw (observed-remove), so
 //! what it did not see survives. Nothing here knows a node, a network or a disk.
 
+mod answer;
 mod draft;
 mod elements;
 mod error;
@@ -16,6 +17,7 @@ mod walk;
 
 pub mod counter;
 pub mod flag;
+pub mod float;
 pub mod key;
 pub mod list;
 pub mod map;
@@ -27,6 +29,7 @@ pub mod stream;
 pub mod string;
 pub mod zset;
 
+pub use answer::{ANSWER_SIZE_MAX, AnswerSize};
 pub use draft::{Draft, History, RangeClear};
 pub use elements::{Elements, Scores};
 pub use error::TypeError;

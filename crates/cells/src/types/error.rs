@@ -47,4 +47,7 @@ pub enum TypeError {
     /// The string would grow beyond its limit.
     #[error("string exceeds maximum allowed size")]
     TooLong,
+    /// The answer would grow beyond its limit.
+    #[error("the answer exceeds the maximum allowed size")]
+    AnswerTooLarge,
 }

@@ -224,7 +224,9 @@ pub fn expiry<R: ReadCells>(
         return Ok(shown.expiry);
     }
     let now = cells.now();
-    Ok(Life::read(cells, key)?.expiry(now))
+    let expiry = Life::read(cells, key)?.expiry(now);
+    // The record outlives the last element.
+    Ok(if expiry.is_some() && exists(cells, key)? { expiry } else { None })
 }
 
 /// Gives the key an end; says whether there is such a key. Of two concurrent ends the later one

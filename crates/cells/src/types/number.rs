@@ -8,7 +8,7 @@ use causality::{Dots, Millis};
 
 use super::counter::{self, Part, Tally};
 use super::walk::live_dots;
-use super::{Draft, Fixed, TypeError, register};
+use super::{Draft, Fixed, TypeError, float, register};
 use crate::{Family, KeyAddress, ReadCells};
 
 /// Where such a value lives in its key.
@@ -124,6 +124,9 @@ impl Place<'_> {
             self.begin_at_zero(number, draft);
         } else if by != Fixed::ZERO {
             self.count(number, by, &text, draft);
+        } else if before != text {
+            // The value shows as the sum does from now on: 1 for 1.0.
+            self.replace(number, &text, draft);
         }
         Ok(text)
     }
@@ -193,11 +196,8 @@ pub(crate) fn show(written: Option<&[u8]>, tally: &Tally) -> Option<Vec<u8>> {
     let Some(total) = tally.total() else { return written.map(<[u8]>::to_vec) };
     let Some(written) = written else { return Some(total.to_string().into_bytes()) };
     match Fixed::parse(written) {
-        // A value to which nothing was added shows as it was written.
-        Some(base) if total != Fixed::ZERO => {
-            Some(base.saturating_add(total).to_string().into_bytes())
-        }
-        _ => Some(written.to_vec()),
+        Some(base) => Some(base.saturating_add(total).to_string().into_bytes()),
+        None => Some(written.to_vec()),
     }
 }
 
@@ -213,6 +213,5 @@ fn sum_of_floats(left: &[u8], right: &[u8]) -> Result<f64, TypeError> {
 }
 
 fn parse_float(text: &[u8]) -> Result<f64, TypeError> {
-    let value = std::str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());
-    value.filter(|value| !value.is_nan()).ok_or(TypeError::NotANumber)
+    float::parse(text).ok_or(TypeError::NotANumber)
 }

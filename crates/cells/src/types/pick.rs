@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use fastrand::Rng;
 
-use super::TypeError;
+use super::{AnswerSize, TypeError};
 
 /// Up to so many elements, or when a good part of all is wanted, the choice is uniform.
 const UNIFORM_COUNT_MAX: u64 = 1024;
@@ -60,7 +60,7 @@ pub fn distinct(
 /// Returns `wanted` elements of a collection of `total`, each chosen on its own.
 ///
 /// # Errors
-/// Reading failed.
+/// Reading failed; `AnswerTooLarge`.
 pub fn repeated(
     from: &mut impl Ordered,
     total: u64,
@@ -70,13 +70,15 @@ pub fn repeated(
     if total == 0 {
         return Ok(Vec::new());
     }
+    let mut size = AnswerSize::default();
+    let mut counted = |element: Vec<u8>| size.add(element.len()).map(|()| element);
     if total > UNIFORM_COUNT_MAX {
         let one = |_| descend(from, rng).transpose();
-        return (0..wanted).filter_map(one).collect();
+        return (0..wanted).filter_map(one).map(|found| counted(found?)).collect();
     }
     let all = at_indices(from, &(0..total).collect())?;
     let one = |_| all.get(rng.usize(..all.len().max(1))).cloned();
-    Ok((0..wanted).filter_map(one).collect())
+    (0..wanted).filter_map(one).map(counted).collect()
 }
 
 /// Chooses `wanted` of the numbers below `total`.

@@ -243,7 +243,9 @@ pub fn increment_decimal<R: ReadCells>(
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    let number = PLACE.read(cells, key)?;
+    let mut number = PLACE.read(cells, key)?;
+    // A sum that no counter holds is written as a value, which takes the counter's expiry.
+    number.expiry = expiry_of(cells, key, &number)?;
     let sum = PLACE.add_decimal(&number, by, draft)?;
     end_with_string(cells, key, &number, draft)?;
     Ok(sum)

@@ -1,0 +1,21 @@
+//! The bound of an answer that may hold one element many times, and so outgrow what is stored.
+
+use super::TypeError;
+
+/// What one command, or one transaction, may be answered with, in bytes.
+pub const ANSWER_SIZE_MAX: usize = 256 << 20;
+
+/// How many bytes an answer has so far.
+#[derive(Debug, Default)]
+pub struct AnswerSize(usize);
+
+impl AnswerSize {
+    /// Counts more bytes.
+    ///
+    /// # Errors
+    /// `AnswerTooLarge`.
+    pub const fn add(&mut self, size: usize) -> Result<(), TypeError> {
+        self.0 = self.0.saturating_add(size);
+        if self.0 > ANSWER_SIZE_MAX { Err(TypeError::AnswerTooLarge) } else { Ok(()) }
+    }
+}
