@@ -4,7 +4,6 @@
 //! cells. Whenever one of them changes, the member's row in the index follows, and the key's head
 //! counts the rows; nothing of it is replicated or part of the digest.
 
-use causality::Millis;
 use cells::types::counter::Tally;
 use cells::types::zset::{self, Toward};
 use cells::{Cell, CellAddress, Family, KeyAddress, ReadControl};
@@ -102,7 +101,7 @@ impl Replica {
 
     /// The score as all live versions make it, whether or not the key has ended meanwhile.
     fn score_of(&self, store: &mut dyn Store, key: KeyAddress<'_>, member: &[u8]) -> Option<f64> {
-        zset::score(&mut self.reader(store, Millis(0)), key, member).ok().flatten()
+        zset::score(&mut self.stored_reader(store), key, member).ok().flatten()
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::Millis;
+use causality::{Millis, SKEW_BOUND_MS};
 use cells::types::key;
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
 use storage::{Row, Store};
@@ -176,7 +176,9 @@ impl Replica {
         now: Millis,
     ) -> Result<u64, ReplicaError> {
         let stored = self.key_count_of(keyspace);
-        let ending = self.endings(store, (None, now), ENDED_MAX)?.into_iter();
+        // What has ended and was given a new end since is listed that much later.
+        let until = now.plus(SKEW_BOUND_MS);
+        let ending = self.endings(store, (None, until), ENDED_MAX)?.into_iter();
         let ending: BTreeSet<_> = ending.map(|ending| (ending.keyspace, ending.key)).collect();
         let mut reader = self.reader(store, now);
         let mut ended = 0;
