@@ -8,6 +8,9 @@ use storage::{ScanControl, Store};
 use crate::error::ReplicaError;
 use crate::replica::Replica;
 
+/// How many keys of one shard a sample of expiries has at most.
+const SAMPLED_COUNT_MAX: usize = 128;
+
 impl Replica {
     /// Returns keys of one keyspace that show something, from a place by chance on. Those whose
     /// hashes lie behind a gap come up more often.
@@ -38,6 +41,33 @@ impl Replica {
             }
         }
         Ok(found)
+    }
+
+    /// Visits the expiries of the first keys of a keyspace, which their hashes make a sample. Stops
+    /// at what cannot be read: that is the business of verification.
+    pub fn sample_expiries(
+        &self,
+        store: &mut dyn Store,
+        (keyspace, now): (Keyspace, Millis),
+        visit: &mut dyn FnMut(Option<Millis>) -> ScanControl,
+    ) -> ScanControl {
+        let mut keys = Vec::new();
+        let listed = self.visit_keys(store, keyspace, 0, &mut |key, _| {
+            keys.push(key.to_vec());
+            if keys.len() < SAMPLED_COUNT_MAX { ScanControl::Continue } else { ScanControl::Stop }
+        });
+        let mut reader = self.reader(store, now);
+        for key in keys.iter().map(|key| KeyAddress { keyspace, key }) {
+            if key::exists(&mut reader, key) == Ok(true)
+                && !matches!(
+                    key::expiry(&mut reader, key).map(&mut *visit),
+                    Ok(ScanControl::Continue)
+                )
+            {
+                return ScanControl::Stop;
+            }
+        }
+        listed.map_or(ScanControl::Stop, |()| ScanControl::Continue)
     }
 
     /// Returns the keys that end next, with their ends: so many at most, and fewer when some have
