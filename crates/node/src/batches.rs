@@ -57,10 +57,12 @@ impl Node<dyn Store> {
             };
             outcomes.push(match outcome {
                 Ok((outcome, minted)) => {
+                    let is_dropped =
+                        size > ANSWER_SIZE_MAX && outcome.size() > api::SHORT_ANSWER_SIZE_MAX;
                     size += outcome.size();
                     written += minted.iter().map(OwnedOp::payload_size).sum::<usize>();
                     ops.extend(minted);
-                    outcome
+                    if is_dropped { Outcome::Failed(CallError::AnswerNotKept) } else { outcome }
                 }
                 Err(error) => Outcome::Failed(error),
             });

@@ -122,6 +122,7 @@ pub(crate) fn mint(
 ) -> Result<Vec<OwnedOp>, ReplicaError> {
     // All or nothing: what was written before a change that does not fit would stay.
     draft.changes().iter().try_for_each(|change| replica.check_size(key, change))?;
+    check_key_copies(key, &draft)?;
     let count = draft.changes().len() + usize::from(draft.clears_key());
     let mut ops = Vec::with_capacity(count);
     replica.write_after(draft.after());
@@ -134,6 +135,16 @@ pub(crate) fn mint(
         ops.push(replica.mint(store, time, key, change)?);
     }
     Ok(ops)
+}
+
+/// Refuses many elements at once under a long key: each of their operations holds the key.
+fn check_key_copies(key: KeyAddress<'_>, draft: &Draft) -> Result<(), ReplicaError> {
+    const SIZE_MAX: usize = 64 << 20;
+    let count = || draft.changes().iter().filter(|change| change.insert.is_some()).count();
+    if key.key.len() > api::SHORT_KEY_SIZE_MAX && key.key.len() * count() > SIZE_MAX {
+        return Err(ReplicaError::TooLarge { what: "key times elements", limit: SIZE_MAX });
+    }
+    Ok(())
 }
 
 /// What stopped a call before it changed anything.
@@ -256,6 +267,7 @@ fn call_error(stop: Stop) -> CallError {
             CallError::TooManySiblings { count, limit }
         }
         Stop::Type(TypeError::Stream(error)) => CallError::Stream(error),
+        Stop::Type(TypeError::AnswerTooLarge) => CallError::TooLarge { what: "the answer".into() },
         Stop::Type(TypeError::TooLong) => CallError::StringTooLong,
         Stop::Type(TypeError::Read(error)) => CallError::Storage(error.to_string()),
         Stop::Type(other) => CallError::Storage(other.to_string()),

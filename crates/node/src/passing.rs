@@ -11,7 +11,7 @@ use causality::{Instant, Millis};
 use cells::types::key;
 use cells::{KeyAddress, Keyspace};
 use fastrand::Rng;
-use storage::Store;
+use storage::{ScanControl, Store};
 
 use crate::node::Node;
 
@@ -57,6 +57,19 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn key_count_of(&self, keyspace: Keyspace) -> u64 {
         self.replicas.values().map(|replica| replica.key_count_of(keyspace)).sum()
+    }
+
+    /// Visits the expiries of some keys of each shard, until told to stop.
+    pub fn sample_expiries(
+        &mut self,
+        of: (Keyspace, Millis),
+        visit: &mut dyn FnMut(Option<Millis>) -> ScanControl,
+    ) {
+        for replica in self.replicas.values() {
+            if let ScanControl::Stop = replica.sample_expiries(&mut self.store, of, visit) {
+                return;
+            }
+        }
     }
 
     /// Chooses about so many keys to go, out of the shards that this node speaks for; nothing when

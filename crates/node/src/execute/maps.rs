@@ -3,7 +3,7 @@
 use api::{Amount, Operation, Outcome, Pick};
 use cells::types::key::Kind;
 use cells::types::map::{self, Path};
-use cells::types::{Draft, Elements, TypeError, pick};
+use cells::types::{AnswerSize, Draft, Elements, TypeError, pick};
 use cells::{Family, KeyAddress, ReadCells};
 use smallvec::SmallVec;
 
@@ -40,8 +40,11 @@ pub(super) fn run<R: ReadCells>(
         }
         Operation::MapGet { fields } => {
             let mut values = Vec::with_capacity(fields.len());
+            let mut size = AnswerSize::default();
             for field in fields {
-                values.push(map::get(cells, key, &Path::field(field))?);
+                let value = map::get(cells, key, &Path::field(field))?;
+                size.add(value.as_ref().map_or(0, Vec::len))?;
+                values.push(value);
             }
             Ok(Outcome::Optionals(values))
         }
@@ -110,7 +113,7 @@ fn choose<R: ReadCells>(
     let mut rng = fastrand::Rng::with_seed(pick.seed);
     if map::count(cells, key)? != written {
         // Fields that were only ever incremented are found by reading everything.
-        return Ok(choose_among(&all(cells, key)?, pick.amount, &mut rng));
+        return choose_among(&all(cells, key)?, pick.amount, &mut rng);
     }
     let mut from = Elements { cells, key, family: Family::MapField };
     let paths = match pick.amount {
@@ -118,24 +121,32 @@ fn choose<R: ReadCells>(
         Amount::Repeated(wanted) => pick::repeated(&mut from, written, wanted, &mut rng),
     }?;
     let mut pairs = Vec::with_capacity(paths.len());
+    let mut size = AnswerSize::default();
     for path in paths.into_iter().map(Path::from_subkey) {
         if let [field] = path.components()?[..]
             && let Some(value) = map::get(cells, key, &path)?
         {
+            size.add(value.len())?;
             pairs.push((field.to_vec(), value));
         }
     }
     Ok(pairs)
 }
 
-fn choose_among(all: &Pairs, amount: Amount, rng: &mut fastrand::Rng) -> Pairs {
+fn choose_among(all: &Pairs, amount: Amount, rng: &mut fastrand::Rng) -> Result<Pairs, TypeError> {
     match amount {
         Amount::Distinct(wanted) => {
             let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
             let mut shuffled: Vec<usize> = (0..all.len()).collect();
             rng.shuffle(&mut shuffled);
-            shuffled.into_iter().take(wanted).filter_map(|at| all.get(at).cloned()).collect()
+            Ok(shuffled.into_iter().take(wanted).filter_map(|at| all.get(at).cloned()).collect())
         }
-        Amount::Repeated(wanted) => (0..wanted).filter_map(|_| rng.choice(all).cloned()).collect(),
+        Amount::Repeated(wanted) => {
+            let mut size = AnswerSize::default();
+            let chosen = (0..wanted).filter_map(|_| rng.choice(all));
+            chosen
+                .map(|pair| size.add(pair.0.len() + pair.1.len()).map(|()| pair.clone()))
+                .collect()
+        }
     }
 }
