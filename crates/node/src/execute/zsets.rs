@@ -136,6 +136,9 @@ fn increment<R: ReadCells>(
     draft: &mut Draft,
 ) -> Ran {
     let held = zset::score(cells, key, member)?.and_then(Score::new);
+    if rule.presence == Presence::Absent && held.is_some() {
+        return Ok(Outcome::Scores(vec![None]));
+    }
     let sum = held.map_or(by.get(), |held| held.get() + by.get());
     let sum = Score::new(sum).ok_or(Stop::NotAScore)?;
     if !allows(rule, held, sum) {
