@@ -76,6 +76,7 @@ pub(crate) enum Flag {
     Stale,
     Fast,
     NoAuth,
+    NoMulti,
     AllowBusy,
 }
 
@@ -286,6 +287,7 @@ impl Flag {
             Self::Stale => "stale",
             Self::Fast => "fast",
             Self::NoAuth => "no_auth",
+            Self::NoMulti => "no_multi",
             Self::AllowBusy => "allow_busy",
         }
     }

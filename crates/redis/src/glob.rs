@@ -32,17 +32,19 @@ fn matches_as(pattern: &[u8], text: &[u8], letters: Letters) -> bool {
     let mut retry: Option<(usize, usize)> = None;
     let mut steps = STEPS_COUNT_MAX + 4 * (pattern.len() + text.len());
     while let Some(&byte) = text.get(text_at) {
-        steps -= 1;
-        if steps == 0 {
-            return false;
-        }
         if pattern.get(pattern_at) == Some(&b'*') {
             pattern_at += 1;
             retry = Some((pattern_at, text_at));
             continue;
         }
         let rest = pattern.get(pattern_at..).unwrap_or_default();
-        if let Some(size) = match_one(rest, byte, letters) {
+        let (size, fits) = match_one(rest, byte, letters);
+        // A set costs as many steps as it is long.
+        steps = steps.saturating_sub(size.max(1));
+        if steps == 0 {
+            return false;
+        }
+        if fits {
             (pattern_at, text_at) = (pattern_at + size, text_at + 1);
         } else if let Some((after_star, tried)) = retry {
             retry = Some((after_star, tried + 1));
@@ -54,19 +56,19 @@ fn matches_as(pattern: &[u8], text: &[u8], letters: Letters) -> bool {
     pattern.get(pattern_at..).is_some_and(|rest| rest.iter().all(|&byte| byte == b'*'))
 }
 
-/// Returns how much of the pattern stands for one byte, if it fits.
-fn match_one(pattern: &[u8], byte: u8, letters: Letters) -> Option<usize> {
+/// Returns how much of the pattern stands for one byte, and whether it fits.
+fn match_one(pattern: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
     match pattern {
-        [] => None,
-        [b'?', ..] => Some(1),
-        [b'[', set @ ..] => match_set(set, byte, letters).map(|size| 1 + size),
-        [b'\\', escaped, ..] => letters.are_same(*escaped, byte).then_some(2),
-        [plain, ..] => letters.are_same(*plain, byte).then_some(1),
+        [] => (0, false),
+        [b'?', ..] => (1, true),
+        [b'[', set @ ..] => match_set(set, byte, letters),
+        [b'\\', escaped, ..] => (2, letters.are_same(*escaped, byte)),
+        [plain, ..] => (1, letters.are_same(*plain, byte)),
     }
 }
 
 /// Reads a set after its bracket; an open one ends with the pattern, as in Redis.
-fn match_set(set: &[u8], byte: u8, letters: Letters) -> Option<usize> {
+fn match_set(set: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
     let is_inverted = set.first() == Some(&b'^');
     let mut at = usize::from(is_inverted);
     let mut is_found = false;
@@ -84,7 +86,7 @@ fn match_set(set: &[u8], byte: u8, letters: Letters) -> Option<usize> {
         is_found |= (letters.fold(first)..=letters.fold(last)).contains(&letters.fold(byte));
         at += size;
     }
-    (is_found != is_inverted).then_some(at)
+    (1 + at, is_found != is_inverted)
 }
 
 impl Letters {

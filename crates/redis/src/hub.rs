@@ -28,8 +28,8 @@ pub use channels::{Kind, Push, Said};
 pub(crate) use cursors::{Cursors, cursor_of};
 pub(crate) use events::Classes;
 pub use events::{KeyEvent, events_of};
-pub use room::Eviction;
 use room::Room;
+pub use room::{CpuTime, Eviction, ExpirySample};
 pub(crate) use settings::{SetError, Settings};
 use timing::{Runner, Thresholds, Timing};
 use waiters::Waiters;
@@ -158,6 +158,19 @@ impl ClientHub {
     /// Notes that a client waits for keys.
     pub fn wait(&self, client: ClientId, keys: &[Awaited], since: Millis) {
         self.waiters.borrow_mut().wait(client, keys, since);
+    }
+
+    /// Says whether another client has waited longer for the same elements. That one looks for
+    /// both, and wakes the next when it has found something.
+    #[must_use]
+    pub fn is_queued(&self, client: ClientId) -> bool {
+        let clients = self.clients.borrow();
+        let pop = |id| {
+            let command = clients.get(&id)?.command.get()?;
+            (command.group != crate::command::Group::Stream).then_some(command.name)
+        };
+        let ahead = self.waiters.borrow().ahead_of(client).and_then(pop);
+        ahead.is_some() && ahead == pop(client)
     }
 
     /// Notes that a client waits no more.

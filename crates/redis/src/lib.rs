@@ -50,8 +50,8 @@ pub use families::connection::finish_login;
 use families::{observing, pubsub, tracking, transactions};
 pub use hub::tracking::Origin;
 pub use hub::{
-    Awaited, BusyScript, ClientAction, ClientHub, Eviction, Fed, KeyEvent, Kind, Push, Said,
-    Unblocking, Wakes, events_of, fed_by,
+    Awaited, BusyScript, ClientAction, ClientHub, CpuTime, Eviction, ExpirySample, Fed, KeyEvent,
+    Kind, Push, Said, Unblocking, Wakes, events_of, fed_by,
 };
 pub use meter::{Meter, Named, Notes};
 pub use now::Now;

@@ -12,9 +12,7 @@ use crate::command::Command;
 use crate::facts::Facts;
 use crate::hub::ClientHub;
 use crate::hub::timing::{put_note, read_note, shown};
-
-/// Commands whose arguments hold passwords.
-const SECRET: [&[u8]; 3] = [b"auth", b"hello", b"acl"];
+use crate::turn::is_word;
 
 /// A row of the command table.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +50,7 @@ impl Meter {
         (micros, now): (u64, impl Fn() -> Millis),
         (args, reply): (&[&[u8]], &[u8]),
     ) {
-        self.settled(command, (micros, now), reply, || shown(args));
+        self.settled(command, (micros, now), reply, || shown(without_secrets(args)));
     }
 
     /// Notes that a command was answered whose note is the first.
@@ -64,7 +62,9 @@ impl Meter {
         reply: &[u8],
     ) {
         self.settled(command, (micros, now), reply, || {
-            notes.bytes.get(notes.first..notes.first + size).map_or_else(Vec::new, read_note)
+            // Of a command that has waited, only the name is left.
+            let note = notes.bytes.get(notes.first..notes.first + size).filter(|_| size > 0);
+            note.map_or_else(|| vec![command.0.name.into()], read_note)
         });
         notes.drop_first(size);
     }
@@ -91,10 +91,7 @@ impl Notes {
     /// Keeps what the slow log would show of a command, behind the others; returns its size.
     pub fn put(&mut self, args: &[&[u8]]) -> usize {
         let before = self.bytes.len();
-        let is_secret = args
-            .first()
-            .is_some_and(|name| SECRET.iter().any(|one| name.eq_ignore_ascii_case(one)));
-        put_note(if is_secret { &args[..1] } else { args }, &mut self.bytes);
+        put_note(without_secrets(args), &mut self.bytes);
         self.bytes.len() - before
     }
 
@@ -109,4 +106,23 @@ impl Notes {
             self.bytes.drain(..std::mem::take(&mut self.first));
         }
     }
+}
+
+/// Says whether the arguments of a command may hold a password, or a proof of the cluster's secret.
+pub(crate) fn has_secret(args: &[&[u8]]) -> bool {
+    const PARAMETERS: &[&str] =
+        &["masterauth", "requirepass", "tls-client-key-file-pass", "tls-key-file-pass"];
+    let is_among = |arg: &[u8], words: &[&str]| words.iter().any(|word| is_word(arg, word));
+    match args {
+        [name, rest @ ..] if is_word(name, "config") => {
+            rest.iter().any(|arg| is_among(arg, PARAMETERS))
+        }
+        [name, _, word, ..] if is_word(name, "starling") => is_word(word, "admit"),
+        [name, ..] => is_among(name, &["auth", "hello", "acl"]),
+        [] => false,
+    }
+}
+
+fn without_secrets<'a>(args: &'a [&'a [u8]]) -> &'a [&'a [u8]] {
+    if has_secret(args) { &args[..1] } else { args }
 }

@@ -152,6 +152,15 @@ impl Blocked {
         }
     }
 
+    /// Answers that nothing is there, in a transaction or a script, where nobody can wait.
+    pub(crate) fn skip_wait(mut self, writer: &mut Writer<'_>) {
+        // There these answer as `LMOVE` does.
+        if matches!(self.command.name, "blmove" | "brpoplpush") {
+            self.wait.over = Box::new(|writer: &mut Writer<'_>| writer.null());
+        }
+        self.give_up(writer);
+    }
+
     /// Answers that somebody else has ended it.
     pub fn unblock(self, how: Unblocking, writer: &mut Writer<'_>) {
         match how {

@@ -24,6 +24,7 @@ static PLACES: LazyLock<Vec<Vec<&'static Command>>> = LazyLock::new(|| {
 const PLACES_COUNT: usize = 1 << 10;
 
 /// Redis 7.2's commands that this release does not have, so that nobody mistakes a gap for a typo.
+/// A reason may follow the name.
 const ABSENT: &str = include_str!("absent.txt");
 
 /// How much of an unknown name, and of what follows it, an error repeats.
@@ -74,12 +75,16 @@ pub(crate) fn find(args: &[&[u8]]) -> Result<&'static Command, Refusal> {
     }
 }
 
+fn absent() -> impl Iterator<Item = (&'static str, &'static str)> {
+    ABSENT.lines().map(|line| line.split_once(' ').unwrap_or((line, "")))
+}
+
 fn unknown(name: &[u8], rest: &[&[u8]]) -> Refusal {
     let shown = &name[..name.len().min(QUOTED_SIZE_MAX)];
-    let is_absent = |one: &str| one.as_bytes().eq_ignore_ascii_case(name);
-    if ABSENT.split_ascii_whitespace().any(is_absent) {
-        let after = "': Redis has it, this release of Starling does not";
-        return Refusal::quoting("ERR unknown command '", shown, after);
+    if let Some((_, reason)) = absent().find(|(one, _)| one.as_bytes().eq_ignore_ascii_case(name)) {
+        let colon = if reason.is_empty() { "" } else { ": " };
+        let after = format!("': Redis has it, this release of Starling does not{colon}{reason}");
+        return Refusal::quoting("ERR unknown command '", shown, &after);
     }
     let mut text = [b"ERR unknown command '", shown, b"', with args beginning with: "].concat();
     let start = text.len();

@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::rc::Rc;
 
-use api::{Amount, Operation};
+use api::{Amount, Operation, Outcome};
+pub(crate) use cells::types::float::parse_in_range as parse_float;
 use resp::Writer;
 use smallvec::SmallVec;
 
@@ -54,6 +55,32 @@ impl<'t> Turn<'t, '_> {
         then: Then,
     ) -> Result<Step, Refusal> {
         self.ask(vec![(key.to_vec(), operation)], then)
+    }
+
+    /// Refuses an argument that Redis reads only once it has found the key. `probe` tells of a
+    /// wrong type, and answers nothing where there is no key; then the reply is `absent`, or null.
+    pub(crate) fn refuse_if_present(
+        &self,
+        (key, probe): (&[u8], Operation),
+        refusal: Refusal,
+        absent: Option<Refusal>,
+    ) -> Result<Step, Refusal> {
+        let then = Then::write(move |outcomes, writer| match (outcomes, absent) {
+            ([Outcome::Nothing], None) => {
+                writer.null();
+                Ok(())
+            }
+            ([Outcome::Nothing], Some(absent)) => Err(absent),
+            _ => Err(refusal),
+        });
+        self.call_then(key, probe, then)
+    }
+
+    /// Returns the names of commands behind a subcommand. Each has a long answer, so they are few.
+    pub(crate) fn command_names(&self) -> Result<&'t [&'t [u8]], Refusal> {
+        const COUNT_MAX: usize = 1024;
+        let names = self.args.get(2..).filter(|names| names.len() <= COUNT_MAX);
+        names.ok_or(Refusal::text("ERR at most 1024 commands can be named"))
     }
 
     /// Asks several things, in order.
@@ -145,11 +172,9 @@ pub(crate) fn parse_amount(text: &[u8], least: i64) -> Result<Amount, Refusal> {
     }
 }
 
-/// Reads a number: `inf` counts, "not a number" does not.
-pub(crate) fn parse_float(text: &[u8]) -> Option<f64> {
-    // What the standard library takes beyond Redis begins or ends with these.
-    let text = std::str::from_utf8(text).ok()?;
-    text.parse::<f64>().ok().filter(|value| !value.is_nan())
+/// Reads a number as `SORT` and ranges of scores do: blanks may come first, and no text is zero.
+pub(crate) fn parse_float_leniently(text: &[u8], parse: fn(&[u8]) -> Option<f64>) -> Option<f64> {
+    if text.is_empty() { Some(0.0) } else { parse(text.trim_ascii_start()) }
 }
 
 /// Keys, and the arguments behind them.

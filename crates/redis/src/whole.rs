@@ -61,7 +61,7 @@ pub(crate) fn attempts(turn: &Turn<'_, '_>, key: &[u8], patience: &Patience) -> 
 fn after_attempt(call: Call, patience: Patience) -> Then {
     Then::go(move |outcomes, writer| {
         let [Outcome::Value(reply)] = outcomes else { return Err(misfit()) };
-        if !matches!(reply.as_slice(), b"*-1\r\n" | b"_\r\n") {
+        if !matches!(reply.as_slice(), b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") {
             writer.raw(reply);
             patience.pass_on((call.keyspace, call.key));
             return Ok(Next::Answered);

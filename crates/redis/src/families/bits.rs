@@ -168,8 +168,11 @@ fn combine(join: Join, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
         result.iter_mut().for_each(|byte| *byte = !*byte);
     }
     for string in rest {
-        let padded = string.iter().copied().chain(std::iter::repeat(0));
-        for (byte, other) in result.iter_mut().zip(padded) {
+        // A string costs its own size, however long the others are.
+        if join == Join::And {
+            result.truncate(string.len());
+        }
+        for (byte, other) in result.iter_mut().zip(*string) {
             match join {
                 Join::And => *byte &= other,
                 Join::Or => *byte |= other,
@@ -178,6 +181,7 @@ fn combine(join: Join, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
             }
         }
     }
+    result.resize(size, 0);
     Ok(result)
 }
 

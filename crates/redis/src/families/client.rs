@@ -51,7 +51,9 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
         .run(list),
     row("no-evict", 3, "7.0.0", "Set client eviction mode for the current connection")
         .flags(OPERATOR)
-        .run(no_evict),
+        .run(either_way),
+    row("no-touch", 3, "7.2.0", "Control whether commands alter the access times of keys")
+        .run(either_way),
     row("pause", -3, "3.0.0", "Stop processing commands from clients for some time")
         .flags(OPERATOR)
         .run(pause),
@@ -120,8 +122,8 @@ fn is_printable(text: &[u8]) -> bool {
     text.iter().all(u8::is_ascii_graphic)
 }
 
-/// Connections are never closed to gain memory, so either wish is granted.
-fn no_evict(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+/// Connections are never closed to gain memory and reads leave no trace, so either wish is granted.
+fn either_way(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let wish = turn.only()?;
     if !is_word(wish, "on") && !is_word(wish, "off") {
         return Err(Refusal::Syntax);

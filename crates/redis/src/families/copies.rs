@@ -187,7 +187,9 @@ impl Way {
         let mut checks: Vec<_> = is_kept.then(|| self.to.check(0)).into_iter().collect();
         let mut parts = self.to.write(held.content, held.expiry);
         let goes = self.source == Source::Goes;
-        let is_together = goes && self.shard(&self.from) == self.shard(&self.to);
+        // A batch goes on behind a part that is refused, as the write to a long key may be.
+        let is_short = self.to.key.len() <= api::SHORT_KEY_SIZE_MAX;
+        let is_together = goes && is_short && self.shard(&self.from) == self.shard(&self.to);
         if is_together {
             checks.push(self.from.check(held.version));
             parts.push(self.from.part(Operation::Delete));

@@ -70,9 +70,7 @@ fn info_all(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, names @ ..] = turn.args else {
-        return Err(Refusal::Arity);
-    };
+    let names = turn.command_names()?;
     if names.is_empty() {
         return info_all(turn);
     }
@@ -179,9 +177,7 @@ fn count(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn docs(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, names @ ..] = turn.args else {
-        return Err(Refusal::Arity);
-    };
+    let names = turn.command_names()?;
     let asked: Vec<_> = match names {
         [] => table::commands().to_vec(),
         names => names.iter().filter_map(|name| table::by_full_name(name)).collect(),
@@ -220,8 +216,9 @@ fn list(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let filter = Filter::parse(words)?;
     let deferred = turn.writer.defer(Aggregate::Array);
     let mut count = 0;
-    for command in table::commands().iter().filter(|command| filter.takes(command)) {
-        turn.writer.bulk(command.name.as_bytes());
+    let all = table::commands().iter().flat_map(|one| std::iter::once(*one).chain(one.subcommands));
+    for command in all.filter(|command| filter.takes(command)) {
+        turn.writer.bulk(command.full_name().as_bytes());
         count += 1;
     }
     turn.writer.finish(deferred, count);
@@ -260,7 +257,7 @@ impl<'a> Filter<'a> {
             Self::Category(wanted) => {
                 command.all_categories().iter().any(|category| is_word(wanted, category.name()))
             }
-            Self::Pattern(pattern) => glob::matches(pattern, command.name.as_bytes()),
+            Self::Pattern(pattern) => glob::matches(pattern, command.full_name().as_bytes()),
         }
     }
 }

@@ -99,7 +99,12 @@ fn getex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         [word] if is_word(word, "persist") => Lifetime::Forever,
         [word, amount] => {
             let form = TimeForm::named(word).ok_or(Refusal::Syntax)?;
-            Lifetime::Until(form.moment_ahead(parse_integer(amount)?, turn.now)?)
+            match parse_integer(amount).and_then(|amount| form.moment_ahead(amount, turn.now)) {
+                Ok(moment) => Lifetime::Until(moment),
+                Err(refusal) => {
+                    return turn.refuse_if_present((key, Operation::Get), refusal, None);
+                }
+            }
         }
         _ => return Err(Refusal::Syntax),
     };

@@ -161,11 +161,16 @@ fn lrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     ask(turn, key, ListOperation::Range { start, stop }, Assembly::List)
 }
 
+/// Reads the element that every list has.
+const FIRST: Operation = Operation::List(ListOperation::Get { index: 0 });
+
 fn lindex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let [_, key, index] = turn.args else {
         return Err(Refusal::Arity);
     };
-    let index = parse_integer(index)?;
+    let Ok(index) = parse_integer(index) else {
+        return turn.refuse_if_present((key, FIRST), Refusal::NotAnInteger, None);
+    };
     ask(turn, key, ListOperation::Get { index }, Assembly::Value)
 }
 
@@ -173,7 +178,10 @@ fn lset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let [_, key, index, value] = turn.args else {
         return Err(Refusal::Arity);
     };
-    let index = parse_integer(index)?;
+    let Ok(index) = parse_integer(index) else {
+        let absent = Some(Refusal::text("ERR no such key"));
+        return turn.refuse_if_present((key, FIRST), Refusal::NotAnInteger, absent);
+    };
     ask(turn, key, ListOperation::Set { index, value: value.to_vec() }, Assembly::Ok)
 }
 

@@ -59,6 +59,9 @@ pub(crate) const COMMANDS: &[Command] = &[
         ]),
     Command::new(Group::Server, "memory", -2, "4.0.0", "A container for memory diagnostics")
         .subcommands(&[
+            Command::new(Group::Server, "malloc-stats", 2, "4.0.0", "Say that there are none")
+                .within("memory")
+                .run(allocator_statistics),
             Command::new(Group::Server, "stats", 2, "4.0.0", "Return details about memory usage")
                 .within("memory")
                 .tips(&["nondeterministic_output", "request_policy:all_shards"])
@@ -221,7 +224,12 @@ pub(crate) fn encoding_of(content: &Content, hub: &ClientHub) -> &'static str {
 }
 
 fn freq(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    look(turn, |_, _| {
+    let settings = turn.session.hub.settings.borrow();
+    let is_lfu = settings.get("maxmemory-policy").is_some_and(|policy| policy.ends_with("lfu"));
+    look(turn, move |_, _| {
+        if is_lfu {
+            return Err(Refusal::text("ERR access frequency is not tracked: reads leave no trace"));
+        }
         Err(Refusal::text(
             "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please \
              note that when switching between policies at runtime LRU and LFU data will take some \
@@ -244,6 +252,12 @@ fn reference_count(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         writer.integer(if is_shared { SHARED_COUNT } else { 1 });
         Ok(Next::Answered)
     })
+}
+
+/// Answers as Redis does with any allocator but jemalloc.
+fn allocator_statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    turn.writer.bulk(b"Stats not supported for the current allocator");
+    Ok(Step::Reply)
 }
 
 /// Tells what the node holds, in the words of Redis that fit.

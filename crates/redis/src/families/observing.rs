@@ -8,6 +8,7 @@ use crate::Step;
 use crate::command::{Command, Flag, Group, integer};
 use crate::families::documents::help_row;
 use crate::hub::{ClientAction, Push};
+use crate::meter::has_secret;
 use crate::now::Now;
 use crate::refusal::Refusal;
 use crate::rounds::Then;
@@ -71,11 +72,9 @@ fn monitor(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 
 /// Tells whoever monitors that a command begins; what holds passwords is not told.
 pub(crate) fn tell_monitors(session: &Session, args: &[&[u8]], now: Now) {
-    const SECRET: [&[u8]; 4] = [b"auth", b"hello", b"acl", b"monitor"];
     let monitors = session.hub.monitors.borrow();
-    let is_secret =
-        args.first().is_some_and(|name| SECRET.iter().any(|one| name.eq_ignore_ascii_case(one)));
-    if monitors.is_empty() || is_secret {
+    let is_monitor = || args.first().is_some_and(|name| is_word(name, "monitor"));
+    if monitors.is_empty() || has_secret(args) || is_monitor() {
         return;
     }
     let (seconds, micros) = (now.date.0 / 1000, now.date.0 % 1000 * 1000);
@@ -207,7 +206,7 @@ fn doctor(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 
 /// Of each command, how many took at most so many microseconds.
 fn histogram(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let names = turn.args.get(2..).unwrap_or_default();
+    let names = turn.command_names()?;
     let timing = turn.session.hub.timing.borrow();
     let mut asked = timing.measured();
     if !names.is_empty() {

@@ -6,6 +6,7 @@ use api::{Batch, Call, CallError, Check, Operation, Outcome, Part};
 use resp::{Protocol, Writer};
 
 use crate::assembly::write_failure;
+use crate::families::transactions::bound_reply;
 use crate::refusal::Refusal;
 use crate::rounds::{Asker, Next, Then, misfit};
 use crate::slot::{SLOT_COUNT, Slot};
@@ -103,15 +104,19 @@ impl Run {
     fn rounds(mut self, calls: Vec<Call>, pending: Pending) -> Next {
         let then = Then::go_any(move |outcomes, writer| {
             let protocol = writer.protocol();
+            let start = self.replies.len();
             let mut own = Writer::new(&mut self.replies, protocol);
             match crate::finish(pending, outcomes, &mut own) {
                 Step::Calls { calls, pending } => Ok(self.rounds(calls, pending)),
                 Step::Wait(blocked) => {
                     // Nobody else gets a turn within a transaction, so nothing would come.
-                    blocked.give_up(&mut own);
+                    blocked.skip_wait(&mut own);
                     self.next(writer)
                 }
-                _ => self.next(writer),
+                _ => {
+                    bound_reply(&mut self.replies, start, start);
+                    self.next(writer)
+                }
             }
         });
         Next::Call(calls, then)
@@ -167,11 +172,11 @@ impl Run {
         outcomes: &[Outcome],
         protocol: Protocol,
     ) -> Result<(), Refusal> {
+        let start = self.replies.len();
         let mut own = Writer::new(&mut self.replies, protocol);
-        match crate::finish(pending, outcomes, &mut own) {
-            Step::Reply => Ok(()),
-            _ => Err(misfit()),
-        }
+        let Step::Reply = crate::finish(pending, outcomes, &mut own) else { return Err(misfit()) };
+        bound_reply(&mut self.replies, start, start);
+        Ok(())
     }
 
     /// One call for each batch; its key is any key of its shard.

@@ -7,8 +7,8 @@ use std::fmt::Write as _;
 
 use crate::Step;
 use crate::command::{ANYTIME, ANYTIME_FAST, Category, Command, Flag, Group};
-use crate::hub::Kind;
 use crate::hub::timing::Measured;
+use crate::hub::{CpuTime, ExpirySample, Kind};
 use crate::refusal::Refusal;
 use crate::turn::{Turn, is_word};
 use crate::view::NodeName;
@@ -33,22 +33,29 @@ pub(crate) const COMMANDS: &[Command] = &[
         .categories(&[Category::Admin, Category::Dangerous])
         .run(role),
     Command::new(Group::Server, "save", 1, "1.0.0", "Do nothing: what is answered is kept")
-        .flags(OPERATOR)
+        .flags(&[Flag::Admin, Flag::NoScript, Flag::NoMulti])
         .run(save),
     Command::new(Group::Server, "bgsave", -1, "1.0.0", "Do nothing: what is answered is kept")
-        .flags(OPERATOR)
+        .flags(&[Flag::Admin, Flag::NoScript])
         .run(save_later),
     Command::new(Group::Server, "lastsave", 1, "1.0.0", "Return the current time")
         .flags(ANYTIME_FAST)
         .categories(&[Category::Admin, Category::Dangerous])
         .run(last_save),
+    Command::new(Group::Server, "lolwut", -1, "5.0.0", "Display the version")
+        .flags(ANYTIME_FAST)
+        .run(version),
     Command::new(Group::Server, "time", 1, "2.6.0", "Return the current server time")
         .flags(ANYTIME_FAST)
         .tips(&["nondeterministic_output"])
         .run(time),
 ];
 
-const OPERATOR: &[Flag] = &[Flag::Admin, Flag::NoScript];
+fn version(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    let text = format!("Starling {}, as Redis ver. {REDIS_VERSION}\n", env!("CARGO_PKG_VERSION"));
+    turn.writer.verbatim(*b"txt", text.as_bytes());
+    Ok(Step::Reply)
+}
 
 /// Every node is what others call a master, and has no replicas that follow it.
 fn role(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
@@ -64,6 +71,9 @@ fn save(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn save_later(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+    if turn.args.len() > 1 && !turn.only().is_ok_and(|word| is_word(word, "schedule")) {
+        return Err(Refusal::Syntax);
+    }
     turn.writer.simple("Background saving started");
     Ok(Step::Reply)
 }
@@ -74,13 +84,14 @@ fn last_save(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// Sections of `INFO` that have something to tell, in order.
-const SECTIONS: [Section; 10] = [
+const SECTIONS: [Section; 11] = [
     Section::Server,
     Section::Clients,
     Section::Memory,
     Section::Persistence,
     Section::Stats,
     Section::Replication,
+    Section::Cpu,
     Section::Commandstats,
     Section::Errorstats,
     Section::Cluster,
@@ -95,6 +106,7 @@ enum Section {
     Persistence,
     Stats,
     Replication,
+    Cpu,
     Commandstats,
     Errorstats,
     Cluster,
@@ -110,6 +122,7 @@ impl Section {
             Self::Persistence => "Persistence",
             Self::Stats => "Stats",
             Self::Replication => "Replication",
+            Self::Cpu => "CPU",
             Self::Commandstats => "Commandstats",
             Self::Errorstats => "Errorstats",
             Self::Cluster => "Cluster",
@@ -122,11 +135,7 @@ impl Section {
             return self.counts(turn);
         }
         if let Self::Keyspace = self {
-            let counts = api::keyspaces().zip(&turn.session.hub.room.key_counts);
-            let used = counts.filter(|(_, count)| count.get() > 0);
-            return used
-                .map(|((_, name), count)| (name, format!("keys={}", count.get())))
-                .collect();
+            return keyspace_lines(turn);
         }
         let own = |(name, value): (&str, String)| (name.to_owned(), value);
         self.facts(turn).into_iter().map(own).collect()
@@ -216,10 +225,28 @@ impl Section {
             Self::Replication => {
                 vec![("role", "master".to_owned()), ("connected_slaves", "0".to_owned())]
             }
+            Self::Cpu => turn.session.hub.room.cpu.get().map_or_else(Vec::new, cpu_facts),
             Self::Commandstats | Self::Errorstats | Self::Keyspace => Vec::new(),
             Self::Cluster => vec![("cluster_enabled", "1".to_owned())],
         }
     }
+}
+
+fn cpu_facts(time: CpuTime) -> Vec<(&'static str, String)> {
+    let seconds = |millis: u64| format!("{}.{:03}000", millis / 1000, millis % 1000);
+    vec![("used_cpu_sys", seconds(time.system_ms)), ("used_cpu_user", seconds(time.user_ms))]
+}
+
+fn keyspace_lines(turn: &Turn<'_, '_>) -> Vec<(String, String)> {
+    let room = &turn.session.hub.room;
+    let all = api::keyspaces().zip(&room.key_counts).zip(room.expiries.get());
+    let lines = all.filter_map(|(((_, name), keys), sample)| {
+        let (keys, ExpirySample { key_count, expiring_count, ttl_sum_ms }) = (keys.get(), sample);
+        let expires = keys * expiring_count / key_count.max(1);
+        let average = ttl_sum_ms / u128::from(expiring_count.max(1));
+        (keys > 0).then(|| (name, format!("keys={keys},expires={expires},avg_ttl={average}")))
+    });
+    lines.collect()
 }
 
 fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {

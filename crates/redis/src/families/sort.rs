@@ -6,6 +6,7 @@
 use std::cmp::Ordering;
 
 use api::{Batch, CallError, ListOperation, Operation, Outcome, ZsetOperation};
+use cells::types::AnswerSize;
 
 use crate::Step;
 use crate::command::{Category, Command, Flag, Group, integer};
@@ -13,10 +14,13 @@ use crate::content::Spot;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::rounds::{Asked, Next, Then, misfit};
-use crate::turn::{Turn, is_word, parse_float, parse_integer};
+use crate::turn::{Turn, is_word, parse_float, parse_float_leniently, parse_integer};
 
 /// How many keys one round asks about.
 const LOOKUPS_MAX: usize = 1024;
+
+/// What a look at another key counts as, in bytes, beside its name and its value.
+const LOOKUP_SIZE: usize = 64;
 
 const CATEGORIES: &[Category] =
     &[Category::Set, Category::SortedSet, Category::List, Category::Dangerous];
@@ -76,6 +80,11 @@ impl Pattern {
             None => (after, None),
         };
         Self::Key { before: before.to_vec(), after: after.to_vec(), field }
+    }
+
+    fn size(&self) -> usize {
+        let Self::Key { before, after, field } = self else { return 0 };
+        before.len() + after.len() + field.as_ref().map_or(0, Vec::len)
     }
 
     /// Asks for what the pattern says about an element.
@@ -209,6 +218,7 @@ struct LookUp {
     patterns: Vec<Pattern>,
     elements: Vec<Vec<u8>>,
     found: Found,
+    size: AnswerSize,
     go: Go,
 }
 
@@ -218,7 +228,7 @@ fn look_up(
     found: Found,
     go: impl FnOnce(Vec<Vec<u8>>, Found, &mut resp::Writer<'_>) -> Result<Next, Refusal> + 'static,
 ) -> LookUp {
-    LookUp { patterns, elements, found, go: Box::new(go) }
+    LookUp { patterns, elements, found, size: AnswerSize::default(), go: Box::new(go) }
 }
 
 impl LookUp {
@@ -229,6 +239,7 @@ impl LookUp {
             let at = self.found.len();
             let element = &self.elements[at / self.patterns.len()];
             let pattern = &self.patterns[at % self.patterns.len()];
+            self.size.add(LOOKUP_SIZE + pattern.size() + element.len()).map_err(too_large)?;
             self.found.push(match pattern {
                 Pattern::Element => Some(element.clone()),
                 _ => None,
@@ -243,6 +254,7 @@ impl LookUp {
         }
         let then = Then::go_any(move |outcomes, writer| {
             for (place, outcome) in places.into_iter().zip(outcomes) {
+                self.size.add(outcome.size()).map_err(too_large)?;
                 self.found[place] = match outcome {
                     Outcome::Value(value) => Some(value.clone()),
                     Outcome::Optionals(values) => values.first().cloned().flatten(),
@@ -258,6 +270,10 @@ impl LookUp {
         });
         Ok(Next::Ask(asked, then))
     }
+}
+
+fn too_large(error: impl std::fmt::Display) -> Refusal {
+    Refusal::owned(format!("ERR {error}"))
 }
 
 /// Orders and cuts the elements, and answers or stores what is wanted of them.
@@ -305,9 +321,9 @@ fn order(
     }
     let number = |weight: Option<Vec<u8>>| match weight {
         None => Ok(0.0),
-        // An empty text is zero, as in Redis.
-        Some(text) if text.is_empty() => Ok(0.0),
-        Some(text) => parse_float(&text)
+        // Adding zero makes both zeros one.
+        Some(text) => parse_float_leniently(&text, parse_float)
+            .map(|number| number + 0.0)
             .ok_or(Refusal::text("ERR One or more scores can't be converted into double")),
     };
     let weights: Result<Vec<f64>, Refusal> = weights.into_iter().map(number).collect();

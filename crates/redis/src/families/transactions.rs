@@ -9,9 +9,10 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use api::{Check, Operation, Outcome};
+use api::{ANSWER_SIZE_MAX, CallError, Check, Operation, Outcome, SHORT_ANSWER_SIZE_MAX};
 
 use crate::Step;
+use crate::assembly::write_failure;
 use crate::command::{Category, Command, Flag, Group, integer};
 use crate::families::running::{Planned, Run};
 use crate::keyspec::Keys;
@@ -118,6 +119,9 @@ pub(crate) fn queue(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if !turn.command.takes(turn.args.len()) || turn.command.run.is_none() {
         return Err(Refusal::Arity);
     }
+    if turn.command.flags.contains(&Flag::NoMulti) {
+        return Err(Refusal::text("ERR Command not allowed inside a transaction"));
+    }
     let Some(queue) = &mut turn.session.transaction.queue else { return Err(misfit()) };
     queue.size += turn.args.iter().map(|arg| arg.len()).sum::<usize>();
     if queue.commands.len() >= COMMANDS_MAX || queue.size > SIZE_MAX {
@@ -188,10 +192,17 @@ fn exec(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         return Ok(step);
     }
     let caching = turn.session.caching;
+    let mut said_size = 0;
     let planned = queue.commands.iter().map(|command| {
         // `CLIENT CACHING` before a transaction holds for all of it.
         turn.session.repeat_exception(caching);
-        plan(turn, command)
+        let mut planned = plan(turn, command);
+        if let Planned::Said(reply) = &mut planned {
+            bound_reply(reply, 0, said_size);
+            reply.shrink_to_fit();
+            said_size += reply.len();
+        }
+        planned
     });
     let planned = planned.collect();
     // The calls of each command are checked as that command's.
@@ -200,6 +211,16 @@ fn exec(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let run = Run::new(planned, watched.take(), shard_count, turn.asker());
     let next = run.start(turn.writer)?;
     turn.go_on(next)
+}
+
+/// Puts an error in place of the reply from `start` on, if it is long and those before it have
+/// reached the bound. Its command stays done: a transaction is not left half done.
+pub(crate) fn bound_reply(replies: &mut Vec<u8>, start: usize, size_before: usize) {
+    if size_before > ANSWER_SIZE_MAX && replies.len() - start > SHORT_ANSWER_SIZE_MAX {
+        replies.truncate(start);
+        let mut writer = resp::Writer::new(replies, resp::Protocol::Resp2);
+        write_failure(&CallError::AnswerNotKept, &mut writer);
+    }
 }
 
 /// Begins a queued command; what it says by itself is kept for later.
@@ -211,7 +232,7 @@ fn plan(turn: &mut Turn<'_, '_>, command: &[Vec<u8>]) -> Planned {
         Step::Calls { calls, pending } => Planned::Asks(calls, pending),
         Step::Reply | Step::Close => Planned::Said(reply),
         Step::Wait(blocked) => {
-            blocked.give_up(&mut writer);
+            blocked.skip_wait(&mut writer);
             Planned::Said(reply)
         }
         Step::Ask(_) => {

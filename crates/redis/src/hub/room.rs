@@ -5,6 +5,7 @@
 use std::cell::Cell;
 
 use api::Leaving;
+use causality::Instant;
 
 use super::ClientHub;
 
@@ -17,11 +18,34 @@ pub struct Eviction {
     pub leaving: Leaving,
 }
 
+/// The expiries of some keys of a keyspace.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExpirySample {
+    /// How many keys were looked at.
+    pub key_count: u64,
+    /// How many of them expire.
+    pub expiring_count: u64,
+    /// How long those have left, together.
+    pub ttl_sum_ms: u128,
+}
+
+/// How long the process has computed.
+#[derive(Clone, Copy, Debug)]
+pub struct CpuTime {
+    /// In its own code.
+    pub user_ms: u64,
+    /// In the kernel.
+    pub system_ms: u64,
+}
+
 /// What the driver has found.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
     /// For each database.
     pub(crate) key_counts: [Cell<u64>; api::KEYSPACE_COUNT as usize],
+    pub(crate) expiries: Cell<[ExpirySample; api::KEYSPACE_COUNT as usize]>,
+    pub(crate) cpu: Cell<Option<CpuTime>>,
+    measured: Cell<Option<Instant>>,
     pub(crate) bytes: Cell<u64>,
     pub(crate) evicted_count: Cell<u64>,
 }
@@ -50,11 +74,33 @@ impl ClientHub {
         self.room.bytes.set(bytes);
     }
 
+    /// Takes the figures that are measured for `INFO` alone, unless those it has are fresh.
+    pub fn measure(
+        &self,
+        now: Instant,
+        cpu: impl FnOnce() -> Option<CpuTime>,
+        mut sample: impl FnMut(cells::Keyspace) -> ExpirySample,
+    ) {
+        if self.room.measured.get().is_some_and(|then| now.since(then) < FRESH_MS) {
+            return;
+        }
+        let mut expiries = self.room.expiries.get();
+        for (found, (keyspace, _)) in expiries.iter_mut().zip(api::keyspaces()) {
+            *found = sample(keyspace);
+        }
+        self.room.expiries.set(expiries);
+        self.room.cpu.set(cpu());
+        self.room.measured.set(Some(now));
+    }
+
     /// Notes that a key went to make room.
     pub fn note_evicted(&self) {
         self.room.evicted_count.set(self.room.evicted_count.get() + 1);
     }
 }
+
+/// How long measured figures are told again.
+const FRESH_MS: u64 = 500;
 
 /// More are not looked at for one that goes.
 const SAMPLES_MAX: usize = 64;

@@ -33,6 +33,8 @@ struct Setting {
 #[derive(Debug)]
 enum Kind {
     Fixed,
+    /// That of the user `default`, which is no parameter of one node.
+    Password,
     YesNo,
     Text,
     Memory,
@@ -64,6 +66,7 @@ impl Kind {
         let (kind, rest) = text.split_once(':').unwrap_or((text, ""));
         match kind {
             "fixed" => Self::Fixed,
+            "password" => Self::Password,
             "yesno" => Self::YesNo,
             "memory" => Self::Memory,
             "events" => Self::Events,
@@ -84,6 +87,9 @@ impl Kind {
     fn take(&self, value: &str) -> Result<String, String> {
         match self {
             Self::Fixed | Self::Same(_) => Err("can't set immutable config".to_owned()),
+            Self::Password => {
+                Err("users belong to the cluster: use ACL SETUSER default".to_owned())
+            }
             Self::Text => Ok(value.to_owned()),
             Self::YesNo => {
                 let lower = value.to_ascii_lowercase();
@@ -93,6 +99,9 @@ impl Kind {
             Self::Memory => {
                 let bytes = parse_memory(value).ok_or("argument must be a memory value")?;
                 Ok(bytes.to_string())
+            }
+            Self::Events if value.contains(['n', 'm']) => {
+                Err("new keys and key misses ('n', 'm') are not told by this release".to_owned())
             }
             Self::Events => {
                 let text = "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";
@@ -185,7 +194,7 @@ mod tests {
         for (name, setting) in TABLE.iter() {
             match &setting.kind {
                 Kind::Same(other) => assert!(TABLE.contains_key(other), "{name}"),
-                Kind::Fixed => {}
+                Kind::Fixed | Kind::Password => {}
                 kind => {
                     assert_eq!(
                         kind.take(setting.default),

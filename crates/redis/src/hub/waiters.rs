@@ -132,6 +132,13 @@ impl Waiters {
         self.of_client.contains_key(&client)
     }
 
+    /// Returns the client that is first for a client's keys, if it is another with the same keys.
+    pub(crate) fn ahead_of(&self, client: ClientId) -> Option<ClientId> {
+        let (keys, _) = self.of_client.get(&client)?;
+        let (_, first) = self.here.get(keys.first()?)?.first_key_value()?;
+        (*first != client && self.of_client.get(first)?.0 == *keys).then_some(*first)
+    }
+
     /// Counts the clients of this node that wait.
     pub(crate) fn count(&self) -> usize {
         self.of_client.len()

@@ -98,7 +98,7 @@ fn rows_do_not_contradict_themselves() {
 
 #[test]
 fn what_is_absent_is_not_there() {
-    let absent: Vec<_> = ABSENT.split_ascii_whitespace().collect();
+    let absent: Vec<_> = absent().map(|(name, _)| name).collect();
     assert!(absent.is_sorted());
     assert!(absent.contains(&"module"));
     for name in absent {

@@ -320,6 +320,7 @@ mod tests {
             ("", RuleError::Syntax),
             ("%x~a", RuleError::Syntax),
             ("%r", RuleError::Syntax),
+            ("~a ~b", RuleError::Syntax),
             ("db=", RuleError::Syntax),
             ("db=99", RuleError::Syntax),
             ("+nothing", RuleError::Unknown),

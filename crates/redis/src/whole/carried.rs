@@ -11,6 +11,7 @@ use super::format::Parcel;
 use super::running::RunningScript;
 use crate::assembly::write_failure;
 use crate::command::Flag;
+use crate::families::transactions::bound_reply;
 use crate::hub::{BusyScript, ClientHub};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -97,7 +98,9 @@ impl CarriedCommand {
         loop {
             if let Some(script) = &mut self.script {
                 let said = script.go_on(&mut self.session, (now, view), world)?;
+                let start = self.reply.len();
                 self.reply.extend_from_slice(&said);
+                bound_reply(&mut self.reply, start, start);
                 self.script = None;
                 self.track_declared_keys();
             }
@@ -105,7 +108,8 @@ impl CarriedCommand {
                 return Some(std::mem::take(&mut self.reply));
             };
             let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            let is_full = self.reply.len() > ANSWER_SIZE_MAX;
+            let start = self.reply.len();
+            let is_full = start > ANSWER_SIZE_MAX;
             let mut writer = Writer::new(&mut self.reply, self.session.protocol);
             // Writes are still carried out: a transaction is not left half done.
             if is_full && table::find(&args).is_ok_and(|one| one.flags.contains(&Flag::Readonly)) {
@@ -117,6 +121,7 @@ impl CarriedCommand {
                 self.script = begun.start(&mut self.session, &args, world, &mut writer);
                 self.command = words;
             }
+            bound_reply(&mut self.reply, start, start);
         }
     }
 
@@ -213,7 +218,7 @@ pub(super) fn carry_out(
                 let outcomes: SmallVec<[Outcome; 1]> = calls.into_iter().map(make).collect();
                 finish(pending, &outcomes, writer)
             }
-            Step::Wait(blocked) => return blocked.give_up(writer),
+            Step::Wait(blocked) => return blocked.skip_wait(writer),
             Step::Ask(_) => {
                 let text = "ERR this command cannot be part of a transaction";
                 return Refusal::text(text).write("", writer);

@@ -202,7 +202,7 @@ fn the_empty_key_never_reaches_a_node() {
 fn arguments_of_any_number_and_kind_are_answered() {
     let mut names = Vec::new();
     for line in Client::new().local("COMMAND LIST").split("\\r\\n") {
-        if line.starts_with(char::is_lowercase) {
+        if line.starts_with(char::is_lowercase) && !line.contains('|') {
             names.push(line.to_owned());
         }
     }

@@ -1,4 +1,4 @@
-//! One connection in a test: a session, a clock that stands still, and a view of three nodes.
+//! One connection in a test: a session, a clock that the test moves, and a view of three nodes.
 
 use api::{Call, Consistency, Lifetime, Operation, Outcome, SetCondition};
 use causality::{Millis, NodeId};
@@ -16,6 +16,7 @@ pub(crate) const NOW: Millis = Millis(1_700_000_000_000);
 pub(crate) struct Client {
     pub(crate) session: Session,
     pub(crate) view: ClusterView,
+    pub(crate) now: Millis,
 }
 
 /// What a command came to at once.
@@ -31,7 +32,7 @@ impl Client {
     pub(crate) fn new() -> Self {
         let (peer, local) = ("10.0.0.9:5000".to_owned(), "10.0.0.1:7001".to_owned());
         let session = Session::new(ClientId(7), peer, local, Now::at(NOW.minus(9_500)).instant);
-        Self { session, view: view() }
+        Self { session, view: view(), now: NOW }
     }
 
     pub(crate) fn begin(&mut self, line: &str) -> Begun {
@@ -41,7 +42,8 @@ impl Client {
         let protocol = self.session.protocol();
         let mut writer = Writer::new(&mut out, protocol);
         let point = self.session.point_command(&args).map(call_of);
-        let step = redis::begin(&mut self.session, &args, Now::at(NOW), &self.view, &mut writer);
+        let step =
+            redis::begin(&mut self.session, &args, Now::at(self.now), &self.view, &mut writer);
         if let Some(call) = point {
             let Step::Calls { calls, .. } = &step else { panic!("{line} is no point command") };
             assert_eq!(*calls, [call], "{line}");
@@ -72,7 +74,7 @@ impl Client {
     }
 
     /// Answers a command by a point_read at a node, if that is all it takes.
-    fn point_read(&self, line: &str, node: &mut Lone) -> Option<String> {
+    fn point_read(&self, line: &str, node: &mut Lone) -> Option<Vec<u8>> {
         let args = words(line);
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
         let point = self.session.point_command(&args)?;
@@ -81,7 +83,7 @@ impl Client {
     }
 
     /// Answers a point command that changes something by what a call for it came to.
-    fn answer_change(&self, line: &str, outcome: &Outcome) -> Option<String> {
+    fn answer_change(&self, line: &str, outcome: &Outcome) -> Option<Vec<u8>> {
         let args = words(line);
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
         let point = self.session.point_command(&args)?;
@@ -96,18 +98,23 @@ impl Client {
         Some(self.tell(&point, done))
     }
 
-    fn tell(&self, point: &PointCommand<'_>, done: PointResult<'_>) -> String {
+    fn tell(&self, point: &PointCommand<'_>, done: PointResult<'_>) -> Vec<u8> {
         let mut out = Vec::new();
         let mut writer = Writer::new(&mut out, resp::Protocol::Resp2);
-        self.session.answer_point_command(point, done, Now::at(NOW).instant, &mut writer);
-        escape(&out)
+        self.session.answer_point_command(point, done, Now::at(self.now).instant, &mut writer);
+        out
     }
 
     /// Carries a command out on a node, in as many rounds as it takes.
     pub(crate) fn carry_out(&mut self, line: &str, node: &mut Lone) -> String {
+        escape(&self.reply_to(line, node))
+    }
+
+    /// Does the same, and returns the bytes as they are.
+    pub(crate) fn reply_to(&mut self, line: &str, node: &mut Lone) -> Vec<u8> {
         let read_at_once = self.point_read(line, node);
         let (mut calls, mut pending) = match self.begin(line) {
-            Begun::Replied(out) | Begun::Closed(out) => return escape(&out),
+            Begun::Replied(out) | Begun::Closed(out) => return out,
             Begun::Called(calls, pending) => (calls, pending),
             Begun::Asked(question) => panic!("{line} asks the driver {question:?}"),
         };
@@ -118,16 +125,16 @@ impl Client {
             match redis::finish(pending, &outcomes, &mut writer) {
                 Step::Calls { calls: more, pending: next } => (calls, pending) = (more, next),
                 Step::Reply => {
-                    let reply = escape(&out);
+                    let reply = out;
                     let changed = || self.answer_change(line, outcomes.first()?);
                     let told = read_at_once.or_else(changed);
-                    assert!(told.is_none_or(|told| told == reply), "{line}: {reply}");
+                    assert!(told.is_none_or(|told| told == reply), "{line}: {}", escape(&reply));
                     return reply;
                 }
                 Step::Wait(blocked) => {
                     let mut writer = Writer::new(&mut out, resp::Protocol::Resp2);
                     blocked.give_up(&mut writer);
-                    return escape(&out);
+                    return out;
                 }
                 other => panic!("{line} ended with {other:?}"),
             }
@@ -180,6 +187,10 @@ pub(crate) fn finish(pending: redis::Pending, outcomes: &[Outcome]) -> String {
 
 /// Splits a line as the server would: quotes and escapes are those of inline commands.
 pub(crate) fn words(line: &str) -> Vec<Vec<u8>> {
+    // Plain words may be longer than an inline command.
+    if !line.contains(['"', '\'']) {
+        return line.split_ascii_whitespace().map(Vec::from).collect();
+    }
     let mut parser = Parser::new(Limits::default());
     let buffer = format!("{line}\r\n").into_bytes();
     let parsed = parser.parse(&buffer).expect("a line of a test is a valid command");

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 
 use crate::client::{Client, NOW};
-use crate::generated::{SHAPES, fill};
 use crate::lone::Lone;
+use crate::shapes::{any_shape, fill};
 
 /// More shapes with numbers in them; `#` stands for one.
 const MORE: [&str; 44] = [
@@ -89,15 +89,12 @@ fn no_number_keeps_a_node_busy() {
         let (mut client, mut node) = (Client::new(), Lone::start(NOW));
         for _ in 0..80 {
             let shape = match rng.u8(..3) {
-                0 => {
-                    let shapes = SHAPES[rng.usize(..SHAPES.len())];
-                    shapes[rng.usize(..shapes.len())]
-                }
+                0 => any_shape(&mut rng),
                 _ => MORE[rng.usize(..MORE.len())],
             };
             let word = |word: &str, rng: &mut Rng| match word {
                 "#" | "N" | "I" | "D" | "S" => EDGES[rng.usize(..EDGES.len())].to_owned(),
-                word => fill(word, rng),
+                word => fill(word, rng).to_owned(),
             };
             let words: Vec<String> = shape.split(' ').map(|one| word(one, &mut rng)).collect();
             let line = words.join(" ");
@@ -107,4 +104,80 @@ fn no_number_keeps_a_node_busy() {
             assert!(reply.len() < REPLY_SIZE_MAX, "seed {seed}: {line}: {} bytes", reply.len());
         }
     }
+}
+
+/// Sets something up, and returns how the reply to one more command ends.
+fn end_of_reply(before: &[&str], line: &str) -> String {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    before.iter().for_each(|line| drop(client.reply_to(line, &mut node)));
+    let reply = client.reply_to(line, &mut node);
+    String::from_utf8_lossy(&reply[reply.len().saturating_sub(100)..]).into_owned()
+}
+
+fn numbers(count: usize) -> String {
+    (0..count).map(|number| format!(" {number}")).collect()
+}
+
+/// Each of these took gigabytes.
+#[test]
+fn little_data_is_not_multiplied_without_bound() {
+    let long = "x".repeat(60_000);
+    let (hash, list) = (format!("HSET k f {long}"), format!("RPUSH k{}", numbers(9_000)));
+    let cases: [(&[&str], &str); 8] = [
+        (&[&format!("SADD k {long}")], "SRANDMEMBER k -65536"),
+        (&[&format!("ZADD k 1 {long}")], "ZRANDMEMBER k -65536"),
+        (&[&hash], "HRANDFIELD k -65536 WITHVALUES"),
+        (&[&hash, "HINCRBY k n 1"], "HRANDFIELD k -65536 WITHVALUES"),
+        (&[&hash], &format!("HMGET k{}", " f".repeat(9_000))),
+        (&[&list], &format!("SORT k{}", " GET #".repeat(1_000))),
+        (&[&list], &format!("SORT k BY *->{long}")),
+        (&[], &format!("SADD {long}{}", numbers(9_000))),
+    ];
+    for (before, line) in cases {
+        let reply = end_of_reply(before, line);
+        assert!(reply.ends_with("exceeds the maximum allowed size\r\n"), "{line:.30}: {reply}");
+    }
+    for command in ["COMMAND INFO", "COMMAND DOCS", "LATENCY HISTOGRAM"] {
+        let reply = end_of_reply(&[], &format!("{command}{}", " client".repeat(2_000)));
+        assert_eq!(reply, "-ERR at most 1024 commands can be named\r\n");
+    }
+}
+
+#[test]
+fn a_transaction_is_done_to_its_end_and_its_reply_is_bounded() {
+    for has_one_primary in [false, true] {
+        let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+        client.view.has_one_primary = has_one_primary;
+        let lines = [&["SETRANGE k 4000000 x", "MULTI"][..], &["SET k v NX GET"; 100], &["INCR n"]];
+        lines.concat().iter().for_each(|line| drop(client.reply_to(line, &mut node)));
+        let reply = client.reply_to("EXEC", &mut node);
+        assert!(reply.len() < 300_000_000, "{} bytes", reply.len());
+        assert!(reply.ends_with(b"too large to keep\r\n:1\r\n"));
+    }
+}
+
+/// Each of these took the product of two sizes: minutes.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "what is measured is real time")]
+fn work_does_not_grow_with_the_square_of_a_request() {
+    let absent = " n".repeat(50_000);
+    for (before, line, expected) in [
+        ("SETRANGE k 3999999 x".into(), format!("BITOP XOR d k{absent}"), ":4000000\r\n"),
+        (format!("SADD k{}", numbers(40_000)), format!("ZDIFF 50002 k{absent} k"), "*0\r\n"),
+        (
+            format!("SET {} v", "k".repeat(60_000)),
+            format!("KEYS *[{}]", "x".repeat(1 << 20)),
+            "*0\r\n",
+        ),
+    ] {
+        let begun = Instant::now();
+        assert_eq!(end_of_reply(&[&before], &line), expected, "{line:.20}");
+        assert!(begun.elapsed() < 5 * PATIENCE, "{line:.20} took {:?}", begun.elapsed());
+    }
+}
+
+#[test]
+fn a_key_stays_when_its_new_name_is_refused() {
+    let rename = format!("RENAME k {{k}}{}", "x".repeat(70_000));
+    assert_eq!(end_of_reply(&["SET k v", &rename], "GET k"), "$1\r\nv\r\n");
 }

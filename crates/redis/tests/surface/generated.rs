@@ -1,293 +1,146 @@
 //! Random sequences of commands, carried out by a Redis server and by Starling's surface over one
 //! node, which must answer the same. A sequence that does not is cut down to what is needed.
 //!
-//! What is drawn keeps to where both promise the same: scores that 7.0 and 7.2 print alike, and
-//! answers without an order are compared without one.
+//! What may differ, because `docs/redis.md` says so, is decided in `differences.rs`.
+
+use std::collections::BTreeMap;
 
 use fastrand::Rng;
+use resp::{Replies, Reply, ReplyLimits};
 
 use crate::client::{Client, NOW};
+use crate::differences::{Verdict, judge, judge_late, shown};
 use crate::lone::Lone;
 use crate::real::{Connection, Server, is_wanted};
+use crate::shapes::{TYPES, any_shape, fill, fill_oddly, shape_of};
 
-/// How many commands one sequence has.
-const LENGTH: usize = 60;
+/// How many steps one sequence has.
+const LENGTH: usize = 200;
+/// How many sequences that differ end a run.
+const FAILURES_COUNT_MAX: usize = 20;
+/// Lets time pass: Redis sleeps, and the node's clock is moved.
+const SLEEP: &str = "DEBUG SLEEP 0.002";
 
-const KEYS: [&str; 3] = ["a", "b", "c"];
-const MEMBERS: [&str; 6] = ["m", "n", "o", "1", "22", "zz"];
-const INDICES: [&str; 8] = ["0", "1", "2", "-1", "-2", "5", "-9", "100"];
-const SCORES: [&str; 9] = ["0", "1", "-1", "2.5", "7", "1.5", "inf", "-inf", "100"];
-const BOUNDS: [&str; 8] = ["-inf", "+inf", "0", "(1", "2.5", "(2.5", "7", "-1"];
-const LEX_BOUNDS: [&str; 6] = ["-", "+", "[m", "(m", "[o", "(1"];
-const NUMBERS: [&str; 6] = ["1", "-1", "10", "0", "-7", "9223372036854775807"];
-const IDS: [&str; 7] = ["1", "2-1", "5", "9-0", "9-1", "9-2", "9-4"];
-const DECIMALS: [&str; 5] = ["0.5", "-1.5", "2", "1e2", "2.5"];
+/// How many replies were judged how.
+type Counts = BTreeMap<Verdict, u64>;
 
-/// Commands with places to be filled in, by what they are about.
-pub(crate) const SHAPES: [&[&str]; 7] = [
-    &[
-        "XADD K E V V",
-        "XADD K 9-* V V V V",
-        "XADD K 9-* V V",
-        "XADD K MAXLEN 3 9-* V V",
-        "XADD K MINID E E V V",
-        "XDEL K E E",
-        "XTRIM K MINID E",
-        "XLEN K",
-        "XRANGE K E +",
-        "XREVRANGE K E - COUNT 2",
-        "XREAD COUNT 2 STREAMS K K E E",
-        "XGROUP CREATE K g 0 MKSTREAM",
-        "XGROUP CREATE K g $",
-        "XGROUP SETID K g E",
-        "XGROUP DELCONSUMER K g V",
-        "XREADGROUP GROUP g V COUNT 2 STREAMS K >",
-        "XREADGROUP GROUP g V STREAMS K 0",
-        "XACK K g E E",
-        "XPENDING K g",
-        "XCLAIM K g V 0 E FORCE",
-        "XAUTOCLAIM K g V 0 E COUNT 1",
-        "COPY K K REPLACE",
-    ],
-    &[
-        "SET K V",
-        "SET K N",
-        "GET K",
-        "SET K V GET",
-        "SET K V NX",
-        "SET K V XX GET",
-        "GETDEL K",
-        "GETSET K V",
-        "APPEND K V",
-        "STRLEN K",
-        "GETRANGE K I I",
-        "SETRANGE K 3 V",
-        "INCRBY K N",
-        "DECR K",
-        "INCRBYFLOAT K D",
-        "MSET K V K V",
-        "MSETNX K V K V",
-        "MGET K K K",
-        "LCS K K LEN",
-        "GETEX K PERSIST",
-        "SETNX K V",
-    ],
-    &[
-        "HSET K V V V V",
-        "HGET K V",
-        "HSETNX K V V",
-        "HMSET K V V",
-        "HDEL K V V",
-        "HLEN K",
-        "HEXISTS K V",
-        "HSTRLEN K V",
-        "HINCRBY K V N",
-        "HINCRBYFLOAT K V D",
-        "HGETALL K",
-        "HKEYS K",
-        "HVALS K",
-        "HMGET K V V",
-        "HRANDFIELD K 100",
-    ],
-    &[
-        "SADD K V V",
-        "SREM K V V",
-        "SMEMBERS K",
-        "SISMEMBER K V",
-        "SCARD K",
-        "SMOVE K K V",
-        "SINTER K K",
-        "SUNION K K",
-        "SDIFF K K",
-        "SINTERSTORE K K K",
-        "SUNIONSTORE K K K",
-        "SDIFFSTORE K K K",
-        "SINTERCARD 2 K K",
-        "SRANDMEMBER K 100",
-        "SPOP K 100",
-        "SMISMEMBER K V V",
-    ],
-    &[
-        "ZADD K S V S V",
-        "ZADD K NX S V",
-        "ZADD K XX CH S V",
-        "ZADD K GT CH S V S V",
-        "ZADD K LT S V",
-        "ZADD K INCR S V",
-        "ZINCRBY K S V",
-        "ZREM K V V",
-        "ZSCORE K V",
-        "ZMSCORE K V V",
-        "ZCARD K",
-        "ZCOUNT K B B",
-        "ZRANGE K I I WITHSCORES",
-        "ZRANGE K B B BYSCORE",
-        "ZREVRANGE K I I",
-        "ZRANGEBYSCORE K B B WITHSCORES LIMIT 1 2",
-        "ZREVRANGEBYSCORE K B B",
-        "ZRANK K V",
-        "ZREVRANK K V",
-        "ZPOPMIN K",
-        "ZPOPMAX K 2",
-        "ZMPOP 2 K K MIN",
-        "ZREMRANGEBYRANK K I I",
-        "ZREMRANGEBYSCORE K B B",
-        "ZUNIONSTORE K 2 K K WEIGHTS 2 -1",
-        "ZINTER 2 K K WITHSCORES",
-        "ZDIFF 2 K K",
-        "ZUNION 2 K K AGGREGATE MAX WITHSCORES",
-        "ZRANGESTORE K K I I",
-        "ZINTERCARD 2 K K",
-        "ZRANDMEMBER K 100",
-    ],
-    &[
-        "RPUSH K V V",
-        "LPUSH K V V",
-        "LPUSHX K V",
-        "RPUSHX K V",
-        "LPOP K",
-        "RPOP K 2",
-        "LLEN K",
-        "LRANGE K I I",
-        "LINDEX K I",
-        "LSET K I V",
-        "LREM K I V",
-        "LINSERT K BEFORE V V",
-        "LINSERT K AFTER V V",
-        "LTRIM K I I",
-        "LPOS K V",
-        "LPOS K V RANK -1 COUNT 0",
-        "LMOVE K K LEFT RIGHT",
-        "RPOPLPUSH K K",
-        "LMPOP 2 K K RIGHT COUNT 2",
-    ],
-    &[
-        "SETBIT K 9 1",
-        "SETBIT K 3 1",
-        "SETBIT K 9 0",
-        "GETBIT K 9",
-        "BITCOUNT K I I",
-        "BITCOUNT K I I BIT",
-        "BITPOS K 1 I",
-        "BITPOS K 0 I I BIT",
-        "BITOP XOR K K K",
-        "BITOP NOT K K",
-        "BITFIELD K INCRBY i5 3 N GET u8 0",
-        "BITFIELD K OVERFLOW SAT SET u4 2 N",
-        "GET K",
-    ],
-];
-/// Commands that any sequence may have.
-const COMMON: [&str; 6] = ["DEL K", "EXISTS K K", "TYPE K", "EXPIRE K 100", "PERSIST K", "TTL K"];
-/// Sorted sets with one score, where ranges by member mean something.
-const LEX: [&str; 6] = [
-    "ZADD K 0 V 0 V",
-    "ZRANGEBYLEX K L L",
-    "ZREVRANGEBYLEX K L L LIMIT 0 2",
-    "ZLEXCOUNT K L L",
-    "ZREMRANGEBYLEX K L L",
-    "ZRANGE K L L BYLEX",
-];
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Step {
+    Plain(String),
+    Script(String),
+    Transaction(Vec<String>),
+    /// A command that leaves a millisecond to live, and the wait for that.
+    Expiry(String),
+}
 
-fn sequence(seed: u64) -> Vec<String> {
+impl Step {
+    fn lines(&self) -> Vec<String> {
+        match self {
+            Self::Plain(line) => vec![line.clone()],
+            Self::Script(line) => {
+                vec![format!("EVAL \"return redis.pcall(unpack(ARGV))\" 0 {line}")]
+            }
+            Self::Transaction(lines) => [&["MULTI".into()], &lines[..], &["EXEC".into()]].concat(),
+            Self::Expiry(line) => vec![line.clone(), SLEEP.into()],
+        }
+    }
+
+    /// Pairs its commands with what they came to, out of the replies to its lines.
+    fn results<'a>(&'a self, replies: &'a [Reply]) -> Vec<(&'a str, &'a Reply)> {
+        match (self, replies) {
+            (Self::Transaction(lines), [.., Reply::Array(all)]) if all.len() == lines.len() => {
+                lines.iter().map(String::as_str).zip(all).collect()
+            }
+            (Self::Plain(line) | Self::Script(line) | Self::Expiry(line), [reply, ..]) => {
+                vec![(line, reply)]
+            }
+            _ => panic!("{self:?}: {replies:?}"),
+        }
+    }
+}
+
+fn command(family: &str, rng: &mut Rng) -> String {
+    let shape = match rng.u8(..24) {
+        0..3 => shape_of("keys", rng),
+        3..5 if TYPES.contains(&family) => any_shape(rng),
+        // The others need their own scores or strings, and meet a type that has neither.
+        3 if family != "field expiry" => shape_of("hashes", rng),
+        _ => shape_of(family, rng),
+    };
+    let word = |word| if rng.u8(..12) == 0 { fill_oddly(word, rng) } else { fill(word, rng) };
+    shape.split(' ').map(word).collect::<Vec<_>>().join(" ")
+}
+
+fn sequence(seed: u64, families: &[&str]) -> Vec<Step> {
     let mut rng = Rng::with_seed(seed);
-    let shapes = match rng.usize(..=SHAPES.len()) {
-        at if at < SHAPES.len() => SHAPES[at],
-        _ => &LEX,
+    let family = families[rng.usize(..families.len())];
+    let greeting = Step::Plain(format!("HELLO {}", rng.u8(2..=3)));
+    let step = |_| {
+        let line = command(family, &mut rng);
+        let may_block = ["BL", "BR", "BZ"].iter().any(|start| line.starts_with(start));
+        match rng.u8(..200) {
+            0 | 2 => Step::Expiry(format!("PEXPIRE {} 1", fill("K", &mut rng))),
+            // Redis counts keys that have expired until somebody looks at them.
+            1 => Step::Transaction(vec![r#"EXISTS a b c {a}b "\xff\x00""#.into(), "DBSIZE".into()]),
+            3..10 => {
+                Step::Transaction(vec![line, command(family, &mut rng), command(family, &mut rng)])
+            }
+            _ if may_block => Step::Transaction(vec![line]),
+            10..40 => Step::Script(line),
+            _ => Step::Plain(line),
+        }
     };
-    let one = |rng: &mut Rng| {
-        let shape = if rng.u8(..8) == 0 {
-            COMMON[rng.usize(..COMMON.len())]
-        } else if rng.u8(..30) == 0 {
-            // Another type now and then; where all scores are to be one, nothing that scores.
-            let other = SHAPES[rng.usize(..SHAPES.len())];
-            let fits = |shape: &&str| shapes != LEX || !shape.starts_with('Z');
-            let fitting: Vec<_> = other.iter().filter(|shape| fits(shape)).collect();
-            fitting.get(rng.usize(..other.len())).map_or(COMMON[0], |shape| **shape)
-        } else {
-            shapes[rng.usize(..shapes.len())]
-        };
-        shape.split(' ').map(|word| fill(word, rng)).collect::<Vec<_>>().join(" ")
-    };
-    (0..LENGTH).map(|_| one(&mut rng)).collect()
+    std::iter::once(greeting).chain((0..LENGTH).map(step)).collect()
 }
 
-pub(crate) fn fill(word: &str, rng: &mut Rng) -> String {
-    let choices: &[&str] = match word {
-        "K" => &KEYS,
-        "V" => &MEMBERS,
-        "I" => &INDICES,
-        "S" => &SCORES,
-        "B" => &BOUNDS,
-        "L" => &LEX_BOUNDS,
-        "N" => &NUMBERS,
-        "D" => &DECIMALS,
-        "E" => &IDS,
-        other => return other.to_owned(),
-    };
-    choices[rng.usize(..choices.len())].to_owned()
-}
-
-/// Whether an answer has no order that both promise.
-fn is_unordered(line: &str) -> bool {
-    let name = line.split(' ').next().unwrap_or_default();
-    let names = [
-        "SMEMBERS",
-        "SINTER",
-        "SUNION",
-        "SDIFF",
-        "SPOP",
-        "SRANDMEMBER",
-        "HGETALL",
-        "HKEYS",
-        "HVALS",
-        "HRANDFIELD",
-        "ZRANDMEMBER",
-    ];
-    names.contains(&name)
-}
-
-/// What is compared of an answer.
-fn shown(line: &str, answer: &str) -> String {
-    if !is_unordered(line) {
-        return answer.to_owned();
+fn answer(line: &str, client: &mut Client, node: &mut Lone) -> Reply {
+    if line == SLEEP {
+        client.now = client.now.plus(2);
+        node.wake(client.now);
     }
-    let mut parts: Vec<&str> = answer.split("\\r\\n").collect();
-    parts.sort_unstable();
-    parts.join(" ")
+    let mut replies = Replies::new(ReplyLimits::default());
+    replies.receive(&client.reply_to(line, node));
+    replies.take().expect("a valid reply").expect("a whole reply")
 }
 
-/// Plays a sequence on both sides; tells the first command they answer differently.
-fn first_difference(lines: &[String], redis: &mut Connection) -> Option<String> {
-    redis.answer("FLUSHALL");
-    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+/// Plays a sequence on both sides; fails at the first difference that is not documented.
+fn play(steps: &[Step], redis: &mut Connection) -> Result<Counts, String> {
+    let lines: Vec<_> = steps.iter().map(Step::lines).collect();
+    let start = ["RESET", "FLUSHALL"];
+    let all = redis.pipeline(start.into_iter().chain(lines.iter().flatten().map(String::as_str)));
+    let mut rest = &all[start.len()..];
+    let (mut client, mut node, mut counts) = (Client::new(), Lone::start(NOW), Counts::new());
     client.view.has_one_primary = true;
-    for (at, line) in lines.iter().enumerate() {
-        // Some are called by a script.
-        let called = || format!("EVAL \"return redis.pcall(unpack(ARGV))\" 0 {line}");
-        let asked = if at % 4 == 3 { called() } else { line.clone() };
-        let expected = redis.answer(&asked);
-        let answered = client.carry_out(&asked, &mut node);
-        if shown(line, &expected) != shown(line, &answered) {
-            return Some(format!("{at}: {line}\n expected {expected}\n answered {answered}"));
+    let mut has_set_id = false;
+    for (step, lines) in steps.iter().zip(&lines) {
+        let expected = step.results(rest.split_off(..lines.len()).expect("each has a reply"));
+        let replies: Vec<_> =
+            lines.iter().map(|line| answer(line, &mut client, &mut node)).collect();
+        for ((line, expected), (_, answered)) in expected.into_iter().zip(step.results(&replies)) {
+            has_set_id |= line.starts_with("XSETID") && !answered.is_error();
+            let late = || judge_late(line, expected, answered).filter(|_| has_set_id);
+            let verdict = judge(line, expected, answered).or_else(late).ok_or_else(|| {
+                format!("{line}\n expected {}\n answered {}", shown(expected), shown(answered))
+            })?;
+            *counts.entry(verdict).or_default() += 1;
+            if verdict.leaves_other_data() {
+                return Ok(counts);
+            }
         }
     }
-    None
+    Ok(counts)
 }
 
-/// Leaves out whatever is not needed for the two sides to differ.
-fn shrunk(mut lines: Vec<String>, redis: &mut Connection) -> Vec<String> {
-    let mut at = 0;
-    while at < lines.len() {
-        let mut fewer = lines.clone();
-        fewer.remove(at);
-        if first_difference(&fewer, redis).is_some() {
-            lines = fewer;
-        } else {
-            at += 1;
+/// Leaves out whatever is not needed for the two sides to differ, and tells the rest.
+fn shrunk(mut steps: Vec<Step>, mut difference: String, redis: &mut Connection) -> String {
+    for at in (0..steps.len()).rev() {
+        let step = steps.remove(at);
+        match play(&steps, redis) {
+            Ok(_) => steps.insert(at, step),
+            Err(found) => difference = found,
         }
     }
-    lines
+    format!("{}\n{difference}", steps.iter().flat_map(Step::lines).collect::<Vec<_>>().join("; "))
 }
 
 #[test]
@@ -297,19 +150,47 @@ fn random_sequences_are_answered_as_redis_answers_them() {
     }
     let server = Server::start();
     let mut redis = server.connect();
-    let seeds = std::env::var("STARLING_SEEDS").ok().and_then(|text| text.parse().ok());
-    for seed in 0..seeds.unwrap_or(400) {
-        let lines = sequence(seed);
-        if first_difference(&lines, &mut redis).is_some() {
-            let lines = shrunk(lines, &mut redis);
-            let difference = first_difference(&lines, &mut redis).unwrap_or_default();
-            panic!("seed {seed}:\n{}\n{difference}", lines.join("\n"));
+    // A later release is the reference for what 7.0 lacks, and for nothing else.
+    let families = match redis.answer("COMMAND INFO hsetex").contains("hsetex") {
+        true => vec!["field expiry"],
+        false => [&TYPES[..], &["lexical", "hyperloglog", "geo"]].concat(),
+    };
+    let number = |name| std::env::var(name).ok().and_then(|text| text.parse().ok());
+    let (mut totals, mut failures) = (Counts::new(), Vec::new());
+    let first: u64 = number("STARLING_FIRST_SEED").unwrap_or(0);
+    for seed in first..first + number("STARLING_SEEDS").unwrap_or(400) {
+        let steps = sequence(seed, &families);
+        // Redis's clock runs on when the machine stalls. A mistake of ours comes both times.
+        match play(&steps, &mut redis).or_else(|_| play(&steps, &mut redis)) {
+            Ok(counts) => {
+                counts.iter().for_each(|(of, count)| *totals.entry(*of).or_default() += count);
+            }
+            Err(found) => {
+                failures.push(format!("seed {seed}: {}", shrunk(steps, found, &mut redis)));
+            }
+        }
+        if failures.len() == FAILURES_COUNT_MAX {
+            break;
         }
     }
+    eprintln!("{} commands compared: {totals:?}", totals.values().sum::<u64>());
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
 fn one_seed_twice_is_the_same_sequence() {
-    assert_eq!(sequence(5), sequence(5));
-    assert_ne!(sequence(5), sequence(6));
+    assert_eq!(sequence(5, &TYPES), sequence(5, &TYPES));
+    assert_ne!(sequence(5, &TYPES), sequence(6, &TYPES));
+}
+
+/// The index by score went by what showed, so its count fell below zero: "damaged head".
+#[test]
+fn a_sorted_set_that_expired_and_came_back_is_counted_and_flushed() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    let mut say = |line| answer(line, &mut client, &mut node);
+    for line in ["ZADD k 1 m", "PEXPIRE k 1", SLEEP, "ZADD k 2 m", "EXPIRE k 100", "DEL k"] {
+        assert!(!say(line).is_error(), "{line}");
+    }
+    assert_eq!(say("DBSIZE"), Reply::Integer(0));
+    assert_eq!(say("FLUSHDB"), Reply::Simple(b"OK".to_vec()));
 }

@@ -118,7 +118,7 @@ fn handshakes_survive_what_is_not_there() {
 
 #[test]
 fn what_redis_has_and_this_release_has_not_is_no_typo() {
-    for name in ["MIGRATE", "psync", "Lolwut"] {
+    for name in ["MIGRATE", "psync", "Failover"] {
         let expected = format!(
             "-ERR unknown command '{name}': Redis has it, this release of Starling does not"
         );
@@ -341,9 +341,9 @@ fn config_answers_patterns() {
 #[test]
 fn the_table_documents_itself() {
     let mut client = Client::new();
-    let count = client.local("COMMAND LIST");
-    let count = count.split("\\r\\n").next().and_then(|header| header.strip_prefix('*'));
-    let count: usize = count.and_then(|text| text.parse().ok()).expect("an array");
+    let listed = client.local("COMMAND LIST");
+    let names = listed.split("\\r\\n").filter(|one| one.starts_with(char::is_lowercase));
+    let count = names.filter(|name| !name.contains('|')).count();
     assert_eq!(client.local("COMMAND COUNT"), format!(":{count}\\r\\n"));
     assert!(client.local("COMMAND").starts_with(&format!("*{count}\\r\\n")));
     assert!(client.local("COMMAND INFO").starts_with(&format!("*{count}\\r\\n")));
@@ -361,18 +361,19 @@ fn the_table_documents_itself() {
     assert!(config.contains("subcommands\\r\\n*10\\r\\n$10\\r\\nconfig|get\\r\\n"), "{config}");
     check_same("COMMAND GETKEYS STARLING SIBLINGS k", "*1\\r\\n$1\\r\\nk\\r\\n");
     check_same("STARLING RESOLVE k zz v", "-ERR this is not a context\\r\\n");
-    check_same(
-        "COMMAND LIST FILTERBY ACLCAT admin",
-        "*6\\r\\n$6\\r\\nbgsave\\r\\n$5\\r\\ndebug\\r\\n$8\\r\\nlastsave\\r\\n\
-         $7\\r\\nmonitor\\r\\n$4\\r\\nrole\\r\\n$4\\r\\nsave\\r\\n",
-    );
+    let listed = client.local("COMMAND LIST FILTERBY ACLCAT admin");
+    let names = listed.split("\\r\\n").filter(|one| one.starts_with(char::is_lowercase));
+    let (within, alone): (Vec<_>, Vec<_>) = names.partition(|name| name.contains('|'));
+    assert_eq!(alone, ["bgsave", "debug", "lastsave", "monitor", "role", "save"]);
+    assert!(within.contains(&"starling|node") && !within.contains(&"client|id"), "{within:?}");
 }
 
 #[test]
 fn containers_explain_themselves() {
     check_same(
         "MEMORY HELP",
-        "*7\\r\\n+MEMORY <subcommand> [<arg> ...]. Subcommands are:\\r\\n+STATS\\r\\n\
+        "*9\\r\\n+MEMORY <subcommand> [<arg> ...]. Subcommands are:\\r\\n+MALLOC-STATS\\r\\n\
+         +    Say that there are none\\r\\n+STATS\\r\\n\
          +    Return details about memory usage\\r\\n+USAGE\\r\\n\
          +    Estimate the memory usage of a key\\r\\n+HELP\\r\\n\
          +    Show helpful text about the different subcommands\\r\\n",
@@ -428,6 +429,8 @@ fn who_wants_no_replies_gets_none() {
         ("FOO", ""),
         ("CLIENT REPLY ON", "+OK\\r\\n"),
         ("CLIENT REPLY SKIP", ""),
+        ("CLIENT REPLY ON", "+OK\\r\\n"),
+        ("CLIENT REPLY SKIP", ""),
         ("BLPOP none 0.01", ""),
         ("CLIENT REPLY SKIP", ""),
         ("SUBSCRIBE x", "*3\\r\\n$9\\r\\nsubscribe\\r\\n$1\\r\\nx\\r\\n:1\\r\\n"),
@@ -452,4 +455,47 @@ fn what_does_not_fit_is_refused_with_all_that_came_with_it() {
         assert!(matches!(outcome, Outcome::Failed(CallError::TooLarge { .. })), "{line}");
     }
     assert_eq!(client.carry_out("EXISTS s h", &mut node), ":0\\r\\n");
+}
+
+#[test]
+fn small_commands_work_or_say_why_not() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    for (line, expected) in [
+        ("ROLE", "master"),
+        ("SAVE", "+OK"),
+        ("BGSAVE SCHEDULE", "+Background saving"),
+        ("BGSAVE now", "-ERR syntax error"),
+        ("LASTSAVE", ":1700000000"),
+        ("LOLWUT", "Redis ver. 7.2.4"),
+        ("MEMORY MALLOC-STATS", "not supported for the current allocator"),
+        ("CLIENT NO-TOUCH on", "+OK"),
+        ("CLIENT NO-TOUCH maybe", "-ERR syntax error"),
+        ("REPLICAOF NO ONE", "does not: every node takes writes"),
+        ("SWAPDB 0 1", "does not: no moment is shared"),
+        ("BGREWRITEAOF", "does not: checkpoints truncate the log"),
+        ("ACL SETUSER u (+get ~a)", "Selectors are not supported"),
+        ("CONFIG SET requirepass p", "use ACL SETUSER default"),
+        ("CONFIG SET notify-keyspace-events nKE", "are not told"),
+        ("CONFIG SET notify-keyspace-events KEm", "are not told"),
+        ("CONFIG SET maxmemory-policy allkeys-lfu", "+OK"),
+        ("SET k v", "+OK"),
+        ("OBJECT FREQ k", "reads leave no trace"),
+    ] {
+        let reply = client.carry_out(line, &mut node);
+        assert!(reply.contains(expected), "{line}: {reply}");
+    }
+}
+
+/// Both differ from Redis, as `docs/redis.md` says.
+#[test]
+fn a_watch_compares_versions() {
+    for (lines, expected) in [
+        ("ZADD k 1 m;WATCH k;ZADD k 1 m;MULTI", "*-1\\r\\n"),
+        ("SETBIT k 1 1;WATCH k;SETBIT k 1 1;MULTI", "*-1\\r\\n"),
+        ("WATCH k;SET k 1;DEL k;MULTI", "*0\\r\\n"),
+    ] {
+        let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+        lines.split(';').for_each(|line| drop(client.carry_out(line, &mut node)));
+        assert_eq!(client.carry_out("EXEC", &mut node), expected, "{lines}");
+    }
 }

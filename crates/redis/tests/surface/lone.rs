@@ -61,6 +61,12 @@ impl Lone {
         Self { node, now, asked: 0, hub: Rc::default(), guard: Rc::default(), touched: Vec::new() }
     }
 
+    /// Moves the clock on.
+    pub(crate) fn wake(&mut self, now: Millis) {
+        self.now = Instant(now.0);
+        self.node.handle(self.now, Event::Woken, &mut Outbox::default());
+    }
+
     /// Reads what a point command needs.
     pub(crate) fn point_read<T>(
         &mut self,

@@ -6,6 +6,7 @@
 
 mod calls;
 mod client;
+mod differences;
 mod edges;
 mod generated;
 mod local;
@@ -13,5 +14,6 @@ mod lone;
 mod real;
 mod replies;
 mod rights;
+mod shapes;
 mod transcript;
 mod users;

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 
-use resp::{ParsedReply, Protocol, ReplyLimits, ReplyParser};
+use resp::{ParsedReply, Protocol, Replies, Reply, ReplyLimits, ReplyParser};
 
 use crate::client::{Client, escape, words};
 use crate::transcript;
@@ -25,6 +25,8 @@ impl Server {
             .args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
             .args(["--enable-debug-command", "yes", "--dir", env!("CARGO_TARGET_TMPDIR")])
             .args(["--daemonize", "no", "--port", &port.to_string()])
+            // `SORT ... ALPHA` goes by the locale.
+            .env("LC_ALL", "C")
             .stdout(Stdio::piped())
             .spawn()
             .expect("redis-server starts");
@@ -55,6 +57,25 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
+    /// Sends all commands at once, and reads their replies.
+    pub(crate) fn pipeline<'a>(&mut self, lines: impl Iterator<Item = &'a str>) -> Vec<Reply> {
+        let (mut request, mut count) = (Vec::new(), 0);
+        for line in lines {
+            resp::encode_command(&mut request, words(line));
+            count += 1;
+        }
+        self.socket.write_all(&request).expect("the server reads");
+        let (mut replies, mut all) = (Replies::new(ReplyLimits::default()), Vec::new());
+        let mut chunk = [0; 16_384];
+        while all.len() < count {
+            let size = self.socket.read(&mut chunk).expect("the server answers");
+            assert!(size > 0, "the server hung up");
+            replies.receive(&chunk[..size]);
+            all.extend(std::iter::from_fn(|| replies.take().expect("a valid reply")));
+        }
+        all
+    }
+
     pub(crate) fn answer(&mut self, line: &str) -> String {
         let mut request = Vec::new();
         resp::encode_command(&mut request, words(line));

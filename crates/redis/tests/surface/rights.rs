@@ -7,8 +7,8 @@ use fastrand::Rng;
 use redis::{ClientId, Guard, Now, Session, User, Users};
 
 use crate::client::{Client, NOW};
-use crate::generated::{SHAPES, fill};
 use crate::lone::{Lone, Touched};
+use crate::shapes::{any_shape, fill};
 
 /// Commands that name keys and databases in unusual places, or several times.
 const ODD: [&str; 26] = [
@@ -90,8 +90,7 @@ fn speaking_as(allowed: Allowed) -> Client {
 }
 
 fn line(rng: &mut Rng) -> String {
-    let shapes = if rng.u8(..3) == 0 { &ODD } else { SHAPES[rng.usize(..SHAPES.len())] };
-    let shape = shapes[rng.usize(..shapes.len())];
+    let shape = if rng.u8(..3) == 0 { ODD[rng.usize(..ODD.len())] } else { any_shape(rng) };
     shape.split(' ').map(|word| fill(word, rng)).collect::<Vec<_>>().join(" ")
 }
 

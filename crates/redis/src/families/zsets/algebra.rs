@@ -143,9 +143,21 @@ impl Plan {
     /// Combines what was gathered, in the order of (score, member).
     fn combine(&self, outcomes: &[Outcome]) -> Result<Members, Refusal> {
         let mut result: Option<BTreeMap<&[u8], f64>> = None;
+        let mut inputs = Vec::new();
         for (outcome, weight) in outcomes.iter().zip(&self.weights) {
             let Outcome::Scored(members) = outcome else { return Err(misfit()) };
-            let weighed = |(_, score): &(Vec<u8>, Score)| number(score.get() * weight);
+            inputs.push((members, weight));
+        }
+        // Sums with infinities depend on their order, and Redis begins with the smallest set.
+        if self.algebra != Algebra::Difference {
+            inputs.sort_by_key(|(members, _)| members.len());
+        }
+        for (members, weight) in inputs {
+            // Its intersection aggregates zero times infinity before it makes a number of it.
+            let is_raw = self.algebra == Algebra::Intersection && result.is_some();
+            let weighed = |(_, score): &(Vec<u8>, Score)| {
+                if is_raw { score.get() * weight } else { number(score.get() * weight) }
+            };
             let set: BTreeMap<&[u8], f64> =
                 members.iter().map(|one| (one.0.as_slice(), weighed(one))).collect();
             result = Some(match result {
@@ -167,7 +179,7 @@ impl Plan {
         set: BTreeMap<&'m [u8], f64>,
     ) -> BTreeMap<&'m [u8], f64> {
         match self.algebra {
-            Algebra::Difference => before.retain(|member, _| !set.contains_key(member)),
+            Algebra::Difference => set.keys().for_each(|member| _ = before.remove(member)),
             Algebra::Intersection => before.retain(|member, score| match set.get(member) {
                 Some(other) => {
                     *score = self.aggregate.join(*score, *other);

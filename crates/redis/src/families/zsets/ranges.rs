@@ -9,7 +9,7 @@ use crate::command::{Command, GROW, READ, READ_FAST, WRITE};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
-use crate::turn::{Turn, is_word, parse_float, parse_integer};
+use crate::turn::{Turn, is_word, parse_float_leniently, parse_integer};
 
 /// A row of the commands that answer a range.
 const fn answering(command: Command) -> Command {
@@ -206,10 +206,8 @@ fn parse_range(by: By, least: &[u8], greatest: &[u8]) -> Result<ZsetRange, Refus
 }
 
 fn parse_score_bound(text: &[u8]) -> Result<Bound<Score>, Refusal> {
-    // Redis reads no text at all as zero here.
-    let read = |text: &[u8]| if text.is_empty() { Some(0.0) } else { parse_float(text) };
     let score = |text| {
-        let score = read(text).and_then(Score::new);
+        let score = parse_float_leniently(text, cells::types::float::parse).and_then(Score::new);
         score.ok_or(Refusal::text("ERR min or max is not a float"))
     };
     Ok(match text.strip_prefix(b"(") {
