@@ -272,6 +272,12 @@ impl Client {
         let until = self.state.borrow().replies.blocked().and_then(redis::Blocked::until);
         if until.is_some_and(|until| until <= clock::now()) {
             self.unblock(Unblocking::Timeout);
+        } else if clients.hub.is_queued(self.id)
+            && let Some(waiting) = &mut self.state.borrow_mut().waiting
+        {
+            // A look of its own could overtake.
+            waiting.look_at = Instant::now() + LOOK_INTERVAL;
+            clients.announce(self);
         } else if let Some((ticket, calls)) = self.retry() {
             clients.announce(self);
             clients.ask(self, ticket, calls, clock::steady());
