@@ -8,6 +8,7 @@ mod begun;
 mod carrying;
 mod connection;
 mod held_replies;
+mod info;
 mod invalidations;
 mod replies;
 mod rumours;

@@ -216,6 +216,11 @@ impl State {
             return Begun::HeldUp(until);
         }
         let (session, view, read) = (&mut self.session, clients.view(), (args, *at));
+        if args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"info"))
+            && session.user().is_some()
+        {
+            clients.measure_for_info(now);
+        }
         let begin = |writer: &mut Writer<'_>| redis::begin(session, args, now, &view, writer);
         match self.replies.begin(read, begin) {
             Step::Reply => Begun::Now,

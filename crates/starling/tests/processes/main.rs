@@ -23,6 +23,7 @@ mod seeing;
 mod spreading;
 mod strangers;
 mod streams;
+mod tools;
 mod users;
 mod waiting;
 mod web;

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, PATIENCE};
+use crate::lone::Lone;
 use crate::waiting::until;
-use crate::web::{ask, get};
+use crate::web::{ask, exchange, get};
 
 const KEY: &str = "/v1/keyspaces/db0/keys/draft";
 const AS_JSON: &str = "Accept: application/json\r\n";
@@ -133,7 +134,7 @@ fn a_request_with_an_idempotency_key_is_done_once_though_the_primary_dies() {
     assert_eq!(cluster.client(2).get("n").as_deref(), Some("10"));
     until("receipts are no keys", PATIENCE, || {
         let info = cluster.client(2).call(&["INFO", "keyspace"]).unwrap();
-        (info.as_bytes()? == b"# Keyspace\r\ndb0:keys=2\r\n").then_some(())
+        (info.as_bytes()? == b"# Keyspace\r\ndb0:keys=2,expires=0,avg_ttl=0\r\n").then_some(())
     });
 }
 
@@ -151,4 +152,39 @@ fn a_token_fits_through_a_proxy_and_a_repeated_member_is_refused() {
     }
     let twice = br#"{"add":["a"],"add":["b"]}"#;
     assert_eq!(ask(cluster.http(1), &format!("POST {KEY}/set"), "", twice).status, 400);
+}
+
+#[test]
+fn a_write_with_a_context_keeps_an_addition_that_it_has_not_seen() {
+    let lone = Lone::start("");
+    let (node, put) = (lone.http.parse().unwrap(), format!("PUT {KEY}"));
+    ask(node, &put, "", b"10");
+    let shown = get(node, &format!("{KEY}/versions")).json();
+    ask(node, &format!("POST {KEY}/counter"), "", br#"{"by":5}"#);
+    let context = shown["context"].as_str().unwrap();
+    ask(node, &put, &format!("Starling-Context: {context}\r\n"), b"20");
+    assert_eq!(get(node, KEY).text(), "25");
+}
+
+#[test]
+fn the_answer_to_a_batch_is_bounded() {
+    let lone = Lone::start("");
+    let node = lone.http.parse().unwrap();
+    assert_eq!(ask(node, &format!("PUT {KEY}"), "", &vec![b'v'; 1 << 20]).status, 204);
+    let body = json!({ "requests": vec![json!({ "method": "GET", "path": KEY }); 200] });
+    let answer = ask(node, "POST /v1/batch", "", body.to_string().as_bytes());
+    assert!(answer.body.len() < 40 << 20, "{} bytes", answer.body.len());
+    let responses = &answer.json()["responses"];
+    assert_eq!([&responses[0]["status"], &responses[199]["status"]], [200, 413]);
+}
+
+#[test]
+fn a_client_of_http_1_0_is_told_that_its_connection_is_kept() {
+    let lone = Lone::start("");
+    let head = format!("GET /health/live HTTP/1.0\r\nHost: {}\r\n", lone.http);
+    let requests = format!("{head}Connection: keep-alive\r\n\r\n{head}\r\n");
+    let answers = exchange(lone.http.parse().unwrap(), requests.as_bytes());
+    let answers = String::from_utf8(answers).unwrap();
+    let counts = [" 200 ", "Connection: keep-alive"].map(|part| answers.matches(part).count());
+    assert_eq!(counts, [2, 1], "{answers}");
 }

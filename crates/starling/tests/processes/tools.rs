@@ -1,0 +1,91 @@
+//! What tools that were written for Redis ask, at real nodes.
+
+use resp::Reply;
+
+use crate::client::Client;
+use crate::cluster::{Cluster, PATIENCE};
+use crate::lone::Lone;
+use crate::waiting::until;
+
+/// Returns all texts and numbers of a reply that is no error, with blanks between them.
+fn say(client: &mut Client, line: &str) -> String {
+    fn flat(reply: &Reply) -> String {
+        match reply {
+            Reply::Array(all) => all.iter().map(flat).collect::<Vec<_>>().join(" "),
+            Reply::Integer(number) => number.to_string(),
+            _ => String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned(),
+        }
+    }
+    let reply = client.call(&line.split(' ').collect::<Vec<_>>()).unwrap();
+    assert!(!reply.is_error(), "{line}: {}", flat(&reply));
+    flat(&reply)
+}
+
+#[test]
+fn redis_insight_finds_what_it_asks_for() {
+    let cluster = Cluster::start();
+    let client = &mut cluster.client(2);
+    for line in ["SET k v EX 1000", "HSET h f v", "SADD s m", "EXPIRE s 3000", "XADD x 1 f v"] {
+        say(client, line);
+    }
+    // It takes these errors for a no, and looks for the commands of modules instead.
+    for args in [["SENTINEL", "masters"], ["MODULE", "LIST"]] {
+        assert!(client.call(&args).unwrap().is_error());
+    }
+    assert_eq!(say(client, "COMMAND INFO json.get"), "");
+    for (line, expected) in [
+        ("CLIENT SETNAME redisinsight-browser", "OK"),
+        ("CLUSTER INFO", "cluster_state:ok"),
+        ("CONFIG GET databases", "databases 16"),
+        ("DBSIZE", "4"),
+        ("SCAN 0 MATCH * COUNT 500 TYPE hash", "0 h"),
+        ("TYPE s", "set"),
+        ("TTL h", "-1"),
+        ("MEMORY USAGE h SAMPLES 0", "3"),
+        ("HSCAN h 0 MATCH * COUNT 500", "0 f v"),
+        ("XINFO STREAM x", "length 1"),
+    ] {
+        let reply = say(client, line);
+        assert!(reply.starts_with(expected), "{line}: {reply}");
+    }
+    // It adds up the keys of all masters.
+    until("one master has slots", PATIENCE, || {
+        let nodes = say(client, "CLUSTER NODES");
+        (nodes.lines().filter(|line| !line.ends_with("connected")).count() == 1).then_some(())
+    });
+    let info = until("keys are counted", PATIENCE, || {
+        Some(say(client, "INFO")).filter(|info| info.contains("db0:keys=4,expires=2,avg_ttl="))
+    });
+    let figure = |before: &str| -> f64 {
+        info.split_once(before).unwrap().1.lines().next().unwrap().parse().unwrap()
+    };
+    assert!((1_900_000.0..=2_001_000.0).contains(&figure("avg_ttl=")), "{info}");
+    assert!(figure("used_memory:") > 0.0 && figure("connected_clients:") > 0.0, "{info}");
+    if cfg!(target_os = "linux") {
+        let cpu = figure("used_cpu_sys:") + figure("used_cpu_user:");
+        assert!(cpu < 4.0 * (figure("uptime_in_seconds:") + 1.0), "{info}");
+    }
+}
+
+#[test]
+fn waiters_for_two_keys_are_served_in_order_and_named_in_the_slow_log() {
+    let node = Lone::start("");
+    let connect = || Client::connect(node.address.parse().unwrap()).unwrap();
+    let (client, mut waiters) = (&mut connect(), [connect(), connect(), connect()]);
+    say(client, "CONFIG SET slowlog-log-slower-than 0");
+    for round in 0..10 {
+        for (before, waiter) in waiters.iter_mut().enumerate() {
+            waiter.send(&["BZMPOP", "0", "2", "a", "b", "MIN"]).unwrap();
+            let blocked = format!("blocked_clients:{}", before + 1);
+            until("it waits", PATIENCE, || {
+                say(client, "INFO clients").contains(&blocked).then_some(())
+            });
+        }
+        say(client, "ZADD b 1 x 2 y 3 z");
+        for (waiter, member) in waiters.iter_mut().zip([b"x", b"y", b"z"]) {
+            let reply = format!("{:?}", waiter.receive().unwrap());
+            assert!(reply.contains(&format!("{member:?}")), "round {round}: {reply}");
+        }
+    }
+    assert!(say(client, "SLOWLOG GET 3").contains("bzmpop"));
+}
