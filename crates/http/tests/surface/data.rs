@@ -137,6 +137,8 @@ fn failures_say_what_state_remains() {
     let document = json(&response);
     assert_eq!(document["level"], "quorum");
     assert_eq!((document["needed"].as_u64(), document["answered"].as_u64()), (Some(2), Some(1)));
+    let unanswered = answer("GET /v1/keyspaces/db0/keys/k", Outcome::Failed(CallError::Unanswered));
+    assert!(json(&unanswered)["advice"].as_str().unwrap().contains("counts twice"));
     let errors = [
         (CallError::WrongType, 409),
         (CallError::Overflow, 409),

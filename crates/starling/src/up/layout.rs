@@ -249,6 +249,8 @@ mod tests {
         assert_eq!(config.own().datacenter, "dc2");
         assert_eq!(config.simulated_latency_ms, 80);
         assert!(config.data.starts_with(root.path().join("n4")));
+        let file = fs::metadata(layout.directory(4).join("starling.toml")).unwrap();
+        assert_eq!(std::os::unix::fs::MetadataExt::mode(&file) & 0o077, 0, "it holds the secret");
     }
 
     #[test]

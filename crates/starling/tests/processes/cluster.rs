@@ -230,6 +230,10 @@ impl Cluster {
         self.nodes[id - 1].http
     }
 
+    pub(crate) fn peers(&self, id: usize) -> SocketAddr {
+        self.nodes[id - 1].peers
+    }
+
     pub(crate) fn client(&self, id: usize) -> Client {
         let address = self.nodes[id - 1].redis;
         until("a node answers", PATIENCE, || Client::connect(address).ok())

@@ -10,7 +10,7 @@ use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
 
 use crate::client::Client;
-use crate::cluster::{free_addresses, starling};
+use crate::cluster::{Cluster, free_addresses, starling};
 use crate::lone::Lone;
 use crate::web::get;
 
@@ -116,4 +116,15 @@ fn nobody_joins_a_node_with_a_password_and_no_secret() {
         .unwrap();
     let error = String::from_utf8_lossy(&told.stderr).into_owned();
     assert!(!told.status.success() && error.contains("set `cluster_secret`"), "{error}");
+}
+
+#[test]
+fn held_peer_connections_keep_no_member_from_linking() {
+    let mut cluster = Cluster::start();
+    cluster.kill(2);
+    let hold = |id| socket_from("127.0.0.2:0", &cluster.peers(id).to_string());
+    let held: Vec<TcpStream> = [1, 3].repeat(300).into_iter().map(hold).collect();
+    cluster.start_node(2);
+    cluster.wait_for_links();
+    drop(held);
 }

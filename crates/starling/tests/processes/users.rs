@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use resp::Reply;
@@ -12,6 +13,7 @@ use crate::client::Client;
 use crate::cluster::{Cluster, PATIENCE, starling};
 use crate::lone::Lone;
 use crate::waiting::until;
+use crate::web::ask;
 
 const PASSWORD: &str = "correct-horse";
 
@@ -267,4 +269,64 @@ fn the_command_line_says_who_asks() {
     assert!(run(&["lag"], Some(&password)).status.success(), "over HTTP");
     let refused = run(&["get", "k"], None);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("NOAUTH"), "{refused:?}");
+}
+
+#[test]
+fn few_rights_neither_operate_the_cluster_nor_read_by_writing() {
+    let (_directory, node) = guarded();
+    let mut admin = admin(&node);
+    check(&mut admin, "ACL SETUSER shop on >p ~shop:* %W~drop:* +@all -@dangerous db=0", "OK");
+    check(&mut admin, "RPUSH drop:list hidden", "1");
+    let mut shop = connect(&node.address);
+    check(&mut shop, "AUTH shop p", "OK");
+    for line in ["STARLING NODE LEAVE 1", "STARLING KEYSPACE db0 READ one", "WATCH other"] {
+        check(&mut shop, line, "NOPERM ");
+    }
+    let post = |who: &str, path: &str, headers: &str, body: &str| {
+        let headers = format!("Authorization: Bearer {who}\r\n{headers}");
+        ask(node.http.parse().unwrap(), &format!("POST {path}"), &headers, body.as_bytes())
+    };
+    let (pop, front) = ("/v1/keyspaces/db0/keys/drop:list/list/pop", r#"{"end":"front"}"#);
+    let once = "Idempotency-Key: a\r\n";
+    assert_eq!(post(&format!("default:{PASSWORD}"), pop, once, front).status, 200);
+    for (path, headers, body) in [
+        ("/v1/repairs", "", ""),
+        ("/v1/shards/0/accept-losses", "", ""),
+        ("/v1/keyspaces/db0/keys/drop:n/counter", "", r#"{"by":0}"#),
+        (pop, "", front),
+        // The answer that was kept for somebody else.
+        (pop, once, front),
+    ] {
+        assert_eq!(post("shop:p", path, headers, body).status, 403, "{path}");
+    }
+    let put =
+        |key| format!(r#"{{"method":"PUT","path":"/v1/keyspaces/db0/keys/{key}","body":"v"}}"#);
+    let body = format!(r#"{{"requests":[{},{}]}}"#, put("other"), put("shop:k"));
+    let responses = &post("shop:p", "/v1/batch", "", &body).json()["responses"];
+    assert_eq!([&responses[0]["status"], &responses[1]["status"]], [403, 204]);
+}
+
+#[test]
+fn passwords_reach_neither_the_slow_log_nor_monitors_nor_other_accounts() {
+    let (_directory, node) = guarded();
+    let (mut monitor, mut admin) = (admin(&node), admin(&node));
+    check(&mut admin, "CONFIG SET slowlog-log-slower-than 0", "OK");
+    check(&mut monitor, "MONITOR", "OK");
+    for line in [
+        "AUTH one too hidden",
+        "HELLO 9 AUTH default hidden",
+        "ACL SETUSER u +nothing hidden",
+        "CONFIG SET requirepass hidden",
+        "CONFIG SET masterauth hidden",
+        "STARLING NODE ADMIT {} hidden",
+    ] {
+        check(&mut admin, line, "");
+    }
+    check(&mut admin, "ECHO shown", "shown");
+    assert!(text(&monitor.receive().unwrap()).ends_with(r#""ECHO" "shown""#));
+    let log = format!("{:?}", admin.call(&["SLOWLOG", "GET", "-1"]).unwrap());
+    let has = |word: &str| log.contains(&format!("{:?}", word.as_bytes()));
+    assert!(has("shown") && !has("hidden"));
+    let data = fs::metadata(node.directory.path().join("data")).unwrap();
+    assert_eq!(data.permissions().mode() & 0o077, 0);
 }
