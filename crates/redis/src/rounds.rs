@@ -150,6 +150,15 @@ impl Blocked {
         }
     }
 
+    /// Answers that nothing is there, in a transaction or a script, which cannot block.
+    pub(crate) fn skip_wait(mut self, writer: &mut Writer<'_>) {
+        // There these answer as `LMOVE` does.
+        if matches!(self.command.name, "blmove" | "brpoplpush") {
+            self.wait.over = Box::new(|writer: &mut Writer<'_>| writer.null());
+        }
+        self.give_up(writer);
+    }
+
     /// Replies that another client has unblocked it.
     pub fn unblock(self, how: Unblocking, writer: &mut Writer<'_>) {
         match how {

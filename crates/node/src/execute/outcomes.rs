@@ -22,6 +22,7 @@ pub(crate) fn mint(
 ) -> Result<Vec<OwnedOp>, ReplicaError> {
     // Check all sizes first: a failure halfway would leave the earlier changes written.
     draft.changes().iter().try_for_each(|change| replica.check_size(key, change))?;
+    check_key_copies(key, &draft)?;
     let count = draft.changes().len() + usize::from(draft.clears_key());
     let mut ops = Vec::with_capacity(count);
     replica.write_after(draft.after());
@@ -102,6 +103,7 @@ pub(super) fn call_error(stop: Stop) -> CallError {
             CallError::TooManySiblings { count, limit }
         }
         Stop::Type(TypeError::Stream(error)) => CallError::Stream(error),
+        Stop::Type(TypeError::AnswerTooLarge) => CallError::TooLarge { what: "the answer".into() },
         Stop::Type(TypeError::TooLong) => CallError::StringTooLong,
         Stop::Type(TypeError::Read(error)) => CallError::Storage(error.to_string()),
         Stop::Type(other) => CallError::Storage(other.to_string()),
@@ -114,4 +116,14 @@ pub(crate) fn replica_error(error: &ReplicaError) -> CallError {
         ReplicaError::TooLarge { what, .. } => CallError::TooLarge { what: (*what).into() },
         other => CallError::Storage(other.to_string()),
     }
+}
+
+/// Refuses many elements at once under a long key: each of their operations holds the key.
+fn check_key_copies(key: KeyAddress<'_>, draft: &Draft) -> Result<(), ReplicaError> {
+    const SIZE_MAX: usize = 64 << 20;
+    let count = || draft.changes().iter().filter(|change| change.insert.is_some()).count();
+    if key.key.len() > api::SHORT_KEY_SIZE_MAX && key.key.len() * count() > SIZE_MAX {
+        return Err(ReplicaError::TooLarge { what: "key times elements", limit: SIZE_MAX });
+    }
+    Ok(())
 }

@@ -10,7 +10,7 @@ use causality::{Instant, Millis};
 use cells::types::key;
 use cells::{KeyAddress, Keyspace};
 use fastrand::Rng;
-use storage::Store;
+use storage::{ScanControl, Store};
 
 use super::Node;
 use crate::event::KeyOf;
@@ -54,6 +54,19 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn key_count_of(&self, keyspace: Keyspace) -> u64 {
         self.cx.replicas.values().map(|replica| replica.key_count_of(keyspace)).sum()
+    }
+
+    /// Visits the expiries of some keys of each shard, until told to stop.
+    pub fn sample_expiries(
+        &mut self,
+        of: (Keyspace, Millis),
+        visit: &mut dyn FnMut(Option<Millis>) -> ScanControl,
+    ) {
+        for replica in self.cx.replicas.values() {
+            if let ScanControl::Stop = replica.sample_expiries(&mut self.cx.store, of, visit) {
+                return;
+            }
+        }
     }
 
     /// Chooses up to `count` keys to evict from the shards that this node maintains.
