@@ -130,8 +130,8 @@ impl Engine for Ours {
                     waiting.push(first);
                 }
                 waiting.extend(asked.try_iter());
-                let enough = Instant::now() + pace.patience(waiting.len());
-                while !pace.patience(waiting.len()).is_zero() {
+                let enough = Instant::now() + pace.delay(waiting.len());
+                while !pace.delay(waiting.len()).is_zero() {
                     let left = enough.saturating_duration_since(Instant::now());
                     let Ok(one) = asked.recv_timeout(left) else { break };
                     waiting.push(one);

@@ -9,7 +9,7 @@ use resp::{Replies, Reply, ReplyLimits};
 use thiserror::Error;
 
 /// How long a connection waits for a reply before the load is given up.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a load could not be carried out.
 #[derive(Debug, Error)]
@@ -59,7 +59,7 @@ impl Connection {
         let lost = |source| LoadError::Socket { address: address.into(), source };
         let mut last = io::ErrorKind::NotFound.into();
         for found in address.to_socket_addrs().map_err(lost)? {
-            match TcpStream::connect_timeout(&found, PATIENCE) {
+            match TcpStream::connect_timeout(&found, TIMEOUT) {
                 Ok(stream) => return Self::over(address, stream).map_err(lost),
                 Err(error) => last = error,
             }
@@ -69,8 +69,8 @@ impl Connection {
 
     fn over(address: &str, stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         Ok(Self {
             address: address.into(),
             stream,

@@ -11,7 +11,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 use crate::clock;
-use crate::connection::{Connection, LoadError, PATIENCE};
+use crate::connection::{Connection, LoadError, TIMEOUT};
 use crate::load::Shared;
 use crate::measured::Tallies;
 use crate::mix::Action;
@@ -121,15 +121,15 @@ impl<'a> Loader<'a> {
     }
 
     /// Waits until connections are ready, and tells which.
-    fn wait(&self, patience: Duration, ready: &mut Vec<usize>) -> Result<(), LoadError> {
+    fn wait(&self, timeout: Duration, ready: &mut Vec<usize>) -> Result<(), LoadError> {
         let flags = |link: &Link| match link.connection.has_unsent() {
             true => PollFlags::IN | PollFlags::OUT,
             false => PollFlags::IN,
         };
         let all = self.links.iter().map(|link| PollFd::new(&link.connection, flags(link)));
         let mut all: Vec<PollFd<'_>> = all.collect();
-        let patience = Timespec::try_from(patience).expect("it is short");
-        match poll(&mut all, Some(&patience)) {
+        let timeout = Timespec::try_from(timeout).expect("it is short");
+        match poll(&mut all, Some(&timeout)) {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(self.links[0].connection.lost(error.into())),
         }
@@ -138,7 +138,7 @@ impl<'a> Loader<'a> {
         if !ready.is_empty() {
             return Ok(());
         }
-        let late = |link: &&Link| !link.sent.is_empty() && link.sent_at.elapsed() > PATIENCE;
+        let late = |link: &&Link| !link.sent.is_empty() && link.sent_at.elapsed() > TIMEOUT;
         match self.links.iter().find(late) {
             Some(link) => Err(link.connection.lost(io::ErrorKind::TimedOut.into())),
             None => Ok(()),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use resp::{Replies, Reply, ReplyLimits};
 
-const CONNECT_PATIENCE: Duration = Duration::from_millis(300);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub(crate) struct Client {
     socket: TcpStream,
@@ -14,12 +14,12 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects; each reply may take as long as `patience`.
-    pub(crate) fn connect(address: SocketAddr, patience: Duration) -> io::Result<Self> {
-        let socket = TcpStream::connect_timeout(&address, CONNECT_PATIENCE)?;
+    /// Connects; each reply may take as long as `timeout`.
+    pub(crate) fn connect(address: SocketAddr, timeout: Duration) -> io::Result<Self> {
+        let socket = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(patience))?;
-        socket.set_write_timeout(Some(patience))?;
+        socket.set_read_timeout(Some(timeout))?;
+        socket.set_write_timeout(Some(timeout))?;
         Ok(Self { socket, replies: Replies::new(ReplyLimits::default()) })
     }
 

@@ -22,7 +22,7 @@ pub(crate) fn seconds(span: u64) -> Duration {
 /// Waits until `probe` gives something; an error names what was waited for in vain.
 pub(crate) fn until<T>(
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     mut probe: impl FnMut() -> Option<T>,
 ) -> anyhow::Result<T> {
     let start = now();
@@ -30,7 +30,7 @@ pub(crate) fn until<T>(
         if let Some(found) = probe() {
             return Ok(found);
         }
-        anyhow::ensure!(start.elapsed() < patience, "waited {patience:?} in vain: {what}");
+        anyhow::ensure!(start.elapsed() < timeout, "waited {timeout:?} in vain: {what}");
         sleep(INTERVAL);
     }
 }

@@ -19,10 +19,10 @@ use crate::clock::{seconds, until};
 use crate::world::{Clocks, Disk, Hosts, World};
 
 /// How long a node may take to start, stop or link up.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long shards may take to move.
-const MEMBERS_PATIENCE: Duration = Duration::from_secs(120);
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What is under way between nodes that have caught up, in milliseconds.
 const LAG_MS_MAX: u64 = 1_000;
@@ -148,7 +148,7 @@ impl Cluster {
     /// Waits until no member is joining or leaving.
     pub(crate) fn wait_for_members(&self) -> anyhow::Result<()> {
         let is_over = || self.order(&["node", "list"]).is_ok_and(|is_over| is_over).then_some(());
-        until("members are at rest", MEMBERS_PATIENCE, is_over)
+        until("members are at rest", MEMBERS_TIMEOUT, is_over)
     }
 
     /// Runs the command line against a member; says whether all is well.
@@ -223,7 +223,7 @@ impl Cluster {
 
     fn wait_for_answer(&mut self, node: usize) -> anyhow::Result<()> {
         let what = format!("node {node} answers");
-        let answered = until(&what, PATIENCE, || {
+        let answered = until(&what, TIMEOUT, || {
             let Node { redis, child, .. } = &mut self.nodes[node];
             if child.as_mut()?.try_wait().ok()?.is_some() {
                 return Some(false);
@@ -257,7 +257,7 @@ impl Cluster {
     /// Starts a second process over a node's directory; returns how it ended and what it said.
     pub(crate) fn start_again(&self, node: usize) -> anyhow::Result<(ExitStatus, String)> {
         let mut child = self.spawn(node, &[])?;
-        let ended = until("the second process ends", PATIENCE, || child.try_wait().ok().flatten());
+        let ended = until("the second process ends", TIMEOUT, || child.try_wait().ok().flatten());
         let Ok(status) = ended else {
             child.kill()?;
             child.wait()?;
@@ -300,7 +300,7 @@ impl Cluster {
     pub(crate) fn stop(&mut self, node: usize) -> anyhow::Result<()> {
         self.signal(node, Signal::TERM)?;
         let mut child = self.nodes[node].child.take().context("the node is down already")?;
-        let ended = until("a node stops", PATIENCE, || child.try_wait().ok().flatten())?;
+        let ended = until("a node stops", TIMEOUT, || child.try_wait().ok().flatten())?;
         ensure!(ended.success(), "node {node} ended with {ended}: {}", self.log(node));
         Ok(())
     }
@@ -340,7 +340,7 @@ impl Cluster {
     pub(crate) fn wait_for_links(&self) -> anyhow::Result<()> {
         for node in self.members() {
             let what = format!("node {node} is linked to all others");
-            until(&what, PATIENCE, || self.has_all_links(node)).with_context(|| self.log(node))?;
+            until(&what, TIMEOUT, || self.has_all_links(node)).with_context(|| self.log(node))?;
         }
         Ok(())
     }
@@ -350,7 +350,7 @@ impl Cluster {
     pub(crate) fn wait_until_caught_up(&self) -> anyhow::Result<()> {
         for node in self.members() {
             let what = format!("all others have what node {node} wrote");
-            until(&what, PATIENCE, || self.is_told(node)).with_context(|| self.log(node))?;
+            until(&what, TIMEOUT, || self.is_told(node)).with_context(|| self.log(node))?;
         }
         Ok(())
     }

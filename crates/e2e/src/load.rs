@@ -12,7 +12,7 @@ use crate::promises::{Ending, Promises};
 
 const WRITERS_COUNT: usize = 4;
 /// How long a writer waits for a reply before it goes elsewhere.
-const REPLY_PATIENCE: Duration = Duration::from_millis(1_500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How long a writer pauses before it tries the next node: longer than clocks need to tell writes
 /// apart.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -98,7 +98,7 @@ impl<'a> Writer<'a> {
     fn attempt(&mut self, command: &[String]) -> Ending {
         let words: Vec<&str> = command.iter().map(String::as_str).collect();
         let node = self.nodes[self.at % self.nodes.len()];
-        let connected = self.client.take().or_else(|| Client::connect(node, REPLY_PATIENCE).ok());
+        let connected = self.client.take().or_else(|| Client::connect(node, REPLY_TIMEOUT).ok());
         let reply = connected.map(|mut client| (client.call(&words), client));
         match reply {
             Some((Ok(reply), client)) if !matches!(reply, Reply::Error(_)) => {

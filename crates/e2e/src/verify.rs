@@ -12,7 +12,7 @@ use crate::clock::{self, seconds, until};
 use crate::promises::{COUNTERS_COUNT, Ending, Number, Promises, counter_key};
 
 /// How long nodes may take to agree before it is called divergence.
-const CONVERGE_PATIENCE: Duration = Duration::from_secs(60);
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Keys asked for in one go.
 const BATCH: usize = 500;
 
@@ -34,7 +34,7 @@ type Said = BTreeMap<String, Reply>;
 pub(crate) fn check(nodes: &[SocketAddr], promises: &[Promises]) -> anyhow::Result<Findings> {
     let commands = commands(promises);
     let start = clock::now();
-    let agreed = until("all nodes say the same", CONVERGE_PATIENCE, || {
+    let agreed = until("all nodes say the same", CONVERGE_TIMEOUT, || {
         let all: Option<Vec<Said>> = nodes.iter().map(|node| ask(*node, &commands).ok()).collect();
         let all = all?;
         all.iter().all(|one| *one == all[0]).then_some(())

@@ -57,9 +57,9 @@ impl AntiEntropy {
             Message::Wanted { shard, request, wanted } => {
                 exchange.on_wanted(cx, from, Batch { shard, request }, &wanted);
             }
-            Message::KeysWanted { shard, request, repair, patience_ms, keys, wanted } => {
+            Message::KeysWanted { shard, request, repair, timeout_ms, keys, wanted } => {
                 let (keys, wanted) = (&keys[..], &wanted);
-                let asked = KeyRequest { from, shard, request, repair, patience_ms, keys, wanted };
+                let asked = KeyRequest { from, shard, request, repair, timeout_ms, keys, wanted };
                 repairs.on_keys_wanted(cx, exchange, asked);
             }
             Message::Summary { shard, request, summary } => {

@@ -124,11 +124,11 @@ impl Context {
     }
 
     /// Returns what is left of a peer's timeout after the time in the queue; `None` if nothing.
-    pub(crate) fn time_left(&mut self, patience_ms: u64) -> Option<u64> {
+    pub(crate) fn time_left(&mut self, timeout_ms: u64) -> Option<u64> {
         if self.is_mutated(Mutation::DeadlineIgnored) {
-            return Some(patience_ms);
+            return Some(timeout_ms);
         }
-        let left = patience_ms.checked_sub(self.waited_ms).filter(|left| *left > 0);
+        let left = timeout_ms.checked_sub(self.waited_ms).filter(|left| *left > 0);
         self.counts.late_count += u64::from(left.is_none());
         left
     }

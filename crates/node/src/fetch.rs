@@ -69,7 +69,7 @@ pub(crate) fn fetch_keys(
     let Fetch { peer, shard, request, sealed } = fetch;
     let Some(replica) = cx.replicas.get(shard) else { return };
     let wanted = replica.want_groups(CALL_BUDGET, sealed);
-    let (shard, patience_ms) = (ShardId(shard), deadline.since(cx.now));
-    let message = Message::KeysWanted { shard, request, repair, patience_ms, keys, wanted };
+    let (shard, timeout_ms) = (ShardId(shard), deadline.since(cx.now));
+    let message = Message::KeysWanted { shard, request, repair, timeout_ms, keys, wanted };
     cx.send(peer, message);
 }

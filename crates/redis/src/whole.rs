@@ -15,7 +15,7 @@ mod sending;
 use api::{Call, Check, Consistency, Level, Operation, Outcome};
 
 use crate::command::{Flag, Group};
-use crate::families::blocking::Patience;
+use crate::families::blocking::Blocking;
 use crate::rounds::{Asker, Next, Then, misfit};
 use crate::turn::Turn;
 use crate::{Pending, Step, table};
@@ -51,24 +51,24 @@ pub(crate) fn instead_of(step: Step, turn: &Turn<'_, '_>) -> Step {
 
 /// Lets the primary carry out each attempt of a command that waits for one key and writes another;
 /// nothing when it cannot.
-pub(crate) fn attempts(turn: &Turn<'_, '_>, key: &[u8], patience: &Patience) -> Option<Step> {
+pub(crate) fn attempts(turn: &Turn<'_, '_>, key: &[u8], blocking: &Blocking) -> Option<Step> {
     let call =
         is_whole(turn).then(|| call_of(&turn.asker(), key.to_vec(), &Parcel::of(turn), true))?;
-    let then = after_attempt(call.clone(), patience.clone());
+    let then = after_attempt(call.clone(), blocking.clone());
     Some(Step::Calls { calls: vec![call], pending: pending(turn, then) })
 }
 
-fn after_attempt(call: Call, patience: Patience) -> Then {
+fn after_attempt(call: Call, blocking: Blocking) -> Then {
     Then::go(move |outcomes, writer| {
         let [Outcome::Value(reply)] = outcomes else { return Err(misfit()) };
         if !matches!(reply.as_slice(), b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") {
             writer.raw(reply);
-            patience.pass_on((call.keyspace, call.key));
+            blocking.pass_on((call.keyspace, call.key));
             return Ok(Next::Answered);
         }
         let keys = vec![(call.keyspace, call.key.clone())];
-        let again = Next::Call(vec![call.clone()], after_attempt(call, patience.clone()));
-        Ok(patience.wait(keys, || again))
+        let again = Next::Call(vec![call.clone()], after_attempt(call, blocking.clone()));
+        Ok(blocking.wait(keys, || again))
     })
 }
 

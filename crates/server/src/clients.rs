@@ -56,7 +56,7 @@ pub(crate) use rumours::{RUMOUR, Rumour};
 /// How long nothing is accepted after the system refused to.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a client may take until its connection is encrypted.
-const GREETING_PATIENCE: Duration = Duration::from_secs(10);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The clients of one node.
 pub(crate) struct Clients {
@@ -215,7 +215,7 @@ impl Clients {
     }
 
     /// Takes no more commands and waits until all clients have their replies, or the timeout.
-    pub(crate) async fn drain(&self, patience: Duration) {
+    pub(crate) async fn drain(&self, limit: Duration) {
         for client in self.connected.borrow().values() {
             client.close();
         }
@@ -224,7 +224,7 @@ impl Clients {
                 self.left.notified().await;
             }
         };
-        if timeout(patience, gone).await.is_err() {
+        if timeout(limit, gone).await.is_err() {
             let count = self.connected.borrow().len();
             self.log.warn(format_args!("{count} client(s) did not take their replies in time"));
         }
@@ -420,7 +420,7 @@ impl Clients {
         let Ok(address) = socket.peer_addr() else { return };
         let guest = self.greetings.enter(address.ip());
         let greeted = tokio::select! {
-            greeted = timeout(GREETING_PATIENCE, Socket::accept(socket, Some(config))) => greeted,
+            greeted = timeout(GREETING_TIMEOUT, Socket::accept(socket, Some(config))) => greeted,
             () = guest.must_leave() => return,
         };
         drop(guest);

@@ -114,7 +114,7 @@ impl Http {
     }
 
     /// Takes no more requests and waits until all are answered, or the timeout.
-    pub(crate) async fn drain(&self, patience: Duration) {
+    pub(crate) async fn drain(&self, timeout: Duration) {
         self.is_closing.set(true);
         self.closing.notify_waiters();
         let gone = async {
@@ -122,7 +122,7 @@ impl Http {
                 self.left.notified().await;
             }
         };
-        if tokio::time::timeout(patience, gone).await.is_err() {
+        if tokio::time::timeout(timeout, gone).await.is_err() {
             let count = self.connections_count.get();
             self.log.warn(format_args!("{count} HTTP connection(s) did not end in time"));
         }

@@ -18,7 +18,7 @@ use crate::members::{TRY_AGAIN, cluster_name, proof};
 use crate::tls::{ClientTls, ClientsTls, TlsError};
 
 /// How long connecting and the answer may take, each.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often, and after which pauses, a cluster is asked again that is busy with another change.
 const ATTEMPTS: usize = 120;
@@ -159,9 +159,9 @@ fn client_tls(config: &Config) -> Result<Option<ClientTls>, TlsError> {
 /// One command, one reply; nothing when the reply is none.
 fn call(address: &str, tls: Option<&ClientTls>, args: &[&[u8]]) -> io::Result<Option<Reply>> {
     let first = address.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound)?;
-    let socket = TcpStream::connect_timeout(&first, PATIENCE)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
-    socket.set_write_timeout(Some(PATIENCE))?;
+    let socket = TcpStream::connect_timeout(&first, TIMEOUT)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    socket.set_write_timeout(Some(TIMEOUT))?;
     match tls {
         None => exchange(socket, args),
         Some(tls) => exchange(tls.connect(host(address), socket)?, args),

@@ -28,7 +28,7 @@ const OPEN_COUNT_MAX: usize = 256;
 /// The largest answer that is taken.
 const ANSWER_SIZE_MAX: usize = 8 * 1024 * 1024;
 /// How long a report is waited for: less than the time between two.
-const REPORT_PATIENCE: Duration = Duration::from_millis(700);
+const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
 /// Round trips to each peer that are remembered.
 const TRIPS_COUNT: usize = 64;
 /// How often reports are gathered while a client watches.
@@ -147,8 +147,7 @@ impl Neighbours {
         if answers[0].is_null() {
             let is_ended =
                 |answers: &BTreeMap<_, Value>| answers.values().any(|one| !one.is_null());
-            answers
-                .extend(self.ask_until(&question, REPORT_PATIENCE, is_ended).await.into_values());
+            answers.extend(self.ask_until(&question, REPORT_TIMEOUT, is_ended).await.into_values());
         }
         match answers.iter().find(|answer| !answer.is_null()) {
             Some(Value::String(problem)) => Answer::Refused(problem.clone()),
@@ -158,19 +157,15 @@ impl Neighbours {
     }
 
     /// Asks every peer that can be reached; answers what came in time.
-    pub(crate) async fn ask(
-        &self,
-        question: &Value,
-        patience: Duration,
-    ) -> BTreeMap<NodeId, Value> {
-        self.ask_until(question, patience, |_| false).await
+    pub(crate) async fn ask(&self, question: &Value, limit: Duration) -> BTreeMap<NodeId, Value> {
+        self.ask_until(question, limit, |_| false).await
     }
 
     /// Asks every peer that can be reached, until the answers are enough.
     pub(crate) async fn ask_until(
         &self,
         question: &Value,
-        patience: Duration,
+        limit: Duration,
         is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
     ) -> BTreeMap<NodeId, Value> {
         let reports = self.describer.reports();
@@ -213,7 +208,7 @@ impl Neighbours {
             }
         };
         // What did not come in time is not there.
-        let _ = timeout(patience, all).await;
+        let _ = timeout(limit, all).await;
         let closed = self.open.borrow_mut().remove(&request);
         closed.map(|open| open.answers).unwrap_or_default()
     }
@@ -233,7 +228,7 @@ impl Neighbours {
 
     /// Asks every peer for its report.
     pub(crate) async fn gather(&self) {
-        let answers = self.ask(&json!({ "what": "report" }), REPORT_PATIENCE).await;
+        let answers = self.ask(&json!({ "what": "report" }), REPORT_TIMEOUT).await;
         let at = Instant::now();
         let mut heard = self.heard.borrow_mut();
         heard.extend(answers.into_iter().map(|(id, report)| (id, Heard { at, report })));

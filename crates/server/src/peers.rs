@@ -39,18 +39,18 @@ use handshake::{GreetError, Greeted, Introduction, Side};
 use link::Link;
 
 /// How long connecting and greeting may take together.
-const GREETING_PATIENCE: Duration = Duration::from_secs(3);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many may be greeting us at a time.
 const GREETINGS_COUNT_MAX: usize = 256;
 /// How long sent bytes may go unconfirmed before the link counts as dead.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How long a link may be down before the node with the higher id connects.
-const TURN_PATIENCE: Duration = Duration::from_millis(400);
+const TURN_TIMEOUT: Duration = Duration::from_millis(400);
 /// How long is waited each time before it is looked whether a process is gone whose link is down,
 /// and how long that may take.
 const GONE_WAITS: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(5), Duration::from_millis(20)];
-const GONE_PATIENCE: Duration = Duration::from_millis(50);
+const GONE_TIMEOUT: Duration = Duration::from_millis(50);
 /// How long nothing is accepted after the system refused to.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -237,7 +237,7 @@ impl Peers {
         let mut attempt = 0;
         while let Some(address) = self.next_address(id, attempt) {
             if id < self.me {
-                sleep(if attempt == 0 { TURN_PATIENCE / 4 } else { TURN_PATIENCE }).await;
+                sleep(if attempt == 0 { TURN_TIMEOUT / 4 } else { TURN_TIMEOUT }).await;
             }
             while link.is_cut() {
                 link.mended.notified().await;
@@ -293,7 +293,7 @@ impl Peers {
             };
             self.introduction.greet(socket.await?, Side::Connects, expect).await
         };
-        timeout(GREETING_PATIENCE, connect).await.unwrap_or_else(|_| Err(timed_out()))
+        timeout(GREETING_TIMEOUT, connect).await.unwrap_or_else(|_| Err(timed_out()))
     }
 
     /// Accepts peers, for ever.
@@ -318,7 +318,7 @@ impl Peers {
     async fn admit(&self, socket: TcpStream, address: IpAddr) {
         let guest = self.guests.enter(address);
         let greeted = tokio::select! {
-            greeted = timeout(GREETING_PATIENCE, self.accept(socket)) => greeted,
+            greeted = timeout(GREETING_TIMEOUT, self.accept(socket)) => greeted,
             () = guest.must_leave() => Ok(Err(GreetError::Crowded)),
         };
         drop(guest);
@@ -386,7 +386,7 @@ impl Peers {
         for wait in GONE_WAITS {
             sleep(wait).await;
             let connect = TcpStream::connect((address.host(), address.port()));
-            match timeout(GONE_PATIENCE, connect).await {
+            match timeout(GONE_TIMEOUT, connect).await {
                 Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
                     self.inbox.push(Event::Gone(link.peer));
                     return;

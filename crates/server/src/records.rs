@@ -40,7 +40,7 @@ use keyspaces::Keyspaces;
 const INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_FIRST: Duration = Duration::from_millis(200);
 /// How long other nodes may take to hear of a change; they look anyway.
-const TELL_PATIENCE: Duration = Duration::from_secs(1);
+const TELL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of a request.
 pub(crate) enum Answer {
@@ -129,7 +129,7 @@ impl Records {
     pub(crate) async fn tell(self: Rc<Self>, neighbours: Rc<Neighbours>) {
         loop {
             self.changed_here.notified().await;
-            neighbours.ask(&serde_json::json!({ "what": "records" }), TELL_PATIENCE).await;
+            neighbours.ask(&serde_json::json!({ "what": "records" }), TELL_TIMEOUT).await;
             // A crowd of changes is told once a moment.
             sleep(Duration::from_millis(10)).await;
         }

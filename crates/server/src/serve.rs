@@ -38,9 +38,9 @@ use crate::{clock, kept_time, passing, renewal, space, view};
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
 /// How long clients may take to fetch their last replies.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node that stops waits for others to be primary in its place, and how often it looks.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 const HAND_OVER_LOOK: Duration = Duration::from_millis(5);
 /// How long it goes on then: others have sent it calls before they knew, and are told so.
 const HAND_OVER_REST: Duration = Duration::from_millis(100);
@@ -201,12 +201,12 @@ async fn hand_over(turns: &Turns) {
         sleep(HAND_OVER_REST).await;
     };
     // After a timeout, peers must detect for themselves that this node is gone.
-    let _ = timeout(HAND_OVER_PATIENCE, handed_over).await;
+    let _ = timeout(HAND_OVER_TIMEOUT, handed_over).await;
 }
 
 /// Waits, with a timeout, until all open requests are answered.
 async fn drain(turns: &Turns) {
-    tokio::join!(turns.clients.drain(DRAIN_PATIENCE), turns.http.drain(DRAIN_PATIENCE));
+    tokio::join!(turns.clients.drain(DRAIN_TIMEOUT), turns.http.drain(DRAIN_TIMEOUT));
 }
 
 /// Shuts the node down cleanly, so that the next start finds its store intact.

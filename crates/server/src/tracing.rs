@@ -17,7 +17,7 @@ use crate::neighbours::Neighbours;
 use crate::status::Describer;
 
 /// The timeout of each of the two requests.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const TIMEOUT: Duration = Duration::from_millis(1500);
 /// The most dots that are asked about at once.
 const DOTS_COUNT_MAX: usize = 1024;
 
@@ -64,7 +64,7 @@ pub(super) async fn trace(
 ) -> Option<Value> {
     let describer = neighbours.describer();
     let question = json!({ "what": "trace", "keyspace": keyspace.0, "key": to_hex(key) });
-    let mut said = neighbours.ask(&question, PATIENCE).await;
+    let mut said = neighbours.ask(&question, TIMEOUT).await;
     let own = describer.describe_for(&question);
     let (shard, owners) = (own["shard"].clone(), ids(&own["owners"]));
     said.insert(describer.config.me, own);
@@ -75,7 +75,7 @@ pub(super) async fn trace(
     let versions = all_versions(&said);
     let dots: Vec<&str> = versions.values().filter_map(|one| one["dot"].as_str()).collect();
     let question = json!({ "what": "applied", "shard": shard, "dots": dots });
-    let mut applied = neighbours.ask(&question, PATIENCE).await;
+    let mut applied = neighbours.ask(&question, TIMEOUT).await;
     applied.insert(describer.config.me, describer.describe_for(&question));
     let told: Vec<Value> = versions
         .values()

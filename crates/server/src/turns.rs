@@ -367,7 +367,7 @@ impl Turns {
         let store = node.store_mut();
         if let Some(flush) = store.begin_flush(storage::Millis(now.0))? {
             let waiting_count = self.held.borrow().count_behind(store.flushed()) + words_count;
-            let pause = self.pace.get().patience(waiting_count);
+            let pause = self.pace.get().delay(waiting_count);
             *self.flushing.borrow_mut() = Some(spawn_blocking(move || run(flush, pause)));
         }
         Ok(())

@@ -71,7 +71,7 @@ impl Plan {
             fault_every_ms: None,
             exchange_interval_ms: HOUR_MS / 6,
             gossip_interval_ms: HOUR_MS / 6,
-            patience_ms: 4 * HOUR_MS,
+            timeout_ms: 4 * HOUR_MS,
             ..Setup::default()
         };
         let mut plan = Self::draw(seed, setup);

@@ -93,7 +93,7 @@ fn narrow(rng: &mut Rng) -> Setup {
         faults: swarm(rng, &faults::names()),
         mix: Mix::swarm(rng),
         levels: levels(rng),
-        patience_ms: 120_000,
+        timeout_ms: 120_000,
         ..Setup::default()
     }
 }
@@ -176,7 +176,7 @@ fn members(rng: &mut Rng) -> Setup {
         faults,
         mix: Mix::swarm(rng).widened(rng),
         levels: levels(rng),
-        patience_ms: 300_000,
+        timeout_ms: 300_000,
         ..Setup::default()
     };
     Setup { flush: FlushPolicy::Always, ..setup }

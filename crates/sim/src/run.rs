@@ -163,9 +163,9 @@ fn calm(world: &mut World<'_>) -> Result<u64, Violation> {
     let outcome = world.end_all_faults();
     outcome.map_err(|text| world.violation("nodes start", text))?;
     let start = world.now;
-    let patience_ms = world.setup.patience_ms;
+    let timeout_ms = world.setup.timeout_ms;
     let mut left = None;
-    while world.now.0 - start.0 < patience_ms {
+    while world.now.0 - start.0 < timeout_ms {
         let outcome = world.run_for(250);
         outcome.map_err(|text| world.violation("nodes start", text))?;
         broken(world)?;
@@ -177,12 +177,12 @@ fn calm(world: &mut World<'_>) -> Result<u64, Violation> {
         if left.is_none() {
             return Ok(world.now.0 - start.0);
         }
-        if world.now.0 - start.0 >= patience_ms / 2 {
+        if world.now.0 - start.0 >= timeout_ms / 2 {
             world.decide();
             world.accept_losses();
         }
     }
     let left = left.unwrap_or_default();
-    let text = format!("{left}, {patience_ms} ms after the last fault");
+    let text = format!("{left}, {timeout_ms} ms after the last fault");
     Err(world.violation("everything comes to rest", text))
 }

@@ -89,7 +89,7 @@ pub struct Setup {
     /// How calls are coordinated, and the bounds of what that takes.
     pub coordination: CoordinationConfig,
     /// How long the cluster has to converge once all faults have ended.
-    pub patience_ms: u64,
+    pub timeout_ms: u64,
     /// How often nodes gossip.
     pub gossip_interval_ms: u64,
     /// Which rule is wrong.
@@ -224,7 +224,7 @@ impl Default for Setup {
             levels: vec![(Level::Quorum, Level::Quorum)],
             staleness: Vec::new(),
             coordination: CoordinationConfig::default(),
-            patience_ms: 60_000,
+            timeout_ms: 60_000,
             gossip_interval_ms: 1_000,
             #[cfg(feature = "mutation")]
             mutation: None,

@@ -28,11 +28,11 @@ pub(crate) struct Client {
 }
 
 /// Connects to a node, and encrypts the connection if that is asked for; connecting, every read
-/// and every write may take as long as `patience`.
-pub(crate) fn connect(endpoint: &Endpoint, patience: Duration) -> io::Result<Box<dyn Stream>> {
+/// and every write may take as long as `timeout`.
+pub(crate) fn connect(endpoint: &Endpoint, timeout: Duration) -> io::Result<Box<dyn Stream>> {
     let mut last = io::Error::from(ErrorKind::NotFound);
     for address in (endpoint.host.as_str(), endpoint.port).to_socket_addrs()? {
-        let socket = match TcpStream::connect_timeout(&address, patience) {
+        let socket = match TcpStream::connect_timeout(&address, timeout) {
             Ok(socket) => socket,
             Err(error) => {
                 last = error;
@@ -40,8 +40,8 @@ pub(crate) fn connect(endpoint: &Endpoint, patience: Duration) -> io::Result<Box
             }
         };
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(patience))?;
-        socket.set_write_timeout(Some(patience))?;
+        socket.set_read_timeout(Some(timeout))?;
+        socket.set_write_timeout(Some(timeout))?;
         return Ok(match &endpoint.access.tls {
             None => Box::new(socket),
             Some(tls) => Box::new(tls.connect(&endpoint.host, socket)?),
@@ -51,9 +51,9 @@ pub(crate) fn connect(endpoint: &Endpoint, patience: Duration) -> io::Result<Box
 }
 
 impl Client {
-    /// Connects and authenticates; `patience` is the timeout for connecting and for each reply.
-    pub(crate) fn connect(endpoint: &Endpoint, patience: Duration) -> anyhow::Result<Self> {
-        let stream = connect(endpoint, patience)
+    /// Connects and authenticates; `timeout` is the timeout for connecting and for each reply.
+    pub(crate) fn connect(endpoint: &Endpoint, timeout: Duration) -> anyhow::Result<Self> {
+        let stream = connect(endpoint, timeout)
             .with_context(|| format!("no node can be reached at {endpoint}"))?;
         let replies = Replies::new(ReplyLimits::default());
         let mut client = Self { address: endpoint.to_string(), stream, replies };

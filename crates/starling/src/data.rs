@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::{Ending, output};
 
 /// Longer than a coordinator waits for its owners.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Print the string under a key
 #[derive(Args, Debug)]
@@ -107,7 +107,7 @@ impl Del {
 impl How {
     /// Connects, and sets the level of what follows; `kind` is `READ` or `WRITE`.
     fn client(&self, kind: &str) -> anyhow::Result<Client> {
-        let mut client = Client::connect(&self.address.endpoint()?, PATIENCE)?;
+        let mut client = Client::connect(&self.address.endpoint()?, TIMEOUT)?;
         if let Some(level) = self.level {
             client.call(&[b"STARLING", b"LEVEL", kind.as_bytes(), level.name().as_bytes()])?;
         }

@@ -14,7 +14,7 @@ use crate::table::Table;
 use crate::{Ending, output};
 
 /// Longer than a coordinator waits for its owners.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Show or set the usual levels and staleness of a keyspace
 ///
@@ -44,7 +44,7 @@ pub(crate) struct Keyspace {
 
 impl Keyspace {
     pub(crate) fn run(&self) -> anyhow::Result<Ending> {
-        let mut client = Client::connect(&self.address.endpoint()?, PATIENCE)?;
+        let mut client = Client::connect(&self.address.endpoint()?, TIMEOUT)?;
         let changes = self.changes();
         let name = self.name.as_deref().unwrap_or_default();
         if !changes.is_empty() {

@@ -18,7 +18,7 @@ use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
 use crate::{Ending, output};
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// See who the members of a cluster are, and change it
@@ -204,7 +204,7 @@ fn arrive(path: &Path, replaces: Option<u32>, options: &ChangeOptions) -> anyhow
 fn ask(node: &Endpoint, words: &[&str]) -> anyhow::Result<Value> {
     let words = words.iter().map(|word| word.as_bytes());
     let args: Vec<&[u8]> = [&b"STARLING"[..], b"NODE"].into_iter().chain(words).collect();
-    let reply = Client::connect(node, PATIENCE)?.call(&args)?;
+    let reply = Client::connect(node, TIMEOUT)?.call(&args)?;
     let text = reply.as_bytes().context("the node's answer is no text")?;
     serde_json::from_slice(text).context("the node's answer is no JSON")
 }

@@ -14,7 +14,7 @@ use crate::{Ending, output};
 
 /// Warn about a disk that will be full within a day.
 const DISK_SOON_MS: u64 = 24 * 3_600 * 1_000;
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Show every node of a cluster
 ///
@@ -95,7 +95,7 @@ fn warnings_of(node: &Value) -> Vec<String> {
 
 /// Asks a node how it is.
 pub(crate) fn ask(address: &Endpoint) -> anyhow::Result<Value> {
-    let reply = Client::connect(address, PATIENCE)?.call(&[b"STARLING", b"STATUS"])?;
+    let reply = Client::connect(address, TIMEOUT)?.call(&[b"STARLING", b"STATUS"])?;
     let text = reply.as_bytes().context("the node's status is no text")?;
     serde_json::from_slice(text).context("the node's status is no JSON")
 }

@@ -12,7 +12,7 @@ use crate::address::{Credentials, Endpoint, NodeAddress};
 use crate::client::connect;
 use crate::status;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const SIZE_MAX: u64 = 64 * 1024 * 1024;
 
 /// Finds where a node speaks HTTP, by asking where it speaks with Redis clients.
@@ -59,7 +59,7 @@ pub(crate) fn path_part(bytes: &[u8]) -> String {
 }
 
 fn exchange(address: &Endpoint, method: &str, path: &str) -> anyhow::Result<(u16, Vec<u8>)> {
-    let mut socket = connect(address, PATIENCE)?;
+    let mut socket = connect(address, TIMEOUT)?;
     // HTTP/1.0: the body ends with the connection.
     let who = match &address.access.credentials {
         Some(Credentials { user, password }) => {

@@ -108,7 +108,7 @@ pub enum Message {
         /// What the receiver does about what it misses itself.
         repair: Repair,
         /// For how many milliseconds the sender waits.
-        patience_ms: u64,
+        timeout_ms: u64,
         /// The keys.
         keys: Vec<KeySum>,
         /// What the sender has.

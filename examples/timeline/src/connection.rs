@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use resp::{Replies, Reply, ReplyLimits};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection; it is also a session.
 pub struct Connection {
@@ -24,7 +24,7 @@ impl Connection {
         let reach = || format!("{address} cannot be reached");
         let stream = TcpStream::connect(address).with_context(reach)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         Ok(Self { stream, replies: Replies::new(ReplyLimits::default()) })
     }
 

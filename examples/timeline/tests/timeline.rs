@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use timeline::{Cluster, User};
 
 const NAMES: [&str; 4] = ["ann", "bob", "cleo", "dan"];
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[expect(clippy::disallowed_methods, reason = "a test against real processes waits for them")]
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let started = Instant::now();
     while !holds() {
-        assert!(started.elapsed() < PATIENCE, "not in time: {what}");
+        assert!(started.elapsed() < TIMEOUT, "not in time: {what}");
         sleep(Duration::from_millis(20));
     }
 }

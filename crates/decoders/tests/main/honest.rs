@@ -117,7 +117,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
             shard,
             request,
             repair: Repair::Later,
-            patience_ms: 500,
+            timeout_ms: 500,
             keys,
             wanted: wanted.clone(),
         },

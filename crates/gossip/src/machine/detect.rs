@@ -110,8 +110,8 @@ impl Gossip {
         let relayed = Relayed { origin: origin.node, origin_probe, target };
         if self.relays.open(id, relayed) {
             // Earlier than the origin's own end, so that it hears at least from its relay.
-            let patience = Millis(self.config.probe_timeout.0 * 4 / 5);
-            self.timers.set(Timer::Relay(id), self.now.plus(patience));
+            let timeout = Millis(self.config.probe_timeout.0 * 4 / 5);
+            self.timers.set(Timer::Relay(id), self.now.plus(timeout));
             self.send(target, Body::Ping { probe: id }, out);
         }
     }

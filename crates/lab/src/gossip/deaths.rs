@@ -7,7 +7,7 @@ use crate::flock::{Flock, defaults};
 use crate::section::{Section, number, whole};
 
 const SEED: u64 = 43;
-const PATIENCE_MS: u64 = 60_000;
+const TIMEOUT_MS: u64 = 60_000;
 const BOUND_MS: u64 = 15_000;
 
 /// What the deaths of one flock came to.
@@ -104,9 +104,8 @@ fn die(count: usize, loss: f64, deaths: usize) -> Deaths {
         flock.run(pause);
         flock.kill(victim);
         let (died, up_count) = (flock.now(), flock.up_count());
-        let is_known = flock.run_until(died + PATIENCE_MS, |flock| {
-            flock.opinions.is_down_for_all(victim, up_count)
-        });
+        let is_known = flock
+            .run_until(died + TIMEOUT_MS, |flock| flock.opinions.is_down_for_all(victim, up_count));
         assert!(is_known, "a death among {count} nodes is known to all in a minute");
         let declared = flock.opinions.declared_down();
         let first = declared.iter().rev().find(|(_, subject)| *subject == victim);

@@ -18,7 +18,7 @@ const CHANGES: u32 = 10;
 const USUAL: usize = 3;
 const ROUND_MS: u64 = 1_000;
 /// How long a change may take before it counts as lost.
-const PATIENCE_MS: u64 = 120_000;
+const TIMEOUT_MS: u64 = 120_000;
 
 /// What the changes of one flock came to.
 struct Spread {
@@ -174,7 +174,7 @@ fn all_at_once(size: Size, section: &mut Section) {
         let before = flock.traffic;
         (0..count).for_each(|at| flock.write(at, b"all at once"));
         let began = flock.now();
-        let is_done = flock.run_until(began + 10 * PATIENCE_MS, |flock| {
+        let is_done = flock.run_until(began + 10 * TIMEOUT_MS, |flock| {
             flock.now().is_multiple_of(50) && flock.is_equal()
         });
         assert!(is_done, "{count} nodes agree in the end");
@@ -213,7 +213,7 @@ fn spread(flock: &mut Flock, count: usize, changes: u32) -> Spread {
         let written = flock.now();
         // The time makes every value a new one.
         flock.write(origin, &written.to_be_bytes());
-        let is_known = flock.run_until(written + PATIENCE_MS, |f| f.learned().len() == count - 1);
+        let is_known = flock.run_until(written + TIMEOUT_MS, |f| f.learned().len() == count - 1);
         assert!(is_known, "a change is known to {} of {count} nodes", flock.learned().len() + 1);
         let learned = flock.learned();
         // The writer knows from the beginning.

@@ -74,7 +74,7 @@ pub(crate) struct KeyRequest<'a> {
     pub(crate) shard: ShardId,
     pub(crate) request: RequestId,
     pub(crate) repair: Repair,
-    pub(crate) patience_ms: u64,
+    pub(crate) timeout_ms: u64,
     pub(crate) keys: &'a [KeySum],
     pub(crate) wanted: &'a GroupsWanted,
 }
@@ -97,7 +97,7 @@ impl ReadRepairs {
         asked: KeyRequest<'_>,
     ) {
         let KeyRequest { from, shard, request, keys, wanted, .. } = asked;
-        let Some(patience_ms) = cx.time_left(asked.patience_ms) else { return };
+        let Some(timeout_ms) = cx.time_left(asked.timeout_ms) else { return };
         // A read must not count an owner that is still bootstrapping.
         if cx.transfers.is_bootstrapping(shard.0) {
             return;
@@ -126,7 +126,7 @@ impl ReadRepairs {
             cx.send(from, Message::Given { shard, request, given });
             None
         };
-        let deadline = cx.now.plus(patience_ms.min(cx.config.request_timeout_ms));
+        let deadline = cx.now.plus(timeout_ms.min(cx.config.request_timeout_ms));
         let keys = keys.iter().map(|key| (key.keyspace, key.key.to_vec())).collect();
         let open = OpenRepair { keys, repair: Repair::No, left: 1, deadline, owed };
         self.open_repair(cx, shard.0, &[from], open);

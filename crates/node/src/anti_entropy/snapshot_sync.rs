@@ -28,7 +28,7 @@ use crate::mutation::Mutation;
 const CELLS_BUDGET: u32 = 1024 * 1024;
 
 /// How long a snapshot sync may stall before it is given up.
-const PATIENCE_MS: u64 = 10_000;
+const TIMEOUT_MS: u64 = 10_000;
 
 /// How long an answer may take before the request is asked again: one lost message must not cost
 /// all that was fetched before.
@@ -127,7 +127,7 @@ impl SnapshotSyncs {
         }
         let Some(horizon) = cx.replicas.get(shard).map(Replica::horizon) else { return };
         self.waiting.remove(&shard);
-        let deadline = cx.now.plus(PATIENCE_MS);
+        let deadline = cx.now.plus(TIMEOUT_MS);
         let request = cx.new_request();
         let snapshot_sync =
             SnapshotSync { source, deadline, request, asked: None, step: Step::Asked };
@@ -349,7 +349,7 @@ impl SnapshotSyncs {
 
     fn keep(&mut self, now: Instant, shard: u16, step: Step) {
         if let Some(snapshot_sync) = self.open.get_mut(&shard) {
-            snapshot_sync.deadline = now.plus(PATIENCE_MS);
+            snapshot_sync.deadline = now.plus(TIMEOUT_MS);
             snapshot_sync.step = step;
         }
     }
@@ -385,7 +385,7 @@ impl SnapshotSyncs {
         if !is_answer {
             return None;
         }
-        snapshot_sync.deadline = cx.now.plus(PATIENCE_MS);
+        snapshot_sync.deadline = cx.now.plus(TIMEOUT_MS);
         if !takes_any {
             snapshot_sync.request = UNAWAITED;
         }

@@ -47,7 +47,7 @@ pub(super) struct ForwardedCall {
     /// Whether the answer must include the owner's clock.
     pub(super) wants_seen: bool,
     /// How long the asking node waits.
-    pub(super) patience_ms: u64,
+    pub(super) timeout_ms: u64,
 }
 
 /// An answer as it comes from another node.
@@ -69,10 +69,10 @@ pub(super) fn ask(
     way: Way,
     needs: &Needs,
     wants_seen: bool,
-    patience_ms: u64,
+    timeout_ms: u64,
 ) -> Vec<u8> {
     let mut out = Vec::new();
-    put_varint(&mut out, patience_ms);
+    put_varint(&mut out, timeout_ms);
     out.push(way as u8);
     match needs {
         Needs::Nothing => out.push(u8::from(wants_seen)),
@@ -89,7 +89,7 @@ pub(super) fn ask(
 
 pub(super) fn read_ask(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
     let mut reader = Reader::new(bytes);
-    let patience_ms = reader.varint()?;
+    let timeout_ms = reader.varint()?;
     let way = WAYS.get(usize::from(reader.byte()?)).copied();
     let way = way.ok_or(DecodeError::Unknown("way"))?;
     let (needs, wants_seen) = match reader.byte()? {
@@ -103,7 +103,7 @@ pub(super) fn read_ask(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
     let mut call = call_format::decode(reader.rest())?;
     call.staleness = staleness;
     call.order = if way == Way::Near { CallOrder::Near } else { CallOrder::Primary };
-    Ok(ForwardedCall { call, way, needs, wants_seen, patience_ms })
+    Ok(ForwardedCall { call, way, needs, wants_seen, timeout_ms })
 }
 
 pub(super) fn answer(
@@ -175,7 +175,7 @@ mod tests {
                 let asked = read_ask(&ask(&call, way, &needs, session.is_some(), 700)).unwrap();
                 assert_eq!(asked.way, way);
                 assert_eq!(asked.needs, needs);
-                assert_eq!(asked.patience_ms, 700);
+                assert_eq!(asked.timeout_ms, 700);
                 assert_eq!(asked.wants_seen, session.is_some() || needs != Needs::Nothing);
                 assert_eq!(asked.call.staleness, Some(Staleness(0)));
                 assert_eq!(asked.call.session, None, "a session stays at its node");

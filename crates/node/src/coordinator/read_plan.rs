@@ -104,8 +104,8 @@ impl Calls {
         let rest: Nodes = rest.filter(|node| !asked.contains(node)).collect();
         let slowest =
             asked.iter().map(|node| latencies.slowest_ms(*node).unwrap_or(UNKNOWN_MS)).max();
-        let patience_ms = slowest.unwrap_or(0).min(last_resort_ms(cx));
-        let rest_at = (!rest.is_empty()).then(|| cx.now.plus(patience_ms));
+        let timeout_ms = slowest.unwrap_or(0).min(last_resort_ms(cx));
+        let rest_at = (!rest.is_empty()).then(|| cx.now.plus(timeout_ms));
         let first_count = asked.len();
         ReadPlan { asked, first_count, asked_at, rest, rest_at, ..ReadPlan::default() }
     }

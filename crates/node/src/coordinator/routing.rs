@@ -16,7 +16,7 @@ use crate::mutation::Mutation;
 use crate::primaries::route::Route;
 
 /// For how long a call waits for a primary; then it runs as if there were none.
-const PATIENCE_MS: u64 = 1_500;
+const TIMEOUT_MS: u64 = 1_500;
 
 impl Coordinator {
     /// Takes a client's call.
@@ -81,7 +81,7 @@ impl Coordinator {
                 cx.fail(asked.client, CallError::NoPrimary);
             } else if self.route(cx, shard, &asked.call) != Route::Later {
                 self.dispatch(cx, shard, asked);
-            } else if since.plus(PATIENCE_MS) <= cx.now && cx.serves(shard) {
+            } else if since.plus(TIMEOUT_MS) <= cx.now && cx.serves(shard) {
                 self.coordinate(cx, shard, asked, Counting::Unled);
             } else {
                 self.parked.push(Parked { shard, asked, since });
@@ -98,8 +98,8 @@ impl Coordinator {
         bytes: &[u8],
     ) {
         let Ok(handed) = envelope::read_ask(bytes) else { return };
-        let ForwardedCall { call, way, needs, wants_seen, patience_ms } = handed;
-        let Some(patience_ms) = cx.time_left(patience_ms) else { return };
+        let ForwardedCall { call, way, needs, wants_seen, timeout_ms } = handed;
+        let Some(timeout_ms) = cx.time_left(timeout_ms) else { return };
         let shard = shard_of_call(cx, &call);
         let here = RequestId(PEER_CALL_BIT | self.forwards.next_taken);
         self.forwards.next_taken += 1;
@@ -107,7 +107,7 @@ impl Coordinator {
         self.forwards
             .taken
             .insert(here, PeerCall { from, request, seen_of, seen: None, written: Vec::new() });
-        let deadline = cx.deadline().min(cx.now.plus(patience_ms));
+        let deadline = cx.deadline().min(cx.now.plus(timeout_ms));
         let asked = IncomingCall { client: here, call, needs, deadline };
         if cx.is_mutated(Mutation::ForwardedTwice)
             && let Some(shard) = shard.filter(|shard| cx.serves(*shard))

@@ -17,7 +17,7 @@ use crate::fetch::UNAWAITED;
 use crate::mutation::Mutation;
 
 /// How long a round may take at least before it is begun again.
-const PATIENCE_MS: u64 = 5_000;
+const TIMEOUT_MS: u64 = 5_000;
 
 /// How many exchange intervals a round is given: the exchange brings the agreed operations, and a
 /// restarted round admits none until it has reached the same step.
@@ -25,7 +25,7 @@ const COMPARISONS: u64 = 3;
 
 /// How many round timeouts an owner that has promised waits before it leads a round itself; plus
 /// one for each owner with a lower id, so that leaders do not compete.
-const OWNER_PATIENCE_ROUNDS: u64 = 3;
+const OWNER_TIMEOUT_ROUNDS: u64 = 3;
 
 /// The rounds that this node leads, or takes part in.
 #[derive(Debug, Default)]
@@ -107,7 +107,7 @@ impl SealingRounds {
         let is_late = |&((shard, _), since): &(&(u16, Actor), &Instant)| {
             let owners = cx.topology.owners(*shard);
             let before_me = owners.iter().filter(|owner| owner.node < cx.config.me).count();
-            let rounds = OWNER_PATIENCE_ROUNDS + before_me as u64;
+            let rounds = OWNER_TIMEOUT_ROUNDS + before_me as u64;
             cx.now.0.saturating_sub(since.0) >= rounds * round_ms(cx)
         };
         let late = self.frozen.iter().filter(is_late);
@@ -158,5 +158,5 @@ fn owners_at_rest(cx: &Context, shard: u16) -> Option<BTreeSet<NodeId>> {
 
 /// How long a round may take.
 fn round_ms(cx: &Context) -> u64 {
-    PATIENCE_MS.max(COMPARISONS * cx.config.exchange_interval_ms)
+    TIMEOUT_MS.max(COMPARISONS * cx.config.exchange_interval_ms)
 }

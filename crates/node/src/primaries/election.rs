@@ -26,8 +26,8 @@ const TURN_MS: u64 = 50;
 const FIRST_TURN_MS: u64 = 200;
 
 /// After how long without enough votes, or without enough answers, an owner asks again.
-const VOTES_PATIENCE_MS: u64 = 100;
-const ANSWERS_PATIENCE_MS: u64 = 500;
+const VOTES_TIMEOUT_MS: u64 = 100;
+const ANSWERS_TIMEOUT_MS: u64 = 500;
 
 impl Primaries {
     /// Asks for votes in the shards that have no primary, when it is this node's turn.
@@ -86,12 +86,12 @@ impl Primaries {
     /// Ends the elections that have timed out.
     fn time_out_elections(&mut self, now: Instant) {
         // Back off, or no election would finish on a slow network or slow disks.
-        let patience_ms = VOTES_PATIENCE_MS << self.late_votes_count.min(3);
+        let timeout_ms = VOTES_TIMEOUT_MS << self.late_votes_count.min(3);
         for state in &mut self.shards {
             let is_over = match &state.role {
-                Role::Candidate { since, .. } => since.plus(patience_ms) <= now,
+                Role::Candidate { since, .. } => since.plus(timeout_ms) <= now,
                 Role::CatchingUp { since, .. } => {
-                    since.plus(ANSWERS_PATIENCE_MS.max(2 * patience_ms)) <= now
+                    since.plus(ANSWERS_TIMEOUT_MS.max(2 * timeout_ms)) <= now
                 }
                 Role::Owner | Role::Primary { .. } => false,
             };

@@ -8,7 +8,7 @@ use super::{Primaries, Purpose};
 use crate::context::Context;
 
 /// How long commands wait at most.
-const PATIENCE_MS: u64 = 300;
+const TIMEOUT_MS: u64 = 300;
 
 impl Primaries {
     pub(super) fn is_reconciling(&self, now: Instant) -> bool {
@@ -22,7 +22,7 @@ impl Primaries {
         if !is_primary || !cx.topology.is_near(peer) || self.is_reconciling(cx.now) {
             return;
         }
-        self.reconciling_until = cx.now.plus(PATIENCE_MS);
+        self.reconciling_until = cx.now.plus(TIMEOUT_MS);
         for shard in 0..cx.topology.shard_count() {
             if cx.topology.is_reader(shard, peer) {
                 self.fetch_missing(cx, peer, shard, Purpose::Reconcile);

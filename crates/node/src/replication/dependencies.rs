@@ -26,7 +26,7 @@ use crate::primaries::Primaries;
 const WAITING_MAX: usize = 1_024;
 
 /// Missing operations are requested after the request timeout divided by this.
-const PATIENCE_PART: u64 = 4;
+const TIMEOUT_PART: u64 = 4;
 
 /// The batches that wait, by their shards, in the order in which they came.
 #[derive(Debug, Default)]
@@ -94,7 +94,7 @@ impl WaitingOps {
             return true;
         }
         let timeout_ms = cx.config.request_timeout_ms;
-        let asks_at = Some(cx.now.plus(timeout_ms / PATIENCE_PART));
+        let asks_at = Some(cx.now.plus(timeout_ms / TIMEOUT_PART));
         let (ops, deadline) = (ops.clone(), cx.now.plus(timeout_ms));
         self.push(WaitingBatch { origin, batch, ops, asks_at, deadline });
         true

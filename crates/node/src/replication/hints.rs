@@ -147,18 +147,18 @@ impl Hints {
     }
 
     /// Stores a hint, unless the owner's bound is reached. Hints of owned shards are replayed only
-    /// after `patience_ms`, by when the exchange has made most of them unnecessary.
+    /// after `delay_ms`, by when the exchange has made most of them unnecessary.
     pub(crate) fn store(
         &mut self,
         now: Instant,
         to: NodeId,
         op_ref: OpRef,
-        (bytes_max, patience_ms): (u64, u64),
+        (bytes_max, delay_ms): (u64, u64),
     ) {
         let queue = self.queues.entry(to).or_default();
         let is_bounded = op_ref.place == ReplicaKind::Owned;
         if is_bounded && queue.hints.is_empty() {
-            queue.not_before = queue.not_before.max(now.plus(patience_ms));
+            queue.not_before = queue.not_before.max(now.plus(delay_ms));
         }
         if is_bounded && queue.bytes + u64::from(op_ref.size) > bytes_max {
             self.counts.dropped += 1;
@@ -239,11 +239,11 @@ impl Hints {
     }
 
     /// An owner can be reached again: its hints go out when clocks have been compared.
-    pub(crate) fn link_up(&mut self, now: Instant, owner: NodeId, patience_ms: u64) {
+    pub(crate) fn link_up(&mut self, now: Instant, owner: NodeId, delay_ms: u64) {
         if let Some(queue) = self.queues.get_mut(&owner) {
             queue.flight = None;
             queue.pause_ms = 0;
-            queue.not_before = now.plus(patience_ms);
+            queue.not_before = now.plus(delay_ms);
         }
     }
 

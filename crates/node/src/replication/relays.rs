@@ -23,7 +23,7 @@ use crate::mutation::Mutation;
 use crate::mutation::calls::sent_ops;
 
 /// A relay times out after the request timeout divided by this.
-const PATIENCE_PART: u64 = 4;
+const TIMEOUT_PART: u64 = 4;
 
 /// What relays have done for this node's writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -120,7 +120,7 @@ impl Relays {
             legs.push(Leg { relay, others });
         }
         if !legs.is_empty() {
-            let due = cx.now.plus(cx.config.request_timeout_ms / PATIENCE_PART);
+            let due = cx.now.plus(cx.config.request_timeout_ms / TIMEOUT_PART);
             self.insert(request, due, legs);
         }
     }

@@ -47,7 +47,7 @@ const DRIFT_MS: u64 = 5;
 const DOUBT_MS: u64 = 600_000;
 
 /// For how long a node that starts waits for a member which may know the time.
-const PATIENCE_MS: u64 = 1_000;
+const TIMEOUT_MS: u64 = 1_000;
 
 /// By how much cluster time may move before it is saved again.
 const KEPT_WITHIN_MS: u64 = 20;
@@ -308,8 +308,7 @@ impl ClusterClock {
         let heard: Vec<i64> =
             all.iter().filter(|(trust, _)| *trust == best).map(|(_, time)| *time).collect();
         let group = largest_group(&heard);
-        let is_awaited =
-            all.len() < member_count && self.compared.since(self.started) < PATIENCE_MS;
+        let is_awaited = all.len() < member_count && self.compared.since(self.started) < TIMEOUT_MS;
         let is_enough = match best {
             Trust::Own => group.len() >= majority && !is_awaited,
             Trust::Doubted | Trust::Agreed => group.len() * 2 > heard.len(),

@@ -159,13 +159,13 @@ impl Taking {
 
 /// Until when a command waits, and where it says that it does.
 #[derive(Clone, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct Blocking {
     pub(crate) since: Millis,
     pub(crate) until: Option<Instant>,
     pub(crate) hub: Rc<ClientHub>,
 }
 
-impl Patience {
+impl Blocking {
     fn parse(turn: &Turn<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
         let seconds =
             parse_float(text).ok_or(Refusal::text("ERR timeout is not a float or out of range"))?;
@@ -207,7 +207,7 @@ pub(crate) fn millis_of(seconds: f64) -> Option<u64> {
 struct Pop {
     keys: Vec<Awaited>,
     taking: Taking,
-    patience: Patience,
+    blocking: Blocking,
 }
 
 /// Whether a command looks for the first time or was woken.
@@ -222,18 +222,18 @@ impl Pop {
         turn: &Turn<'_, '_>,
         keys: &[&[u8]],
         taking: Taking,
-        patience: Patience,
+        blocking: Blocking,
     ) -> Result<Step, Refusal> {
         let keyspace = turn.session.database.keyspace();
         let keys = keys.iter().map(|key| (keyspace, key.to_vec())).collect();
-        let pop = Rc::new(Self { keys, taking, patience });
+        let pop = Rc::new(Self { keys, taking, blocking });
         turn.go_on(pop.attempt(0, Look::First))
     }
 
     fn attempt(self: Rc<Self>, at: usize, look: Look) -> Next {
         let Some((_, key)) = self.keys.get(at) else {
             let (keys, pop) = (self.keys.clone(), Rc::clone(&self));
-            return self.patience.wait(keys, move || pop.attempt(0, Look::Again));
+            return self.blocking.wait(keys, move || pop.attempt(0, Look::Again));
         };
         let asked = vec![(key.clone(), self.taking.operation())];
         let then = Then::go_any(move |outcomes, writer| {
@@ -247,7 +247,7 @@ impl Pop {
                     return Ok(Next::Answered);
                 }
                 taken if self.taking.write(&key.1, taken, writer) => {
-                    self.patience.pass_on(key.clone());
+                    self.blocking.pass_on(key.clone());
                     return Ok(Next::Answered);
                 }
                 _ => {}
@@ -262,7 +262,7 @@ fn pop_of_keys(turn: &Turn<'_, '_>, taking: Taking) -> Result<Step, Refusal> {
     let [_, keys @ .., seconds] = turn.args else {
         return Err(Refusal::Arity);
     };
-    Pop::start(turn, keys, taking, Patience::parse(turn, seconds)?)
+    Pop::start(turn, keys, taking, Blocking::parse(turn, seconds)?)
 }
 
 fn blpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
@@ -300,7 +300,7 @@ fn pop_counted(
     let [_, seconds, args @ ..] = turn.args else {
         return Err(Refusal::Arity);
     };
-    let patience = Patience::parse(turn, seconds)?;
+    let blocking = Blocking::parse(turn, seconds)?;
     let least = Refusal::text("ERR numkeys should be greater than 0");
     let (keys, words) = counted_keys(args, [least.clone(), least, Refusal::Syntax])?;
     let [word, words @ ..] = words else { return Err(Refusal::Syntax) };
@@ -315,7 +315,7 @@ fn pop_counted(
         },
         _ => return Err(Refusal::Syntax),
     };
-    Pop::start(turn, keys, taking, patience)
+    Pop::start(turn, keys, taking, blocking)
 }
 
 fn blmove(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
@@ -323,14 +323,14 @@ fn blmove(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::Arity);
     };
     let (from, to) = (parse_end(from)?, parse_end(to)?);
-    let patience = Patience::parse(turn, seconds)?;
-    moves::start(turn, (source, from), (target, to), Some(patience))
+    let blocking = Blocking::parse(turn, seconds)?;
+    moves::start(turn, (source, from), (target, to), Some(blocking))
 }
 
 fn brpoplpush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let [_, source, target, seconds] = turn.args else {
         return Err(Refusal::Arity);
     };
-    let patience = Patience::parse(turn, seconds)?;
-    moves::start(turn, (source, ListEnd::Back), (target, ListEnd::Front), Some(patience))
+    let blocking = Blocking::parse(turn, seconds)?;
+    moves::start(turn, (source, ListEnd::Back), (target, ListEnd::Front), Some(blocking))
 }

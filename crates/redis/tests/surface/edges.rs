@@ -78,7 +78,7 @@ const EDGES: [&str; 18] = [
 ];
 
 /// What one command may take, far above what any of these needs on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 const REPLY_SIZE_MAX: usize = 64 << 20;
 
 #[test]
@@ -100,7 +100,7 @@ fn no_number_keeps_a_node_busy() {
             let line = words.join(" ");
             let begun = Instant::now();
             let reply = client.carry_out(&line, &mut node);
-            assert!(begun.elapsed() < PATIENCE, "seed {seed}: {line} took {:?}", begun.elapsed());
+            assert!(begun.elapsed() < TIMEOUT, "seed {seed}: {line} took {:?}", begun.elapsed());
             assert!(reply.len() < REPLY_SIZE_MAX, "seed {seed}: {line}: {} bytes", reply.len());
         }
     }
@@ -172,7 +172,7 @@ fn work_does_not_grow_with_the_square_of_a_request() {
     ] {
         let begun = Instant::now();
         assert_eq!(end_of_reply(&[&before], &line), expected, "{line:.20}");
-        assert!(begun.elapsed() < 5 * PATIENCE, "{line:.20} took {:?}", begun.elapsed());
+        assert!(begun.elapsed() < 5 * TIMEOUT, "{line:.20} took {:?}", begun.elapsed());
     }
 }
 

@@ -361,8 +361,8 @@ impl Client {
                     document.map_or_else(refused, |document| Answer::Text(document.to_string()))
                 }
                 (Question::AwaitConverged(ms), Some(neighbours)) => {
-                    let patience = Duration::from_millis(ms);
-                    Answer::Count(wait_converged::converged(&neighbours, patience).await.into())
+                    let timeout = Duration::from_millis(ms);
+                    Answer::Count(wait_converged::converged(&neighbours, timeout).await.into())
                 }
                 (Question::EndScript { is_function }, Some(neighbours)) => {
                     neighbours.end_script(is_function).await

@@ -26,7 +26,7 @@ fn marked(response: Response, is_sloppy: bool) -> Response {
 /// What requests that come together are answered: what would make it longer is refused.
 const ANSWER_SIZE_MAX: usize = 16 << 20;
 /// How long they may take; those that have not begun by then are refused.
-const CALLS_PATIENCE: Duration = Duration::from_secs(30);
+const CALLS_TIMEOUT: Duration = Duration::from_secs(30);
 /// With it a token has less than 3,000 digits: nginx takes heads of 4 KB by default.
 const TOKEN_CLOCKS_SIZE_MAX: usize = 1_300;
 
@@ -88,7 +88,7 @@ impl Http {
         calls: impl IntoIterator<Item = Call>,
     ) -> Option<(Vec<Outcome>, bool)> {
         let (mut outcomes, mut is_any_sloppy) = (Vec::new(), false);
-        let (mut size, deadline) = (0, Instant::now() + CALLS_PATIENCE);
+        let (mut size, deadline) = (0, Instant::now() + CALLS_TIMEOUT);
         for call in calls {
             if size > ANSWER_SIZE_MAX && call.operation.reads_content() {
                 outcomes.push(Outcome::Failed(CallError::TooLarge { what: "the answer".into() }));

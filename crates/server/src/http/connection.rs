@@ -19,15 +19,15 @@ use crate::standstill;
 /// How long a connection may have nothing to say.
 const IDLE_MAX: Duration = Duration::from_secs(75);
 /// How long a head may take from its first byte on.
-const HEAD_PATIENCE: Duration = Duration::from_secs(10);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a body may take.
-const BODY_PATIENCE: Duration = Duration::from_secs(60);
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a response may wait to be taken.
-const WRITE_PATIENCE: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A request line with all headers; keys stand in it, three bytes for one.
 const HEAD_SIZE_MAX: usize = 256 * 1024;
 /// How long, and how many reads, a refused client is listened to.
-const LINGER_PATIENCE: Duration = Duration::from_secs(2);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 const LINGER_READS_COUNT_MAX: usize = 1024;
 /// Room made for one read.
 const READ_SIZE: usize = 16 * 1024;
@@ -53,7 +53,7 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let config = http.tls.as_ref().and_then(|tls| tls.clients());
     let socket =
-        timeout_at(Instant::now() + HEAD_PATIENCE, Socket::accept(socket, config)).await??;
+        timeout_at(Instant::now() + HEAD_TIMEOUT, Socket::accept(socket, config)).await??;
     let certified = http.tls.as_ref().and_then(|tls| tls.user_of(&socket));
     let asker = Asker { certified, address: socket.peer_addr()?.ip() };
     let limits = Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: http.request_size_max };
@@ -104,7 +104,7 @@ pub(super) fn turn_away(socket: &TcpStream) {
 /// Drops what a refused client still sends: closing at once would take the refusal from it.
 async fn linger(socket: Socket, input: &mut Input<'_>) -> io::Result<()> {
     socket.shut_down()?;
-    let deadline = Instant::now() + LINGER_PATIENCE;
+    let deadline = Instant::now() + LINGER_TIMEOUT;
     for _ in 0..LINGER_READS_COUNT_MAX {
         input.drop_front(input.bytes.len());
         let is_readable = matches!(timeout_at(deadline, socket.readable()).await, Ok(Ok(())));
@@ -122,8 +122,8 @@ async fn next(
     parser: &mut Parser,
     input: &mut Input<'_>,
 ) -> io::Result<Next> {
-    let mut patience = if input.bytes.is_empty() { IDLE_MAX } else { HEAD_PATIENCE };
-    let mut deadline = Instant::now() + patience;
+    let mut timeout = if input.bytes.is_empty() { IDLE_MAX } else { HEAD_TIMEOUT };
+    let mut deadline = Instant::now() + timeout;
     loop {
         match parser.parse(&input.bytes) {
             Ok(Parsed::Complete { request, consumed }) => {
@@ -134,20 +134,20 @@ async fn next(
                 input.drop_front(consumed);
                 if is_waiting {
                     let go_on = b"HTTP/1.1 100 Continue\r\n\r\n";
-                    write_all(socket, go_on, Instant::now() + WRITE_PATIENCE).await?;
+                    write_all(socket, go_on, Instant::now() + WRITE_TIMEOUT).await?;
                 }
             }
             Err(error) => return Ok(Next::Refusal(error.into())),
         }
         // A longer time begins with each stage, not with each byte.
         let stage = match (parser.is_inside(), input.bytes.is_empty()) {
-            (true, _) => BODY_PATIENCE,
-            (false, false) => HEAD_PATIENCE,
+            (true, _) => BODY_TIMEOUT,
+            (false, false) => HEAD_TIMEOUT,
             (false, true) => IDLE_MAX,
         };
-        if stage != patience {
-            patience = stage;
-            deadline = Instant::now() + patience;
+        if stage != timeout {
+            timeout = stage;
+            deadline = Instant::now() + timeout;
         }
         if !input.has_room() {
             return Ok(Next::Refusal(Problem::busy("too many requests are being read")));
@@ -180,7 +180,7 @@ async fn write(
 ) -> io::Result<()> {
     let mut out = Vec::new();
     response.encode(shape, ending, &mut out);
-    write_all(socket, &out, Instant::now() + WRITE_PATIENCE).await
+    write_all(socket, &out, Instant::now() + WRITE_TIMEOUT).await
 }
 
 /// Writes everything, or fails when the client does not take it in time.

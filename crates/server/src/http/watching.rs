@@ -15,7 +15,7 @@ use super::connection::write_all;
 use crate::socket::Socket;
 
 /// How long an event may wait to be taken.
-const EVENT_PATIENCE: Duration = Duration::from_secs(10);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Streams to one watcher until it leaves or the node stops.
 pub(super) async fn stream(http: &Http, socket: &Socket, request: &Request) -> io::Result<()> {
@@ -23,14 +23,14 @@ pub(super) async fn stream(http: &Http, socket: &Socket, request: &Request) -> i
     let shape = if is_chunked { Shape::Stream } else { Shape::Endless };
     let mut head = Vec::new();
     Response::new(200, "text/event-stream", Vec::new()).encode(shape, Ending::Close, &mut head);
-    write_all(socket, &head, Instant::now() + EVENT_PATIENCE).await?;
+    write_all(socket, &head, Instant::now() + EVENT_TIMEOUT).await?;
     let send = async |name: &str, data: &Value| {
         let event = format!("event: {name}\ndata: {data}\n\n");
         let bytes = match is_chunked {
             true => format!("{:x}\r\n{event}\r\n", event.len()),
             false => event,
         };
-        write_all(socket, bytes.as_bytes(), Instant::now() + EVENT_PATIENCE).await
+        write_all(socket, bytes.as_bytes(), Instant::now() + EVENT_TIMEOUT).await
     };
     let watcher = http.neighbours.watch();
     send("history", &http.history.tell()).await?;
@@ -47,7 +47,7 @@ pub(super) async fn stream(http: &Http, socket: &Socket, request: &Request) -> i
         }
     }
     let end = if is_chunked { b"0\r\n\r\n".as_slice() } else { b"" };
-    write_all(socket, end, Instant::now() + EVENT_PATIENCE).await
+    write_all(socket, end, Instant::now() + EVENT_TIMEOUT).await
 }
 
 /// Waits until the watcher closes; what it says is not listened to.

@@ -17,9 +17,9 @@ use crate::address::Endpoint;
 use crate::client::Client;
 
 /// How long one operation may take; longer, and what came of it is not known.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long everything may take to be the same everywhere.
-const SETTLE_PATIENCE: Duration = Duration::from_secs(30);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Before an endpoint that refused is asked again.
 const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 
@@ -62,7 +62,7 @@ pub(super) fn run(
     meanwhile: impl FnOnce(Instant) -> anyhow::Result<Vec<Record>> + Send,
 ) -> anyhow::Result<Vec<Record>> {
     for endpoint in &plan.endpoints {
-        Client::connect(endpoint, PATIENCE)?.call(&[b"PING"])?;
+        Client::connect(endpoint, TIMEOUT)?.call(&[b"PING"])?;
     }
     let begun = now();
     let keys = Keys::default();
@@ -114,7 +114,7 @@ fn settle(plan: &Plan, begun: Instant, keys: &[String], done: &[Record]) -> Vec<
     let endpoints = 0..plan.endpoints.len();
     let mut askers: Vec<Asker> =
         endpoints.map(|index| Asker::new(plan, "last look", index, begun)).collect();
-    let deadline = now() + SETTLE_PATIENCE;
+    let deadline = now() + SETTLE_TIMEOUT;
     loop {
         let mut is_settled = true;
         for asker in &mut askers {
@@ -135,7 +135,7 @@ fn settle(plan: &Plan, begun: Instant, keys: &[String], done: &[Record]) -> Vec<
 
 /// Takes away what the check has written.
 fn remove(plan: &Plan, done: &[Record]) {
-    let Ok(mut client) = Client::connect(&plan.endpoints[0], PATIENCE) else { return };
+    let Ok(mut client) = Client::connect(&plan.endpoints[0], TIMEOUT) else { return };
     let keys: BTreeSet<&str> =
         done.iter().filter(|one| one.op != Op::Fault).map(|one| one.key.as_str()).collect();
     for key in keys {
@@ -222,7 +222,7 @@ impl<'a> Asker<'a> {
     /// Asks the endpoint, if it can be reached.
     fn call(&mut self, args: &[&[u8]]) -> Option<anyhow::Result<Reply>> {
         if self.client.is_none() {
-            self.client = Client::connect(&self.plan.endpoints[self.index], PATIENCE).ok();
+            self.client = Client::connect(&self.plan.endpoints[self.index], TIMEOUT).ok();
         }
         Some(self.client.as_mut()?.call(args))
     }

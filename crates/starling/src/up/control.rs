@@ -12,14 +12,14 @@ use super::layout::Layout;
 use super::process;
 use crate::status;
 
-const PATIENCE: Duration = Duration::from_secs(5);
-const START_PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends one request to the running cluster in `root` and returns its answer.
 pub(super) fn request(root: &Path, text: &str) -> anyhow::Result<Value> {
     let no_cluster = || format!("no cluster is running in {}", root.display());
     let mut stream = UnixStream::connect(root.join("control")).with_context(no_cluster)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(format!("{text}\n").as_bytes())?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line).context("the cluster does not answer")?;
@@ -35,7 +35,7 @@ pub(super) fn request(root: &Path, text: &str) -> anyhow::Result<Value> {
 pub(super) fn wait_until_answering(root: &Path, name: &str) -> anyhow::Result<()> {
     let layout = Layout::read(root)?.context("the cluster's description is gone")?;
     let node: u16 = name.strip_prefix('n').unwrap_or(name).parse()?;
-    let deadline = now() + START_PATIENCE;
+    let deadline = now() + START_TIMEOUT;
     while layout.endpoint(node).and_then(|one| status::ask(&one)).is_err() {
         ensure!(
             is_running(root, node)?,
@@ -57,7 +57,7 @@ pub(super) fn wait_for_peers(
 ) -> anyhow::Result<()> {
     let layout = Layout::read(root)?.context("the cluster's description is gone")?;
     let running = running(root)?;
-    let deadline = now() + PATIENCE;
+    let deadline = now() + TIMEOUT;
     let is_node_settled = |node: &u16| {
         let status = layout.endpoint(*node).and_then(|one| status::ask(&one)).unwrap_or_default();
         let peers = status["peers"].as_array().into_iter().flatten();

@@ -20,9 +20,9 @@ use super::layout::Layout;
 use super::process::{LOOK_INTERVAL, Process, last_words};
 use crate::{output, status};
 
-const READY_PATIENCE: Duration = Duration::from_secs(30);
-const STOP_PATIENCE: Duration = Duration::from_secs(20);
-const REQUEST_PATIENCE: Duration = Duration::from_secs(1);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running local cluster.
 pub(super) struct Supervisor {
@@ -75,7 +75,7 @@ impl Supervisor {
 
     /// Waits until every node is ready; false when told to stop before.
     async fn wait_until_ready(&mut self) -> anyhow::Result<bool> {
-        let deadline = Instant::now() + READY_PATIENCE;
+        let deadline = Instant::now() + READY_TIMEOUT;
         loop {
             for process in &mut self.processes {
                 if process.ended(&self.layout).is_some() {
@@ -122,7 +122,7 @@ impl Supervisor {
         let (reading, mut writing) = stream.into_split();
         let mut line = String::new();
         let mut reading = BufReader::new(tokio::io::AsyncReadExt::take(reading, 1024));
-        if !matches!(timeout(REQUEST_PATIENCE, reading.read_line(&mut line)).await, Ok(Ok(_))) {
+        if !matches!(timeout(REQUEST_TIMEOUT, reading.read_line(&mut line)).await, Ok(Ok(_))) {
             return;
         }
         let answer = match self.carry_out(line.trim()) {
@@ -130,7 +130,7 @@ impl Supervisor {
             Err(error) => json!({ "error": format!("{error:#}") }),
         };
         let answer = format!("{answer}\n");
-        let _ = timeout(REQUEST_PATIENCE, writing.write_all(answer.as_bytes())).await;
+        let _ = timeout(REQUEST_TIMEOUT, writing.write_all(answer.as_bytes())).await;
     }
 
     fn carry_out(&mut self, request: &str) -> anyhow::Result<Value> {
@@ -201,7 +201,7 @@ impl Supervisor {
         for process in &mut self.processes {
             process.ask_to_stop();
         }
-        let deadline = Instant::now() + STOP_PATIENCE;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         while Instant::now() < deadline {
             let is_running = |process: &mut Process| {
                 process.pid().is_some() && process.ended(&self.layout).is_none()
@@ -217,7 +217,7 @@ impl Supervisor {
             // Those that ended in time have nothing to be killed.
             let _ = process.kill(&self.layout);
         }
-        bail!("not every node stopped in {} seconds; the rest was killed", STOP_PATIENCE.as_secs())
+        bail!("not every node stopped in {} seconds; the rest was killed", STOP_TIMEOUT.as_secs())
     }
 
     async fn told_to_stop(&mut self) {

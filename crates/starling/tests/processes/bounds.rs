@@ -5,7 +5,7 @@ use std::time::Duration;
 use resp::Reply;
 
 use crate::client::Client;
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::waiting::until;
 use crate::web::get;
 
@@ -18,7 +18,7 @@ fn error(reply: &Reply) -> String {
 fn clients_and_requests_over_the_bounds_are_told_so() {
     let cluster = Cluster::start_with("clients_count_max = 2\nrequest_size_max = 4096");
     // The client that asked for the links has left, which the node may not have noticed yet.
-    let mut held = until("two clients are let in", PATIENCE, || {
+    let mut held = until("two clients are let in", TIMEOUT, || {
         let mut pair = [cluster.client(1), cluster.client(1)];
         pair.iter_mut().all(|client| client.set("k", "v")).then_some(pair)
     });
@@ -69,7 +69,7 @@ fn a_node_short_of_disk_reads_and_removes_and_refuses_writes() {
     assert_eq!(client.call(&["DEL", "k"]).unwrap(), Reply::Integer(1));
     assert_eq!(client.get("k"), None);
 
-    let ready = until("the node has compared what it holds", PATIENCE, || {
+    let ready = until("the node has compared what it holds", TIMEOUT, || {
         let ready = get(cluster.http(2), "/health/ready");
         (ready.status == 200).then_some(ready)
     });

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::client::Client;
 use crate::waiting::until;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn starling() -> Command {
     Command::new(env!("CARGO_BIN_EXE_starling"))
@@ -97,7 +97,7 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn wait_for_log(&self, id: usize, text: &str) {
         let path = self.directory.path().join(format!("n{id}.log"));
-        until(&format!("node {id} logs {text:?}"), PATIENCE, || {
+        until(&format!("node {id} logs {text:?}"), TIMEOUT, || {
             fs::read_to_string(&path).ok().filter(|log| log.contains(text))
         });
     }
@@ -197,7 +197,7 @@ impl Cluster {
         self.nodes.push(Node { redis, peers, http, config, child: None });
         self.start_node(id);
         let child = self.nodes[id - 1].child.as_mut().unwrap();
-        let ended = until("a copy ends", PATIENCE, || child.try_wait().unwrap());
+        let ended = until("a copy ends", TIMEOUT, || child.try_wait().unwrap());
         self.nodes.pop();
         assert!(!ended.success(), "{ended}");
         fs::read_to_string(self.directory.path().join(format!("n{id}.log"))).unwrap()
@@ -236,12 +236,12 @@ impl Cluster {
 
     pub(crate) fn client(&self, id: usize) -> Client {
         let address = self.nodes[id - 1].redis;
-        until("a node answers", PATIENCE, || Client::connect(address).ok())
+        until("a node answers", TIMEOUT, || Client::connect(address).ok())
     }
 
     pub(crate) fn wait_for_links(&self) {
         for id in 1..=3 {
-            until("every link is up", PATIENCE, || self.has_all_links(id).then_some(()));
+            until("every link is up", TIMEOUT, || self.has_all_links(id).then_some(()));
         }
     }
 
@@ -260,7 +260,7 @@ impl Node {
 
     fn wait(&mut self) {
         let mut child = self.child.take().unwrap();
-        let ended = until("a node stops", PATIENCE, || child.try_wait().unwrap());
+        let ended = until("a node stops", TIMEOUT, || child.try_wait().unwrap());
         assert!(ended.success(), "{ended}");
     }
 }

@@ -1,13 +1,13 @@
 //! Disks that are replaced, and directories that are put back from copies, as an operator does it.
 
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::waiting::until;
 use crate::web::get;
 
 const KEYS: usize = 300;
 
 fn wait_until_ready(cluster: &Cluster, id: usize) {
-    until(&format!("node {id} is ready"), PATIENCE, || {
+    until(&format!("node {id} is ready"), TIMEOUT, || {
         let answer = get_or_nothing(cluster, id)?;
         (answer == 200).then_some(())
     });
@@ -52,11 +52,11 @@ fn every_disk_can_be_replaced_in_turn() {
     // Nodes look at users and settings every few seconds: one that has just started may be late.
     for id in 1..=3 {
         let mut client = cluster.client(id);
-        until(&format!("node {id} knows the user"), PATIENCE, || {
+        until(&format!("node {id} knows the user"), TIMEOUT, || {
             let known = client.call(&["AUTH", "ann", "secret"]).unwrap();
             (known.as_bytes() == Some(b"OK")).then_some(())
         });
-        until(&format!("node {id} knows the setting"), PATIENCE, || {
+        until(&format!("node {id} knows the setting"), TIMEOUT, || {
             let settings = client.call(&["STARLING", "KEYSPACE", "db2"]).unwrap();
             let mut words = settings.as_elements()?.iter();
             words.any(|word| word.as_bytes() == Some(b"each_quorum")).then_some(())

@@ -1,6 +1,6 @@
 //! What was acknowledged stays, whatever happens to the processes.
 
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::waiting::until;
 
 const KEYS_COUNT: usize = 200;
@@ -21,7 +21,7 @@ fn find(cluster: &Cluster, node: usize, phase: &str) {
     for index in 0..KEYS_COUNT {
         let key = format!("{phase}-{index}");
         let expected = Some(format!("value of {key}"));
-        until(&format!("node {node} knows {key}"), PATIENCE, || {
+        until(&format!("node {node} knows {key}"), TIMEOUT, || {
             (client.get(&key) == expected).then_some(())
         });
     }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::client::Client;
-use crate::cluster::{PATIENCE, starling};
+use crate::cluster::{TIMEOUT, starling};
 use crate::waiting::until;
 use crate::web::get;
 
@@ -67,12 +67,12 @@ impl Up {
     /// Stops the cluster as Ctrl-C does.
     pub(crate) fn stop(mut self) {
         kill_process(Pid::from_child(&self.child), Signal::INT).unwrap();
-        let ended = until("the cluster stops", PATIENCE, || self.child.try_wait().unwrap());
+        let ended = until("the cluster stops", TIMEOUT, || self.child.try_wait().unwrap());
         assert!(ended.success(), "{ended}");
         for node in 1..=self.redis.len() {
             let path = self.directory.path().join(format!("n{node}/pid"));
             assert!(!path.exists(), "node {node} was left behind");
-            let free = until("its port is free", PATIENCE, || {
+            let free = until("its port is free", TIMEOUT, || {
                 Client::connect(self.redis[node - 1]).is_err().then_some(true)
             });
             assert!(free);
@@ -91,7 +91,7 @@ impl Drop for Up {
 /// A port from which on three are free, and three more 1000 and 2000 above.
 fn free_port() -> u16 {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    until("ports are free", PATIENCE, || {
+    until("ports are free", TIMEOUT, || {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         // Below the ports that the system gives to connections.
         let port = port % 10_000 + 20_000;
@@ -110,7 +110,7 @@ fn a_cluster_can_be_cut_and_healed() {
     assert!(up.client(1).set("k", "everywhere"));
     up.order(&["cut", "1", "2"]);
     up.order(&["cut", "1", "3"]);
-    let refusal = until("node 1 is alone", PATIENCE, || {
+    let refusal = until("node 1 is alone", TIMEOUT, || {
         let reply = up.client(1).call(&["SET", "k", "alone"]).unwrap();
         reply.is_error().then(|| text(&reply))
     });
@@ -118,7 +118,7 @@ fn a_cluster_can_be_cut_and_healed() {
     assert!(up.client(2).set("other side", "goes on"));
     assert_eq!(up.client(1).get("other side"), None);
     up.order(&["heal"]);
-    until("both sides meet", PATIENCE, || {
+    until("both sides meet", TIMEOUT, || {
         let seen = up.client(1).get("other side");
         (seen.as_deref() == Some("goes on")).then_some(())
     });
@@ -133,11 +133,11 @@ fn a_paused_node_does_not_do_late_what_its_client_gave_up() {
     up.order(&["pause", "1"]);
     given_up.iter_mut().for_each(|client| client.send(&["SET", "k", "given up"]).unwrap());
     drop(given_up);
-    until("others go on", PATIENCE, || up.client(2).set("k", "last").then_some(()));
+    until("others go on", TIMEOUT, || up.client(2).set("k", "last").then_some(()));
     #[expect(clippy::disallowed_methods, reason = "it has to stand still for a while")]
     std::thread::sleep(std::time::Duration::from_secs(2));
     up.order(&["resume", "1"]);
-    until("node 1 has caught up", PATIENCE, || {
+    until("node 1 has caught up", TIMEOUT, || {
         (up.client(1).get("k").as_deref() != Some("first")).then_some(())
     });
     for node in 1..=3 {
@@ -152,7 +152,7 @@ fn one_dead_link_of_three_does_not_hide_convergence() {
     up.order(&["cut", "1", "2"]);
     assert!((0..20).all(|n| up.client(1).set(&format!("k{n}"), "v")));
     let http = SocketAddr::new(up.redis[0].ip(), up.redis[0].port() + 1000);
-    until("node 1 knows that node 2 has its writes", PATIENCE, || {
+    until("node 1 knows that node 2 has its writes", TIMEOUT, || {
         let cluster = get(http, "/v1/cluster").json();
         let [first, second] = [0, 1].map(|at| cluster["nodes"][at].clone());
         let to_second = first["report"]["peers"].as_array()?.iter().find(|peer| peer[0] == 2)?;
@@ -168,7 +168,7 @@ fn what_a_cut_leaves_to_do_and_to_know_is_told() {
     let cut = [("1", "3"), ("1", "4"), ("2", "3"), ("2", "4")];
     cut.iter().for_each(|(a, b)| up.order(&["cut", a, b]));
     let http = |node: usize| SocketAddr::new(up.redis[0].ip(), up.redis[node - 1].port() + 1000);
-    until("the datacenters are apart", PATIENCE, || {
+    until("the datacenters are apart", TIMEOUT, || {
         let node = get(http(1), "/v1/node").json();
         let peers = node["peers"].as_array().unwrap();
         (peers.iter().filter(|peer| peer["link"] != "up").count() == 2).then_some(())
@@ -180,16 +180,16 @@ fn what_a_cut_leaves_to_do_and_to_know_is_told() {
         works.into_iter().filter(|work| work["kind"] == "hints").collect()
     };
     // Which owner took the write depends on the key.
-    let (node, open) = until("writes wait for the other side", PATIENCE, || {
+    let (node, open) = until("writes wait for the other side", TIMEOUT, || {
         let nodes = (1..=4).map(|node| (node, of_hints(node)));
         nodes.into_iter().find(|(_, works)| works.iter().any(|work| work["left"] != 0))
     });
     assert!(open.iter().all(|work| work["state"] == "running"), "{open:?}");
     up.order(&["heal"]);
-    until("they are handed over", PATIENCE, || {
+    until("they are handed over", TIMEOUT, || {
         of_hints(node).iter().all(|work| work["state"] == "done").then_some(())
     });
-    let meeting = until("the values have met", PATIENCE, || {
+    let meeting = until("the values have met", TIMEOUT, || {
         let conflicts = get(http(1), "/v1/conflicts").json();
         conflicts["last"].as_array().unwrap().first().cloned()
     });
@@ -206,7 +206,7 @@ fn nodes_can_be_killed_started_paused_and_resumed() {
     assert!(up.client(1).set("k", "without two"));
     up.order(&["start", "n2"]);
     assert_eq!(up.state(2), "running");
-    until("node 2 catches up", PATIENCE, || {
+    until("node 2 catches up", TIMEOUT, || {
         (up.client(2).get("k").as_deref() == Some("without two")).then_some(())
     });
     up.order(&["pause", "3"]);
@@ -271,7 +271,7 @@ fn a_session_carried_to_another_node_reads_its_own_writes() {
     let (mut first, mut third) = (up.client(1), up.client(3));
     up.order(&["cut", "3", "1"]);
     up.order(&["cut", "3", "2"]);
-    until("node 3 is alone", PATIENCE, || {
+    until("node 3 is alone", TIMEOUT, || {
         third.call(&["SET", "probe", "v"]).unwrap().is_error().then_some(())
     });
     assert!(first.set("k", "mine"));
@@ -281,7 +281,7 @@ fn a_session_carried_to_another_node_reads_its_own_writes() {
     let refused = text(&third.call(&["GET", "k"]).unwrap());
     assert!(refused.starts_with("TRYAGAIN"), "{refused}");
     up.order(&["heal"]);
-    until("the session is served again", PATIENCE, || {
+    until("the session is served again", TIMEOUT, || {
         (third.get("k").as_deref() == Some("mine")).then_some(())
     });
     up.stop();

@@ -18,7 +18,7 @@ use crate::waiting::until;
 /// Rounds of gossip ten times as fast as usual: what takes half a minute takes three seconds.
 const LINES: &str = "gossip_interval_ms = 100\nflush = \"periodic\"";
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const COUNTERS: usize = 8;
 
@@ -107,7 +107,7 @@ fn state_of(list: &Value, node: usize) -> Option<String> {
 
 /// Waits until no member is joining or leaving and a node is in a state.
 fn wait_for(address: SocketAddr, node: usize, state: &str) {
-    until(&format!("node {node} is {state}"), PATIENCE, || {
+    until(&format!("node {node} is {state}"), TIMEOUT, || {
         let list = list(address);
         let is_there = state_of(&list, node).as_deref() == Some(state);
         (is_there && list["at_rest"] == true).then_some(())

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use resp::Reply;
 
 use crate::client::Client;
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::local_cluster::Up;
 use crate::races::ask;
 use crate::waiting::until;
@@ -110,7 +110,7 @@ pub(crate) fn race(addresses: &[SocketAddr], account_prefix: &str, happen: impl 
         let asking: Vec<_> = (0..6).map(asks).collect();
         let go_on = || {
             let enough = round.load(Ordering::Relaxed) + 400;
-            until("clients go on", PATIENCE, || {
+            until("clients go on", TIMEOUT, || {
                 (round.load(Ordering::Relaxed) > enough).then_some(())
             });
         };
@@ -171,7 +171,7 @@ fn every_node_names_the_primary_that_it_has_voted_for() {
     let master =
         |node| ask(&mut cluster.client(node), "CLUSTER SLOTS").split(' ').nth(3).map(str::to_owned);
     let lost = Some(cluster.addresses()[0].port().to_string());
-    until("both name another", PATIENCE, || {
+    until("both name another", TIMEOUT, || {
         (master(2) == master(3) && master(2) != lost).then_some(())
     });
 }

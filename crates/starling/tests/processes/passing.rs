@@ -10,7 +10,7 @@ use crate::local_cluster::Up;
 use crate::lone::Lone;
 use crate::spreading::{now, number};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn configure(client: &mut Client, pairs: &[(&str, &str)]) {
     for (name, value) in pairs {
@@ -73,7 +73,7 @@ fn keys_make_room_only_where_that_is_asked_for_and_are_counted() {
     let until = |client: &mut Client, most: i64| {
         let start = now();
         while number(client, &["DBSIZE"]) > most {
-            assert!(start.elapsed() < PATIENCE, "keys do not go");
+            assert!(start.elapsed() < TIMEOUT, "keys do not go");
         }
     };
     until(&mut client, 203);

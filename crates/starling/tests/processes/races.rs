@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::client::Client;
-use crate::cluster::PATIENCE;
+use crate::cluster::TIMEOUT;
 use crate::local_cluster::Up;
 use crate::waiting::until;
 use table::races;
@@ -37,7 +37,7 @@ pub(crate) fn cut_between(up: &Up, left: &[usize], right: &[usize]) {
         up.order(&["cut", &one.to_string(), &other.to_string()]);
     }
     // Nodes check a few times a second which peers they are cut off from.
-    until("each node is linked to its neighbour only", PATIENCE, || {
+    until("each node is linked to its neighbour only", TIMEOUT, || {
         let links = |node| status(up, node)["peers"].as_array().unwrap().clone();
         let is_apart = |node| links(node).iter().filter(|peer| peer["link"] == "up").count() == 1;
         (1..=4).all(is_apart).then_some(())
@@ -76,7 +76,7 @@ fn both_sides_agree_on_what_is_documented() {
     for race in &all {
         for (line, expected) in &race.shows {
             let what = format!("{}: {line}", race.name);
-            until(&what, PATIENCE * 2, || {
+            until(&what, TIMEOUT * 2, || {
                 let answers: Vec<String> =
                     clients.iter_mut().map(|client| ask(client, line)).collect();
                 let expected = expected.unwrap_or(&answers[0]);
@@ -89,7 +89,7 @@ fn both_sides_agree_on_what_is_documented() {
     }
     for race in &all {
         let line = format!("EXISTS {}", race.key);
-        until(&format!("{}: removed", race.name), PATIENCE, || {
+        until(&format!("{}: removed", race.name), TIMEOUT, || {
             clients.iter_mut().all(|client| ask(client, &line) == "0").then_some(())
         });
     }

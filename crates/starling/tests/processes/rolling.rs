@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use crate::client::Client;
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::waiting::until;
 
 /// A client that writes without pause, each key through one node and, when that fails, once more
@@ -36,7 +36,7 @@ impl Writer {
     /// Waits until so many more keys were written.
     fn wait_for_more(&self, more: usize) {
         let goal = self.count.load(Ordering::Relaxed) + more;
-        until("writes go on", PATIENCE, || {
+        until("writes go on", TIMEOUT, || {
             (self.count.load(Ordering::Relaxed) >= goal).then_some(())
         });
     }

@@ -1,6 +1,6 @@
 //! Scripts on real nodes: they are the cluster's, and one that loops stops no node.
 
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::races::{ask, show};
 use crate::waiting::until;
 
@@ -42,11 +42,11 @@ fn a_script_that_loops_is_killed_from_any_node_or_ended_at_its_limit() {
         ("redis.call('SET', 'k', 1) while true do end", "-UNKILLABLE", "time limit"),
     ] {
         looping.send(&["EVAL", script, "0"]).unwrap();
-        until("it is busy", PATIENCE, || {
+        until("it is busy", TIMEOUT, || {
             ask(&mut other, "GET k").starts_with("-BUSY").then_some(())
         });
         assert!(ask(&mut other, "SCRIPT KILL").starts_with(killed));
-        until("it has ended", 2 * PATIENCE, || {
+        until("it has ended", 2 * TIMEOUT, || {
             (!ask(&mut other, "GET k").starts_with('-')).then_some(())
         });
         let reply = show(&looping.receive().unwrap());

@@ -4,7 +4,7 @@ use std::process::Output;
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, PATIENCE, starling};
+use crate::cluster::{Cluster, TIMEOUT, starling};
 use crate::waiting::until;
 
 fn run(cluster: &Cluster, words: &[&str]) -> Output {
@@ -20,7 +20,7 @@ fn text(output: &Output) -> String {
 fn a_key_is_traced_and_the_lag_is_shown() {
     let mut cluster = Cluster::start();
     assert!(cluster.client(2).set("a/b", "value"));
-    let traced = until("every owner has it", PATIENCE, || {
+    let traced = until("every owner has it", TIMEOUT, || {
         let traced = run(&cluster, &["trace", "a/b"]);
         (text(&traced).matches("has it").count() == 3).then_some(traced)
     });
@@ -31,12 +31,12 @@ fn a_key_is_traced_and_the_lag_is_shown() {
     let owners = told["versions"][0]["at"].as_array().unwrap();
     assert!(owners.len() == 3 && owners.iter().all(|at| at["state"] == "live"), "{told}");
 
-    let whole = until("the lag of every pair is known", PATIENCE, || {
+    let whole = until("the lag of every pair is known", TIMEOUT, || {
         let lag = run(&cluster, &["lag"]);
         lag.status.success().then(|| text(&lag))
     });
     assert!(whole.starts_with("sees") && whole.lines().count() == 4, "{whole}");
-    let predicted = until("writes were measured", PATIENCE, || {
+    let predicted = until("writes were measured", TIMEOUT, || {
         let predicted = run(&cluster, &["predict"]);
         if !predicted.status.success() {
             assert!(cluster.client(1).set("k", "more"));
@@ -58,7 +58,7 @@ fn a_key_is_traced_and_the_lag_is_shown() {
     let top = run(&cluster, &["top", "--once"]);
     assert!(text(&top).contains("of 3 nodes answer node 1"), "{}", text(&top));
     cluster.kill(3);
-    until("the lag of node 3 is not known", PATIENCE, || {
+    until("the lag of node 3 is not known", TIMEOUT, || {
         let lag = run(&cluster, &["lag"]);
         (lag.status.code() == Some(4) && text(&lag).contains('?')).then_some(())
     });

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use resp::Reply;
 
 use crate::client::Client;
-use crate::cluster::PATIENCE;
+use crate::cluster::TIMEOUT;
 use crate::local_cluster::Up;
 use crate::waiting::until;
 
@@ -80,7 +80,7 @@ fn a_pause_holds_writes_or_all_and_ends_early_when_told() {
     assert_eq!(client.get("k").as_deref(), Some("before"), "reads go on");
     client.send(&["SET", "k", "after"]).unwrap();
     client.send(&["GET", "k"]).unwrap();
-    until("the client is held up", PATIENCE, || {
+    until("the client is held up", TIMEOUT, || {
         let info = operator.call(&["INFO", "clients"]).unwrap();
         let info = String::from_utf8_lossy(info.as_bytes().unwrap()).into_owned();
         info.contains("blocked_clients:1").then_some(())

@@ -2,7 +2,7 @@
 
 use resp::Reply;
 
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::local_cluster::Up;
 use crate::races::{ask, cut_between, sides};
 use crate::waiting::until;
@@ -37,7 +37,7 @@ fn the_rows_of_a_long_trim_are_reclaimed_at_every_owner() {
         assert_eq!(client.call(&["EVAL", fill, "0", &first.to_string()]).unwrap(), Reply::Null);
     }
     assert_eq!(ask(&mut client, "XTRIM s MAXLEN 1"), "4999");
-    until("no owner stores them", PATIENCE, || {
+    until("no owner stores them", TIMEOUT, || {
         assert_eq!(ask(&mut client, "XLEN s"), "1");
         assert_eq!(ask(&mut client, "XRANGE s - +"), "5000-0 n 500");
         let trace = ask(&mut client, "STARLING TRACE s");

@@ -3,7 +3,7 @@
 use resp::Reply;
 
 use crate::client::Client;
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::lone::Lone;
 use crate::waiting::until;
 
@@ -49,11 +49,11 @@ fn redis_insight_finds_what_it_asks_for() {
         assert!(reply.starts_with(expected), "{line}: {reply}");
     }
     // It adds up the keys of all masters.
-    until("one master has slots", PATIENCE, || {
+    until("one master has slots", TIMEOUT, || {
         let nodes = say(client, "CLUSTER NODES");
         (nodes.lines().filter(|line| !line.ends_with("connected")).count() == 1).then_some(())
     });
-    let info = until("keys are counted", PATIENCE, || {
+    let info = until("keys are counted", TIMEOUT, || {
         Some(say(client, "INFO")).filter(|info| info.contains("db0:keys=4,expires=2,avg_ttl="))
     });
     let figure = |before: &str| -> f64 {
@@ -77,7 +77,7 @@ fn waiters_for_two_keys_are_served_in_order_and_named_in_the_slow_log() {
         for (before, waiter) in waiters.iter_mut().enumerate() {
             waiter.send(&["BZMPOP", "0", "2", "a", "b", "MIN"]).unwrap();
             let blocked = format!("blocked_clients:{}", before + 1);
-            until("it waits", PATIENCE, || {
+            until("it waits", TIMEOUT, || {
                 say(client, "INFO clients").contains(&blocked).then_some(())
             });
         }

@@ -10,7 +10,7 @@ use resp::Reply;
 use tempfile::TempDir;
 
 use crate::client::Client;
-use crate::cluster::{Cluster, PATIENCE, starling};
+use crate::cluster::{Cluster, TIMEOUT, starling};
 use crate::lone::Lone;
 use crate::waiting::until;
 use crate::web::ask;
@@ -113,7 +113,7 @@ fn whoever_listens_or_waits_is_disconnected_when_it_may_no_more() {
     waiter.send(&["BLPOP", "q", "0"]).unwrap();
     check(&mut admin, "PUBLISH news first", "1");
     listener.receive().unwrap();
-    until("the client waits", PATIENCE, || {
+    until("the client waits", TIMEOUT, || {
         let reply = text(&admin.call(&["CLIENT", "LIST"]).unwrap());
         let mut lines = reply.lines();
         lines.find(|line| line.contains(" flags=b ") && line.contains(" user=u ")).map(drop)
@@ -233,22 +233,22 @@ fn a_change_counts_on_every_node_and_for_those_who_are_in() {
     let cluster = Cluster::start();
     let mut admin = cluster.client(1);
     check(&mut admin, "ACL SETUSER alice on >secret allkeys +@all", "OK");
-    let mut alice = until("node 3 knows alice", PATIENCE, || {
+    let mut alice = until("node 3 knows alice", TIMEOUT, || {
         let mut alice = cluster.client(3);
         let reply = alice.call(&["AUTH", "alice", "secret"]).unwrap();
         (text(&reply) == "OK").then_some(alice)
     });
     check(&mut alice, "SET k v", "OK");
     check(&mut admin, "ACL SETUSER alice -set", "OK");
-    until("alice may not any more", PATIENCE, || {
+    until("alice may not any more", TIMEOUT, || {
         text(&alice.call(&["SET", "k", "v"]).unwrap()).starts_with("NOPERM ").then_some(())
     });
     check(&mut admin, "ACL DELUSER alice nobody", "1");
-    until("alice is nobody", PATIENCE, || {
+    until("alice is nobody", TIMEOUT, || {
         text(&alice.call(&["GET", "k"]).unwrap()).starts_with("NOAUTH ").then_some(())
     });
     let mut late = cluster.client(2);
-    until("and cannot come back", PATIENCE, || {
+    until("and cannot come back", TIMEOUT, || {
         let reply = late.call(&["AUTH", "alice", "secret"]).unwrap();
         text(&reply).starts_with("WRONGPASS ").then_some(())
     });

@@ -5,7 +5,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::waiting::until;
 
 /// A response taken apart.
@@ -32,7 +32,7 @@ impl Answer {
 /// Sends bytes, then reads until the node closes the connection.
 pub(crate) fn exchange(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket.write_all(bytes).unwrap();
     let mut answer = Vec::new();
     socket.read_to_end(&mut answer).unwrap();
@@ -88,7 +88,7 @@ fn a_level_that_cannot_be_met_says_how_many_answered() {
     let mut cluster = Cluster::start();
     cluster.kill(3);
     let address = cluster.http(1);
-    let answer = until("the link is down", PATIENCE, || {
+    let answer = until("the link is down", TIMEOUT, || {
         let answer = ask(address, &format!("PUT {KEY}?level=all"), "", b"x");
         (answer.status == 503).then_some(answer)
     });
@@ -96,7 +96,7 @@ fn a_level_that_cannot_be_met_says_how_many_answered() {
     assert_eq!(problem["type"], "/problems/not-enough-replicas");
     assert_eq!((problem["needed"].as_u64(), problem["answered"].as_u64()), (Some(3), Some(2)));
     assert!(answer.head.contains("Retry-After: 1"), "{}", answer.head);
-    let ready = until("the node has compared what it holds", PATIENCE, || {
+    let ready = until("the node has compared what it holds", TIMEOUT, || {
         let ready = get(address, "/health/ready");
         (ready.status == 200).then_some(ready)
     });
@@ -108,7 +108,7 @@ fn health_metrics_and_documents_are_served() {
     let cluster = Cluster::start();
     let address = cluster.http(1);
     assert_eq!(get(address, "/health/live").json()["status"], "pass");
-    until("the node has compared what it holds", PATIENCE, || {
+    until("the node has compared what it holds", TIMEOUT, || {
         (get(address, "/health/ready").json()["status"] == "pass").then_some(())
     });
     assert_eq!(get(address, "/v1/node").json()["peers"].as_array().unwrap().len(), 2);
@@ -154,7 +154,7 @@ fn a_node_that_stops_does_not_wait_for_idle_connections() {
     let mut cluster = Cluster::start();
     let mut idle = TcpStream::connect(cluster.http(2)).unwrap();
     idle.write_all(b"GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-    idle.set_read_timeout(Some(PATIENCE)).unwrap();
+    idle.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut first = [0; 15];
     idle.read_exact(&mut first).unwrap();
     assert_eq!(&first, b"HTTP/1.1 200 OK");
@@ -169,7 +169,7 @@ fn a_node_that_stops_does_not_wait_for_idle_connections() {
 fn any_node_tells_of_all_and_of_those_that_it_cannot_reach() {
     let mut cluster = Cluster::start();
     let address = cluster.http(2);
-    let whole = until("every node has reported", PATIENCE, || {
+    let whole = until("every node has reported", TIMEOUT, || {
         let whole = get(address, "/v1/cluster").json();
         let nodes = whole["nodes"].as_array().unwrap();
         nodes.iter().all(|node| node["report"].is_object()).then_some(whole)
@@ -179,7 +179,7 @@ fn any_node_tells_of_all_and_of_those_that_it_cannot_reach() {
     assert_eq!((peers.len(), &peers[0][0], &peers[0][1]), (2, &2.into(), &"up".into()));
 
     cluster.kill(1);
-    let late = until("the report of node 1 ages", PATIENCE, || {
+    let late = until("the report of node 1 ages", TIMEOUT, || {
         let node = get(address, "/v1/cluster").json()["nodes"][0].clone();
         (node["age_ms"].as_u64() > Some(300)).then_some(node)
     });
@@ -227,7 +227,7 @@ fn a_trace_says_who_has_what_and_who_does_not_answer() {
     assert_eq!(states(version), ["live"; 3]);
 
     cluster.kill(3);
-    until("the link is down", PATIENCE, || {
+    until("the link is down", TIMEOUT, || {
         let answer = ask(address, &format!("PUT {KEY}?level=quorum"), "", b"two");
         let trace = get(cluster.http(2), &path).json();
         let states = states(&trace["versions"][0]);
@@ -252,11 +252,11 @@ fn a_watcher_is_told_every_second_and_when_the_node_stops() {
     let mut cluster = Cluster::start();
     let address = cluster.http(1);
     let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let request =
         "GET /v1/convergence HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n";
     socket.write_all(request.as_bytes()).unwrap();
-    until("three reports are gathered", PATIENCE, || {
+    until("three reports are gathered", TIMEOUT, || {
         let rows = get(address, "/v1/convergence").json()["history"]["seconds"].clone();
         (rows.as_array().unwrap().len() > 4).then_some(())
     });

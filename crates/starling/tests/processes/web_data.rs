@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::lone::Lone;
 use crate::waiting::until;
 use crate::web::{ask, exchange, get};
@@ -121,7 +121,7 @@ fn a_request_with_an_idempotency_key_is_done_once_though_the_primary_dies() {
     ];
     let send_all = |node| {
         for (path, name, body, expected) in &requests {
-            let answer = until("an answer", PATIENCE, || {
+            let answer = until("an answer", TIMEOUT, || {
                 Some(post(node, path, name, body)).filter(|answer| answer.status < 500)
             });
             assert_eq!(&answer.json(), expected, "{path}");
@@ -132,7 +132,7 @@ fn a_request_with_an_idempotency_key_is_done_once_though_the_primary_dies() {
     send_all(third);
     assert_eq!(post(third, "n/counter", "a", r#"{"by":6}"#).status, 422);
     assert_eq!(cluster.client(2).get("n").as_deref(), Some("10"));
-    until("receipts are no keys", PATIENCE, || {
+    until("receipts are no keys", TIMEOUT, || {
         let info = cluster.client(2).call(&["INFO", "keyspace"]).unwrap();
         (info.as_bytes()? == b"# Keyspace\r\ndb0:keys=2,expires=0,avg_ttl=0\r\n").then_some(())
     });

@@ -8,28 +8,28 @@
 use std::time::Duration;
 
 /// The part of a flush's time that the next one waits, and for how long at most.
-const PATIENCE_PART: u32 = 4;
-const PATIENCE_MAX: Duration = Duration::from_millis(1);
+const TIMEOUT_PART: u32 = 4;
+const TIMEOUT_MAX: Duration = Duration::from_millis(1);
 
 /// What the last flush says about the next one.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FlushPace {
     expected_count: usize,
-    patience: Duration,
+    delay: Duration,
 }
 
 impl FlushPace {
     /// Takes note of a flush: how long it took, and how many it served or wait already.
     pub fn ended(&mut self, took: Duration, count: usize) {
         self.expected_count = count;
-        self.patience = (took / PATIENCE_PART).min(PATIENCE_MAX);
+        self.delay = (took / TIMEOUT_PART).min(TIMEOUT_MAX);
     }
 
     /// Returns for how long the next flush waits when so many wait for it: not at all when no other
     /// writer is expected.
     #[must_use]
-    pub fn patience(&self, waiting_count: usize) -> Duration {
-        if waiting_count >= self.expected_count { Duration::ZERO } else { self.patience }
+    pub fn delay(&self, waiting_count: usize) -> Duration {
+        if waiting_count >= self.expected_count { Duration::ZERO } else { self.delay }
     }
 }
 
@@ -43,13 +43,13 @@ mod tests {
     #[test]
     fn waits_a_quarter_for_as_many_as_there_were() {
         let mut pace = FlushPace::default();
-        assert_eq!(pace.patience(1), Duration::ZERO, "nothing is known yet");
+        assert_eq!(pace.delay(1), Duration::ZERO, "nothing is known yet");
         pace.ended(TOOK, 16);
-        assert_eq!(pace.patience(15), TOOK / 4);
-        assert_eq!(pace.patience(16), Duration::ZERO, "all are here");
+        assert_eq!(pace.delay(15), TOOK / 4);
+        assert_eq!(pace.delay(16), Duration::ZERO, "all are here");
         pace.ended(TOOK, 1);
-        assert_eq!(pace.patience(1), Duration::ZERO, "whoever is alone has nobody to wait for");
+        assert_eq!(pace.delay(1), Duration::ZERO, "whoever is alone has nobody to wait for");
         pace.ended(Duration::from_secs(1), 16);
-        assert_eq!(pace.patience(1), Duration::from_millis(1), "a slow disk is no reason");
+        assert_eq!(pace.delay(1), Duration::from_millis(1), "a slow disk is no reason");
     }
 }

@@ -67,7 +67,7 @@ bodies! {
     Compared { shard, request, comparison }
     Names { shard, request, names }
     Lost { shard, request, versions }
-    KeysWanted { shard, request, repair, patience_ms, keys, wanted }
+    KeysWanted { shard, request, repair, timeout_ms, keys, wanted }
     Relay { shard, request, targets, ops }
     Relayed { shard, request, origin, ops }
     Transaction { parts }

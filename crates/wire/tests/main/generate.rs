@@ -79,8 +79,8 @@ impl Generator {
             Kind::KeysWanted => {
                 let keys = (0..self.small()).map(|_| self.key_sum()).collect();
                 let repair = Repair::ALL[self.rng.usize(..Repair::ALL.len())];
-                let (patience_ms, wanted) = (self.number(), self.groups_wanted());
-                Message::KeysWanted { shard, request, repair, patience_ms, keys, wanted }
+                let (timeout_ms, wanted) = (self.number(), self.groups_wanted());
+                Message::KeysWanted { shard, request, repair, timeout_ms, keys, wanted }
             }
             Kind::Given => Message::Given { shard, request, given: self.groups_given() },
             Kind::StateWanted => Message::StateWanted { shard, request, horizon: self.millis() },

@@ -143,8 +143,8 @@ fn sample(kind: Kind) -> Message {
             let wanted = GroupsWanted { applied: clock(), sealed, horizon, budget: 1 << 20 };
             let (keyspace, key) = (Keyspace(1), b"key".as_slice().into());
             let keys = vec![KeySum { keyspace, key, depth: 2, digest }];
-            let (repair, patience_ms) = (Repair::First, 2_000);
-            Message::KeysWanted { shard, request, repair, patience_ms, keys, wanted }
+            let (repair, timeout_ms) = (Repair::First, 2_000);
+            Message::KeysWanted { shard, request, repair, timeout_ms, keys, wanted }
         }
         Kind::Given => {
             let (groups, rest, sealed) = (groups(), Rest::More, Some(sealed()));

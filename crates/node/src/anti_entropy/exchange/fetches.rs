@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use causality::{Instant, NodeId};
 
 /// After how long without an answer another peer may be asked.
-const PATIENCE_MS: u64 = 3_000;
+const TIMEOUT_MS: u64 = 3_000;
 
 /// How many shards are asked for at once.
 const OPEN_COUNT_MAX: usize = 16;
@@ -55,7 +55,7 @@ impl OpenFetches {
             return false;
         }
         self.waiting.remove(&shard);
-        let deadline = moment.now.plus(PATIENCE_MS);
+        let deadline = moment.now.plus(TIMEOUT_MS);
         self.open.insert(shard, Ask { peer, deadline, next: None });
         true
     }
@@ -68,7 +68,7 @@ impl OpenFetches {
     /// Extends the deadline, because the peer has more to send.
     pub(crate) fn go_on(&mut self, shard: u16, peer: NodeId, now: Instant) {
         if let Some(ask) = self.open.get_mut(&shard).filter(|ask| ask.peer == peer) {
-            ask.deadline = now.plus(PATIENCE_MS);
+            ask.deadline = now.plus(TIMEOUT_MS);
         }
     }
 
@@ -136,8 +136,8 @@ mod tests {
         let mut fetches = OpenFetches::default();
         assert!(fetches.begin(1, PEERS[0], at(10)));
         fetches.go_on(1, PEERS[0], Instant(11));
-        assert!(!fetches.begin(1, PEERS[1], at(10 + PATIENCE_MS)));
-        let late = Instant(11 + PATIENCE_MS);
+        assert!(!fetches.begin(1, PEERS[1], at(10 + TIMEOUT_MS)));
+        let late = Instant(11 + TIMEOUT_MS);
         assert!(!fetches.begin(1, PEERS[1], Moment { now: late, waited_ms: 1 }), "it may be here");
         assert!(fetches.begin(1, PEERS[1], at(late.0)));
         fetches.forget(PEERS[1]);
@@ -156,6 +156,6 @@ mod tests {
         assert_eq!(fetches.end(7, PEERS[0], at(10)), None);
         assert!(fetches.begin(5, PEERS[1], at(10)));
         assert!(!fetches.begin(6, PEERS[1], at(10)));
-        assert!(fetches.begin(6, PEERS[1], at(10 + PATIENCE_MS)), "who is silent makes room");
+        assert!(fetches.begin(6, PEERS[1], at(10 + TIMEOUT_MS)), "who is silent makes room");
     }
 }

@@ -19,7 +19,7 @@ use crate::notice::Notice;
 const CHECKS_MAX: usize = 16;
 
 /// How long an answer may take.
-const PATIENCE_MS: u64 = 5_000;
+const TIMEOUT_MS: u64 = 5_000;
 
 /// After how long clocks that differed are compared again; a little longer each time.
 const APART_PAUSE_MS: u64 = 150;
@@ -197,7 +197,7 @@ impl Verification {
         };
         let Some(check) = self.open.get_mut(&shard) else { return };
         check.request = request;
-        check.at = At::Asked(cx.now.plus(PATIENCE_MS));
+        check.at = At::Asked(cx.now.plus(TIMEOUT_MS));
         let peer = check.peer;
         self.rate_limit.spend_request();
         cx.send(peer, message);

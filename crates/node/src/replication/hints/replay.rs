@@ -22,7 +22,7 @@ const BATCH_SIZE_MAX: u64 = 256 * 1024;
 const EXCHANGE_MS: u64 = 2_000;
 
 /// How long hints wait at most for clocks to be compared.
-const PATIENCE_MS_MAX: u64 = 10_000;
+const DELAY_MS_MAX: u64 = 10_000;
 
 /// The most operations in flight to one owner.
 const BATCH_COUNT_MAX: usize = 1_024;
@@ -192,7 +192,7 @@ impl Hints {
 
 /// How long it takes until the exchange has usually brought what is missing.
 pub(crate) fn hint_delay_ms(cx: &Context) -> u64 {
-    (2 * cx.config.exchange_interval_ms + EXCHANGE_MS).min(PATIENCE_MS_MAX)
+    (2 * cx.config.exchange_interval_ms + EXCHANGE_MS).min(DELAY_MS_MAX)
 }
 
 fn fate(cx: &Context, owner: NodeId, hint: &Hint) -> Fate {

@@ -9,7 +9,7 @@ use resp::Writer;
 use super::row;
 use crate::assembly::write_failure;
 use crate::command::{Command, GROW, WRITE};
-use crate::families::blocking::Patience;
+use crate::families::blocking::Blocking;
 use crate::families::zsets::pops::parse_positive;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -124,7 +124,7 @@ struct Move {
     target: Vec<u8>,
     to: ListEnd,
     /// Waits for an element if there is none.
-    patience: Option<Patience>,
+    blocking: Option<Blocking>,
 }
 
 /// Within one list an element moves at once. Between two, both are looked at, the element is taken,
@@ -133,14 +133,14 @@ pub(crate) fn start(
     turn: &Turn<'_, '_>,
     (source, from): Place<'_>,
     (target, to): Place<'_>,
-    patience: Option<Patience>,
+    blocking: Option<Blocking>,
 ) -> Result<Step, Refusal> {
-    if let Some(step) = patience.as_ref().and_then(|one| whole::attempts(turn, source, one)) {
+    if let Some(step) = blocking.as_ref().and_then(|one| whole::attempts(turn, source, one)) {
         return Ok(step);
     }
     let keyspace = turn.session.database.keyspace();
     let (source, target) = (source.to_vec(), target.to_vec());
-    turn.go_on(Move { keyspace, source, from, target, to, patience }.look())
+    turn.go_on(Move { keyspace, source, from, target, to, blocking }.look())
 }
 
 impl Move {
@@ -176,12 +176,12 @@ impl Move {
 
     /// There is no element: the command waits for one, or says so.
     fn find_nothing(self, writer: &mut Writer<'_>) -> Next {
-        let Some(patience) = self.patience.clone() else {
+        let Some(blocking) = self.blocking.clone() else {
             writer.null();
             return Next::Answered;
         };
         let keys = vec![(self.keyspace, self.source.clone())];
-        patience.wait(keys, move || self.look())
+        blocking.wait(keys, move || self.look())
     }
 
     fn take(self) -> Next {
@@ -191,8 +191,8 @@ impl Move {
             [Outcome::Nothing] => Ok(self.find_nothing(writer)),
             [Outcome::Values(values)] => {
                 let value = values.first().ok_or_else(misfit)?.clone();
-                if let Some(patience) = &self.patience {
-                    patience.pass_on((self.keyspace, self.source.clone()));
+                if let Some(blocking) = &self.blocking {
+                    blocking.pass_on((self.keyspace, self.source.clone()));
                 }
                 Ok(self.give(value))
             }

@@ -20,7 +20,7 @@ use super::row;
 use super::words::{Missing, of_stream, parse_id, write_entries};
 use crate::Step;
 use crate::command::{Category, Command, Flag};
-use crate::families::blocking::Patience;
+use crate::families::blocking::Blocking;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::rounds::{Asker, Next, Then};
@@ -50,7 +50,7 @@ struct Reading {
     reads: StreamReads,
     consumer: Option<Consumer>,
     needs_acknowledgement: bool,
-    patience: Option<Patience>,
+    blocking: Option<Blocking>,
     has_waited: bool,
 }
 
@@ -74,7 +74,7 @@ fn read(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         reads,
         consumer: None,
         needs_acknowledgement: true,
-        patience: None,
+        blocking: None,
         has_waited: false,
     };
     let words = reading.take_options(turn)?;
@@ -109,7 +109,7 @@ impl Reading {
             words = match words {
                 [word, _, ..] if is_word(word, "streams") => return Ok(&words[1..]),
                 [word, millis, rest @ ..] if is_word(word, "block") => {
-                    self.patience = Some(Patience::parse_millis(turn, millis)?);
+                    self.blocking = Some(Blocking::parse_millis(turn, millis)?);
                     rest
                 }
                 [word, count, rest @ ..] if is_word(word, "count") => {
@@ -251,12 +251,12 @@ impl Reading {
     fn answer(mut self, writer: &mut Writer<'_>) -> Next {
         let found = self.sources.iter().filter_map(|one| Some((&one.key, one.entries.as_ref()?)));
         let is_map = writer.protocol() == Protocol::Resp3;
-        match (found.clone().count(), self.patience.clone()) {
-            (0, Some(patience)) => {
+        match (found.clone().count(), self.blocking.clone()) {
+            (0, Some(blocking)) => {
                 let keys = self.sources.iter().map(|one| (self.asker.keyspace, one.key.clone()));
                 let keys = keys.collect();
                 self.has_waited = true;
-                return patience.wait(keys, move || self.read());
+                return blocking.wait(keys, move || self.read());
             }
             (0, None) => writer.null_array(),
             (count, _) if is_map => writer.map(count),
