@@ -65,7 +65,7 @@ pub enum Operation {
     /// A command about several keys, or in several rounds, as a surface writes it: the node that is
     /// primary of everything carries it out in one turn. `Value` is the reply, as the surface
     /// writes that; the key is any of the command's.
-    Whole {
+    Atomic {
         /// The command.
         command: Vec<u8>,
         /// Whether it may write.
@@ -315,7 +315,7 @@ impl Operation {
             | Self::SketchGet
             | Self::Page { .. }
             | Self::Siblings => true,
-            Self::Whole { .. } => false,
+            Self::Atomic { .. } => false,
             Self::Exists
             | Self::Type
             | Self::Version
@@ -349,7 +349,7 @@ impl Operation {
     #[must_use]
     pub fn is_write(&self) -> bool {
         match self {
-            Self::Whole { is_write, .. } => *is_write,
+            Self::Atomic { is_write, .. } => *is_write,
             Self::Get
             | Self::Exists
             | Self::Type

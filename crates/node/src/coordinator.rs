@@ -36,7 +36,7 @@ use crate::primaries::Primaries;
 use call::IncomingCall;
 use calls::Calls;
 use forwards::Forwards;
-use open_transactions::{Span, Transactions};
+use open_transactions::{RunTime, Transactions};
 use sampling::Sampler;
 use sessions::Sessions;
 use waits::Waits;
@@ -109,7 +109,7 @@ impl Coordinator {
 
     /// Whether a transaction spans several turns, so that other calls must wait.
     fn is_script_running(&self) -> bool {
-        self.transactions.span != Span::Short
+        self.transactions.run_time != RunTime::Short
     }
 }
 

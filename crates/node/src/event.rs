@@ -65,7 +65,7 @@ pub struct Outbox {
     /// Transactions answered in this turn, here or to a peer, and whether each met its level.
     pub answered: Vec<(RequestId, bool)>,
     /// Transactions that the driver must run in this turn.
-    pub commands: Vec<WholeCommand>,
+    pub commands: Vec<AtomicCommand>,
     /// Notices for the operator.
     pub notices: Vec<Notice>,
     /// The node is in another incarnation from now on: the driver must keep its incarnation durably
@@ -107,7 +107,7 @@ impl Outbox {
 
 /// A transaction that the driver must run now.
 #[derive(Debug)]
-pub struct WholeCommand {
+pub struct AtomicCommand {
     /// The command, as encoded by the surface that received it.
     pub command: Vec<u8>,
     /// The session, if the client is connected to this node.
@@ -115,7 +115,7 @@ pub struct WholeCommand {
     pub(crate) reply_to: ReplyTo,
 }
 
-impl WholeCommand {
+impl AtomicCommand {
     /// Returns the id under which [`Outbox::answered`] names it.
     #[must_use]
     pub const fn id(&self) -> RequestId {

@@ -57,7 +57,7 @@ fn execute_at(
 ) -> Result<Executed, CallError> {
     match &call.operation {
         // A fallback replica has too little of the shard for these.
-        Operation::OnShard { .. } | Operation::Whole { .. } if place == ReplicaKind::Fallback => {
+        Operation::OnShard { .. } | Operation::Atomic { .. } if place == ReplicaKind::Fallback => {
             return Err(CallError::NoOwner);
         }
         Operation::OnShard { operation, .. } => {
@@ -138,7 +138,7 @@ fn run<R: ReadCells>(
         | Operation::ExpireIf { .. }
         | Operation::Persist
         | Operation::ExpiryOf => keys::run(cells, key, operation, draft),
-        Operation::Whole { .. }
+        Operation::Atomic { .. }
         | Operation::OnShard { .. }
         | Operation::Batch(_)
         | Operation::Stream(_)

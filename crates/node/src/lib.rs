@@ -49,10 +49,10 @@ pub use config::{
 pub use context::shard_state::Soundness;
 pub use context::{Delivered, LeftoverCounts};
 pub use coordinator::forwards::HedgeCounts;
-pub use coordinator::open_transactions::Span;
+pub use coordinator::open_transactions::RunTime;
 pub use error::OpenError;
 pub use event::WaitProgress;
-pub use event::{Event, KeyOf, Outbox, RequestId, WholeCommand};
+pub use event::{AtomicCommand, Event, KeyOf, Outbox, RequestId};
 pub use fallbacks::journal::is_fallback_actor;
 pub use fallbacks::late::is_late_name;
 pub use ledger::histogram::{Histogram, Micros};

@@ -20,9 +20,9 @@ use std::rc::Rc;
 use api::KeyspaceConsistency;
 use causality::{Instant, Millis, NodeId};
 
+use crate::atomic::Scripts;
 use crate::facts::Facts;
 use crate::session::ClientId;
-use crate::whole::Scripts;
 use channels::Channels;
 pub use channels::{Kind, Push, Said};
 pub(crate) use cursors::{Cursors, cursor_of};

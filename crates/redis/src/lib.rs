@@ -16,6 +16,7 @@
 //! table and nowhere else: dispatch, `COMMAND` and the documents read it there.
 
 mod assembly;
+mod atomic;
 mod command;
 mod content;
 mod dump;
@@ -36,7 +37,6 @@ mod table;
 mod turn;
 mod users;
 mod view;
-mod whole;
 
 use std::fmt;
 use std::rc::Rc;
@@ -45,6 +45,7 @@ use api::{Call, Outcome, Token};
 use cells::Keyspace;
 use resp::{Protocol, Writer};
 
+pub use atomic::{Execution, RunningScript, World, script_operation};
 use command::{Command, Flag};
 pub use families::connection::finish_login;
 use families::{observing, pubsub, tracking, transactions};
@@ -65,7 +66,6 @@ use turn::Turn;
 use users::Rights;
 pub use users::{DEFAULT_USER, Denial, Guard, RuleError, User, Users, Wish};
 pub use view::{ClusterNode, ClusterView, Liveness, SlotRange};
-pub use whole::{CarriedCommand, RunningScript, World, script_operation};
 
 /// What becomes of one command.
 #[derive(Debug)]
@@ -343,7 +343,7 @@ fn take(
     view: &ClusterView,
     writer: &mut Writer<'_>,
 ) -> Step {
-    let is_held_up = !session.is_whole && !found.flags.contains(&Flag::AllowBusy);
+    let is_held_up = !session.is_atomic && !found.flags.contains(&Flag::AllowBusy);
     if is_held_up && let Some((script, _)) = session.hub.busy(now.instant) {
         session.transaction.spoil();
         writer.error(if script.is_function { BUSY_FUNCTION } else { BUSY_SCRIPT });
@@ -357,7 +357,7 @@ fn take(
             return Step::Reply;
         }
     };
-    if !session.is_whole {
+    if !session.is_atomic {
         observing::tell_monitors(session, args, now);
     }
     let mut turn = Turn { session, command: found, args, now, view, writer, rights };
@@ -367,7 +367,7 @@ fn take(
         Ok(()) if is_queued => transactions::queue(&mut turn),
         Ok(()) => {
             tracking::note_reads(&mut turn);
-            turn.run().map(|step| whole::instead_of(step, &turn))
+            turn.run().map(|step| atomic::instead_of(step, &turn))
         }
     };
     turn.session.end_exception();

@@ -8,6 +8,7 @@ use causality::Instant;
 use cells::Keyspace;
 use resp::{Protocol, Writer};
 
+use crate::atomic::Begun;
 use crate::command::{Command, Flag};
 use crate::facts::Facts;
 use crate::families::connection::Login;
@@ -19,7 +20,6 @@ use crate::meter::Meter;
 use crate::rounds::Blocked;
 use crate::table;
 use crate::users::Guard;
-use crate::whole::Begun;
 
 /// Commands that Redis holds up with those that write.
 const MAY_SPREAD: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
@@ -51,7 +51,7 @@ pub struct Session {
     /// How it asks, once it has said so itself.
     pub(crate) consistency: Option<Consistency>,
     /// It stands for that of another node's client, for one command that is carried out here whole.
-    pub(crate) is_whole: bool,
+    pub(crate) is_atomic: bool,
     /// The shard that such a command may touch, when that is not all of them.
     pub(crate) only_shard: Option<u16>,
     /// What such a command has begun to do with scripts.
@@ -108,7 +108,7 @@ impl Session {
             protocol: Protocol::Resp2,
             database: Database::default(),
             consistency: None,
-            is_whole: false,
+            is_atomic: false,
             only_shard: None,
             begun: None,
             read_keys: None,
@@ -173,7 +173,7 @@ impl Session {
     pub(crate) fn note(&self, command: &'static Command, now: Instant) {
         self.facts.command.set(Some(command));
         self.facts.active.set(now);
-        if self.is_whole {
+        if self.is_atomic {
             return;
         }
         self.hub.commands_count.set(self.hub.commands_count.get() + 1);

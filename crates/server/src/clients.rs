@@ -5,7 +5,6 @@
 
 mod asked;
 mod begun;
-mod carrying;
 mod connection;
 mod held_replies;
 mod info;
@@ -14,6 +13,7 @@ mod replies;
 mod rumours;
 mod state;
 mod taking;
+mod transactions;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -45,10 +45,10 @@ use crate::status::Describer;
 use crate::tls::Tls;
 use asked::{Asked, Asker, Work};
 use begun::Followed;
-use carrying::Carrying;
 use connection::Client;
 use held_replies::HeldReplies;
 use replies::Ticket;
+use transactions::TransactionQueue;
 
 pub(crate) use held_replies::Served;
 pub(crate) use rumours::{RUMOUR, Rumour};
@@ -75,9 +75,9 @@ pub(crate) struct Clients {
     /// Clients that have sent something since the last turn.
     queue: RefCell<Vec<Rc<Client>>>,
     called: Notify,
-    carrying: RefCell<Carrying>,
+    transactions: RefCell<TransactionQueue>,
     /// Of the transactions that ran here and are not answered yet.
-    notifications: RefCell<BTreeMap<RequestId, carrying::Notifications>>,
+    notifications: RefCell<BTreeMap<RequestId, transactions::Notifications>>,
     subscriptions: RefCell<invalidations::Subscriptions>,
     /// Memory for what clients send.
     inputs: RefCell<Vec<Vec<u8>>>,
@@ -123,7 +123,7 @@ impl Clients {
             left: Notify::new(),
             queue: RefCell::default(),
             called: Notify::new(),
-            carrying: RefCell::default(),
+            transactions: RefCell::default(),
             notifications: RefCell::default(),
             subscriptions: RefCell::default(),
             inputs: RefCell::default(),

@@ -150,8 +150,8 @@ const fn date(days: u64) -> (u64, u64, u64) {
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
     let day = day - (153 * month + 2) / 5 + 1;
-    let (month, carry) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (era * 400 + year + carry, month, day)
+    let (month, run_transactions) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
+    (era * 400 + year + run_transactions, month, day)
 }
 
 #[cfg(test)]

@@ -146,7 +146,7 @@ impl Turns {
                 () = self.clients.called(), if is_serving => {}
                 () = self.clients.held_replies.used() => {}
                 one = self.flush_ended() => flushed = Some(one),
-                () = ready(()), if self.clients.is_carrying() => {}
+                () = ready(()), if self.clients.has_running_transaction() => {}
                 () = sleep(self.rest()), if self.has_work() => is_idle = true,
                 () = sleep(clock::until(deadline.unwrap_or_default())), if deadline.is_some() => {}
                 () = sleep(FULL_PAUSE), if self.is_disk_full.get() => {}
@@ -161,7 +161,10 @@ impl Turns {
             self.profile.end();
             // The sockets get their turn too, however much has arrived. When nothing has, they get
             // it while this waits, which saves a system call.
-            if !self.inbox.is_empty() || self.clients.is_called() || self.clients.is_carrying() {
+            if !self.inbox.is_empty()
+                || self.clients.is_called()
+                || self.clients.has_running_transaction()
+            {
                 tokio::task::yield_now().await;
             }
         }
@@ -239,8 +242,8 @@ impl Turns {
                 self.profile.pass(Part::Rounds);
             }
         }
-        if self.clients.is_carrying() {
-            self.clients.carry(&mut node, now, Vec::new(), &mut out);
+        if self.clients.has_running_transaction() {
+            self.clients.run_transactions(&mut node, now, Vec::new(), &mut out);
         }
         self.clients.tell_changes(&mut node, now, None);
         arrivals.shrink_to(EVENTS_COUNT_MAX);
@@ -324,7 +327,7 @@ impl Turns {
         node.handle(now, event, out);
         if !out.commands.is_empty() {
             let commands = std::mem::take(&mut out.commands);
-            self.clients.carry(node, now, commands, out);
+            self.clients.run_transactions(node, now, commands, out);
         }
         let at = clock::steady();
         let answered = out.replies[replies_before..].iter();

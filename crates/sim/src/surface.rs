@@ -7,7 +7,7 @@ use std::rc::Rc;
 use api::{Call, Outcome};
 use causality::{Instant, NodeId};
 use node::{Node, Outbox};
-use redis::{CarriedCommand, ClientHub, ClusterView, Guard, Now, World};
+use redis::{ClientHub, ClusterView, Execution, Guard, Now, World};
 
 use crate::machine::Body;
 use crate::setup::Setup;
@@ -33,7 +33,7 @@ struct Here<'a> {
 
 impl World for Here<'_> {
     fn call(&mut self, call: Call) -> Outcome {
-        self.node.carry_out_part(self.clock, &call)
+        self.node.run_in_transaction(self.clock, &call)
     }
 
     fn is_late(&mut self) -> bool {
@@ -56,12 +56,12 @@ impl Surface {
             for command in std::mem::take(&mut out.commands) {
                 let (now, view) = seen_by((me, node), clock, setup);
                 let shared = (&self.hub, &self.guard);
-                let read = CarriedCommand::read(&command.command, shared, now);
+                let read = Execution::read(&command.command, shared, now);
                 let mut carried = read.expect("all machines run one release");
                 let mut here = Here { node, clock };
                 let reply = carried.go_on(now, &view, &mut here);
                 let reply = reply.expect("nobody else wants a turn");
-                node.finish_whole(clock, command, reply, out);
+                node.finish_transaction(clock, command, reply, out);
             }
         }
     }

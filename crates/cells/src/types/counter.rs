@@ -16,7 +16,7 @@
 //! payload: added | subtracted, each: places 1 B, digits varint [, high digits varint]
 //! ```
 
-mod whole;
+mod integer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ use super::walk::{walk, walk_from};
 use super::{Draft, Fixed, TypeError};
 use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl};
 
-pub use whole::{begin, grow};
+pub use integer::{begin, grow};
 
 /// An entry beyond this starts a new birth, so that no amount ever leaves 128 bits with sign.
 const AMOUNT_MAX: u128 = 1 << 126;

@@ -68,11 +68,11 @@ impl Coordinator {
 
     /// Runs a call that involves no other node; `None` if it might involve one. As with
     /// [`Self::run_point`], the reply must wait until the store has written the turn.
-    pub(crate) fn carry_out_alone(&mut self, cx: &mut Context, call: &Call) -> Option<Outcome> {
+    pub(crate) fn run_unreplicated(&mut self, cx: &mut Context, call: &Call) -> Option<Outcome> {
         let (operation, session) = (&call.operation, call.session?);
         if matches!(
             operation,
-            Operation::Whole { .. } | Operation::OnShard { .. } | Operation::Batch(_)
+            Operation::Atomic { .. } | Operation::OnShard { .. } | Operation::Batch(_)
         ) {
             return None;
         }

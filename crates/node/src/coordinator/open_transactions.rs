@@ -24,7 +24,7 @@ pub(crate) struct Transactions {
     pub(super) parts_left: usize,
     pub(super) last: u64,
     /// How long the running transaction has taken.
-    pub(crate) span: Span,
+    pub(crate) run_time: RunTime,
 }
 
 /// A committed transaction that waits for acknowledgements.
@@ -40,7 +40,7 @@ pub(super) struct PendingTransaction {
 
 /// How long the running transaction has taken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Span {
+pub enum RunTime {
     /// Less than a turn.
     #[default]
     Short,

@@ -50,8 +50,8 @@ impl Coordinator {
             self.sampler.sample(cx, shard, &call);
         } else {
             // A transaction may read more than the key that it is routed by.
-            let is_whole = matches!(call.operation, Operation::Whole { .. });
-            let scope = scope_of(cx, &call, is_whole || has_forgotten || until.is_some());
+            let is_atomic = matches!(call.operation, Operation::Atomic { .. });
+            let scope = scope_of(cx, &call, is_atomic || has_forgotten || until.is_some());
             let level = asked_level(cx, level);
             let requirement = Requirement::new(level, &cx.topology.owners(shard));
             let (fallback_nodes, size) = (Vec::new(), call.key.len());

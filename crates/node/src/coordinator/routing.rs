@@ -6,7 +6,7 @@ use causality::NodeId;
 use super::call::IncomingCall;
 use super::envelope::{ForwardedCall, Way};
 use super::forwards::{PEER_CALL_BIT, PeerCall};
-use super::open_transactions::Span;
+use super::open_transactions::RunTime;
 use super::sessions::Needs;
 use super::{Coordinator, Parked, counting_near, envelope};
 use crate::cluster::levels::Counting;
@@ -75,7 +75,7 @@ impl Coordinator {
                 // The time behind a script does not count.
                 (asked.deadline, since) = (cx.deadline(), cx.now);
             }
-            if self.transactions.span == Span::TooLong {
+            if self.transactions.run_time == RunTime::TooLong {
                 cx.fail(asked.client, CallError::HeldUp);
             } else if asked.deadline <= cx.now {
                 cx.fail(asked.client, CallError::NoPrimary);

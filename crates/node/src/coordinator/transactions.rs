@@ -12,12 +12,12 @@ use cells::OwnedOp;
 use wire::{Message, ShardOps};
 
 use super::Coordinator;
-use super::open_transactions::{PART_BIT, PendingTransaction, Span};
+use super::open_transactions::{PART_BIT, PendingTransaction, RunTime};
 use super::routing::shard_of_call;
 use super::sessions::Touch;
 use super::writes::admit_call;
 use crate::context::Context;
-use crate::event::{Outbox, ReplyTo, RequestId, WholeCommand};
+use crate::event::{AtomicCommand, Outbox, ReplyTo, RequestId};
 use crate::execute::execute;
 use crate::fallbacks::ReplicaKind;
 
@@ -30,7 +30,7 @@ const MESSAGE_SIZE_MAX: usize = 16 << 20;
 
 impl Coordinator {
     /// Runs one call of the current transaction on the local replica.
-    pub(crate) fn carry_out_part(&mut self, cx: &mut Context, call: &Call) -> Outcome {
+    pub(crate) fn run_in_transaction(&mut self, cx: &mut Context, call: &Call) -> Outcome {
         let Some(shard) = shard_of_call(cx, call) else {
             return Outcome::Failed(CallError::EmptyKey);
         };
@@ -61,20 +61,20 @@ impl Coordinator {
 
     /// Notes that a transaction outlasts this turn; other clients' calls on its keys must wait.
     /// Peers are still answered, and get its writes when it ends.
-    pub(crate) fn prolong_whole(&mut self, cx: &mut Context, span: Span) {
+    pub(crate) fn suspend_transaction(&mut self, cx: &mut Context, run_time: RunTime) {
         self.forwards.keep_forwards_waiting(cx);
-        self.transactions.span = span;
+        self.transactions.run_time = run_time;
     }
 
     /// Replicates a transaction's writes; says whether its shards are to travel as one message.
     pub(crate) fn commit(
         &mut self,
         cx: &mut Context,
-        WholeCommand { reply_to, session, .. }: WholeCommand,
+        AtomicCommand { reply_to, session, .. }: AtomicCommand,
         reply: Vec<u8>,
     ) -> bool {
         if self.is_script_running() {
-            self.transactions.span = Span::Short;
+            self.transactions.run_time = RunTime::Short;
             self.primaries.hurry();
         }
         let written = std::mem::take(&mut self.transactions.written);

@@ -16,7 +16,7 @@ use super::sessions::Touch;
 use crate::cluster::levels::{FallbackNode, Requirement};
 use crate::context::Context;
 use crate::effect::{Effect, Write};
-use crate::event::{ReplyTo, WholeCommand};
+use crate::event::{AtomicCommand, ReplyTo};
 use crate::execute::execute;
 use crate::execute::outcomes::Executed;
 use crate::fallbacks::{OpRef, ReplicaKind};
@@ -33,13 +33,13 @@ impl Coordinator {
         shard: u16,
         call: &Call,
     ) {
-        if let Operation::Whole { command, is_write, spans_all } = &call.operation {
+        if let Operation::Atomic { command, is_write, spans_all } = &call.operation {
             // Its shards are not known in advance, and a partial run could not be rolled back.
             let mut shards = 0..cx.topology.shard_count();
             if *is_write && *spans_all && !shards.all(|shard| cx.serves(shard)) {
                 return cx.fail(reply_to.client, CallError::NoOwner);
             }
-            return cx.out.commands.push(WholeCommand::new(
+            return cx.out.commands.push(AtomicCommand::new(
                 command.clone(),
                 call.session,
                 reply_to,

@@ -93,7 +93,7 @@ pub(super) fn put_operation(out: &mut Vec<u8>, operation: &Operation) {
             put_varint(out, at.0);
             zset::put_rule(out, ScoreRule { presence: *presence, comparison: *comparison });
         }
-        Operation::Whole { .. }
+        Operation::Atomic { .. }
         | Operation::OnShard { .. }
         | Operation::Batch(_)
         | Operation::Version => {
@@ -201,7 +201,7 @@ fn put_wide(out: &mut Vec<u8>, operation: &Operation) {
             out.push(BATCH);
             put_batch(out, batch);
         }
-        Operation::Whole { command, is_write, spans_all } => {
+        Operation::Atomic { command, is_write, spans_all } => {
             out.push(203);
             out.push(u8::from(*is_write) | u8::from(*spans_all) << 1);
             put_slice(out, command);
@@ -243,7 +243,7 @@ pub(super) fn read_operation(reader: &mut Reader<'_>) -> Result<Operation, Decod
         203 => {
             let flags = reader.byte()?;
             let (is_write, spans_all) = (flags & 1 > 0, flags & 2 > 0);
-            Operation::Whole { is_write, spans_all, command: read_bytes(reader)? }
+            Operation::Atomic { is_write, spans_all, command: read_bytes(reader)? }
         }
         21 => Operation::SetReplace { members: read_list(reader)? },
         22 => Operation::SetPick { pick: read_pick(reader)? },

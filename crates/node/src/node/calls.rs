@@ -7,16 +7,16 @@ use storage::Store;
 use wire::Message;
 
 use super::Node;
-use crate::coordinator::open_transactions::Span;
+use crate::coordinator::open_transactions::RunTime;
 use crate::coordinator::transactions::join_shards;
-use crate::event::{Outbox, WholeCommand};
+use crate::event::{AtomicCommand, Outbox};
 
 impl Node<dyn Store> {
     /// Commits a transaction. `reply` is sent once enough owners have its writes.
-    pub fn finish_whole(
+    pub fn finish_transaction(
         &mut self,
         now: Instant,
-        command: WholeCommand,
+        command: AtomicCommand,
         reply: Vec<u8>,
         out: &mut Outbox,
     ) {
@@ -39,15 +39,15 @@ impl Node<dyn Store> {
     }
 
     /// Runs one call of the current transaction on the local replica.
-    pub fn carry_out_part(&mut self, now: Instant, call: &Call) -> Outcome {
+    pub fn run_in_transaction(&mut self, now: Instant, call: &Call) -> Outcome {
         self.cx.now = now;
-        self.coordinator.carry_out_part(&mut self.cx, call)
+        self.coordinator.run_in_transaction(&mut self.cx, call)
     }
 
     /// Notes that a transaction outlasts this turn; other clients' calls on its keys must wait.
     /// Peers are still answered, and get its writes when it ends.
-    pub fn prolong_whole(&mut self, span: Span, out: &mut Outbox) {
-        self.with_outbox(out, |node| node.coordinator.prolong_whole(&mut node.cx, span));
+    pub fn suspend_transaction(&mut self, run_time: RunTime, out: &mut Outbox) {
+        self.with_outbox(out, |node| node.coordinator.suspend_transaction(&mut node.cx, run_time));
     }
 
     /// Runs a point operation that needs no other node, and gives its result to `answer`; `None`
@@ -64,9 +64,9 @@ impl Node<dyn Store> {
 
     /// Runs a call that involves no other node; `None` if it might involve one. As with
     /// [`Self::run_point`], the reply must wait until the store has written the turn.
-    pub fn carry_out_alone(&mut self, now: Instant, call: &Call) -> Option<Outcome> {
+    pub fn run_unreplicated(&mut self, now: Instant, call: &Call) -> Option<Outcome> {
         self.cx.now = now;
-        let outcome = self.coordinator.carry_out_alone(&mut self.cx, call);
+        let outcome = self.coordinator.run_unreplicated(&mut self.cx, call);
         // Nothing is replicated, so no effect needs an outbox.
         self.run_effects();
         outcome

@@ -47,12 +47,12 @@ impl Primaries {
             // The receiver refuses it unless it is, or can reach, that datacenter's primary.
             return if cx.is_reachable(*beside) { Route::Through(*beside) } else { Route::Near };
         }
-        let is_whole = matches!(call.operation, Operation::Whole { spans_all: true, .. });
+        let is_atomic = matches!(call.operation, Operation::Atomic { spans_all: true, .. });
         if self.leads(cx.now, shard) {
             return match cx.serves(shard) {
                 // Shards are handed over one by one, and a transaction needs all of them.
-                true if is_whole && !self.leads_all(cx.now) => Route::Later,
-                true if is_whole && self.is_reconciling(cx.now) => Route::Later,
+                true if is_atomic && !self.leads_all(cx.now) => Route::Later,
+                true if is_atomic && self.is_reconciling(cx.now) => Route::Later,
                 true => Route::Here,
                 false => Route::Near,
             };

@@ -184,7 +184,7 @@ fn a_node_alone_does_without_calls_what_calls_do() {
             };
             *done.entry(how).or_default() += 1;
             let node = plain.nodes.get_mut(&id(1)).unwrap();
-            let outcome = outcome.or_else(|| node.carry_out_alone(now, &asked));
+            let outcome = outcome.or_else(|| node.run_unreplicated(now, &asked));
             assert_eq!(outcome, Some(expected), "seed {seed} step {step}: {asked:?}");
             let pause = rng.u64(..120);
             calls.run(pause);
@@ -230,7 +230,7 @@ fn nobody_else_is_passed_over() {
     let (now, node) = (net.instant(), net.nodes.get_mut(&id(1)).unwrap());
     let mut write = call("a", Operation::Increment { by: 1 });
     write.session = Some(SessionId(1));
-    assert_eq!(node.carry_out_alone(now, &write), None);
+    assert_eq!(node.run_unreplicated(now, &write), None);
     let set = Operation::Set {
         value: b"value".to_vec(),
         lifetime: Lifetime::Forever,

@@ -354,7 +354,7 @@ fn no_shard_is_handed_over_before_a_transaction_that_was_let_in_has_run() {
     let node = net.nodes.get_mut(&id(1)).unwrap();
     node.resign();
     let call =
-        ordered("k", Operation::Whole { command: Vec::new(), is_write: true, spans_all: true });
+        ordered("k", Operation::Atomic { command: Vec::new(), is_write: true, spans_all: true });
     node.handle(now, Event::Called { request: RequestId(1), call }, &mut out);
     assert_eq!(out.commands.len(), 1);
     assert_eq!(node.status().primaries.handed_over, 0);

@@ -30,7 +30,7 @@ impl Planned {
                 let is_alone = |call: &Call| {
                     matches!(
                         call.operation,
-                        Operation::Batch(_) | Operation::OnShard { .. } | Operation::Whole { .. }
+                        Operation::Batch(_) | Operation::OnShard { .. } | Operation::Atomic { .. }
                     )
                 };
                 pending.is_last_round() && !calls.iter().any(is_alone)

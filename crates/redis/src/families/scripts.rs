@@ -5,12 +5,12 @@
 use lua::Sha;
 use resp::Writer;
 
+use crate::atomic::{Begun, Named, Records, SCRIPTS, Scripts, Way, send_script};
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::documents::help_row;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::turn::{Turn, is_word};
-use crate::whole::{Begun, Named, Records, SCRIPTS, Scripts, Way, send_script};
 use crate::{Question, Step};
 
 /// Flags of what runs scripts; whether one writes, only the script knows.
@@ -79,7 +79,7 @@ fn run(turn: &mut Turn<'_, '_>, by: Named, is_readonly: bool) -> Result<Step, Re
     send_script(turn, Begun::Run(Way { is_readonly, by }))
 }
 
-fn manage(turn: &mut Turn<'_, '_>, manage: crate::whole::Manage) -> Result<Step, Refusal> {
+fn manage(turn: &mut Turn<'_, '_>, manage: crate::atomic::Manage) -> Result<Step, Refusal> {
     send_script(turn, Begun::Manage(SCRIPTS, manage))
 }
 

@@ -13,6 +13,7 @@ use api::{ANSWER_SIZE_MAX, CallError, Check, Operation, Outcome, SHORT_ANSWER_SI
 
 use crate::Step;
 use crate::assembly::write_failure;
+use crate::atomic;
 use crate::command::{Category, Command, Flag, Group, integer};
 use crate::families::running::{Planned, Run};
 use crate::keyspec::Keys;
@@ -21,7 +22,6 @@ use crate::rounds::{Next, Then, misfit};
 use crate::session::Session;
 use crate::table;
 use crate::turn::Turn;
-use crate::whole;
 
 /// Commands that one transaction holds at most.
 const COMMANDS_MAX: usize = 1 << 16;
@@ -188,7 +188,7 @@ fn exec(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         let text = "EXECABORT Transaction discarded because of previous errors.";
         return Err(Refusal::text(text));
     }
-    if let Some(step) = whole::transaction(turn, &queue.commands, &watched.borrow()) {
+    if let Some(step) = atomic::transaction(turn, &queue.commands, &watched.borrow()) {
         return Ok(step);
     }
     let caching = turn.session.caching;

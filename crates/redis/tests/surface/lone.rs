@@ -6,7 +6,7 @@ use api::{Call, Operation, Outcome, PointCall, PointResult};
 use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
 use cells::Keyspace;
 use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Node, Outbox, RequestId};
-use redis::{CarriedCommand, ClientHub, Guard, World};
+use redis::{ClientHub, Execution, Guard, World};
 use storage::MemoryStore;
 
 /// The node, and its clock.
@@ -97,9 +97,9 @@ impl Lone {
             let (now, view) = (redis::Now::at(Millis(self.now.0)), crate::client::view());
             let shared = (&self.hub, &self.guard);
             let mut carried =
-                CarriedCommand::read(&command.command, shared, now).expect("it was written here");
+                Execution::read(&command.command, shared, now).expect("it was written here");
             let reply = carried.go_on(now, &view, self).expect("nobody else wants a turn");
-            self.node.finish_whole(self.now, command, reply, &mut out);
+            self.node.finish_transaction(self.now, command, reply, &mut out);
         }
         let answered = out.replies.into_iter().find(|(replied, _)| *replied == request);
         answered.expect("a node that waits for nobody answers at once").1
@@ -110,7 +110,7 @@ impl Lone {
 impl World for Lone {
     fn call(&mut self, call: Call) -> Outcome {
         self.note(call.keyspace, &call.key, &call.operation);
-        self.node.carry_out_part(self.now, &call)
+        self.node.run_in_transaction(self.now, &call)
     }
 
     fn is_late(&mut self) -> bool {

@@ -180,7 +180,7 @@ impl State {
             && !clients.hub.is_anything_awaited()
             && !clients.hub.tells_events();
         let ([call], true) = (&calls[..], is_alone) else { return Some((pending, calls)) };
-        let Some(outcome) = clients.describer.node.borrow_mut().carry_out_alone(now.instant, call)
+        let Some(outcome) = clients.describer.node.borrow_mut().run_unreplicated(now.instant, call)
         else {
             return Some((pending, calls));
         };

@@ -103,7 +103,7 @@ impl Link {
         let answered = Rc::clone(&self.answered);
         let mut receiver = Receiver { peer: self.peer, decoder, input, answered };
         let ended = match receiver.decode(inbox) {
-            Ok(()) => self.carry(&socket, &mut receiver, inbox).await,
+            Ok(()) => self.run_transactions(&socket, &mut receiver, inbox).await,
             Err(error) => Err(error.into()),
         };
         let Err(end) = ended;
@@ -184,7 +184,7 @@ impl Link {
     }
 
     /// Reads and writes until the connection ends.
-    async fn carry(
+    async fn run_transactions(
         &self,
         socket: &Rc<Socket>,
         receiver: &mut Receiver,

@@ -15,7 +15,7 @@ use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Asked, Next, Then, misfit};
 use crate::turn::{Turn, counted_keys, is_word};
-use crate::{Step, whole};
+use crate::{Step, atomic};
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("lmpop", -4, "7.0.0", "Pop elements from a list")
@@ -135,7 +135,7 @@ pub(crate) fn start(
     (target, to): Place<'_>,
     blocking: Option<Blocking>,
 ) -> Result<Step, Refusal> {
-    if let Some(step) = blocking.as_ref().and_then(|one| whole::attempts(turn, source, one)) {
+    if let Some(step) = blocking.as_ref().and_then(|one| atomic::attempts(turn, source, one)) {
         return Ok(step);
     }
     let keyspace = turn.session.database.keyspace();

@@ -66,7 +66,7 @@ struct Source {
 fn read(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let asker = turn.asker();
     // A transaction or a script is one moment, and cannot wait for other nodes.
-    let reads = if turn.session.is_whole { StreamReads::Fast } else { asker.consistency.streams };
+    let reads = if turn.session.is_atomic { StreamReads::Fast } else { asker.consistency.streams };
     let mut reading = Reading {
         asker,
         sources: Vec::new(),

@@ -34,7 +34,7 @@ pub trait World {
 
 /// A command, a transaction or a script on its way to its reply.
 #[derive(Debug)]
-pub struct CarriedCommand {
+pub struct Execution {
     session: Session,
     origin: Option<Origin>,
     event_classes: Classes,
@@ -47,7 +47,7 @@ pub struct CarriedCommand {
     reply: Vec<u8>,
 }
 
-impl CarriedCommand {
+impl Execution {
     /// Reads what another surface has sent; nothing when another release did.
     #[must_use]
     pub fn read(
@@ -60,7 +60,7 @@ impl CarriedCommand {
         let nobody = (ClientId(0), String::new(), String::new());
         let mut session = Session::within(shared, nobody, now.instant);
         session.choose_anew(hub.next_choice());
-        session.is_whole = true;
+        session.is_atomic = true;
         session.read_keys = parcel.tracks_reads.then(BTreeSet::new);
         session.only_shard = parcel.only_shard;
         session.set_user(parcel.user);

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use lua::{Callee, Flags, Interpreter, Library, Sha};
 use resp::Writer;
 
-use super::carried::World;
+use super::execution::World;
 use super::records::{FUNCTIONS, Records, SCRIPTS};
 use super::running::RunningScript;
 use crate::refusal::Refusal;

@@ -7,7 +7,7 @@ use lua::{Callee, Flags, Run, Step};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
-use super::carried::{World, reply_to};
+use super::execution::{World, reply_to};
 use super::scripts::{Named, Way};
 use super::sending::arguments;
 use crate::command::{Command, Flag};

@@ -8,7 +8,7 @@
 use api::{Call, CallError, CallOrder, Level, Operation, Outcome};
 use cells::Keyspace;
 
-use super::carried::World;
+use super::execution::World;
 use crate::refusal::Refusal;
 
 pub(crate) const SCRIPTS: &[u8] = b"scripts";

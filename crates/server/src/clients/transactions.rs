@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 
 use api::{Call, Outcome};
 use causality::Millis;
-use node::{Micros, Node, Outbox, RequestId, Span, WholeCommand};
-use redis::{BUSY_FUNCTION, BUSY_SCRIPT, CarriedCommand, Classes, Fed, Now, Said, World};
+use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
+use redis::{BUSY_FUNCTION, BUSY_SCRIPT, Classes, Execution, Fed, Now, Said, World};
 
 use super::{Clients, Rumour};
 use crate::log::Log;
@@ -28,9 +28,9 @@ const LIMIT_MS_MIN: u64 = 10_000;
 
 /// A running or queued transaction.
 #[derive(Debug)]
-pub(super) struct Carried {
-    command: WholeCommand,
-    run: CarriedCommand,
+pub(super) struct Running {
+    command: AtomicCommand,
+    run: Execution,
     /// When it began to run, once it has needed another turn.
     since: Option<Micros>,
     /// When peers were last notified that it is busy.
@@ -46,7 +46,7 @@ pub(super) struct Notifications {
 }
 
 /// The first transaction is running; the others wait for it.
-pub(super) type Carrying = VecDeque<Carried>;
+pub(super) type TransactionQueue = VecDeque<Running>;
 
 /// The node as a command sees it.
 struct Here<'a> {
@@ -60,7 +60,7 @@ struct Here<'a> {
 
 impl World for Here<'_> {
     fn call(&mut self, call: Call) -> Outcome {
-        let outcome = self.node.carry_out_part(self.now, &call);
+        let outcome = self.node.run_in_transaction(self.now, &call);
         if !matches!(outcome, Outcome::Failed(_)) {
             let is_awaited = self.clients.hub.is_anything_awaited();
             let fed = if is_awaited { redis::fed_by(&call) } else { Vec::new() };
@@ -97,25 +97,25 @@ impl World for Here<'_> {
 
 impl Clients {
     /// Whether a command needs another turn.
-    pub(crate) fn is_carrying(&self) -> bool {
-        !self.carrying.borrow().is_empty()
+    pub(crate) fn has_running_transaction(&self) -> bool {
+        !self.transactions.borrow().is_empty()
     }
 
     /// Queues transactions behind the existing ones, and runs the queue.
-    pub(crate) fn carry(
+    pub(crate) fn run_transactions(
         &self,
         node: &mut Node<Body>,
         now: causality::Instant,
-        commands: Vec<WholeCommand>,
+        commands: Vec<AtomicCommand>,
         out: &mut Outbox,
     ) {
         let at = status::now_of(node, now);
         let guard = self.records.accounts.guard();
         for command in commands {
-            match CarriedCommand::read(&command.command, (&self.hub, &guard), at) {
+            match Execution::read(&command.command, (&self.hub, &guard), at) {
                 Some(run) => {
                     let since = None;
-                    self.carrying.borrow_mut().push_back(Carried {
+                    self.transactions.borrow_mut().push_back(Running {
                         command,
                         run,
                         since,
@@ -124,15 +124,15 @@ impl Clients {
                 }
                 None => {
                     let reply = b"-ERR another release sent this command\r\n".to_vec();
-                    node.finish_whole(now, command, reply, out);
+                    node.finish_transaction(now, command, reply, out);
                 }
             }
         }
-        self.carry_on(node, (now, at), out);
+        self.resume_transactions(node, (now, at), out);
     }
 
     /// Runs the queued transactions until all are done, or one yields.
-    fn carry_on(
+    fn resume_transactions(
         &self,
         node: &mut Node<Body>,
         (now, at): (causality::Instant, Now),
@@ -140,39 +140,42 @@ impl Clients {
     ) {
         let (view, begun) = (self.view(), clock::steady());
         let until = Micros(begun.0 + SLICE_MICROS);
-        while let Some(mut carried) = self.next_carried() {
-            if carried.run.is_caching() {
+        while let Some(mut running) = self.next_transaction() {
+            if running.run.is_caching() {
                 self.tell_changes(node, now, None);
             }
-            let (id, event_classes) = (carried.command.id(), carried.run.event_classes());
+            let (id, event_classes) = (running.command.id(), running.run.event_classes());
             let mut here = Here { clients: self, node, now, until, id, event_classes };
-            let reply = carried.run.go_on(at, &view, &mut here);
-            if carried.run.is_caching() {
-                self.tell_changes(node, now, carried.run.take_reads().as_ref());
+            let reply = running.run.go_on(at, &view, &mut here);
+            if running.run.is_caching() {
+                self.tell_changes(node, now, running.run.take_reads().as_ref());
             }
             match reply {
                 Some(reply) => {
-                    if carried.told_at.is_some() {
-                        self.tell_busy(&carried.run, Millis(0));
+                    if running.told_at.is_some() {
+                        self.tell_busy(&running.run, Millis(0));
                     }
-                    node.finish_whole(now, carried.command, reply, out);
+                    node.finish_transaction(now, running.command, reply, out);
                 }
                 None => {
                     let steady = clock::steady();
                     let took_ms =
-                        steady.0.saturating_sub(carried.since.get_or_insert(begun).0) / 1_000;
+                        steady.0.saturating_sub(running.since.get_or_insert(begun).0) / 1_000;
                     let limit_ms = self.hub.busy_after_ms().saturating_mul(LIMIT_FACTOR);
                     if took_ms >= limit_ms.max(LIMIT_MS_MIN) {
-                        carried.run.kill("Script ended at its time limit; what it wrote stays.");
+                        running.run.kill("Script ended at its time limit; what it wrote stays.");
                     }
                     let is_too_long = took_ms >= self.hub.busy_after_ms();
-                    node.prolong_whole(if is_too_long { Span::TooLong } else { Span::Long }, out);
-                    let told_at = carried.told_at.map_or(0, |at| at.0);
+                    node.suspend_transaction(
+                        if is_too_long { RunTime::TooLong } else { RunTime::Long },
+                        out,
+                    );
+                    let told_at = running.told_at.map_or(0, |at| at.0);
                     if is_too_long && steady.0.saturating_sub(told_at) >= TELL_MICROS {
-                        carried.told_at = Some(steady);
-                        self.tell_busy(&carried.run, Millis(took_ms.max(1)));
+                        running.told_at = Some(steady);
+                        self.tell_busy(&running.run, Millis(took_ms.max(1)));
                     }
-                    self.carrying.borrow_mut().push_front(carried);
+                    self.transactions.borrow_mut().push_front(running);
                     return;
                 }
             }
@@ -191,20 +194,20 @@ impl Clients {
 
     /// Announces a busy script, so that every node refuses the commands that it blocks; a `took` of
     /// 0 announces its end.
-    fn tell_busy(&self, run: &CarriedCommand, took: Millis) {
+    fn tell_busy(&self, run: &Execution, took: Millis) {
         let script = run.busy_script();
         self.hub.set_busy((took.0 > 0).then(|| script.clone()), took, clock::now());
         self.tell(None, &Rumour::Busy(script, took));
     }
 
-    fn next_carried(&self) -> Option<Carried> {
-        self.carrying.borrow_mut().pop_front()
+    fn next_transaction(&self) -> Option<Running> {
+        self.transactions.borrow_mut().pop_front()
     }
 
     /// Kills the running script, or says why it cannot; `None` if there is none.
     pub(crate) fn end_script(&self, is_function: bool) -> Option<Result<(), &'static str>> {
-        let mut carrying = self.carrying.borrow_mut();
-        let run = &mut carrying.front_mut()?.run;
+        let mut transactions = self.transactions.borrow_mut();
+        let run = &mut transactions.front_mut()?.run;
         let script = run.script()?;
         if script.is_function() != is_function {
             return Some(Err(if is_function { BUSY_SCRIPT } else { BUSY_FUNCTION }));

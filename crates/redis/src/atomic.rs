@@ -5,7 +5,7 @@
 //! single Redis. Where every shard has a primary of its own, only scripts are forwarded, and touch
 //! one shard.
 
-mod carried;
+mod execution;
 mod format;
 mod records;
 mod running;
@@ -19,7 +19,7 @@ use crate::families::blocking::Blocking;
 use crate::rounds::{Asker, Next, Then, misfit};
 use crate::turn::Turn;
 use crate::{Pending, Step, table};
-pub use carried::{CarriedCommand, World};
+pub use execution::{Execution, World};
 use format::{Commands, Parcel};
 pub(crate) use records::{FUNCTIONS, Records, SCRIPTS};
 pub use running::RunningScript;
@@ -41,7 +41,7 @@ pub(crate) fn instead_of(step: Step, turn: &Turn<'_, '_>) -> Step {
     let is_of_shard = |call: &Call| matches!(call.operation, Operation::OnShard { .. });
     let is_blocking = turn.command.flags.contains(&Flag::Blocking);
     let is_settling = matches!(turn.command.group, Group::Transactions | Group::Scripting);
-    if is_one || is_blocking || is_settling || calls.iter().any(is_of_shard) || !is_whole(turn) {
+    if is_one || is_blocking || is_settling || calls.iter().any(is_of_shard) || !is_atomic(turn) {
         return step;
     }
     let Some(first) = calls.first() else { return step };
@@ -53,7 +53,7 @@ pub(crate) fn instead_of(step: Step, turn: &Turn<'_, '_>) -> Step {
 /// nothing when it cannot.
 pub(crate) fn attempts(turn: &Turn<'_, '_>, key: &[u8], blocking: &Blocking) -> Option<Step> {
     let call =
-        is_whole(turn).then(|| call_of(&turn.asker(), key.to_vec(), &Parcel::of(turn), true))?;
+        is_atomic(turn).then(|| call_of(&turn.asker(), key.to_vec(), &Parcel::of(turn), true))?;
     let then = after_attempt(call.clone(), blocking.clone());
     Some(Step::Calls { calls: vec![call], pending: pending(turn, then) })
 }
@@ -90,14 +90,14 @@ pub(crate) fn transaction(
         let first = found.key_specs().flat_map(|keys| keys.of(&args)).next().map(<[u8]>::to_vec);
         key = key.or(first).or_else(|| is_script.then(|| SCRIPTS.to_vec()));
     }
-    let key = key.filter(|key| !key.is_empty() && is_whole(turn))?;
+    let key = key.filter(|key| !key.is_empty() && is_atomic(turn))?;
     let (commands, checks) = (commands.clone(), checks.to_vec());
     let parcel = Parcel { is_transaction: true, commands, checks, ..Parcel::of(turn) };
     Some(send(turn, key, &parcel, is_write))
 }
 
 /// Whether one node carries out all that this one asks.
-fn is_whole(turn: &Turn<'_, '_>) -> bool {
+fn is_atomic(turn: &Turn<'_, '_>) -> bool {
     let Consistency { read, write, staleness, .. } = turn.session.consistency();
     let is_had = |level| match level {
         Level::One | Level::LocalOne | Level::LocalQuorum => true,
@@ -105,7 +105,7 @@ fn is_whole(turn: &Turn<'_, '_>) -> bool {
         _ => false,
     };
     spans_all(turn)
-        && !turn.session.is_whole
+        && !turn.session.is_atomic
         && staleness.is_none()
         && !turn.session.reads_near
         && is_had(read)
@@ -126,7 +126,7 @@ fn send(turn: &Turn<'_, '_>, key: Vec<u8>, parcel: &Parcel, is_write: bool) -> S
 /// same user.
 fn call_of(asker: &Asker, key: Vec<u8>, parcel: &Parcel, is_write: bool) -> Call {
     let spans_all = parcel.only_shard.is_none();
-    let operation = Operation::Whole { command: parcel.encode(), is_write, spans_all };
+    let operation = Operation::Atomic { command: parcel.encode(), is_write, spans_all };
     asker.make(key, operation)
 }
 

@@ -42,7 +42,7 @@ pub(super) fn arguments<'a>(
 
 /// Sends a command about scripts to where it is carried out, or notes that it is to be done here.
 pub(crate) fn send_script(turn: &mut Turn<'_, '_>, begun: Begun) -> Result<Step, Refusal> {
-    if turn.session.is_whole {
+    if turn.session.is_atomic {
         turn.session.begun = Some(begun);
         return Ok(Step::Reply);
     }
@@ -103,7 +103,7 @@ pub fn script_operation(
         commands: vec![words],
     };
     let spans_all = only_shard.is_none();
-    Operation::Whole { command: parcel.encode(), is_write: true, spans_all }
+    Operation::Atomic { command: parcel.encode(), is_write: true, spans_all }
 }
 
 /// Looks a script or a function up, and sends it along to where it runs.
