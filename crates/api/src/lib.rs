@@ -7,10 +7,10 @@ mod batch;
 mod call;
 mod conditions;
 mod error;
+mod eviction;
 mod fields;
 mod hexadecimal;
 mod keyspace;
-mod leaving;
 mod level;
 mod lists;
 mod point;
@@ -26,11 +26,11 @@ pub use batch::{Batch, Check, Part};
 pub use call::{Call, CallOrder, Operation, Outcome, Paged};
 pub use conditions::{Lifetime, SetCondition};
 pub use error::CallError;
+pub use eviction::EvictionPolicy;
 pub use fields::{FieldAction, FieldsOperation, NO_EXPIRY, NO_FIELD};
 pub use keyspace::{
     Consistency, ConsistencyError, KEYSPACE_COUNT, KeyspaceConsistency, keyspaces, parse_keyspace,
 };
-pub use leaving::Leaving;
 pub use level::{Level, LevelError};
 pub use lists::{ListEnd, ListOperation, ListSide, PushRule};
 pub use point::{PointCall, PointOperation, PointResult};

@@ -7,7 +7,7 @@
 mod channels;
 mod cursors;
 mod events;
-mod room;
+mod memory;
 mod settings;
 pub(crate) mod timing;
 pub(crate) mod tracking;
@@ -27,8 +27,8 @@ use channels::Channels;
 pub use channels::{Kind, Push, Said};
 pub(crate) use cursors::{Cursors, cursor_of};
 pub use events::{Classes, KeyEvent, events_of};
-use room::Room;
-pub use room::{CpuTime, Eviction, ExpirySample};
+use memory::Room;
+pub use memory::{CpuTime, Eviction, ExpirySample};
 pub(crate) use settings::{SetError, Settings};
 use timing::{Runner, Thresholds, Timing};
 use waiters::Waiters;
@@ -277,17 +277,17 @@ impl ClientHub {
     }
 
     /// Says whether any keyspace events are enabled.
-    pub fn tells_events(&self) -> bool {
+    pub fn publishes_events(&self) -> bool {
         self.classes.get().is_anything()
     }
 
     /// Says whether expiry events are enabled.
-    pub fn tells_ends(&self) -> bool {
+    pub fn publishes_expiries(&self) -> bool {
         self.classes.get().is_anything() && self.classes.get().has('x')
     }
 
     /// Publishes a keyspace event to its subscribers.
-    pub fn tell_event(&self, event: &KeyEvent) {
+    pub fn publish_event(&self, event: &KeyEvent) {
         self.publish_events(self.classes.get().said(event));
     }
 

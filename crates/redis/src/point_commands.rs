@@ -106,7 +106,7 @@ impl Session {
 
     /// Whether a command concerns only the node and this client, which takes its reply now.
     fn is_alone(&self, is_write: bool) -> bool {
-        let is_noticed = || self.hub.is_anything_awaited() || self.hub.tells_events();
+        let is_noticed = || self.hub.is_anything_awaited() || self.hub.publishes_events();
         self.answers == Answers::On
             && !self.is_caching()
             && !self.transaction.is_open()

@@ -91,7 +91,7 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed, or an index or a head makes no sense.
-    pub fn find_ended(
+    pub fn find_expired(
         &self,
         store: &mut dyn Store,
         (from, until): (&[u8], Millis),

@@ -4,7 +4,7 @@
 //! expired and the version is older than that: a write after the expiry starts the key afresh.
 
 use causality::{Clock, Millis};
-use cells::types::Life;
+use cells::types::KeyExpiry;
 use cells::types::zset::{self, Toward};
 use cells::{
     Cell, CellAddress, Families, Family, KeyAddress, Keyspace, ReadCells, ReadControl, ReadError,
@@ -67,7 +67,7 @@ impl Here {
 struct Hidden {
     now: Millis,
     /// The key's own end, where it has a record of one.
-    life: Option<Life>,
+    life: Option<KeyExpiry>,
 }
 
 impl Hidden {
@@ -148,13 +148,13 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn read_life(&mut self) -> Result<Option<Life>, ReplicaError> {
+    fn read_life(&mut self) -> Result<Option<KeyExpiry>, ReplicaError> {
         let column = Family::KeyExpiry.column(&[]);
         let at = Row { shard: self.replica.shard, group: &self.group, column: &column };
         let Some(bytes) = self.store.get(at)? else { return Ok(None) };
         let cell = decode_cell(bytes).map_err(|s| self.replica.damaged("row", s))?;
         // A malformed record hides nothing: the key's data is worth more than its expiry.
-        Ok(Life::of(&cell).ok())
+        Ok(KeyExpiry::of(&cell).ok())
     }
 
     fn here(&self) -> &Here {

@@ -75,7 +75,7 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed.
-    pub fn next_to_end(
+    pub fn next_to_expire(
         &self,
         store: &mut dyn Store,
         now: Millis,

@@ -192,7 +192,7 @@ impl Clients {
                     client.note_sloppy();
                 }
                 let happened = events.iter().filter(|event| event.has_happened(&outcome));
-                happened.for_each(|event| self.hub.tell_event(event));
+                happened.for_each(|event| self.hub.publish_event(event));
                 if !matches!(outcome, Outcome::Failed(_)) {
                     fed.iter().for_each(|key| self.feed(key));
                 }
@@ -459,7 +459,7 @@ impl Clients {
     /// Puts the calls of one command, which arrived a moment ago, into the inbox.
     fn ask(&self, client: &Rc<Client>, ticket: Ticket, calls: Vec<Call>, arrived: Micros) {
         let is_awaited = self.hub.is_anything_awaited();
-        let is_told = self.hub.tells_events();
+        let is_told = self.hub.publishes_events();
         let mut asked = self.asked.borrow_mut();
         for (index, call) in calls.into_iter().enumerate() {
             let fed = if is_awaited { redis::fed_by(&call) } else { Vec::new() };

@@ -33,7 +33,7 @@ use crate::status::Describer;
 use crate::store::{self, Body};
 use crate::tls::{Tls, TlsError};
 use crate::turns::Turns;
-use crate::{clock, kept_time, passing, renewal, space, view};
+use crate::{clock, eviction, kept_time, renewal, space, view};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
@@ -271,7 +271,7 @@ fn open(
     spawn_local(Rc::clone(&records).tell(Rc::clone(&neighbours)));
     let listening = (connections.http, tls);
     let http = Http::new(config, Rc::clone(&caller), Rc::clone(&neighbours), records, listening);
-    spawn_local(passing::run(Rc::clone(&clients), Rc::clone(&caller)));
+    spawn_local(eviction::run(Rc::clone(&clients), Rc::clone(&caller)));
     Ok(Turns::new(inbox, clients, Rc::new(http), caller, neighbours, Rc::clone(identity)))
 }
 

@@ -9,7 +9,7 @@ use causality::{Dot, Dots, HybridTime, Millis};
 use smallvec::SmallVec;
 
 use super::counter::{Part, has_any, split_birth, tallies};
-use super::{Draft, Life, TypeError, life, string};
+use super::{Draft, KeyExpiry, TypeError, key_expiry, string};
 use crate::{Cell, Change, Families, Family, KeyAddress, ReadCells, ReadControl};
 
 /// A key of more cells than this is deleted by a clear, which costs about a hundred bytes.
@@ -191,7 +191,7 @@ pub fn delete<R: ReadCells>(
 ) -> Result<bool, TypeError> {
     let was_there = exists(cells, key)?;
     let now = cells.now();
-    let record = Life::read(cells, key)?;
+    let record = KeyExpiry::read(cells, key)?;
     match few_cells(cells, key)? {
         Some(removals) => {
             removals.into_iter().for_each(|removal| draft.push(removal));
@@ -224,7 +224,7 @@ pub fn expiry<R: ReadCells>(
         return Ok(shown.expiry);
     }
     let now = cells.now();
-    let expiry = Life::read(cells, key)?.expiry(now);
+    let expiry = KeyExpiry::read(cells, key)?.expiry(now);
     // The record outlives the last element.
     Ok(if expiry.is_some() && exists(cells, key)? { expiry } else { None })
 }
@@ -273,14 +273,15 @@ pub fn begin<R: ReadCells>(
         return Ok(());
     }
     let family = |change: &Change| change.column.first().and_then(|byte| Family::from_byte(*byte));
-    let is_written =
-        |change: &Change| change.insert.is_some() && family(change).is_some_and(life::is_governed);
+    let is_written = |change: &Change| {
+        change.insert.is_some() && family(change).is_some_and(key_expiry::is_governed)
+    };
     let sets_end = |change: &Change| family(change) == Some(Family::KeyExpiry);
     if !draft.changes().iter().any(is_written) {
         return Ok(());
     }
     let now = cells.now();
-    let record = Life::read(cells, key)?;
+    let record = KeyExpiry::read(cells, key)?;
     draft.write_after(record.ended_before(now));
     let keeps_end = draft.clears_key() || draft.changes().iter().any(sets_end);
     if !keeps_end && record.expiry(now).is_some() && !exists(cells, key)? {
@@ -318,7 +319,7 @@ pub fn reap<R: ReadCells>(
     draft: &mut Draft,
 ) -> Result<Option<Vec<u8>>, TypeError> {
     let now = limits.complete_until;
-    let record = Life::read(stored, key)?;
+    let record = KeyExpiry::read(stored, key)?;
     if !record.is_spent(now) {
         return Ok(None);
     }
@@ -376,7 +377,7 @@ fn change_end<R: ReadCells>(
     }
     string::touch(cells, key, end, draft)?;
     let now = cells.now();
-    let record = Life::read(cells, key)?;
+    let record = KeyExpiry::read(cells, key)?;
     if record.expiry(now) != end && (end.is_none() || has_governed(cells, key)?) {
         record.change(cells, end, draft);
     }
@@ -441,7 +442,7 @@ fn newest<R: ReadCells>(
 fn has_governed<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, TypeError> {
     let mut found = false;
     scan_types(cells, key, &FIRST_TYPE, &mut |family, _, _| {
-        found = life::is_governed(family);
+        found = key_expiry::is_governed(family);
         Ok(if found { ReadControl::Stop } else { ReadControl::Continue })
     })?;
     Ok(found)

@@ -9,7 +9,7 @@ use causality::{Dot, HybridTime, Millis};
 use super::counter::Part;
 use super::number::{Number, Place};
 use super::register::Crowd;
-use super::{Draft, Fixed, Life, TypeError, counter, register};
+use super::{Draft, Fixed, KeyExpiry, TypeError, counter, register};
 use crate::{Cell, Family, KeyAddress, ReadCells};
 
 /// The longest string: what one operation carries.
@@ -283,7 +283,7 @@ fn expiry_of<R: ReadCells>(
         return Ok(number.expiry);
     }
     let now = cells.now();
-    Ok(Life::read(cells, key)?.expiry(now))
+    Ok(KeyExpiry::read(cells, key)?.expiry(now))
 }
 
 /// Resets the increments that are seen. A written string has its own expiry, so one that only they
@@ -299,7 +299,7 @@ fn reset<R: ReadCells>(
     }
     tally.reset(Part::String, &[], draft);
     let now = cells.now();
-    let life = Life::read(cells, key)?;
+    let life = KeyExpiry::read(cells, key)?;
     if life.expiry(now).is_some() {
         life.change(cells, None, draft);
     }
@@ -317,7 +317,7 @@ fn end_with_string<R: ReadCells>(
         return Ok(());
     }
     let now = cells.now();
-    let life = Life::read(cells, key)?;
+    let life = KeyExpiry::read(cells, key)?;
     if life.expiry(now) != number.expiry {
         life.change(cells, number.expiry, draft);
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Dot, HybridClock, HybridTime, Incarnation, Millis, NodeId};
-use cells::types::{Draft, Life, TypeError, key};
+use cells::types::{Draft, KeyExpiry, TypeError, key};
 use cells::{
     Cell, Facts, Families, Family, KeyAddress, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp,
     ReadCells, ReadControl, ReadError, Version, apply,
@@ -61,7 +61,7 @@ pub(crate) enum Sight {
 /// A replica, as the types read it.
 pub(crate) struct View<'a> {
     replica: &'a Replica,
-    life: Life,
+    life: KeyExpiry,
     sight: Sight,
 }
 
@@ -107,7 +107,7 @@ impl Replica {
 
     pub(crate) fn view_with(&self, sight: Sight) -> View<'_> {
         let record = self.cells.get(&Family::KeyExpiry.column(&[])).cloned().unwrap_or_default();
-        let life = Life::of(&record.borrow()).unwrap();
+        let life = KeyExpiry::of(&record.borrow()).unwrap();
         View { replica: self, life, sight }
     }
 

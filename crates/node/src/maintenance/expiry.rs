@@ -89,7 +89,8 @@ impl Expiry {
         let until = settled_until(cx, shard).minus(SKEW_BOUND_MS);
         let Some(replica) = cx.replicas.get(shard) else { return (0, None) };
         // Unreadable rows are left to verification.
-        let Ok((found, next)) = replica.find_ended(&mut cx.store, (from, until), count_max) else {
+        let Ok((found, next)) = replica.find_expired(&mut cx.store, (from, until), count_max)
+        else {
             return (0, None);
         };
         for leftover in &found {

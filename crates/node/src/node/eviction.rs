@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use api::Leaving;
+use api::EvictionPolicy;
 use causality::{Instant, Millis};
 use cells::types::key;
 use cells::{KeyAddress, Keyspace};
@@ -70,18 +70,18 @@ impl Node<dyn Store> {
     }
 
     /// Chooses up to `count` keys to evict from the shards that this node maintains.
-    pub fn choose_leaving(
+    pub fn choose_evicted(
         &mut self,
         now: Instant,
-        leaving: Leaving,
+        leaving: EvictionPolicy,
         (seed, count): (u64, usize),
     ) -> BTreeSet<KeyOf> {
         let (shards, time) = (self.led_shards(), self.cx.time_at(now));
-        if leaving == Leaving::Ending {
-            return self.next_to_end(time, &shards, count);
+        if leaving == EvictionPolicy::Ending {
+            return self.next_to_expire(time, &shards, count);
         }
         let mut rng = Rng::with_seed(seed);
-        let looks = if let Leaving::Oldest(looks) = leaving { looks } else { 1 };
+        let looks = if let EvictionPolicy::Oldest(looks) = leaving { looks } else { 1 };
         // Extra tries, since some samples find no key.
         let tries = 0..count + shards.len();
         let chosen = tries.filter_map(|_| {
@@ -95,10 +95,12 @@ impl Node<dyn Store> {
         chosen.take(count).collect()
     }
 
-    fn next_to_end(&mut self, time: Millis, shards: &[u16], count: usize) -> BTreeSet<KeyOf> {
+    fn next_to_expire(&mut self, time: Millis, shards: &[u16], count: usize) -> BTreeSet<KeyOf> {
         let mut next = Vec::new();
         for replica in shards.iter().filter_map(|shard| self.cx.replicas.get(*shard)) {
-            next.extend(replica.next_to_end(&mut self.cx.store, time, count).into_iter().flatten());
+            next.extend(
+                replica.next_to_expire(&mut self.cx.store, time, count).into_iter().flatten(),
+            );
         }
         next.sort_unstable();
         next.into_iter().take(count).map(|(_, keyspace, key)| (keyspace, key)).collect()

@@ -178,7 +178,7 @@ impl State {
             && !self.session.is_caching()
             && pending.is_last_round()
             && !clients.hub.is_anything_awaited()
-            && !clients.hub.tells_events();
+            && !clients.hub.publishes_events();
         let ([call], true) = (&calls[..], is_alone) else { return Some((pending, calls)) };
         let Some(outcome) = clients.describer.node.borrow_mut().run_unreplicated(now.instant, call)
         else {

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use causality::Millis;
-use cells::types::{Life, key};
+use cells::types::{KeyExpiry, key};
 use cells::{CellAddress, Family, KeyAddress, Keyspace};
 use storage::{Row, ScanControl, Store};
 
@@ -111,7 +111,7 @@ impl Replica {
         };
         let record = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
         // A record that makes no sense hides nothing.
-        let moments = Life::of(&record).map(|life| life.moments()).ok().into_iter().flatten();
+        let moments = KeyExpiry::of(&record).map(|life| life.moments()).ok().into_iter().flatten();
         drop(record);
         for moment in moments {
             put_end_column(moment, key, &mut self.scratch.index);

@@ -2,7 +2,7 @@
 
 /// Which keys go first when there is no room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Leaving {
+pub enum EvictionPolicy {
     /// Any, by chance.
     Any,
     /// Of so many by chance, the one that was written longest ago.

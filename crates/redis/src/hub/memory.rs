@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 
-use api::Leaving;
+use api::EvictionPolicy;
 use causality::Instant;
 
 use super::ClientHub;
@@ -15,7 +15,7 @@ pub struct Eviction {
     /// Names and values, in bytes.
     pub bytes_max: u64,
     /// Which go first.
-    pub leaving: Leaving,
+    pub leaving: EvictionPolicy,
 }
 
 /// The expiries of some keys of a keyspace.
@@ -58,10 +58,10 @@ impl ClientHub {
         let bytes_max = u64::try_from(settings.number("maxmemory")).unwrap_or(u64::MAX);
         let samples = usize::try_from(settings.number("maxmemory-samples")).unwrap_or(usize::MAX);
         let leaving = match settings.get("maxmemory-policy")? {
-            "allkeys-random" => Leaving::Any,
-            "allkeys-lru" | "allkeys-lfu" => Leaving::Oldest(samples.min(SAMPLES_MAX)),
+            "allkeys-random" => EvictionPolicy::Any,
+            "allkeys-lru" | "allkeys-lfu" => EvictionPolicy::Oldest(samples.min(SAMPLES_MAX)),
             "noeviction" => return None,
-            _ => Leaving::Ending,
+            _ => EvictionPolicy::Ending,
         };
         (bytes_max > 0).then_some(Eviction { bytes_max, leaving })
     }
@@ -117,10 +117,10 @@ mod tests {
         set("maxmemory", "1mb");
         assert_eq!(hub.eviction(), None, "the policy is noeviction");
         for (policy, leaving) in [
-            ("allkeys-lru", Leaving::Oldest(5)),
-            ("allkeys-random", Leaving::Any),
-            ("volatile-ttl", Leaving::Ending),
-            ("volatile-lfu", Leaving::Ending),
+            ("allkeys-lru", EvictionPolicy::Oldest(5)),
+            ("allkeys-random", EvictionPolicy::Any),
+            ("volatile-ttl", EvictionPolicy::Ending),
+            ("volatile-lfu", EvictionPolicy::Ending),
         ] {
             set("maxmemory-policy", policy);
             assert_eq!(hub.eviction(), Some(Eviction { bytes_max: 1 << 20, leaving }));

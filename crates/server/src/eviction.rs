@@ -31,9 +31,9 @@ pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
     loop {
         sleep(INTERVAL).await;
         let until = clients.describer().now().time;
-        if hub.tells_ends() {
+        if hub.publishes_expiries() {
             let ended = node.borrow_mut().ended(from, until);
-            ended.into_iter().for_each(|key| hub.tell_event(&KeyEvent::expired(key)));
+            ended.into_iter().for_each(|key| hub.publish_event(&KeyEvent::expired(key)));
         }
         clients.keep_subscriptions(&mut node.borrow_mut(), clock::now(), (from, until));
         from = until.max(from);
@@ -59,7 +59,7 @@ fn choose(clients: &Clients, eviction: Eviction) -> BTreeSet<KeyOf> {
     let excess = u128::from(holding.bytes.saturating_sub(eviction.bytes_max));
     let count = (excess * u128::from(holding.key_count)).div_ceil(u128::from(holding.bytes.max(1)));
     let count = usize::try_from(count.min(BATCH_MAX)).unwrap_or_default();
-    node.choose_leaving(clock::now(), eviction.leaving, (clock::steady().0, count))
+    node.choose_evicted(clock::now(), eviction.leaving, (clock::steady().0, count))
 }
 
 /// Removes keys as a client would; returns how many are gone.
@@ -84,7 +84,7 @@ async fn remove(hub: &ClientHub, caller: &Rc<Caller>, keys: BTreeSet<KeyOf>) -> 
         let answered = removal.await.ok().flatten();
         if answered.is_some_and(|answered| answered.outcome == Outcome::Integer(1)) {
             hub.note_evicted();
-            hub.tell_event(&KeyEvent::evicted(key));
+            hub.publish_event(&KeyEvent::evicted(key));
             count += 1;
         }
     }

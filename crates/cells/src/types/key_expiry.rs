@@ -35,7 +35,7 @@ const NAMED: u8 = 2;
 
 /// When a key expires, as one replica shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Life {
+pub struct KeyExpiry {
     end: Millis,
     /// What ends then.
     ending: Scope,
@@ -68,7 +68,7 @@ impl Scope {
     }
 }
 
-impl Life {
+impl KeyExpiry {
     /// Joins the siblings of a record: the latest expiry wins, and what has expired stays expired.
     ///
     /// # Errors
