@@ -61,7 +61,7 @@ impl Report {
                 "unavailable_seconds": outcome.unavailable.as_secs_f64(),
                 "converged_seconds": outcome.findings.converged_after.as_secs_f64(),
                 "by_exchange": outcome.by_exchange,
-                "shards_taken_over": outcome.shards_taken_over,
+                "shards_taken_over": outcome.snapshot_syncs,
             }),
         }
     }
@@ -87,7 +87,7 @@ impl Report {
 
 /// How what was missing came to the nodes that missed it.
 fn path(outcome: &Outcome) -> String {
-    match (outcome.by_exchange, outcome.shards_taken_over) {
+    match (outcome.by_exchange, outcome.snapshot_syncs) {
         (0, 0) => "writes alone".into(),
         (operations, 0) => format!("exchange of {operations} operations"),
         (operations, shards) => format!("{operations} operations, {shards} whole shards"),

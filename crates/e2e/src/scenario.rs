@@ -58,7 +58,7 @@ pub(crate) struct Outcome {
     pub(crate) findings: verify::Findings,
     /// Operations that nodes got otherwise than by the write itself.
     pub(crate) by_exchange: u64,
-    pub(crate) shards_taken_over: u64,
+    pub(crate) snapshot_syncs: u64,
 }
 
 /// Plays a scenario.
@@ -85,6 +85,6 @@ pub(crate) fn play(scenario: &Scenario, settings: &Settings) -> anyhow::Result<O
         unavailable: load.unavailable,
         findings,
         by_exchange: sum("exchange"),
-        shards_taken_over: sum("snapshot_sync"),
+        snapshot_syncs: sum("snapshot_sync"),
     })
 }

@@ -80,7 +80,7 @@ pub struct Delivered {
     /// Fetched from peers, as by the exchange or a read.
     pub by_exchange: u64,
     /// Completed snapshot syncs.
-    pub shards_taken_over: u64,
+    pub snapshot_syncs: u64,
 }
 
 /// What housekeeping has removed since the node started.

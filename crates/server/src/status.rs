@@ -416,6 +416,6 @@ fn delivered(status: &Status) -> Value {
         "write": status.delivered.by_write,
         "hint": status.delivered.by_hint,
         "exchange": status.delivered.by_exchange,
-        "snapshot_sync": status.delivered.shards_taken_over,
+        "snapshot_sync": status.delivered.snapshot_syncs,
     })
 }

@@ -446,7 +446,7 @@ fn publish(cx: &mut Context, shard: u16, taking: StateTaking) {
     let published =
         replica.publish(&mut cx.store, taking).and_then(|()| replica.save_state(&mut cx.store));
     if published.is_ok() {
-        cx.counts.delivered.shards_taken_over += 1;
+        cx.counts.delivered.snapshot_syncs += 1;
     }
     // The clock now has dots without local log entries, so peers must not see it before a
     // checkpoint holds it.

@@ -164,7 +164,7 @@ fn who_missed_much_takes_the_state_and_answers_its_clients_meanwhile() {
         write_and_read(&mut net, &[3]);
         assert!(net.is_converged(), "seed {seed}");
         let delivered = net.nodes[&id(3)].status().delivered;
-        assert!(delivered.shards_taken_over > 0, "seed {seed}: {delivered:?}");
+        assert!(delivered.snapshot_syncs > 0, "seed {seed}: {delivered:?}");
         assert!(delivered.by_exchange < 3_000, "seed {seed}: {delivered:?}");
     }
 }
@@ -176,7 +176,7 @@ fn a_quorum_that_needs_who_takes_the_state_waits_for_it() {
         net.isolate(id(2));
         net.run(5);
         write_and_read(&mut net, &[1, 3, 3, 1]);
-        assert!(net.nodes[&id(3)].status().delivered.shards_taken_over > 0, "seed {seed}");
+        assert!(net.nodes[&id(3)].status().delivered.snapshot_syncs > 0, "seed {seed}");
         net.heal();
         net.run(4_000);
         assert!(net.is_converged(), "seed {seed}");

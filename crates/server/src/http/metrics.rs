@@ -69,7 +69,7 @@ families! {
         "Calls that had to wait until there was a primary, and those passed on to it.";
     RELAYED = Counter "starling_relayed_copies" [""]
         "Copies of writes for remote owners: passed on by a relay, or sent after all.";
-    TAKEOVERS = Counter "starling_takeovers" [""]
+    SNAPSHOT_SYNCS = Counter "starling_snapshot_syncs" [""]
         "Shards whose whole state was taken over from another owner.";
     VERIFIED = Counter "starling_verifications" [""]
         "Comparisons of a shard's rows with another owner's, by how they ended.";
@@ -191,7 +191,7 @@ pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize
     text.family(ORDERED, ordered.map(|(fate, count)| ([("fate", fate)], float(count))));
     let copies = [("saved", status.relays.saved), ("resent", status.relays.resent)];
     text.family(RELAYED, copies.map(|(fate, count)| ([("fate", fate)], float(count))));
-    text.family(TAKEOVERS, [(Labels::new(), float(status.delivered.shards_taken_over))]);
+    text.family(SNAPSHOT_SYNCS, [(Labels::new(), float(status.delivered.snapshot_syncs))]);
     verification(&mut text, &status.verification);
     let peers: Vec<(String, PeerReport)> =
         reports.into_iter().map(|report| (report.id.0.to_string(), report)).collect();

@@ -16,10 +16,10 @@ use wire::shard::{StateCell, StateCells, StateOpened};
 use crate::clears::Clear;
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::giving::snapshot_digest_of_gone;
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
 use crate::rows::{is_cell_column, scan_keys};
+use crate::snapshot_source::snapshot_digest_of_gone;
 
 /// What has been staged so far.
 #[derive(Debug)]
