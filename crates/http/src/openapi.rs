@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
 
-use crate::parameter::{Parameter, Place};
+use crate::parameter::{Location, Parameter};
 use crate::problem::ProblemKind;
 use crate::route::{self, Answer, Media, Route};
 
@@ -96,14 +96,14 @@ fn operation(route: &Route) -> Value {
 
 fn parameter(parameter: &Parameter) -> Value {
     let place = match parameter.place {
-        Place::Path => "path",
-        Place::Query => "query",
-        Place::Header => "header",
+        Location::Path => "path",
+        Location::Query => "query",
+        Location::Header => "header",
     };
     json!({
         "name": parameter.name,
         "in": place,
-        "required": parameter.place == Place::Path,
+        "required": parameter.place == Location::Path,
         "description": parameter.about,
         "schema": (parameter.schema)(),
     })
@@ -200,7 +200,7 @@ mod tests {
         let mut ids = BTreeSet::new();
         for route in route::all() {
             assert!(ids.insert(route.id), "{} twice", route.id);
-            let in_path = route.parameters.iter().filter(|one| one.place == Place::Path);
+            let in_path = route.parameters.iter().filter(|one| one.place == Location::Path);
             let named: Vec<String> = in_path.map(|one| format!("{{{}}}", one.name)).collect();
             let braces = route.path.split('/').filter(|part| part.starts_with('{'));
             assert_eq!(braces.collect::<Vec<_>>(), named, "{}", route.id);

@@ -13,7 +13,7 @@ use crate::{Method, Session};
 
 /// Where a parameter stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Location {
     Path,
     Query,
     Header,
@@ -23,7 +23,7 @@ pub(crate) enum Place {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Parameter {
     pub(crate) name: &'static str,
-    pub(crate) place: Place,
+    pub(crate) place: Location,
     pub(crate) about: &'static str,
     pub(crate) schema: fn() -> Value,
 }
@@ -33,28 +33,28 @@ const LIFETIME_MS_MAX: u64 = 1_000_000_000_000_000;
 
 pub(crate) const KEYSPACE: Parameter = Parameter {
     name: "keyspace",
-    place: Place::Path,
+    place: Location::Path,
     about: "The keyspace: db0 to db15",
     schema: || json!({ "type": "string", "pattern": "^db([0-9]|1[0-5])$", "example": "db0" }),
 };
 
 pub(crate) const KEY: Parameter = Parameter {
     name: "key",
-    place: Place::Path,
+    place: Location::Path,
     about: "The key: any bytes, percent-encoded",
     schema: || json!({ "type": "string", "minLength": 1, "example": "greeting" }),
 };
 
 pub(crate) const READ_LEVEL: Parameter = Parameter {
     name: "level",
-    place: Place::Query,
+    place: Location::Query,
     about: "How many owners take part in the read; without it, as is usual in the keyspace",
     schema: || json!({ "enum": level_names(|level| level != Level::Any) }),
 };
 
 pub(crate) const WRITE_LEVEL: Parameter = Parameter {
     name: "level",
-    place: Place::Query,
+    place: Location::Query,
     about: "How many owners must have applied the write before it is answered; without it, as is \
             usual in the keyspace",
     schema: || json!({ "enum": level_names(|_| true) }),
@@ -62,28 +62,28 @@ pub(crate) const WRITE_LEVEL: Parameter = Parameter {
 
 pub(crate) const TTL: Parameter = Parameter {
     name: "ttl",
-    place: Place::Query,
+    place: Location::Query,
     about: "How long the key lives, such as 90s, 1500ms, 15m, 12h or 30d; without it, for ever",
     schema: || json!({ "type": "string", "pattern": "^[0-9]{1,15}(ms|s|m|h|d)$" }),
 };
 
 pub(crate) const MAX_STALENESS: Parameter = Parameter {
     name: "max_staleness_ms",
-    place: Place::Query,
+    place: Location::Query,
     about: "The answer lacks no write older than so many milliseconds, by the nodes' clocks",
     schema: || json!({ "type": "integer", "minimum": 1, "maximum": STALENESS_MS_MAX }),
 };
 
 pub(crate) const SESSION: Parameter = Parameter {
     name: "Starling-Session",
-    place: Place::Header,
+    place: Location::Header,
     about: "The token of the last answer in this session, or `new`; the answer brings the next",
     schema: || json!({ "type": "string", "pattern": "^(new|([0-9a-fA-F]{2})+)$" }),
 };
 
 pub(crate) const CONTEXT: Parameter = Parameter {
     name: "Starling-Context",
-    place: Place::Header,
+    place: Location::Header,
     about: "The context of the document that was read: exactly its versions are superseded, and \
             what came since stays",
     schema: || json!({ "type": "string", "pattern": "^([0-9a-fA-F]{2})+$" }),
@@ -91,7 +91,7 @@ pub(crate) const CONTEXT: Parameter = Parameter {
 
 pub(crate) const IDEMPOTENCY_KEY: Parameter = Parameter {
     name: "Idempotency-Key",
-    place: Place::Header,
+    place: Location::Header,
     about: "Names the request: repeated within an hour, it is answered alike and not done again",
     schema: || json!({ "type": "string", "minLength": 1, "maxLength": IDEMPOTENCY_KEY_SIZE_MAX }),
 };
@@ -193,14 +193,14 @@ fn level(asked: &Asked<'_>, which: &Parameter) -> Result<Option<Level>, Problem>
 
 pub(crate) const START: Parameter = Parameter {
     name: "start",
-    place: Place::Query,
+    place: Location::Query,
     about: "The first index; negative ones count from the end",
     schema: || json!({ "type": "integer", "format": "int64", "default": 0 }),
 };
 
 pub(crate) const STOP: Parameter = Parameter {
     name: "stop",
-    place: Place::Query,
+    place: Location::Query,
     about: "The last index; negative ones count from the end",
     schema: || json!({ "type": "integer", "format": "int64", "default": -1 }),
 };

@@ -4,7 +4,7 @@ use api::KeyspaceConsistency;
 use causality::Millis;
 
 use crate::Step;
-use crate::parameter::{Parameter, Place};
+use crate::parameter::{Location, Parameter};
 use crate::problem::{BAD_PARAMETER, METHOD_NOT_ALLOWED, NOT_FOUND, Problem, ProblemKind};
 use crate::request::{Method, Request};
 use crate::routes;
@@ -76,7 +76,7 @@ impl Route {
     /// Refuses a parameter that would be ignored, since the client expects it to take effect.
     fn check_query(&self, request: &Request) -> Result<(), Problem> {
         let is_known = |name: &[u8]| {
-            let mut known = self.parameters.iter().filter(|one| one.place == Place::Query);
+            let mut known = self.parameters.iter().filter(|one| one.place == Location::Query);
             known.any(|one| one.name.as_bytes() == name)
         };
         let names = request.query.iter().map(|(name, _)| name);

@@ -3,16 +3,16 @@
 //! Invariant: every open call is in one table, from the moment it is in the inbox until its
 //! outcome; a client that has left is no longer waited for.
 
-mod asked;
 mod begun;
 mod connection;
 mod held_replies;
 mod info;
 mod invalidations;
+mod open_calls;
+mod parsing;
 mod replies;
 mod rumours;
 mod state;
-mod taking;
 mod transactions;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -43,10 +43,10 @@ use crate::records::Records;
 use crate::socket::Socket;
 use crate::status::Describer;
 use crate::tls::Tls;
-use asked::{Asked, Asker, Work};
 use begun::Followed;
 use connection::Client;
 use held_replies::HeldReplies;
+use open_calls::{OpenCall, OpenCalls, Work};
 use replies::Ticket;
 use transactions::TransactionQueue;
 
@@ -70,7 +70,7 @@ pub(crate) struct Clients {
     hub: Rc<ClientHub>,
     connected: RefCell<BTreeMap<ClientId, Rc<Client>>>,
     last_id: Cell<u64>,
-    asked: RefCell<Asked>,
+    asked: RefCell<OpenCalls>,
     left: Notify,
     /// Clients that have sent something since the last turn.
     queue: RefCell<Vec<Rc<Client>>>,
@@ -187,7 +187,7 @@ impl Clients {
         }
         for Answered { request, outcome, is_sloppy } in outcomes {
             let asker = self.asked.borrow_mut().take(request);
-            if let Some(Asker { client, ticket, call, fed, events, work }) = asker {
+            if let Some(OpenCall { client, ticket, call, fed, events, work }) = asker {
                 if is_sloppy {
                     client.note_sloppy();
                 }
@@ -466,7 +466,7 @@ impl Clients {
             let events = if is_told { redis::events_of(&call) } else { Vec::new() };
             let client = Rc::clone(client);
             let work = Work::default();
-            let request = asked.put(Asker { client, ticket, call: index, fed, events, work });
+            let request = asked.put(OpenCall { client, ticket, call: index, fed, events, work });
             self.inbox.push_at(arrived, Event::Called { request, call });
         }
     }

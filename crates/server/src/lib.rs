@@ -9,6 +9,7 @@
 //! One thread does everything; tasks meet only in the inbox. No decision about consistency is made
 //! here: what is sent, answered and kept is the node's business.
 
+mod background_tasks;
 mod caller;
 mod clients;
 mod clock;
@@ -34,7 +35,7 @@ mod serve;
 mod signal;
 mod socket;
 mod space;
-mod standstill;
+mod stall;
 mod status;
 mod store;
 pub mod tls;
@@ -42,7 +43,6 @@ mod tracing;
 mod turns;
 mod view;
 mod wait_converged;
-mod works;
 
 pub use identity::DirectoryError;
 pub use joining::{Join, JoinError, join_request};

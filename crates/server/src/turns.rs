@@ -40,7 +40,7 @@ use crate::neighbours::Neighbours;
 use crate::peers::Peers;
 use crate::serve::ServeError;
 use crate::store::{Body, Upkeep};
-use crate::{kept_time, standstill, view};
+use crate::{kept_time, stall, view};
 use held::Held;
 use profile::Part;
 pub(crate) use profile::Profile;
@@ -140,7 +140,7 @@ impl Turns {
             let (may_take, is_serving) = (self.may_take(), !self.node.borrow().is_starting());
             let deadline = self.node.borrow().next_deadline().filter(|_| may_take);
             let (mut flushed, mut is_idle) = (None, false);
-            standstill::rest_until(deadline);
+            stall::rest_until(deadline);
             tokio::select! {
                 () = self.inbox.arrived(), if may_take => {}
                 () = self.clients.called(), if is_serving => {}
@@ -151,7 +151,7 @@ impl Turns {
                 () = sleep(clock::until(deadline.unwrap_or_default())), if deadline.is_some() => {}
                 () = sleep(FULL_PAUSE), if self.is_disk_full.get() => {}
             }
-            standstill::go_on();
+            stall::go_on();
             self.profile.begin();
             if let Err(error) = self.turn(deadline, flushed) {
                 return error;

@@ -4,7 +4,7 @@ use api::Position;
 use serde_json::json;
 
 use super::collections::document;
-use crate::parameter::{self, KEYSPACE, Parameter, Place, READ_LEVEL, parse, wrong};
+use crate::parameter::{self, KEYSPACE, Location, Parameter, READ_LEVEL, parse, wrong};
 use crate::problem::{
     BAD_PARAMETER, BUSY, NO_OWNER, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS, NOT_READY, Problem,
     TOO_STALE, UNANSWERED,
@@ -19,14 +19,14 @@ const LIMIT: u32 = 1_000;
 
 const CURSOR: Parameter = Parameter {
     name: "cursor",
-    place: Place::Query,
+    place: Location::Query,
     about: "Where to go on: `next` of the page before; without it, at the beginning",
     schema: || json!({ "type": "string", "pattern": "^[0-9a-f]{1,4}-[0-9a-f]{1,12}$" }),
 };
 
 const PAGE_LIMIT: Parameter = Parameter {
     name: "limit",
-    place: Place::Query,
+    place: Location::Query,
     about: "How many keys at most, give or take those that share the last one's place",
     schema: || json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT }),
 };

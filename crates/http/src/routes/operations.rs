@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::exposition::TextFormat;
-use crate::parameter::{self, KEY, KEYSPACE, Parameter, Place};
+use crate::parameter::{self, KEY, KEYSPACE, Location, Parameter};
 use crate::problem::{BUSY, NO_SUCH_KEYSPACE, NOT_FOUND, NOT_READY, PROBLEMS, Problem};
 use crate::request::Method;
 use crate::response::Response;
@@ -14,7 +14,7 @@ const JSON: &str = "application/json";
 
 const PROBLEM_NAME: Parameter = Parameter {
     name: "name",
-    place: Place::Path,
+    place: Location::Path,
     about: "The kind of problem",
     schema: || json!({ "enum": PROBLEMS.iter().map(|kind| kind.name).collect::<Vec<_>>() }),
 };

@@ -1,7 +1,7 @@
 //! The dashboard: its files as bytes, a part of the program, so that it works without a network.
 
 use crate::Step;
-use crate::parameter::{Parameter, Place};
+use crate::parameter::{Location, Parameter};
 use crate::problem::{NOT_FOUND, Problem};
 use crate::request::Method;
 use crate::response::Response;
@@ -39,7 +39,7 @@ const FILES: &[File] = files! {
 
 const NAME: Parameter = Parameter {
     name: "name",
-    place: Place::Path,
+    place: Location::Path,
     about: "The file's name",
     schema: || {
         let names: Vec<&str> = FILES.iter().map(|file| file.name).collect();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use crate::parameter::{Parameter, Place, wrong};
+use crate::parameter::{Location, Parameter, wrong};
 use crate::problem::{
     BAD_PARAMETER, NO_SUCH_REPAIR, NOT_DAMAGED, NOT_OWNED, Problem, REPAIR_UNDER_WAY,
 };
@@ -19,21 +19,21 @@ const ACCEPTED: Media = Media { name: "application/json", schema: None };
 
 const SHARDS: Parameter = Parameter {
     name: "shards",
-    place: Place::Query,
+    place: Location::Query,
     about: "Which shards, such as 0-15,20; without it, all that the node owns",
     schema: || json!({ "type": "string", "pattern": "^[0-9,-]+$", "example": "0-15,20" }),
 };
 
 const SHARD: Parameter = Parameter {
     name: "shard",
-    place: Place::Path,
+    place: Location::Path,
     about: "The number of the shard",
     schema: || json!({ "type": "integer", "minimum": 0, "maximum": 65535, "example": "7" }),
 };
 
 const ID: Parameter = Parameter {
     name: "id",
-    place: Place::Path,
+    place: Location::Path,
     about: "The number of the repair",
     schema: || json!({ "type": "integer", "minimum": 1, "example": "1" }),
 };

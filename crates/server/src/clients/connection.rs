@@ -1,4 +1,4 @@
-//! One client: bytes in, replies out. How its commands are begun is in [`super::taking`].
+//! One client: bytes in, replies out. How its commands are begun is in [`super::parsing`].
 //!
 //! Bounds: no more is read while too many calls are open, too many bytes wait to be sent, or the
 //! inbox is full; a request over its size ends the connection.
@@ -15,15 +15,15 @@ use tokio::task::spawn_local;
 use tokio::time::Instant;
 
 use super::Clients;
-use super::asked::Work;
 use super::begun::Followed;
+use super::open_calls::Work;
+use super::parsing::Arrived;
 use super::replies::{Replies, Ticket};
 use super::state::{Left, State, Waiting};
-use super::taking::Arrived;
 use crate::records::Answer;
 use crate::signal::Signal;
 use crate::socket::Socket;
-use crate::{clock, standstill, tracing, wait_converged};
+use crate::{clock, stall, tracing, wait_converged};
 
 /// How long after it began to wait a client looks again for the first time, by itself: what was on
 /// its way when it began is there by then.
@@ -316,7 +316,7 @@ impl Client {
 
     /// Reads once; false when there was nothing after all.
     fn read(&self, clients: &Clients) -> io::Result<bool> {
-        if standstill::since().is_some() && self.socket.is_abandoned() {
+        if stall::since().is_some() && self.socket.is_abandoned() {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         let input = &mut self.arrived.borrow_mut().input;

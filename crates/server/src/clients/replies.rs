@@ -15,7 +15,7 @@ use redis::{Blocked, Meter, Named, Notes, Pending, Push, Step, Unblocking};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
-use super::asked::Work;
+use super::open_calls::Work;
 use crate::clock;
 
 /// Room for output that an idle connection keeps, in bytes.

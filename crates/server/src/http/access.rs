@@ -15,7 +15,7 @@ use super::Http;
 use crate::records::Answer;
 
 /// What a connection reveals about its client.
-pub(super) struct Asker {
+pub(super) struct ClientIdentity {
     /// The name in its certificate, which was checked.
     pub(super) certified: Option<String>,
     pub(super) address: IpAddr,
@@ -27,7 +27,7 @@ impl Http {
         &self,
         request: &Request,
         step: &mut Step,
-        asker: &Asker,
+        asker: &ClientIdentity,
     ) -> Result<(), Problem> {
         if matches!(step, Step::Reply(_) | Step::Ask(Question::Live | Question::Ready)) {
             return Ok(());
@@ -71,7 +71,7 @@ impl Http {
     }
 
     /// The request's user: from its header, else its certificate, else the default user.
-    async fn user_of(&self, request: &Request, asker: &Asker) -> Result<String, Problem> {
+    async fn user_of(&self, request: &Request, asker: &ClientIdentity) -> Result<String, Problem> {
         if let Some(header) = request.header("authorization") {
             let wrong = || Problem::unauthorized("the credentials are wrong");
             let (name, password) = http::credentials(header).ok_or_else(wrong)?;

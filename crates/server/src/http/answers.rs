@@ -12,11 +12,11 @@ use http::{
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::access::Asker;
+use super::access::ClientIdentity;
 use super::walking::Walk;
 use super::{Http, health, metrics};
 use crate::caller::Answered;
-use crate::{predicting, repairing, tracing, works};
+use crate::{background_tasks, predicting, repairing, tracing};
 
 /// Says in a response that fallback nodes for owners took part in it.
 fn marked(response: Response, is_sloppy: bool) -> Response {
@@ -32,7 +32,11 @@ const TOKEN_CLOCKS_SIZE_MAX: usize = 1_300;
 
 impl Http {
     /// Answers one request; nothing when a stream of events is wanted.
-    pub(super) async fn respond(&self, request: &Request, asker: &Asker) -> Option<Response> {
+    pub(super) async fn respond(
+        &self,
+        request: &Request,
+        asker: &ClientIdentity,
+    ) -> Option<Response> {
         let begin = || {
             http::begin(request, &self.guard, self.describer.now().time, &self.usual_consistency)
         };
@@ -129,8 +133,8 @@ impl Http {
             Question::BeginRepair { shards } => repairing::begin(&self.describer, shards.as_ref()),
             Question::Repairs => repairing::list(&self.describer),
             Question::Repair { id } => repairing::look(&self.describer, id),
-            Question::Works => works::list(&self.describer),
-            Question::Conflicts => works::conflicts(&self.describer),
+            Question::Works => background_tasks::list(&self.describer),
+            Question::Conflicts => background_tasks::conflicts(&self.describer),
             Question::Cluster => Response::json(200, &self.cluster().await),
             Question::Convergence | Question::Watch => {
                 Response::json(200, &self.convergence().await)

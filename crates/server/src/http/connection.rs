@@ -11,10 +11,10 @@ use http::{Ending, Limits, Method, Parsed, Parser, Problem, Request, Response, S
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
-use super::access::Asker;
+use super::access::ClientIdentity;
 use super::{Http, INPUT_SIZE_MAX, watching};
 use crate::socket::Socket;
-use crate::standstill;
+use crate::stall;
 
 /// How long a connection may have nothing to say.
 const IDLE_MAX: Duration = Duration::from_secs(75);
@@ -55,7 +55,7 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
     let socket =
         timeout_at(Instant::now() + HEAD_TIMEOUT, Socket::accept(socket, config)).await??;
     let certified = http.tls.as_ref().and_then(|tls| tls.user_of(&socket));
-    let asker = Asker { certified, address: socket.peer_addr()?.ip() };
+    let asker = ClientIdentity { certified, address: socket.peer_addr()?.ip() };
     let limits = Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: http.request_size_max };
     let mut parser = Parser::new(limits);
     let mut input = Input { bytes: Vec::new(), counted: 0, total: &http.input_size };
@@ -165,7 +165,7 @@ async fn next(
             },
             () = closing, if is_idle => return Ok(Next::End),
         }
-        let is_abandoned = standstill::since().is_some() && socket.is_abandoned();
+        let is_abandoned = stall::since().is_some() && socket.is_abandoned();
         if is_abandoned || !input.read(socket)? {
             return Ok(Next::End);
         }

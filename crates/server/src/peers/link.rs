@@ -19,7 +19,7 @@ use super::handshake::Greeted;
 use super::outgoing::{Outgoing, Readiness};
 use crate::inbox::Inbox;
 use crate::socket::Socket;
-use crate::{clock, standstill};
+use crate::{clock, stall};
 
 /// Room made for one read.
 const READ_SIZE: usize = 64 * 1024;
@@ -287,10 +287,7 @@ impl Receiver {
                 Message::Described { request: IS_THERE, .. } => self.answered.notify_waiters(),
                 // The forwarding node may have abandoned the call while this process was stalled.
                 Message::Forward { .. } => {
-                    inbox.push_at(
-                        standstill::arrived(),
-                        Event::Received { from: self.peer, message },
-                    );
+                    inbox.push_at(stall::arrived(), Event::Received { from: self.peer, message });
                 }
                 message => inbox.push(Event::Received { from: self.peer, message }),
             }

@@ -1,6 +1,6 @@
 //! Maps each request to its client and call.
 //!
-//! Invariant: a request is known by its number from [`Asked::put`] to [`Asked::take`]; its slot is
+//! Invariant: a request is known by its number from [`OpenCalls::put`] to [`OpenCalls::take`]; its slot is
 //! then reused under another number.
 
 use std::rc::Rc;
@@ -18,7 +18,7 @@ const PLACES_COUNT_MAX: usize = 1 << PLACE_BITS;
 
 /// The client waiting for the outcome of a call.
 #[derive(Debug)]
-pub(super) struct Asker {
+pub(super) struct OpenCall {
     pub(super) client: Rc<Client>,
     pub(super) ticket: Ticket,
     pub(super) call: usize,
@@ -57,24 +57,24 @@ impl Work {
 
 /// The requests that are open.
 #[derive(Debug, Default)]
-pub(super) struct Asked {
-    places: Vec<Place>,
+pub(super) struct OpenCalls {
+    places: Vec<Slot>,
     free: Vec<usize>,
 }
 
 #[derive(Debug, Default)]
-struct Place {
+struct Slot {
     uses: u64,
-    asker: Option<Asker>,
+    asker: Option<OpenCall>,
 }
 
-impl Asked {
+impl OpenCalls {
     /// Stores the caller and returns a request id.
-    pub(super) fn put(&mut self, asker: Asker) -> RequestId {
+    pub(super) fn put(&mut self, asker: OpenCall) -> RequestId {
         let at = self.free.pop().unwrap_or(self.places.len());
         assert!(at < PLACES_COUNT_MAX, "every connection has a bound of open calls");
         if at == self.places.len() {
-            self.places.push(Place::default());
+            self.places.push(Slot::default());
         }
         let place = &mut self.places[at];
         place.uses = (place.uses + 1) % (1 << USE_BITS);
@@ -96,13 +96,13 @@ impl Asked {
         }
     }
 
-    fn asker(&mut self, request: RequestId) -> Option<&mut Asker> {
+    fn asker(&mut self, request: RequestId) -> Option<&mut OpenCall> {
         let place = self.places.get_mut(usize::try_from(request.0).ok()? % PLACES_COUNT_MAX)?;
         place.asker.as_mut().filter(|_| place.uses == request.0 >> PLACE_BITS)
     }
 
     /// Removes and returns the caller.
-    pub(super) fn take(&mut self, request: RequestId) -> Option<Asker> {
+    pub(super) fn take(&mut self, request: RequestId) -> Option<OpenCall> {
         let at = usize::try_from(request.0).ok()? % PLACES_COUNT_MAX;
         let place = self.places.get_mut(at)?;
         let asker = place.asker.take_if(|_| place.uses == request.0 >> PLACE_BITS)?;
