@@ -2,7 +2,7 @@
 
 import { mark, table } from "./tables.js";
 
-const PATIENCE_MS = 10000;
+const TIMEOUT_MS = 10000;
 const MEANINGS = {
   live: ["equal", "has it"],
   gone: ["behind", "knows a newer one"],
@@ -30,7 +30,7 @@ async function trace(keyspace, key, result) {
   say(result, `Asking every owner for ${key}.`);
   const path = `/v1/keyspaces/${keyspace}/keys/${encodeURIComponent(key)}/trace`;
   try {
-    const response = await fetch(path, { signal: AbortSignal.timeout(PATIENCE_MS) });
+    const response = await fetch(path, { signal: AbortSignal.timeout(TIMEOUT_MS) });
     const found = await response.json();
     if (mine !== asked) {
       return;

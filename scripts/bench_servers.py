@@ -13,7 +13,7 @@ TICKS = os.sysconf("SC_CLK_TCK")
 CONNECTIONS = 50
 # Everything stays in memory on both sides: the peers know no other way.
 MEMORY_MAX = 8 << 30
-PATIENCE_SECONDS = 30
+TIMEOUT_SECONDS = 30
 INSERTS_AT_ONCE = 10_000
 
 
@@ -59,7 +59,7 @@ class Server:
         self.processes[at] = self.run(at)
 
     def wait_for_all(self):
-        end = time.time() + PATIENCE_SECONDS
+        end = time.time() + TIMEOUT_SECONDS
         for port in self.ports:
             while ask(port, "PING") is None:
                 assert time.time() < end, f"no server at port {port}"

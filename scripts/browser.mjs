@@ -109,8 +109,8 @@ export async function open(browser, { width, height, scheme }) {
       { clip, captureBeyondViewport: true });
     writeFileSync(path, Buffer.from(data, "base64"));
   };
-  page.until = async (what, condition, patience = 20000) => {
-    const end = Date.now() + patience;
+  page.until = async (what, condition, timeout = 20000) => {
+    const end = Date.now() + timeout;
     let last;
     while (Date.now() < end) {
       last = await condition();

@@ -21,9 +21,9 @@ def check(got, wanted, what):
         sys.exit(f"FAILED: {what}: got {got!r}, wanted {wanted!r}")
 
 
-def eventually(what, attempt, patience=20):
+def eventually(what, attempt, timeout=20):
     """Tries again until it is true: for what happens a moment later."""
-    end = time.monotonic() + patience
+    end = time.monotonic() + timeout
     while True:
         try:
             if attempt():
@@ -31,7 +31,7 @@ def eventually(what, attempt, patience=20):
         except redis.RedisError:
             pass
         if time.monotonic() > end:
-            sys.exit(f"FAILED: {what}: not within {patience} s")
+            sys.exit(f"FAILED: {what}: not within {timeout} s")
         time.sleep(0.05)
 
 

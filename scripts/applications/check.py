@@ -25,7 +25,7 @@ PORT = int(sys.argv[1])
 PORTS = [PORT, PORT + 1, PORT + 2]
 STARLING = os.path.abspath(sys.argv[2])
 SOURCES = Path(__file__).resolve().parent
-PATIENCE_SECONDS = 40
+TIMEOUT_SECONDS = 40
 # Of 300 requests. It is reached after the last change of primary, so any lost count shows.
 LIMIT = 275
 
@@ -123,7 +123,7 @@ class Run:
             if name == "up":
                 process.terminate()
                 with contextlib.suppress(subprocess.TimeoutExpired):
-                    process.wait(PATIENCE_SECONDS)
+                    process.wait(TIMEOUT_SECONDS)
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
@@ -137,7 +137,7 @@ class Run:
         self.fed_count += count
 
     def wait(self, what, is_done):
-        end = time.monotonic() + PATIENCE_SECONDS
+        end = time.monotonic() + TIMEOUT_SECONDS
         while True:
             for name, process in self.processes.items():
                 status = process.poll()
@@ -145,7 +145,7 @@ class Run:
                 require(is_well, f"{name} ended with status {status}")
             if is_done():
                 return
-            require(time.monotonic() < end, f"not within {PATIENCE_SECONDS} s: {what}")
+            require(time.monotonic() < end, f"not within {TIMEOUT_SECONDS} s: {what}")
             time.sleep(0.01)
 
     def wait_for_first_node(self):

@@ -34,6 +34,7 @@ const WORDS: &[Word] = &[
     Word { text: "heed", suffixes: TEXTS, advice: "say check, or detect" },
     Word { text: "lobby", suffixes: TEXTS, advice: "say hub" },
     Word { text: "manner", suffixes: TEXTS, advice: "say consistency" },
+    Word { text: "patience", suffixes: TEXTS, advice: "say timeout" },
     Word { text: "stand-in", suffixes: TEXTS, advice: "say fallback node" },
     Word { text: "succession", suffixes: TEXTS, advice: "say overwrite" },
     Word { text: "takeover", suffixes: TEXTS, advice: "say snapshot sync" },
@@ -42,6 +43,9 @@ const WORDS: &[Word] = &[
     Word { text: "/root/", suffixes: DOCUMENTS, advice: "write a path any reader has" },
     Word { text: "/Users/", suffixes: DOCUMENTS, advice: "write a path any reader has" },
 ];
+
+/// Refused in comments, where they hide whether a client, a node or a caller is meant.
+const VAGUE: [&str; 5] = ["whoever", "somebody", "nobody", "everybody", "anybody"];
 
 fn check(path: &str, text: &str) -> Vec<Finding> {
     let bound: Vec<&Word> = WORDS
@@ -52,6 +56,12 @@ fn check(path: &str, text: &str) -> Vec<Finding> {
         .collect();
     let mut found = Vec::new();
     for (index, line) in text.lines().enumerate() {
+        if path.ends_with(RUST[0]) && line.trim_start().starts_with("//") {
+            let comment = line.to_lowercase();
+            for word in VAGUE.iter().filter(|word| has(&comment, word)) {
+                found.push(Finding::new(path, index + 1, format!("`{word}`: name what is meant")));
+            }
+        }
         for word in bound.iter().filter(|word| has(line, word.text)) {
             found.push(Finding::new(path, index + 1, format!("`{}`: {}", word.text, word.advice)));
         }

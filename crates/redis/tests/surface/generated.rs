@@ -80,7 +80,7 @@ fn sequence(seed: u64, families: &[&str]) -> Vec<Step> {
         let may_block = ["BL", "BR", "BZ"].iter().any(|start| line.starts_with(start));
         match rng.u8(..200) {
             0 | 2 => Step::Expiry(format!("PEXPIRE {} 1", fill("K", &mut rng))),
-            // Redis counts keys that have expired until somebody looks at them.
+            // Redis counts keys that have expired until a command touches them.
             1 => Step::Transaction(vec![r#"EXISTS a b c {a}b "\xff\x00""#.into(), "DBSIZE".into()]),
             3..10 => {
                 Step::Transaction(vec![line, command(family, &mut rng), command(family, &mut rng)])

@@ -1,4 +1,4 @@
-//! The figures of `INFO` that cost something, and are measured only when somebody asks.
+//! The figures of `INFO` that cost something, and are measured only on request.
 
 use causality::Millis;
 use cells::Keyspace;

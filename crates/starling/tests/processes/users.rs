@@ -294,7 +294,7 @@ fn few_rights_neither_operate_the_cluster_nor_read_by_writing() {
         ("/v1/shards/0/accept-losses", "", ""),
         ("/v1/keyspaces/db0/keys/drop:n/counter", "", r#"{"by":0}"#),
         (pop, "", front),
-        // The answer that was kept for somebody else.
+        // The answer that was kept for another user.
         (pop, once, front),
     ] {
         assert_eq!(post("shop:p", path, headers, body).status, 403, "{path}");
