@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Actor, Clock, Incarnation, NodeId};
+use causality::{Actor, Clock, Dot, Incarnation, Instant, NodeId};
 use placement::MemberId;
 use replica::{Replica, Settings};
 
@@ -25,6 +25,9 @@ use crate::mutation::Mutation;
 
 /// For how many rounds of gossip an owner must have been down before it is skipped.
 const ABSENCE_ROUNDS: u64 = 30;
+
+/// For how many rounds of gossip a bootstrap waits for a superseded operation, which may be lost.
+const DEPENDENCY_ROUNDS: u64 = 10;
 
 /// Returns the progress of this node's bootstraps and handoffs.
 pub(crate) fn progress(cx: &Context) -> Progress {
@@ -167,7 +170,13 @@ fn is_bootstrapped(cx: &Context, shard: u16) -> bool {
     let mut missing = sources.iter().filter(|node| !is_heard(node));
     let are_enough = missing.clone().next().is_none()
         || (missing.all(|node| is_long_absent(cx, *node)) && are_most(cx, &heard, &sources));
-    are_enough && told.clone().all(|clock| replica.covers_what_counts(clock))
+    let is_awaited = |(dot, since): &(Dot, Instant)| {
+        cx.now.since(*since) < cx.rounds_ms(DEPENDENCY_ROUNDS)
+            && (replica.may_come(*dot) || replica.has_gap_before(*dot))
+    };
+    are_enough
+        && !bootstrapping.dependencies.values().any(is_awaited)
+        && told.clone().all(|clock| replica.covers_what_counts(clock))
 }
 
 fn trusts_an_empty_store(cx: &Context) -> bool {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Clock, Incarnation, Instant, NodeId};
+use causality::{Actor, Clock, Dot, Incarnation, Instant, NodeId};
 
 /// The shards on the move at this node.
 #[derive(Debug, Default)]
@@ -23,6 +23,14 @@ pub(crate) struct Transfers {
 }
 
 impl Transfers {
+    /// Notes an operation that a bootstrapping shard needs before it is read.
+    pub(crate) fn depend_on(&mut self, now: Instant, shard: u16, dot: Dot) {
+        if let Some(bootstrap) = self.bootstrapping.get_mut(&shard) {
+            let last = bootstrap.dependencies.entry(dot.actor).or_insert((dot, now));
+            *last = (last.0.max(dot), now);
+        }
+    }
+
     /// Whether every owned shard is bootstrapped, and startup is confirmed.
     pub(crate) fn is_whole(&self) -> bool {
         self.bootstrapping.is_empty() && !self.is_unconfirmed
@@ -75,6 +83,8 @@ pub(super) struct Bootstrap {
     pub(super) heard: BTreeMap<NodeId, SourceReport>,
     /// This node had a complete replica before, so it counts as a source itself.
     pub(super) was_complete: bool,
+    /// By actor, the last operation that was missing when one that supersedes it was applied, and when.
+    pub(super) dependencies: BTreeMap<Actor, (Dot, Instant)>,
     pub(super) element_count: u64,
 }
 

@@ -18,6 +18,8 @@ pub(crate) enum ShardState {
     Bootstrapping,
     /// Other nodes own the shard now: it hands over what they lack.
     HandingOff,
+    /// It is complete and takes writes, and is read once the change of members is over.
+    Pending,
     /// It is complete, but the node has just started and peers may know more of its history.
     Unconfirmed,
     /// It is read and written.
@@ -50,7 +52,11 @@ impl Context {
         } else if self.transfers.lacks(shard) {
             ShardState::Bootstrapping
         } else if !self.topology.is_reader(shard, self.config.me) {
-            ShardState::HandingOff
+            if self.transfers.is_leaving(shard) {
+                ShardState::HandingOff
+            } else {
+                ShardState::Pending
+            }
         } else if self.transfers.is_unconfirmed() {
             ShardState::Unconfirmed
         } else {
@@ -65,7 +71,10 @@ impl Context {
 
     /// Whether reads of a shard are answered here as soon as the node has started.
     pub(crate) fn will_serve(&self, shard: u16) -> bool {
-        matches!(self.shard_state(shard), ShardState::Serving | ShardState::Unconfirmed)
+        matches!(
+            self.shard_state(shard),
+            ShardState::Serving | ShardState::Unconfirmed | ShardState::Pending
+        )
     }
 
     /// Whether the rows of a shard are untrusted.

@@ -8,7 +8,8 @@
 //!
 //! Invariants: the queue is bounded, and no batch waits longer than the request timeout; one that
 //! does not fit or times out is refused as busy, and arrives later by hint or exchange. A replica
-//! that serves no reads, because it is bootstrapping or damaged, holds nothing back.
+//! that serves no reads, because it is bootstrapping or damaged, holds nothing back; a bootstrap
+//! ends only when the missing operations have arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +84,15 @@ impl WaitingOps {
         batch: Batch,
         ops: &Ops,
     ) -> bool {
-        if !lacks_dependencies(cx, batch.shard.0, ops) {
+        let shard = batch.shard.0;
+        if cx.transfers.lacks(shard)
+            && let Some(replica) = cx.replicas.get(shard)
+        {
+            let missing =
+                ops.iter().flat_map(|op| &op.removed).filter(|dot| replica.may_come(**dot));
+            missing.for_each(|dot| cx.transfers.depend_on(cx.now, shard, *dot));
+        }
+        if !lacks_dependencies(cx, shard, ops) {
             return false;
         }
         if self.holds(origin, batch) {

@@ -411,3 +411,15 @@ fn a_node_that_does_not_serve_every_shard_begins_no_transaction() {
         fail(&failure);
     }
 }
+
+/// A joining owner applied a write whose predecessor was lost, and was read before that arrived.
+#[test]
+fn a_bootstrap_waits_for_what_its_writes_supersede() {
+    run(1_225_000_215, profile("members")).unwrap_or_else(|failure| fail(&failure));
+}
+
+/// A starting node set its time by a slow reading, and showed a key after its expiry.
+#[test]
+fn a_starting_node_does_not_adopt_the_error_of_a_reading() {
+    run(1_225_001_058, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
+}
