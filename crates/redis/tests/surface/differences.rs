@@ -96,12 +96,12 @@ pub(crate) fn judge(line: &str, expected: &Reply, answered: &Reply) -> Option<Ve
         "XCLAIM" if let (Reply::Array(twice), Reply::Array(once)) = (expected, answered) => {
             (Verdict::RepeatedId, *twice == [&once[..], once].concat())
         }
-        // Redis 7.0 does not clear `errno` before it sorts integers, so an earlier 1e999 fails it.
+        // Redis 7.0 does not clear `errno` before it sorts numbers, so an earlier 1e999 fails it.
         "SORT" | "SORT_RO" if let Reply::Array(all) = answered => {
-            let is_integer = |one: &Reply| one.as_bytes().and_then(resp::parse_integer).is_some();
+            let is_number = |one: &Reply| number(one).is_some_and(f64::is_finite);
             (
                 Verdict::StaleErrno,
-                theirs.starts_with("-ERR One or more") && all.iter().all(is_integer),
+                theirs.starts_with("-ERR One or more") && all.iter().all(is_number),
             )
         }
         "XADD" if theirs.starts_with("-ERR Elements are too large") => {
