@@ -230,6 +230,9 @@ pub enum Operation {
     Siblings,
     /// A number that changes whenever the key does: `Integer`, 0 when there is no such key.
     Version,
+    /// The same, but negative when there is no such key: a check then also fails if the key was
+    /// created and removed since.
+    Watch,
     /// Several operations on keys of the key's shard, with nothing between them: `Batch`, or
     /// `Nothing` when a check failed.
     Batch(Batch),
@@ -319,6 +322,7 @@ impl Operation {
             Self::Exists
             | Self::Type
             | Self::Version
+            | Self::Watch
             | Self::SetContains { .. }
             | Self::SetCount
             | Self::MapCount
@@ -365,6 +369,7 @@ impl Operation {
             | Self::SketchGet
             | Self::Page { .. }
             | Self::Version
+            | Self::Watch
             | Self::Siblings => false,
             Self::Set { .. }
             | Self::Increment { .. }

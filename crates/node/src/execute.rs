@@ -41,41 +41,49 @@ pub(crate) fn execute(
     (shard, place): (u16, ReplicaKind),
     call: &Call,
 ) -> Result<Executed, CallError> {
-    let done = execute_at(cx, primaries, shard, place, call);
+    let done = match &call.operation {
+        // A fallback replica has too little of the shard for these.
+        Operation::OnShard { .. } | Operation::Atomic { .. } if place == ReplicaKind::Fallback => {
+            Err(CallError::NoOwner)
+        }
+        Operation::OnShard { operation, .. } => {
+            execute_on_shard(cx, shard, call.keyspace, operation)
+        }
+        Operation::Batch(batch) => match &batch.idempotency_key {
+            Some(name) => execute_once(cx, primaries, (shard, place), call, batch, name),
+            None => execute_batch(cx, primaries, (shard, place), call, batch),
+        },
+        Operation::Version | Operation::Watch => read_version(cx, shard, place, call),
+        _ => execute_on_key(cx, primaries, shard, place, call),
+    };
     if matches!(done, Err(CallError::Storage(_))) && place == ReplicaKind::Owned {
         cx.emit(Effect::DamageSuspected { shard });
     }
     done
 }
 
-fn execute_at(
+fn read_version(
+    cx: &mut Context,
+    shard: u16,
+    place: ReplicaKind,
+    call: &Call,
+) -> Result<Executed, CallError> {
+    let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+    let version = match (version(cx, shard, place, key)?, cx.replicas.get_mut(shard)) {
+        (0, Some(replica)) if call.operation == Operation::Watch => replica.watch_absent(key),
+        (version, _) => version,
+    };
+    Ok((Outcome::Integer(version), Vec::new()))
+}
+
+/// Runs an operation of a data type: reads the key, drafts the changes, and mints them.
+fn execute_on_key(
     cx: &mut Context,
     primaries: &Primaries,
     shard: u16,
     place: ReplicaKind,
     call: &Call,
 ) -> Result<Executed, CallError> {
-    match &call.operation {
-        // A fallback replica has too little of the shard for these.
-        Operation::OnShard { .. } | Operation::Atomic { .. } if place == ReplicaKind::Fallback => {
-            return Err(CallError::NoOwner);
-        }
-        Operation::OnShard { operation, .. } => {
-            return execute_on_shard(cx, shard, call.keyspace, operation);
-        }
-        Operation::Batch(batch) => {
-            return match &batch.idempotency_key {
-                Some(name) => execute_once(cx, primaries, (shard, place), call, batch, name),
-                None => execute_batch(cx, primaries, (shard, place), call, batch),
-            };
-        }
-        Operation::Version => {
-            let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
-            let version = version(cx, shard, place, key)?;
-            return Ok((Outcome::Integer(version), Vec::new()));
-        }
-        _ => {}
-    }
     let call = &*carried_out(cx, call);
     let is_pretended = is_pretended(cx, &call.operation);
     let (time, read_time) = (cx.time(), call_time(cx));
@@ -142,6 +150,7 @@ fn run<R: ReadCells>(
         | Operation::OnShard { .. }
         | Operation::Batch(_)
         | Operation::Stream(_)
+        | Operation::Watch
         | Operation::Version => Ok(Outcome::Failed(CallError::EmptyKey)),
         Operation::SetAdd { .. }
         | Operation::SetRemove { .. }

@@ -49,6 +49,7 @@ mod totals;
 mod trusting;
 mod verifying;
 mod walking;
+mod watches;
 
 pub use applying::Applied;
 pub use clears::Clear;

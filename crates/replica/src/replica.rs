@@ -27,6 +27,7 @@ use crate::sealing::Freeze;
 use crate::snapshot::Snapshots;
 use crate::state::DurableState;
 use crate::totals::Totals;
+use crate::watches::Watches;
 
 /// Limits and bounds of a replica.
 #[derive(Clone, Copy, Debug)]
@@ -93,6 +94,7 @@ pub struct Replica {
     pub(crate) held_hash: Option<HeldHash>,
     pub(crate) meetings: Meetings,
     pub(crate) changes: Changes,
+    pub(crate) watches: Watches,
     pub(crate) scratch: Scratch,
     #[cfg(feature = "mutation")]
     pub(crate) mutation: Option<crate::mutation::Mutation>,
@@ -163,6 +165,7 @@ impl Replica {
             held_hash: None,
             meetings: Meetings::default(),
             changes: Changes::default(),
+            watches: Watches::default(),
             scratch: Scratch::default(),
             #[cfg(feature = "mutation")]
             mutation: None,

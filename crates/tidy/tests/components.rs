@@ -6,7 +6,10 @@ use crate::tree::TREE;
 /// Each component, and the others that it may name. All may name the modules that are not listed,
 /// which hold the shared state and name no component.
 const COMPONENTS: &[(&str, &[&str])] = &[
-    ("node", &["startup", "coordinator", "replication", "anti_entropy", "maintenance"]),
+    (
+        "node",
+        &["startup", "coordinator", "replication", "anti_entropy", "maintenance", "primaries"],
+    ),
     ("report", &["node", "coordinator", "replication", "anti_entropy", "primaries"]),
     ("startup", &["replication"]),
     ("coordinator", &["execute", "primaries"]),

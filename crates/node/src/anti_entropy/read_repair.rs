@@ -26,9 +26,6 @@ use crate::mutation::Mutation;
 /// The most concurrent repairs; the rest is left to the exchange.
 const REPAIRS_MAX: usize = 1_024;
 
-/// The denominator of the sampling rate.
-pub(crate) const THOUSAND: u32 = 1_000;
-
 /// What reads have repaired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairCounts {

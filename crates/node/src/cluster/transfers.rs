@@ -83,7 +83,8 @@ pub(super) struct Bootstrap {
     pub(super) heard: BTreeMap<NodeId, SourceReport>,
     /// This node had a complete replica before, so it counts as a source itself.
     pub(super) was_complete: bool,
-    /// By actor, the last operation that was missing when one that supersedes it was applied, and when.
+    /// By actor, the last operation that was missing when one that supersedes it was applied, and
+    /// when.
     pub(super) dependencies: BTreeMap<Actor, (Dot, Instant)>,
     pub(super) element_count: u64,
 }

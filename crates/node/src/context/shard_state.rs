@@ -69,7 +69,7 @@ impl Context {
         self.shard_state(shard) == ShardState::Serving
     }
 
-    /// Whether reads of a shard are answered here as soon as the node has started.
+    /// Whether the replica is complete, and is read now or after a start or a change of members.
     pub(crate) fn will_serve(&self, shard: u16) -> bool {
         matches!(
             self.shard_state(shard),

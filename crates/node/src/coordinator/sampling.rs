@@ -3,10 +3,12 @@
 use api::Call;
 
 use super::read_plan::keys_of;
-use crate::anti_entropy::read_repair::THOUSAND;
 use crate::config::ReadRepair;
 use crate::context::Context;
 use crate::effect::Effect;
+
+/// The share of reads that is sampled is counted in thousandths.
+const THOUSAND: u32 = 1_000;
 
 /// Chooses the reads at one owner that are compared with the other owners in the background.
 #[derive(Debug, Default)]

@@ -30,7 +30,13 @@ pub(super) fn execute_batch(
 ) -> Result<Executed, CallError> {
     for check in &batch.checks {
         let key = KeyAddress { keyspace: check.keyspace, key: &check.key };
-        if version(cx, shard, place, key)? != check.version {
+        let is_unchanged = match version(cx, shard, place, key)? {
+            0 if check.version < 0 => {
+                cx.replicas.get(shard).is_none_or(|one| !one.was_written_since(key, check.version))
+            }
+            version => version == check.version,
+        };
+        if !is_unchanged {
             return Ok((Outcome::Nothing, Vec::new()));
         }
     }
@@ -108,5 +114,5 @@ pub(super) fn version(
     if count >= CELLS_MAX {
         sum = replica::clock_hash(&replica.whole_clock());
     }
-    Ok(i64::from_le_bytes(sum.max(1).to_le_bytes()))
+    Ok((sum >> 1).max(1).cast_signed())
 }

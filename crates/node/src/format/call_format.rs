@@ -96,6 +96,7 @@ pub(super) fn put_operation(out: &mut Vec<u8>, operation: &Operation) {
         Operation::Atomic { .. }
         | Operation::OnShard { .. }
         | Operation::Batch(_)
+        | Operation::Watch
         | Operation::Version => {
             put_wide(out, operation);
         }
@@ -206,6 +207,7 @@ fn put_wide(out: &mut Vec<u8>, operation: &Operation) {
             out.push(u8::from(*is_write) | u8::from(*spans_all) << 1);
             put_slice(out, command);
         }
+        Operation::Watch => out.push(204),
         _ => out.push(202),
     }
 }
@@ -240,6 +242,7 @@ pub(super) fn read_operation(reader: &mut Reader<'_>) -> Result<Operation, Decod
         200 => read_on_shard(reader)?,
         BATCH => Operation::Batch(read_batch(reader)?),
         202 => Operation::Version,
+        204 => Operation::Watch,
         203 => {
             let flags = reader.byte()?;
             let (is_write, spans_all) = (flags & 1 > 0, flags & 2 > 0);

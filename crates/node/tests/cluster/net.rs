@@ -43,7 +43,8 @@ pub struct Net {
     repeats: f64,
     mutation: Option<Mutation>,
     sent: u64,
-    /// A hash of every message, with its time, sender and recipient, once a test sets it: it is slow.
+    /// A hash of every message, with its time, sender and recipient, once a test sets it: it is
+    /// slow.
     pub trace: Option<u64>,
     asked: u64,
     /// The part of replicated writes that gets lost.

@@ -164,7 +164,7 @@ fn watch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if watched.borrow().len() + keys.len() > WATCHED_MAX {
         return Err(Refusal::text("ERR too many watched keys"));
     }
-    let asked = keys.iter().map(|key| (key.clone(), Operation::Version)).collect();
+    let asked = keys.iter().map(|key| (key.clone(), Operation::Watch)).collect();
     // No later command may begin before the versions are known, so this is a round of its own.
     let then = Then::go(move |outcomes, writer| {
         let mut watched = watched.borrow_mut();

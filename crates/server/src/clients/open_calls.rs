@@ -1,7 +1,7 @@
 //! Maps each request to its client and call.
 //!
-//! Invariant: a request is known by its number from [`OpenCalls::put`] to [`OpenCalls::take`]; its slot is
-//! then reused under another number.
+//! Invariant: a request is known by its number from [`OpenCalls::put`] to [`OpenCalls::take`]; its
+//! slot is then reused under another number.
 
 use std::rc::Rc;
 

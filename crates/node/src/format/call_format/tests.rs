@@ -42,6 +42,7 @@ fn operations() -> Vec<Operation> {
         Operation::MapIncrement { field: bytes("f"), by: -3 },
         Operation::Siblings,
         Operation::Version,
+        Operation::Watch,
         Operation::Batch(Batch {
             idempotency_key: Some(bytes("once")),
             checks: vec![Check { keyspace: Keyspace(2), key: bytes("c"), version: -7 }],
