@@ -127,7 +127,7 @@ pub enum Question {
         id: u64,
     },
     /// Running and recently finished background tasks.
-    Works,
+    BackgroundTasks,
     /// Where have values met that had not seen each other?
     Conflicts,
     /// How is every node?

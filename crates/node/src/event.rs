@@ -79,7 +79,7 @@ pub struct Outbox {
 
 impl Outbox {
     /// Empties it for the next turn, keeping capacity for at most this many messages and replies.
-    pub fn clear(&mut self, words_count_max: usize) {
+    pub fn clear(&mut self, count_max: usize) {
         let Self {
             sends,
             replies,
@@ -94,9 +94,9 @@ impl Outbox {
         } = self;
         commands.clear();
         sends.clear();
-        sends.shrink_to(words_count_max);
+        sends.shrink_to(count_max);
         replies.clear();
-        replies.shrink_to(words_count_max);
+        replies.shrink_to(count_max);
         sloppy.clear();
         waits.clear();
         answered.clear();

@@ -57,7 +57,7 @@ pub use fallbacks::journal::is_fallback_actor;
 pub use fallbacks::late::is_late_name;
 pub use ledger::histogram::{Histogram, Micros};
 pub use ledger::report::{Arrivals, LedgerReport, PeerLag, Reads};
-pub use maintenance::tasks::{Work, WorkKind};
+pub use maintenance::tasks::{BackgroundTask, TaskKind};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
 pub use node::Node;

@@ -17,7 +17,7 @@ use expiry::Expiry;
 use leftovers::Walk;
 use retiring::Retiring;
 use sealing::SealingRounds;
-use tasks::Works;
+use tasks::BackgroundTasks;
 use trees::Trees;
 use trimmed::TrimmedStreams;
 
@@ -30,7 +30,7 @@ pub(crate) struct Maintenance {
     pub(crate) expiry: Expiry,
     pub(crate) trees: Trees,
     pub(crate) trimmed: TrimmedStreams,
-    pub(crate) works: Works,
+    pub(crate) tasks: BackgroundTasks,
 }
 
 impl Maintenance {

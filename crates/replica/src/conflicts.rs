@@ -6,7 +6,7 @@ use causality::{Dot, HybridTime};
 use cells::{Cell, CellAddress, Effect, Family, Keyspace};
 
 /// What a replica keeps of the last ones.
-const MEETINGS_COUNT_MAX: usize = 4;
+const CONFLICTS_COUNT_MAX: usize = 4;
 /// Those of longer keys and columns are counted only.
 const ADDRESS_SIZE_MAX: usize = 512;
 
@@ -22,7 +22,7 @@ pub struct Conflicts {
 
 /// Where values met.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Meeting {
+pub struct Conflict {
     /// The key's keyspace.
     pub keyspace: Keyspace,
     /// The key.
@@ -37,7 +37,7 @@ pub struct Meeting {
 #[derive(Debug, Default)]
 pub(crate) struct Met {
     counts: Conflicts,
-    meeting: Option<Box<Meeting>>,
+    conflict: Option<Box<Conflict>>,
 }
 
 /// All that a replica has met.
@@ -45,7 +45,7 @@ pub(crate) struct Met {
 pub(crate) struct Meetings {
     counts: Conflicts,
     /// Oldest first.
-    last: VecDeque<Meeting>,
+    last: VecDeque<Conflict>,
 }
 
 impl Met {
@@ -58,8 +58,8 @@ impl Met {
         let losers = effect.dropped.len().saturating_sub(1);
         let came = effect.inserted.as_ref().filter(|_| cell.live.len() > 1);
         let counts = Conflicts { met: u64::from(came.is_some()), losers_removed: losers as u64 };
-        let meeting = came.and_then(|came| Meeting::of(address, cell, came.dot)).map(Box::new);
-        Self { counts, meeting }
+        let conflict = came.and_then(|came| Conflict::of(address, cell, came.dot)).map(Box::new);
+        Self { counts, conflict }
     }
 
     pub(crate) fn is_nothing(&self) -> bool {
@@ -67,7 +67,7 @@ impl Met {
     }
 }
 
-impl Meeting {
+impl Conflict {
     fn of(address: CellAddress<'_>, cell: &Cell<'_>, came: Dot) -> Option<Self> {
         let CellAddress { key, column } = address;
         if key.key.len() + column.len() > ADDRESS_SIZE_MAX {
@@ -85,11 +85,11 @@ impl Meetings {
     pub(crate) fn note(&mut self, met: &Met) {
         self.counts.met += met.counts.met;
         self.counts.losers_removed += met.counts.losers_removed;
-        if let Some(meeting) = &met.meeting {
-            if self.last.len() == MEETINGS_COUNT_MAX {
+        if let Some(conflict) = &met.conflict {
+            if self.last.len() == CONFLICTS_COUNT_MAX {
                 self.last.pop_front();
             }
-            self.last.push_back(Meeting::clone(meeting));
+            self.last.push_back(Conflict::clone(conflict));
         }
     }
 
@@ -97,7 +97,7 @@ impl Meetings {
         self.counts
     }
 
-    pub(crate) fn last(&self) -> impl Iterator<Item = &Meeting> {
+    pub(crate) fn last(&self) -> impl Iterator<Item = &Conflict> {
         self.last.iter()
     }
 }

@@ -5,7 +5,7 @@ use cells::{Body, Cell, CellAddress, OwnedOp};
 use storage::{EntryId, ScanControl, Store};
 
 use crate::clears::Clear;
-use crate::conflicts::{Conflicts, Meeting};
+use crate::conflicts::{Conflict, Conflicts};
 use crate::error::ReplicaError;
 use crate::format::{decode_cell, decode_record};
 use crate::replica::Replica;
@@ -55,7 +55,7 @@ impl Replica {
     }
 
     /// Returns where values met others last, oldest first.
-    pub fn last_meetings(&self) -> impl Iterator<Item = &Meeting> {
+    pub fn last_conflicts(&self) -> impl Iterator<Item = &Conflict> {
         self.meetings.last()
     }
 

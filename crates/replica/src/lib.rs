@@ -54,7 +54,7 @@ mod watches;
 pub use applying::Applied;
 pub use clears::Clear;
 pub use comparing::Differences;
-pub use conflicts::{Conflicts, Meeting};
+pub use conflicts::{Conflict, Conflicts};
 pub use error::ReplicaError;
 pub use exchange::{SealedDetail, Taken};
 pub use hash::clock_hash;

@@ -35,7 +35,7 @@ use tokio::time::timeout;
 use crate::caller::Answered;
 use crate::clock;
 use crate::config::Config;
-use crate::guests::Guests;
+use crate::evictable::EvictableConnections;
 use crate::inbox::Inbox;
 use crate::log::Log;
 use crate::neighbours::Neighbours;
@@ -85,7 +85,7 @@ pub(crate) struct Clients {
     records: Rc<Records>,
     tls: Option<Rc<Tls>>,
     /// Connections that are being greeted.
-    greetings: Guests,
+    handshakes: EvictableConnections,
     /// The other nodes; they hold the describer, which holds these.
     neighbours: OnceCell<Weak<Neighbours>>,
 }
@@ -130,7 +130,7 @@ impl Clients {
             held_replies: HeldReplies::default(),
             records,
             tls,
-            greetings: Guests::default(),
+            handshakes: EvictableConnections::default(),
             neighbours: OnceCell::new(),
         }
     }
@@ -391,8 +391,8 @@ impl Clients {
     }
 
     fn admit(self: &Rc<Self>, socket: TcpStream) {
-        let is_full = self.count() + self.greetings.count() >= self.clients_count_max;
-        if is_full && !self.greetings.make_place() && !self.part_with_stranger() {
+        let is_full = self.count() + self.handshakes.count() >= self.clients_count_max;
+        if is_full && !self.handshakes.evict_one() && !self.close_unauthenticated() {
             // A rejected client gets one error, if it can be sent without blocking.
             let _ = socket.try_write(b"-ERR max number of clients reached\r\n");
             return;
@@ -409,21 +409,21 @@ impl Clients {
     }
 
     /// Closes the oldest unauthenticated connection; false if there is none.
-    fn part_with_stranger(&self) -> bool {
+    fn close_unauthenticated(&self) -> bool {
         let connected = self.connected.borrow();
-        let stranger = connected.values().find(|client| client.is_stranger());
+        let stranger = connected.values().find(|client| client.is_unauthenticated());
         stranger.inspect(|client| client.close()).is_some()
     }
 
     /// Makes a connection an encrypted one.
     async fn greet(self: Rc<Self>, socket: TcpStream, config: Arc<ServerConfig>) {
         let Ok(address) = socket.peer_addr() else { return };
-        let guest = self.greetings.enter(address.ip());
+        let registration = self.handshakes.enter(address.ip());
         let greeted = tokio::select! {
             greeted = timeout(GREETING_TIMEOUT, Socket::accept(socket, Some(config))) => greeted,
-            () = guest.must_leave() => return,
+            () = registration.evicted() => return,
         };
-        drop(guest);
+        drop(registration);
         match greeted {
             Ok(Ok(socket)) => self.begin(socket),
             Ok(Err(error)) => {

@@ -8,8 +8,8 @@ mod answers;
 mod connection;
 mod health;
 pub(crate) mod history;
+mod key_pages;
 mod metrics;
-mod walking;
 mod watching;
 
 use std::cell::Cell;
@@ -25,7 +25,7 @@ use tokio::task::spawn_local;
 
 use crate::caller::Caller;
 use crate::config::Config;
-use crate::guests::Guests;
+use crate::evictable::EvictableConnections;
 use crate::log::Log;
 use crate::neighbours::Neighbours;
 use crate::records::Records;
@@ -50,7 +50,7 @@ pub(crate) struct Http {
     connections_count: Cell<usize>,
     input_size: Cell<usize>,
     /// Connections that have no request under way.
-    guests: Guests,
+    evictable: EvictableConnections,
     records: Rc<Records>,
     usual_consistency: Rc<KeyspaceConsistency>,
     caller: Rc<Caller>,
@@ -88,7 +88,7 @@ impl Http {
             connections_count_max,
             connections_count: Cell::new(0),
             input_size: Cell::new(0),
-            guests: Guests::default(),
+            evictable: EvictableConnections::default(),
             usual_consistency: records.usual_consistency(),
             records,
             caller,
@@ -130,7 +130,7 @@ impl Http {
 
     fn accept(self: &Rc<Self>, socket: TcpStream) {
         let is_full = self.connections_count.get() >= self.connections_count_max;
-        if is_full && !self.guests.make_place() {
+        if is_full && !self.evictable.evict_one() {
             connection::turn_away(&socket);
             return;
         }

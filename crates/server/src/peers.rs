@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 use wire::{Message, Reason};
 
 use crate::config::{Address, Config};
-use crate::guests::Guests;
+use crate::evictable::EvictableConnections;
 use crate::inbox::Inbox;
 use crate::log::Log;
 use crate::socket::Socket;
@@ -72,7 +72,7 @@ pub(crate) struct Peers {
     is_on_loopback: bool,
     users: Rc<redis::Guard>,
     /// Connections that have not authenticated yet.
-    guests: Guests,
+    evictable: EvictableConnections,
     /// Signals this process to stop, because another one runs as the same node.
     displaced: Notify,
     /// Without it, everything is said plainly.
@@ -120,7 +120,7 @@ impl Peers {
             is_removed: Cell::new(false),
             is_on_loopback: config.is_on_loopback(),
             users,
-            guests: Guests::default(),
+            evictable: EvictableConnections::default(),
             displaced: Notify::new(),
             tls,
             last_refusal: RefCell::default(),
@@ -301,8 +301,8 @@ impl Peers {
         loop {
             match listener.accept().await {
                 Ok((socket, address)) => {
-                    if self.guests.count() >= GREETINGS_COUNT_MAX {
-                        self.guests.make_place();
+                    if self.evictable.count() >= GREETINGS_COUNT_MAX {
+                        self.evictable.evict_one();
                     }
                     let peers = Rc::clone(&self);
                     spawn_local(async move { peers.admit(socket, address.ip()).await });
@@ -316,12 +316,12 @@ impl Peers {
     }
 
     async fn admit(&self, socket: TcpStream, address: IpAddr) {
-        let guest = self.guests.enter(address);
+        let registration = self.evictable.enter(address);
         let greeted = tokio::select! {
             greeted = timeout(GREETING_TIMEOUT, self.accept(socket)) => greeted,
-            () = guest.must_leave() => Ok(Err(GreetError::Crowded)),
+            () = registration.evicted() => Ok(Err(GreetError::Crowded)),
         };
-        drop(guest);
+        drop(registration);
         match greeted.unwrap_or_else(|_| Err(timed_out())) {
             Ok(greeted) => {
                 let link = self.link_with(greeted.node);

@@ -12,36 +12,36 @@ use crate::clock;
 use crate::log::Log;
 use crate::status::Describer;
 
-/// How often it is looked whether too little is free, and after how many looks a note is made.
+/// How often free space is checked, and after how many checks a sample is kept.
 const INTERVAL: Duration = Duration::from_secs(1);
-const LOOKS_PER_NOTE: usize = 10;
-/// So many notes are kept: an hour.
-const NOTES_COUNT: usize = 360;
-/// A shorter time tells nothing: space goes and comes with every merge.
+const CHECKS_PER_SAMPLE: usize = 10;
+/// The samples of one hour.
+const SAMPLES_COUNT: usize = 360;
+/// The least time for a forecast: free space swings with every compaction.
 const SPAN_MIN_MS: u64 = 5 * 60 * 1_000;
-/// People are told when it lasts no longer than this.
+/// A warning is logged when the disk will be full within this time.
 const SOON_MS: u64 = 24 * 3_600 * 1_000;
 
 /// Free space of the last hour.
 #[derive(Debug, Default)]
 pub(crate) struct Space {
-    notes: RefCell<VecDeque<(Instant, u64)>>,
+    samples: RefCell<VecDeque<(Instant, u64)>>,
 }
 
 impl Space {
     fn note(&self, now: Instant, free: u64) {
-        let mut notes = self.notes.borrow_mut();
-        if notes.len() == NOTES_COUNT {
-            notes.pop_front();
+        let mut samples = self.samples.borrow_mut();
+        if samples.len() == SAMPLES_COUNT {
+            samples.pop_front();
         }
-        notes.push_back((now, free));
+        samples.push_back((now, free));
     }
 
     /// Returns after how many milliseconds only so much will be free, if it goes on as lately;
     /// nothing when it does not get less.
     pub(crate) fn lasts_ms(&self, free_min: u64) -> Option<u64> {
-        let notes = self.notes.borrow();
-        let ((start, before), (end, free)) = (notes.front()?, notes.back()?);
+        let samples = self.samples.borrow();
+        let ((start, before), (end, free)) = (samples.front()?, samples.back()?);
         let span = end.since(*start);
         let gone = before.checked_sub(*free).filter(|gone| *gone > 0 && span >= SPAN_MIN_MS)?;
         let left = u128::from(free.saturating_sub(free_min));
@@ -53,10 +53,10 @@ impl Space {
 pub(crate) async fn watch(describer: Rc<Describer>) {
     let (space, log) = (&describer.space, Log::new(describer.config.log));
     let (mut was_low, mut was_soon) = (false, false);
-    for look in 0_usize.. {
+    for check in 0_usize.. {
         let (usage, least) = (describer.usage(), describer.config.disk_free_min);
         let free = usage.disk_free_bytes;
-        if look.is_multiple_of(LOOKS_PER_NOTE) {
+        if check.is_multiple_of(CHECKS_PER_SAMPLE) {
             space.note(clock::now(), free);
         }
         if usage.is_disk_low != std::mem::replace(&mut was_low, usage.is_disk_low) {
@@ -99,6 +99,6 @@ mod tests {
         space.note(Instant(11 * minute), 1_000);
         assert_eq!(space.lasts_ms(600), None);
         (0..1_000).for_each(|at| space.note(Instant(at), 5));
-        assert_eq!(space.notes.borrow().len(), NOTES_COUNT);
+        assert_eq!(space.samples.borrow().len(), SAMPLES_COUNT);
     }
 }

@@ -250,17 +250,17 @@ impl Turns {
         self.spare.borrow_mut().0 = arrivals;
         self.keep_notes(&mut out)?;
         let notes_count = out.waits.len() + out.answered.len();
-        let words_count =
+        let outputs_count =
             out.sends.len() + out.replies.len() + notes_count + served.replies_count();
         self.send_ahead(&node, now, &mut out);
-        self.write(&mut node, now, words_count)?;
+        self.write(&mut node, now, outputs_count)?;
         self.profile.pass(Part::Writing);
-        let flushed = self.hold(node.store_mut(), words_count, (out, served));
-        self.clients.held_replies.end_turn(self.is_at_rest(node.store_mut()), self.may_take());
+        let flushed = self.hold(node.store_mut(), outputs_count, (out, served));
+        self.clients.held_replies.end_turn(self.is_flushed(node.store_mut()), self.may_take());
         self.follow_members(&node);
         // The recipients may borrow the node.
         drop(node);
-        self.say(flushed);
+        self.send_outputs(flushed);
         described.into_iter().for_each(|(from, message)| self.neighbours.take(from, message));
         self.profile.pass(Part::Sending);
         Ok(())
@@ -351,7 +351,7 @@ impl Turns {
         &self,
         node: &mut Node<Body>,
         now: Instant,
-        words_count: usize,
+        outputs_count: usize,
     ) -> Result<(), ServeError> {
         let kept = if self.owes_checkpoint.get() { checkpoint(node) } else { Ok(()) };
         match kept.and_then(|()| Ok(node.store_mut().write_turn()?)) {
@@ -369,7 +369,7 @@ impl Turns {
         }
         let store = node.store_mut();
         if let Some(flush) = store.begin_flush(storage::Millis(now.0))? {
-            let waiting_count = self.held.borrow().count_behind(store.flushed()) + words_count;
+            let waiting_count = self.held.borrow().count_behind(store.flushed()) + outputs_count;
             let pause = self.pace.get().delay(waiting_count);
             *self.flushing.borrow_mut() = Some(spawn_blocking(move || run(flush, pause)));
         }
@@ -380,11 +380,11 @@ impl Turns {
     fn hold(
         &self,
         store: &Body,
-        words_count: usize,
+        outputs_count: usize,
         words: (Outbox, Served),
     ) -> Vec<(Outbox, Served)> {
         let mut held = self.held.borrow_mut();
-        if let Some((out, _)) = held.hold(store.flush_ticket(), words_count, words) {
+        if let Some((out, _)) = held.hold(store.flush_ticket(), outputs_count, words) {
             self.keep_memory(out);
         }
         if self.owes_checkpoint.get() {
@@ -400,12 +400,12 @@ impl Turns {
     }
 
     /// Whether everything that the store was given is as durable as it has to be.
-    fn is_at_rest(&self, store: &Body) -> bool {
+    fn is_flushed(&self, store: &Body) -> bool {
         !self.is_disk_full.get() && store.flush_ticket() <= store.flushed()
     }
 
     /// Says what turns have to say, with one write for each peer and each client.
-    fn say(&self, turns: Vec<(Outbox, Served)>) {
+    fn send_outputs(&self, turns: Vec<(Outbox, Served)>) {
         let (mut turns, served): (Vec<Outbox>, Vec<Served>) = turns.into_iter().unzip();
         self.peers.send(turns.iter_mut().flat_map(|out| out.sends.drain(..)));
         for out in &turns {

@@ -109,7 +109,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "works",
         "What this node has under way or has ended lately: how far it is, and when it will end",
         &[Answer { status: 200, about: "The works", media: &[document("Works")] }],
-        |_| Ok(Step::Ask(Question::Works)),
+        |_| Ok(Step::Ask(Question::BackgroundTasks)),
     ),
     read(
         "/v1/conflicts",

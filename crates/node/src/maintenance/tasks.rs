@@ -12,7 +12,7 @@ const ROUNDS_MIN: u64 = 2;
 
 /// What kind of work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum WorkKind {
+pub enum TaskKind {
     /// Shards that are fetched from their other owners.
     Fetching,
     /// Shards whose clocks differ from a peer's.
@@ -23,11 +23,11 @@ pub enum WorkKind {
 
 /// A running or finished background task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Work {
+pub struct BackgroundTask {
     /// Its number at this node, since it started.
     pub id: u64,
     /// What it is.
-    pub kind: WorkKind,
+    pub kind: TaskKind,
     /// The peer concerned; `None` if there are several.
     pub peer: Option<NodeId>,
     /// When it was seen first.
@@ -40,7 +40,7 @@ pub struct Work {
     pub left: u64,
 }
 
-impl Work {
+impl BackgroundTask {
     /// What is done.
     #[must_use]
     pub const fn done(&self) -> u64 {
@@ -61,39 +61,41 @@ impl Work {
 
 /// The running and recently finished tasks.
 #[derive(Debug, Default)]
-pub(crate) struct Works {
-    open: BTreeMap<(WorkKind, Option<NodeId>), Work>,
+pub(crate) struct BackgroundTasks {
+    open: BTreeMap<(TaskKind, Option<NodeId>), BackgroundTask>,
     /// Oldest first.
-    ended: VecDeque<Work>,
+    ended: VecDeque<BackgroundTask>,
     last_id: u64,
 }
 
-impl Works {
+impl BackgroundTasks {
     /// Records how much is left of each task, and ends those that are not listed.
     pub(crate) fn note_all(
         &mut self,
         now: Instant,
         round_ms: u64,
-        all: impl Iterator<Item = (WorkKind, Option<NodeId>, u64)>,
+        all: impl Iterator<Item = (TaskKind, Option<NodeId>, u64)>,
     ) {
         let mut before = std::mem::take(&mut self.open);
         for (kind, peer, left) in all.filter(|(_, _, left)| *left > 0) {
-            let work = match before.remove(&(kind, peer)) {
+            let task = match before.remove(&(kind, peer)) {
                 // New work adds to the total.
-                Some(work) => {
-                    Work { total: work.total + left.saturating_sub(work.left), left, ..work }
-                }
+                Some(task) => BackgroundTask {
+                    total: task.total + left.saturating_sub(task.left),
+                    left,
+                    ..task
+                },
                 None => {
                     self.last_id += 1;
                     let id = self.last_id;
-                    Work { id, kind, peer, began: now, ended: None, total: left, left }
+                    BackgroundTask { id, kind, peer, began: now, ended: None, total: left, left }
                 }
             };
-            self.open.insert((kind, peer), work);
+            self.open.insert((kind, peer), task);
         }
-        for work in before.into_values() {
-            if now.0.saturating_sub(work.began.0) > ROUNDS_MIN * round_ms {
-                self.ended.push_back(Work { ended: Some(now), left: 0, ..work });
+        for task in before.into_values() {
+            if now.0.saturating_sub(task.began.0) > ROUNDS_MIN * round_ms {
+                self.ended.push_back(BackgroundTask { ended: Some(now), left: 0, ..task });
             }
         }
         let excess = self.ended.len().saturating_sub(ENDED_COUNT_MAX);
@@ -101,7 +103,7 @@ impl Works {
     }
 
     /// The running and recently finished background tasks, oldest first.
-    pub(crate) fn works(&self) -> impl Iterator<Item = Work> {
+    pub(crate) fn tasks(&self) -> impl Iterator<Item = BackgroundTask> {
         self.ended.iter().chain(self.open.values()).copied()
     }
 }
@@ -113,38 +115,38 @@ mod tests {
     const ROUND_MS: u64 = 1000;
     const PEER: Option<NodeId> = Some(NodeId(2));
 
-    fn note_round(works: &mut Works, at: u64, left: &[(WorkKind, u64)]) {
+    fn note_round(tasks: &mut BackgroundTasks, at: u64, left: &[(TaskKind, u64)]) {
         let all = left.iter().map(|(kind, left)| (*kind, PEER, *left));
-        works.note_all(Instant(at * ROUND_MS), ROUND_MS, all);
+        tasks.note_all(Instant(at * ROUND_MS), ROUND_MS, all);
     }
 
     #[test]
     fn a_work_counts_what_comes_on_top_and_tells_when_it_will_end() {
-        let mut works = Works::default();
-        note_round(&mut works, 10, &[(WorkKind::Hints, 100)]);
-        note_round(&mut works, 12, &[(WorkKind::Hints, 150)]);
-        note_round(&mut works, 15, &[(WorkKind::Hints, 50), (WorkKind::Exchange, 3)]);
-        let work = works.open[&(WorkKind::Hints, PEER)];
-        assert_eq!((work.id, work.total, work.done(), work.left), (1, 150, 100, 50));
-        assert_eq!(work.ends_at(Instant(15 * ROUND_MS)), Some(Instant(17_500)));
-        note_round(&mut works, 16, &[(WorkKind::Exchange, 3)]);
-        assert_eq!(works.open.len(), 1);
-        let ended = works.ended[0];
+        let mut tasks = BackgroundTasks::default();
+        note_round(&mut tasks, 10, &[(TaskKind::Hints, 100)]);
+        note_round(&mut tasks, 12, &[(TaskKind::Hints, 150)]);
+        note_round(&mut tasks, 15, &[(TaskKind::Hints, 50), (TaskKind::Exchange, 3)]);
+        let task = tasks.open[&(TaskKind::Hints, PEER)];
+        assert_eq!((task.id, task.total, task.done(), task.left), (1, 150, 100, 50));
+        assert_eq!(task.ends_at(Instant(15 * ROUND_MS)), Some(Instant(17_500)));
+        note_round(&mut tasks, 16, &[(TaskKind::Exchange, 3)]);
+        assert_eq!(tasks.open.len(), 1);
+        let ended = tasks.ended[0];
         assert_eq!((ended.ended, ended.done()), (Some(Instant(16_000)), 150));
-        assert_eq!(works.open[&(WorkKind::Exchange, PEER)].ends_at(Instant(17_000)), None);
+        assert_eq!(tasks.open[&(TaskKind::Exchange, PEER)].ends_at(Instant(17_000)), None);
     }
 
     #[test]
     fn what_is_over_at_once_is_not_kept_and_only_the_last_are() {
-        let mut works = Works::default();
-        note_round(&mut works, 1, &[(WorkKind::Exchange, 1)]);
-        note_round(&mut works, 2, &[]);
-        assert!(works.ended.is_empty());
+        let mut tasks = BackgroundTasks::default();
+        note_round(&mut tasks, 1, &[(TaskKind::Exchange, 1)]);
+        note_round(&mut tasks, 2, &[]);
+        assert!(tasks.ended.is_empty());
         for round in 1..=ENDED_COUNT_MAX as u64 + 10 {
-            note_round(&mut works, 10 * round, &[(WorkKind::Exchange, 1)]);
-            note_round(&mut works, 10 * round + 5, &[]);
+            note_round(&mut tasks, 10 * round, &[(TaskKind::Exchange, 1)]);
+            note_round(&mut tasks, 10 * round + 5, &[]);
         }
-        assert_eq!(works.ended.len(), ENDED_COUNT_MAX);
-        assert_eq!(works.ended[0].began, Instant(110 * ROUND_MS));
+        assert_eq!(tasks.ended.len(), ENDED_COUNT_MAX);
+        assert_eq!(tasks.ended[0].began, Instant(110 * ROUND_MS));
     }
 }

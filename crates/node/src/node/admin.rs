@@ -16,7 +16,7 @@ use crate::cluster::changes::{ChangeError, Forecast, MemberChange, change_member
 use crate::cluster::liveness::Liveness;
 use crate::cluster::transfers::Progress;
 use crate::context::shard_state::Soundness;
-use crate::maintenance::tasks::Work;
+use crate::maintenance::tasks::BackgroundTask;
 use crate::primaries::has_one_primary;
 
 impl Node<dyn Store> {
@@ -196,7 +196,7 @@ impl Node<dyn Store> {
     }
 
     /// The running and recently finished background tasks, oldest first.
-    pub fn works(&self) -> impl Iterator<Item = Work> {
-        self.maintenance.works.works()
+    pub fn tasks(&self) -> impl Iterator<Item = BackgroundTask> {
+        self.maintenance.tasks.tasks()
     }
 }

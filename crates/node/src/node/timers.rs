@@ -7,7 +7,7 @@ use super::Node;
 use crate::cluster::{clock_sync, gossiping, shard_reports, views};
 use crate::ledger::tracking;
 use crate::maintenance;
-use crate::maintenance::tasks::WorkKind;
+use crate::maintenance::tasks::TaskKind;
 
 type Task = fn(&mut Node<dyn Store>);
 
@@ -25,7 +25,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { cx, .. }| tracking::restate_ledger(cx),
     |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
     |Node { anti_entropy, cx, .. }| maintenance::expire_and_prune(cx, &anti_entropy.snapshot_syncs),
-    Node::note_works,
+    Node::update_task_progress,
     |Node { cx, .. }| views::advance_view(cx),
     |Node { cx, .. }| shard_reports::move_shards(cx),
 ];
@@ -95,14 +95,14 @@ impl Node<dyn Store> {
         }
     }
 
-    fn note_works(&mut self) {
+    fn update_task_progress(&mut self) {
         let (progress, cx) = (self.progress(), &self.cx);
         let left = progress.shards_total.saturating_sub(progress.shards_done);
         let differing = cx.peers.iter().map(|(id, peer)| (Some(*id), peer.shards_differing as u64));
-        let exchanges = differing.map(|(peer, count)| (WorkKind::Exchange, peer, count));
+        let exchanges = differing.map(|(peer, count)| (TaskKind::Exchange, peer, count));
         let hints = self.replication.hints.waiting_for();
-        let hints = hints.map(|(owner, count)| (WorkKind::Hints, Some(owner), count as u64));
-        let all = [(WorkKind::Fetching, None, left)].into_iter().chain(exchanges).chain(hints);
-        self.maintenance.works.note_all(cx.now, cx.config.exchange_interval_ms, all);
+        let hints = hints.map(|(owner, count)| (TaskKind::Hints, Some(owner), count as u64));
+        let all = [(TaskKind::Fetching, None, left)].into_iter().chain(exchanges).chain(hints);
+        self.maintenance.tasks.note_all(cx.now, cx.config.exchange_interval_ms, all);
     }
 }

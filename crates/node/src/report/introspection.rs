@@ -2,7 +2,7 @@
 
 use causality::{Instant, NodeId};
 use placement::MemberId;
-use replica::Meeting;
+use replica::Conflict;
 use storage::Store;
 
 use super::status::Status;
@@ -10,7 +10,7 @@ use crate::ledger::report::LedgerReport;
 use crate::node::Node;
 
 /// The most conflicts that are reported.
-const MEETINGS_COUNT_MAX: usize = 100;
+const CONFLICTS_COUNT_MAX: usize = 100;
 
 /// A node at this moment, with what it has measured since it started.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,12 +30,12 @@ pub struct Introspection {
 impl Node<dyn Store> {
     /// Returns the recent conflicts between concurrent writes, latest first.
     #[must_use]
-    pub fn last_meetings(&self) -> Vec<Meeting> {
-        let all = self.cx.replicas.values().flat_map(replica::Replica::last_meetings);
-        let mut all: Vec<Meeting> = all.cloned().collect();
-        let latest = |one: &Meeting| one.versions.iter().map(|(_, time)| *time).max();
+    pub fn last_conflicts(&self) -> Vec<Conflict> {
+        let all = self.cx.replicas.values().flat_map(replica::Replica::last_conflicts);
+        let mut all: Vec<Conflict> = all.cloned().collect();
+        let latest = |one: &Conflict| one.versions.iter().map(|(_, time)| *time).max();
         all.sort_by_key(|one| std::cmp::Reverse(latest(one)));
-        all.truncate(MEETINGS_COUNT_MAX);
+        all.truncate(CONFLICTS_COUNT_MAX);
         all
     }
 

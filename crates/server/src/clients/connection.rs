@@ -186,7 +186,7 @@ impl Client {
     }
 
     /// Whether it still has to authenticate.
-    pub(crate) fn is_stranger(&self) -> bool {
+    pub(crate) fn is_unauthenticated(&self) -> bool {
         let state = self.state.borrow();
         !state.is_closing && state.session.user().is_none()
     }

@@ -16,7 +16,7 @@ use super::connection::Client;
 /// Replies that may be held for one turn; what comes then waits for the turn as all calls do.
 const REPLIES_COUNT_MAX: usize = 4096;
 
-/// Whose outputs hold replies of one turn.
+/// The clients whose output buffers hold replies of one turn.
 #[derive(Debug, Default)]
 pub(crate) struct Served {
     pub(super) turn: u64,
@@ -35,7 +35,7 @@ impl Served {
 pub(crate) struct HeldReplies {
     served: RefCell<Served>,
     /// Everything that the node knows is as durable as it has to be.
-    is_at_rest: Cell<bool>,
+    is_flushed: Cell<bool>,
     is_open: Cell<bool>,
     used: Notify,
 }
@@ -48,7 +48,7 @@ impl HeldReplies {
 
     /// Notes that the node was given something to write.
     pub(super) fn note_written(&self) {
-        self.is_at_rest.set(false);
+        self.is_flushed.set(false);
     }
 
     /// Notes that a client is about to be answered, and whether it has sent more. `hold` holds what
@@ -59,7 +59,7 @@ impl HeldReplies {
         has_more: bool,
         hold: impl FnOnce(u64) -> bool,
     ) {
-        if self.is_at_rest.get() && !has_more {
+        if self.is_flushed.get() && !has_more {
             return;
         }
         let mut served = self.served.borrow_mut();
@@ -79,15 +79,15 @@ impl HeldReplies {
         }
     }
 
-    /// Hands out whose replies are held; what comes from now on belongs to the next turn.
+    /// Returns the clients with held replies; later replies belong to the next turn.
     pub(crate) fn begin_turn(&self) -> Served {
         let next = Served { turn: self.served.borrow().turn + 1, ..Served::default() };
         self.served.replace(next)
     }
 
     /// Says whether anything waits for the disk after a turn, and whether more may be begun.
-    pub(crate) fn end_turn(&self, is_at_rest: bool, may_take: bool) {
-        self.is_at_rest.set(is_at_rest);
+    pub(crate) fn end_turn(&self, is_flushed: bool, may_take: bool) {
+        self.is_flushed.set(is_flushed);
         self.is_open.set(may_take);
     }
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::access::ClientIdentity;
-use super::walking::Walk;
+use super::key_pages::Walk;
 use super::{Http, health, metrics};
 use crate::caller::Answered;
 use crate::{background_tasks, predicting, repairing, tracing};
@@ -133,7 +133,7 @@ impl Http {
             Question::BeginRepair { shards } => repairing::begin(&self.describer, shards.as_ref()),
             Question::Repairs => repairing::list(&self.describer),
             Question::Repair { id } => repairing::look(&self.describer, id),
-            Question::Works => background_tasks::list(&self.describer),
+            Question::BackgroundTasks => background_tasks::list(&self.describer),
             Question::Conflicts => background_tasks::conflicts(&self.describer),
             Question::Cluster => Response::json(200, &self.cluster().await),
             Question::Convergence | Question::Watch => {

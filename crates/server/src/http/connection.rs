@@ -60,12 +60,12 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
     let mut parser = Parser::new(limits);
     let mut input = Input { bytes: Vec::new(), counted: 0, total: &http.input_size };
     loop {
-        let guest = http.guests.enter(asker.address);
+        let registration = http.evictable.enter(asker.address);
         let next = tokio::select! {
             next = next(http, &socket, &mut parser, &mut input) => next?,
-            () = guest.must_leave() => Next::End,
+            () = registration.evicted() => Next::End,
         };
-        drop(guest);
+        drop(registration);
         let request = match next {
             Next::Request(request) => request,
             Next::End => return Ok(()),

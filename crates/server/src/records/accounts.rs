@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 
 use super::{Answer, Record, passwords};
 use crate::config::Config;
-use crate::guests::Guests;
+use crate::evictable::EvictableConnections;
 
 /// Passwords that wait for comparison; one more is refused.
 const WAITING_COUNT_MAX: usize = 256;
@@ -36,7 +36,7 @@ pub(crate) struct Accounts {
     known: RefCell<HashSet<Vec<u8>>>,
     comparing: Semaphore,
     /// Those whose passwords wait for comparison.
-    waiting: Guests,
+    waiting: EvictableConnections,
 }
 
 impl Accounts {
@@ -52,7 +52,7 @@ impl Accounts {
             key: hmac::Key::new(hmac::HMAC_SHA256, &passwords::random::<32>()),
             known: RefCell::default(),
             comparing: Semaphore::new(1),
-            waiting: Guests::default(),
+            waiting: EvictableConnections::default(),
         };
         accounts.guard.set(accounts.users());
         accounts

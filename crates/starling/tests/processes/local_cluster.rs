@@ -189,12 +189,12 @@ fn what_a_cut_leaves_to_do_and_to_know_is_told() {
     until("they are handed over", TIMEOUT, || {
         of_hints(node).iter().all(|work| work["state"] == "done").then_some(())
     });
-    let meeting = until("the values have met", TIMEOUT, || {
+    let conflict = until("the values have met", TIMEOUT, || {
         let conflicts = get(http(1), "/v1/conflicts").json();
         conflicts["last"].as_array().unwrap().first().cloned()
     });
-    assert_eq!((&meeting["key"], &meeting["place"]), (&json!("met"), &json!("string")));
-    assert_eq!(meeting["versions"].as_array().unwrap().len(), 2);
+    assert_eq!((&conflict["key"], &conflict["place"]), (&json!("met"), &json!("string")));
+    assert_eq!(conflict["versions"].as_array().unwrap().len(), 2);
     up.stop();
 }
 

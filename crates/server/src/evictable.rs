@@ -12,31 +12,31 @@ use tokio::sync::Notify;
 
 /// The evictable connections of one port.
 #[derive(Debug, Default)]
-pub(crate) struct Guests {
+pub(crate) struct EvictableConnections {
     present: RefCell<BTreeMap<u64, (IpAddr, Rc<Notify>)>>,
     last: Cell<u64>,
 }
 
-/// One of them, for as long as this is held.
+/// A connection that may be evicted until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Guest<'a> {
-    guests: &'a Guests,
+pub(crate) struct Evictable<'a> {
+    evictable: &'a EvictableConnections,
     number: u64,
     leaves: Rc<Notify>,
 }
 
-impl Guests {
-    /// Takes one in.
-    pub(crate) fn enter(&self, address: IpAddr) -> Guest<'_> {
+impl EvictableConnections {
+    /// Registers a connection.
+    pub(crate) fn enter(&self, address: IpAddr) -> Evictable<'_> {
         let (number, leaves) = (self.last.get() + 1, Rc::new(Notify::new()));
         self.last.set(number);
         let place = (network_of(address), Rc::clone(&leaves));
         self.present.borrow_mut().insert(number, place);
-        Guest { guests: self, number, leaves }
+        Evictable { evictable: self, number, leaves }
     }
 
-    /// Has one leave, so that another may come; false when there is none.
-    pub(crate) fn make_place(&self) -> bool {
+    /// Evicts a connection to make room for another; false when there is none.
+    pub(crate) fn evict_one(&self) -> bool {
         let mut present = self.present.borrow_mut();
         let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
         present.values().for_each(|(address, _)| *counts.entry(*address).or_default() += 1);
@@ -59,16 +59,16 @@ impl Guests {
     }
 }
 
-impl Guest<'_> {
-    /// Returns when the place is needed.
-    pub(crate) async fn must_leave(&self) {
+impl Evictable<'_> {
+    /// Returns when the connection is evicted.
+    pub(crate) async fn evicted(&self) {
         self.leaves.notified().await;
     }
 }
 
-impl Drop for Guest<'_> {
+impl Drop for Evictable<'_> {
     fn drop(&mut self) {
-        self.guests.present.borrow_mut().remove(&self.number);
+        self.evictable.present.borrow_mut().remove(&self.number);
     }
 }
 
@@ -86,16 +86,18 @@ mod tests {
 
     #[test]
     fn the_oldest_of_the_greediest_address_leaves() {
-        let guests = Guests::default();
+        let evictable = EvictableConnections::default();
         let address = |last| IpAddr::from([10, 0, 0, last]);
-        let _lone = guests.enter(address(1));
-        let greedy: Vec<_> = (0..3).map(|_| guests.enter(address(2))).collect();
-        assert!(guests.make_place() && guests.make_place());
-        let has_left = |guest: &Guest<'_>| !guests.present.borrow().contains_key(&guest.number);
+        let _lone = evictable.enter(address(1));
+        let greedy: Vec<_> = (0..3).map(|_| evictable.enter(address(2))).collect();
+        assert!(evictable.evict_one() && evictable.evict_one());
+        let has_left = |registration: &Evictable<'_>| {
+            !evictable.present.borrow().contains_key(&registration.number)
+        };
         assert_eq!(greedy.iter().map(has_left).collect::<Vec<_>>(), [true, true, false]);
         drop(greedy);
-        assert_eq!(guests.count(), 1);
-        assert!(guests.make_place() && !guests.make_place());
+        assert_eq!(evictable.count(), 1);
+        assert!(evictable.evict_one() && !evictable.evict_one());
     }
 
     #[test]
