@@ -31,7 +31,7 @@ pub(crate) enum Effect {
     DamageSuspected { shard: u16 },
     /// A replica has begun a snapshot sync, and cannot be read meanwhile.
     SyncBegan { shard: u16 },
-    /// Snapshot syncs have ended: messages may have waited for that.
+    /// Snapshot syncs may have ended, for which messages and repairs wait. Also comes each round.
     SyncsEnded,
     /// A replica was handed off and deleted.
     ShardDropped { shard: u16 },

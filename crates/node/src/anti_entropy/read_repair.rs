@@ -16,6 +16,7 @@ use wire::shard::{GroupsGiven, GroupsWanted, KeySum};
 use wire::{Message, Repair, RequestId, ShardId};
 
 use super::exchange::Exchange;
+use super::snapshot_sync::SnapshotSyncs;
 use crate::cluster::incarnations::detect_rollback;
 use crate::context::Context;
 use crate::event::KeyOf;
@@ -41,6 +42,8 @@ pub struct RepairCounts {
 #[derive(Debug, Default)]
 pub(crate) struct ReadRepairs {
     open: BTreeMap<RequestId, OpenRepair>,
+    /// Requests of blocking repairs that are sent again.
+    failed: Vec<Fetch>,
     pub(crate) counts: RepairCounts,
 }
 
@@ -148,6 +151,14 @@ impl ReadRepairs {
         self.open_repair(cx, shard, &[peer], open);
     }
 
+    /// Tries blocking repairs again that have failed, unless their shard still takes a snapshot.
+    pub(crate) fn retry(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
+        self.failed.retain(|fetch| self.open.contains_key(&fetch.request));
+        let due: Vec<Fetch> =
+            self.failed.extract_if(.., |fetch| !snapshot_syncs.has(fetch.shard)).collect();
+        due.into_iter().for_each(|fetch| self.request_repair(cx, fetch));
+    }
+
     fn open_repair(&mut self, cx: &mut Context, shard: u16, peers: &[NodeId], open: OpenRepair) {
         let request = cx.new_request();
         self.open.insert(request, open);
@@ -178,9 +189,9 @@ impl ReadRepairs {
         }
         let request = fetch.request;
         let Some(open) = self.open.get_mut(&request) else { return };
-        if !matches!(fetched, Fetched::Completely { .. }) {
-            // This replica still lacks what the read would show, so it must not count for it.
-            open.owed = None;
+        if open.owed.is_some() && !matches!(fetched, Fetched::Completely { .. }) {
+            // This replica still lacks what the read would show, so it must not count for it yet.
+            return self.failed.push(fetch);
         }
         open.left -= 1;
         if open.left > 0 {

@@ -46,6 +46,7 @@ impl Node<dyn Store> {
             Effect::DamageSuspected { shard } => anti_entropy.verification.suspect(shard),
             Effect::SyncBegan { shard } => coordinator.read_shard_elsewhere(cx, shard),
             Effect::SyncsEnded => {
+                anti_entropy.repairs.retry(cx, &anti_entropy.snapshot_syncs);
                 for (from, message) in anti_entropy.snapshot_syncs.take_delayed() {
                     self.receive(from, message);
                 }

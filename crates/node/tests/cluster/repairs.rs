@@ -63,7 +63,7 @@ fn who_is_found_behind_takes_what_it_misses_as_the_mode_says() {
 }
 
 #[test]
-fn an_owner_that_could_not_be_repaired_does_not_count_for_a_read() {
+fn an_owner_that_needs_a_snapshot_counts_for_a_read_once_it_has_it() {
     let mut net = Net::start_with(&[3], 1, |config| {
         config.exchange_interval_ms = 10_000_000;
         config.coordination.ops_given_max = 2;
@@ -78,7 +78,7 @@ fn an_owner_that_could_not_be_repaired_does_not_count_for_a_read() {
     net.rejoin(id(2), id(3));
     net.isolate(id(1));
     let second = net.ask(id(3), at(Level::Quorum, Operation::Get));
-    assert!(first != value("new") || second == first, "{first:?}, then {second:?}");
+    assert_eq!([first, second], [value("new"), value("new")]);
 }
 
 #[test]
