@@ -46,6 +46,10 @@ pub(crate) fn on_clock_wanted(cx: &mut Context, from: NodeId, asked: u64) {
 }
 
 pub(crate) fn on_clock(cx: &mut Context, from: NodeId, told: PeerClock) {
+    if told.asked > cx.now {
+        // It answers a request from before a reboot, so its round trip is unknown.
+        return;
+    }
     let arrived = cx.now.minus(cx.waited_ms);
     let error_ms = arrived.since(told.asked) / 2;
     let trust = match told.trust {

@@ -330,13 +330,8 @@ impl ClusterClock {
             self.doubted_until = None;
         }
         let away_ms = (target - self.time).abs();
-        if away_ms > BOUND_MS {
+        if away_ms > BOUND_MS || was_own && away_ms > self.slack_ms {
             return self.step(target);
-        }
-        if was_own {
-            // At once, but only by what the error of the readings cannot explain.
-            self.slew(target, BOUND_MS, 100);
-            return None;
         }
         self.slew(target, span_ms, PEERS_PERCENT);
         None

@@ -418,8 +418,8 @@ fn a_bootstrap_waits_for_what_its_writes_supersede() {
     run(1_225_000_215, profile("members")).unwrap_or_else(|failure| fail(&failure));
 }
 
-/// A starting node set its time by a slow reading, and showed a key after its expiry.
+/// A node took such a reading for exact, fell behind, and showed a key after its expiry.
 #[test]
-fn a_starting_node_does_not_adopt_the_error_of_a_reading() {
+fn a_clock_reading_from_before_a_reboot_is_ignored() {
     run(1_225_001_058, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
 }
