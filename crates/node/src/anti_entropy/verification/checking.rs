@@ -75,7 +75,7 @@ impl Verification {
         self.flush_notices(cx);
         self.rate_limit.refill(cx.now, &cx.config.verification, waiting);
         if cx.now >= self.next_follow {
-            self.next_follow = cx.now.plus(FOLLOW_MS);
+            self.next_follow = cx.now.plus(FOLLOW_MS.max(cx.config.gossip.interval_ms));
             self.refresh_pairs(cx);
         }
         self.time_out_checks(cx);
