@@ -22,6 +22,10 @@ use crate::event::WaitProgress;
 /// The longest pause between two requests; the first is one millisecond.
 const PAUSE_MS_MAX: u64 = 50;
 
+/// An owner that has not answered is asked again only after this long, or many waits would flood a
+/// node that is already slow.
+const RESEND_MS: u64 = 1_000;
+
 /// The most clocks in one request.
 const SHARDS_PER_REQUEST: usize = 256;
 
@@ -39,6 +43,8 @@ struct Wait {
     shards: BTreeMap<u16, Written>,
     /// The count that the driver was given last.
     reported: Option<u64>,
+    /// When each owner was asked that has not answered yet.
+    unanswered: BTreeMap<NodeId, Instant>,
     due: Instant,
     pause_ms: u64,
 }
@@ -68,7 +74,16 @@ impl Waits {
         let written = |clock| Written { clock, counted: Nodes::new(), unsynced: BTreeMap::new() };
         let shards = writes.map(|(shard, clock)| (shard, written(clock))).collect();
         let (request, due) = (cx.new_request(), cx.now);
-        let wait = Wait { session, wanted, is_durable, shards, reported: None, due, pause_ms: 1 };
+        let wait = Wait {
+            session,
+            wanted,
+            is_durable,
+            shards,
+            reported: None,
+            unanswered: BTreeMap::new(),
+            due,
+            pause_ms: 1,
+        };
         self.open.insert(request, wait);
         request.0
     }
@@ -103,9 +118,9 @@ impl Waits {
         shards: &[ShardId],
         log: LogPosition,
     ) {
-        if let Some(wait) = self.open.get_mut(&request)
-            && wait.count(from, shards, log)
-        {
+        let Some(wait) = self.open.get_mut(&request) else { return };
+        wait.unanswered.remove(&from);
+        if wait.count(from, shards, log) {
             wait.due = now;
         }
     }
@@ -134,7 +149,10 @@ impl Wait {
         if self.reached(cx) >= self.wanted {
             return;
         }
+        self.unanswered.retain(|_, asked| cx.now.since(*asked) < RESEND_MS);
+        by_owner.retain(|owner, _| cx.is_reachable(*owner) && !self.unanswered.contains_key(owner));
         for (owner, clocks) in by_owner {
+            self.unanswered.insert(owner, cx.now);
             for clocks in clocks.chunks(SHARDS_PER_REQUEST) {
                 let news = News::AppliedWanted { request, clocks: clocks.to_vec() };
                 cx.send(owner, Message::Gossip(news.encode()));

@@ -152,7 +152,6 @@ impl Node<dyn Store> {
             News::Applied { request, shards, end, synced } => {
                 let (request, log) = (wire::RequestId(request), LogPosition { end, synced });
                 coordinator.waits.on_applied(cx.now, from, request, &shards, log);
-                coordinator.waits.poll(cx, &mut coordinator.sessions);
             }
             News::Passed { from, to, news } => {
                 self.on_passed(NodeId(from), NodeId(to), news);

@@ -2,6 +2,7 @@
 
 use api::{Call, CallOrder, Level, Operation, Outcome, SessionId};
 use node::Event;
+use wire::{Message, News};
 
 use crate::net::{Net, call, id};
 
@@ -92,4 +93,19 @@ fn an_older_token_does_not_hide_a_write() {
     net.unmute_all();
     net.nodes.get_mut(&id(1)).unwrap().adopt_token(SESSION, &token).unwrap();
     assert_eq!(wait(&mut net, 1, false), 2);
+}
+
+#[test]
+fn an_owner_is_not_asked_again_while_its_answer_is_outstanding() {
+    let mut net = start();
+    write(&mut net, 2);
+    let (now, mut out) = (net.instant(), node::Outbox::default());
+    let node = net.nodes.get_mut(&id(2)).unwrap();
+    node.begin_wait(SESSION, 3, false);
+    (0..500).for_each(|ms| node.handle(now.plus(ms), Event::Woken, &mut out));
+    let is_request = |message: &Message| match message {
+        Message::Gossip(bytes) => matches!(News::decode(bytes), Ok(News::AppliedWanted { .. })),
+        _ => false,
+    };
+    assert_eq!(out.sends.iter().filter(|(_, message)| is_request(message)).count(), 2);
 }
