@@ -104,6 +104,8 @@ function show() {
   if (document.hidden || !state.history) {
     return;
   }
+  // First, since it reads a width: after any change that would force a layout.
+  showCharts();
   const facts = understand(state.report, state.history);
   const where = facts.datacenters.length;
   byId("about").textContent = `${facts.nodes.length} nodes in ${where} ` +
@@ -113,7 +115,6 @@ function show() {
   showTiles(facts);
   showBetween(facts);
   showMatrix(byId("matrix"), byId("cell"), facts);
-  showCharts();
   showAlerts(facts);
   put(byId("nodes"), nodesTable(facts));
   put(byId("paths"), pathsTable(facts));
@@ -170,7 +171,7 @@ function showTiles(facts) {
     tile.append(title, number);
     return tile;
   }));
-  byId("tiles").replaceChildren(...list.children);
+  put(byId("tiles"), ...list.children);
 }
 
 function latest(series) {
@@ -181,7 +182,7 @@ function latest(series) {
 
 function showBetween(facts) {
   const words = { equal: "together", behind: "catching up", unknown: "not known from here" };
-  byId("datacenters").replaceChildren(...facts.between.map((one) => {
+  put(byId("datacenters"), ...facts.between.map((one) => {
     const box = document.createElement("div");
     box.className = "between";
     box.dataset.state = one.state;

@@ -12,13 +12,13 @@ export function table(caption, titles, rows) {
   const made = document.createElement("table");
   made.createCaption().textContent = caption;
   const head = made.createTHead().insertRow();
-  const isNumber = (column) => rows.length > 0 && rows.every((row) =>
-    typeof row[column] === "number" || row[column] === null);
+  const isNumber = titles.map((_, column) => rows.length > 0 && rows.every((row) =>
+    typeof row[column] === "number" || row[column] === null));
   titles.forEach((title, column) => {
     const cell = document.createElement("th");
     cell.scope = "col";
     cell.textContent = title;
-    cell.className = isNumber(column) ? "number" : "";
+    cell.className = isNumber[column] ? "number" : "";
     head.append(cell);
   });
   const body = made.createTBody();
@@ -26,7 +26,7 @@ export function table(caption, titles, rows) {
     const line = body.insertRow();
     row.forEach((value, column) => {
       const cell = line.insertCell();
-      cell.className = isNumber(column) ? "number" : "";
+      cell.className = isNumber[column] ? "number" : "";
       if (value instanceof Node) {
         cell.append(value);
       } else if (typeof value === "number") {
@@ -48,11 +48,23 @@ export function mark(state, text) {
   return made;
 }
 
-/// Replaces what is in a box, unless somebody is reading there with the keyboard.
-export function put(box, element) {
-  if (!box.contains(document.activeElement)) {
-    box.replaceChildren(element);
-  }
+/// Shows nodes in a box. Only what differs is changed: that saves most of the layout, and keeps
+/// the reader's focus and selection.
+export function put(box, ...nodes) {
+  const shown = [...box.childNodes];
+  shown.slice(nodes.length).forEach((node) => node.remove());
+  nodes.forEach((node, index) => {
+    const old = shown[index];
+    if (!old) {
+      box.append(node);
+    } else if (old.isEqualNode(node)) {
+      return;
+    } else if (old.cloneNode().isEqualNode(node.cloneNode())) {
+      put(old, ...node.childNodes);
+    } else {
+      old.replaceWith(node);
+    }
+  });
 }
 
 /// Who holds what.
@@ -78,7 +90,7 @@ export function pathsTable(facts) {
   });
   return table("Operations of other nodes, by the path they came since each node started. " +
     "Exchange brings what the sender of a write could not.", ["node", "with the write",
-    "by hint", "by exchange", "shards taken over", "hints kept for others", "KiB of hints",
+    "by hint", "by exchange", "snapshot syncs", "hints kept for others", "KiB of hints",
     "calls waiting"], rows);
 }
 
