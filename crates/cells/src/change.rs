@@ -6,6 +6,7 @@
 use causality::{Clock, Dots, Millis};
 use thiserror::Error;
 
+use crate::types::counter::Part;
 use crate::types::zset::{self, Toward};
 use crate::{Cell, Families, KeyAddress};
 
@@ -105,6 +106,12 @@ pub trait ReadCells {
         Self: Sized,
     {
         zset::count_shown(self, key)
+    }
+
+    /// The number of fields of a hash or members of a sorted set, if it is known without a scan.
+    fn cardinality(&mut self, key: KeyAddress<'_>, part: Part) -> Result<Option<u64>, ReadError> {
+        let _ = (key, part);
+        Ok(None)
     }
 
     /// Tells what is known of the key's families without looking at its cells: it saves looking for

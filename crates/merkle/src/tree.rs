@@ -120,8 +120,14 @@ impl Tree {
     /// Takes out an element that was added before.
     #[inline]
     pub fn subtract(&mut self, key_hash: u64, digest: Digest) {
+        self.subtract_many(key_hash, digest, 1);
+    }
+
+    /// Takes out `count` elements of one key, given the sum of their digests.
+    #[inline]
+    pub fn subtract_many(&mut self, key_hash: u64, digest: Digest, count: u64) {
         // The count may come from a damaged checkpoint: saturate, a verification will see it.
-        self.count = self.count.saturating_sub(1);
+        self.count = self.count.saturating_sub(count);
         self.root -= digest;
         *self.touch(key_hash) -= digest;
     }

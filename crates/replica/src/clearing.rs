@@ -57,7 +57,12 @@ impl Replica {
         clear: &Clear,
         range: &[u8],
     ) -> Result<(), ReplicaError> {
-        if clear.key.is_empty() && self.drop_keyspace(store, clear)? {
+        let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
+        let is_done = match clear.key.is_empty() {
+            true => self.drop_keyspace(store, clear)?,
+            false => range.is_empty() && self.clear_in_bulk(store, key, &clear.covered)?,
+        };
+        if is_done {
             return Ok(());
         }
         for (cell, bytes) in self.pick_covered(store, clear, range)? {

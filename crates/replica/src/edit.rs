@@ -15,7 +15,7 @@ use storage::{Row, Store};
 use crate::conflicts::Met;
 use crate::error::ReplicaError;
 use crate::format::encode_cell;
-use crate::head::EXPIRING_FIELDS;
+use crate::head::{EXPIRING_FIELDS, Head};
 use crate::replica::Replica;
 use crate::rows::{HEAD_COLUMN, Index, put_expiry_column, put_gone_column, put_group};
 use crate::scores::written_score;
@@ -163,6 +163,7 @@ impl Replica {
             self.snapshots.keep_preimage(group, address.column, old);
         }
         let scored = self.score_before(store, address, group, edit);
+        let field = self.field_before(store, address, group, edit)?;
         let standing = self.standing_before(store, address, group, edit)?;
         let is_record = address.family() == Some(Family::KeyExpiry);
         if is_record {
@@ -181,6 +182,9 @@ impl Replica {
         }
         if let Some(scored) = &scored {
             self.score_after(store, address.key, group, scored)?;
+        }
+        if let Some(field) = &field {
+            self.field_after(store, address.key, group, field)?;
         }
         if let Some(before) = standing {
             self.follow_key(store, (address, group), before, edit.after)?;
@@ -257,13 +261,22 @@ impl Replica {
         kind: u8,
         listed: Listed,
     ) -> Result<(), ReplicaError> {
-        let at = Row { shard: self.shard, group, column: HEAD_COLUMN };
         let mut head = self.read_head(store, group)?;
         if listed == Listed::Yes {
             head.raise(kind);
         } else {
             head.lower(kind).map_err(|source| self.damaged("head", source))?;
         }
+        self.write_head(store, group, &head)
+    }
+
+    pub(crate) fn write_head(
+        &mut self,
+        store: &mut dyn Store,
+        group: &[u8],
+        head: &Head,
+    ) -> Result<(), ReplicaError> {
+        let at = Row { shard: self.shard, group, column: HEAD_COLUMN };
         if head.is_empty() {
             return Ok(store.delete(at)?);
         }

@@ -7,7 +7,8 @@
 //! ```text
 //! count x (family 1 B, live cells varint), families ascending, no zero counts;
 //! first byte of the index's columns instead of a family: members with a score;
-//! 0xf1: versions of fields that have an expiry
+//! 0xf1: versions of fields that have an expiry;
+//! 0xf2: one more than the fields that have only increments; absent if they were not counted
 //! ```
 
 use cells::Family;
@@ -20,6 +21,8 @@ use crate::scores::SCORE_COLUMN;
 
 /// What versions of fields with an expiry are counted as.
 pub(crate) const EXPIRING_FIELDS: u8 = 0xf1;
+
+const COUNTER_FIELDS: u8 = 0xf2;
 
 /// Counts of cells with live versions, by family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -109,6 +112,17 @@ impl Head {
     /// Returns how many rows the index by score has.
     pub(crate) fn count_scores(&self) -> u64 {
         self.count_of(SCORE_COLUMN)
+    }
+
+    /// The number of fields that have increments and no register, if they were counted.
+    pub(crate) fn counter_fields(&self) -> Option<u64> {
+        self.count_of(COUNTER_FIELDS).checked_sub(1)
+    }
+
+    pub(crate) fn set_counter_fields(&mut self, count: Option<u64>) {
+        // It sorts after all other kinds.
+        self.counts.retain(|(kind, _)| *kind != COUNTER_FIELDS);
+        self.counts.extend(count.map(|count| (COUNTER_FIELDS, count + 1)));
     }
 
     /// Notes that one more cell of a family has live versions.

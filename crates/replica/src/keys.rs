@@ -24,8 +24,8 @@ pub struct Leftover {
     pub has_end: bool,
     /// It has marks of a stream.
     pub has_marks: bool,
-    /// How many floors and entries of counters it has, when it has floors.
-    pub counter_count: u64,
+    /// It has floors of counters.
+    pub has_floors: bool,
     /// Where a walk meets it.
     pub place: Vec<u8>,
 }
@@ -180,13 +180,10 @@ impl Replica {
 }
 
 fn leftover(place: &[u8], key: KeyAddress<'_>, head: &Head) -> Option<Leftover> {
-    let count_of = |families: [Family; 3]| families.map(|family| head.count(family)).iter().sum();
-    let entries: u64 = count_of([Family::RegisterCount, Family::MapCount, Family::ZsetCount]);
-    let floors: u64 = count_of([Family::RegisterFloor, Family::MapFloor, Family::ZsetFloor]);
+    let has_floors = head.families().any(Family::is_floor);
     let has_end = head.count(Family::KeyExpiry) > 0;
-    let counter_count = if floors > 0 { floors + entries } else { 0 };
     let (keyspace, key, place) = (key.keyspace, key.key.to_vec(), place.to_vec());
     let has_marks = head.count(Family::StreamMark) > 0;
-    let leftover = Leftover { keyspace, key, has_end, has_marks, counter_count, place };
-    (has_end || has_marks || floors > 0).then_some(leftover)
+    let leftover = Leftover { keyspace, key, has_end, has_marks, has_floors, place };
+    (has_end || has_marks || has_floors).then_some(leftover)
 }

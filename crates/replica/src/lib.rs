@@ -9,11 +9,13 @@
 //! It leaves to others: finding the other replicas, when to talk to them, and levels.
 
 mod applying;
+mod bulk_clear;
 mod changes;
 mod clearing;
 mod clears;
 mod comparing;
 mod conflicts;
+mod counter_fields;
 mod edit;
 mod error;
 mod exchange;
@@ -34,6 +36,7 @@ mod prefetch;
 mod ranks;
 mod reading;
 mod recent;
+mod reindex;
 mod renaming;
 mod replica;
 mod rows;

@@ -5,6 +5,7 @@
 
 use causality::{Clock, Millis};
 use cells::types::KeyExpiry;
+use cells::types::counter::Part;
 use cells::types::zset::{self, Toward};
 use cells::{
     Cell, CellAddress, Families, Family, KeyAddress, Keyspace, ReadCells, ReadControl, ReadError,
@@ -28,6 +29,8 @@ pub struct Reader<'a> {
     shows_all: bool,
     pub(crate) group: Vec<u8>,
     here: Option<Here>,
+    /// Counts down with each element that a scan visits; scans fail at zero.
+    budget: u64,
 }
 
 /// The group of the key that was read or written last, so that the next access to the same key need
@@ -94,7 +97,15 @@ impl Hidden {
 impl Replica {
     /// Looks at this replica as of a moment.
     pub fn reader<'a>(&'a self, store: &'a mut dyn Store, now: Millis) -> Reader<'a> {
-        Reader { replica: self, store, now, shows_all: false, group: Vec::new(), here: None }
+        Reader {
+            replica: self,
+            store,
+            now,
+            shows_all: false,
+            group: Vec::new(),
+            here: None,
+            budget: u64::MAX,
+        }
     }
 
     /// Lends the group of the key that was written last to a reader.
@@ -118,6 +129,29 @@ impl Reader<'_> {
     #[must_use]
     pub fn over(self, group: LastGroup) -> Self {
         Self { group: group.0, ..self }
+    }
+
+    /// Limits how many elements its scans may visit in all.
+    #[must_use]
+    pub fn with_budget(self, count: u64) -> Self {
+        Self { budget: count.saturating_add(1), ..self }
+    }
+
+    /// Whether a scan has failed because the budget was spent.
+    #[must_use]
+    pub const fn is_over_budget(&self) -> bool {
+        self.budget == 0
+    }
+
+    /// Runs a scan that calls [`spend`] for each element.
+    fn budgeted(
+        &mut self,
+        scan: impl FnOnce(&mut Self, &mut u64) -> Result<(), ReplicaError>,
+    ) -> Result<(), ReadError> {
+        let mut budget = self.budget;
+        scan(self, &mut budget)?;
+        self.budget = budget;
+        if self.is_over_budget() { Err(ReadError("too many elements".into())) } else { Ok(()) }
     }
 
     /// Ends it, and leaves the group of its key for [`Replica::keep_group`].
@@ -226,6 +260,11 @@ enum Direction {
     Down,
 }
 
+fn spend(budget: &mut u64, visit: impl FnOnce() -> ReadControl) -> ReadControl {
+    *budget = budget.saturating_sub(1);
+    if *budget == 0 { ReadControl::Stop } else { visit() }
+}
+
 impl From<ReplicaError> for ReadError {
     fn from(error: ReplicaError) -> Self {
         Self(error.to_string())
@@ -256,7 +295,10 @@ impl ReadCells for Reader<'_> {
         visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
     ) -> Result<(), ReadError> {
         self.enter(key)?;
-        self.visit_shown(from, Direction::Up, visit).map_err(ReadError::from)
+        self.budgeted(|reader, budget| {
+            reader
+                .visit_shown(from, Direction::Up, &mut |at, cell| spend(budget, || visit(at, cell)))
+        })
     }
 
     fn scan_back(
@@ -266,7 +308,11 @@ impl ReadCells for Reader<'_> {
         visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
     ) -> Result<(), ReadError> {
         self.enter(key)?;
-        self.visit_shown(from, Direction::Down, visit).map_err(ReadError::from)
+        self.budgeted(|reader, budget| {
+            reader.visit_shown(from, Direction::Down, &mut |at, cell| {
+                spend(budget, || visit(at, cell))
+            })
+        })
     }
 
     fn count(&mut self, key: KeyAddress<'_>, family: Family) -> Result<u64, ReadError> {
@@ -285,7 +331,9 @@ impl ReadCells for Reader<'_> {
             // The index knows nothing of ends: read the members that are shown.
             return zset::sort_and_visit(self, key, from, toward, visit);
         }
-        self.visit_scores(from, toward, visit).map_err(ReadError::from)
+        self.budgeted(|reader, budget| {
+            reader.visit_scores(from, toward, &mut |at| spend(budget, || visit(at)))
+        })
     }
 
     fn scan_ranks(
@@ -298,7 +346,9 @@ impl ReadCells for Reader<'_> {
         if self.here().hidden.hides_any() {
             return zset::skip_and_visit(self, key, from, visit);
         }
-        self.visit_ranks(from, visit).map_err(ReadError::from)
+        self.budgeted(|reader, budget| {
+            reader.visit_ranks(from, &mut |at| spend(budget, || visit(at)))
+        })
     }
 
     fn count_before(&mut self, key: KeyAddress<'_>, place: &[u8]) -> Result<u64, ReadError> {
@@ -315,6 +365,19 @@ impl ReadCells for Reader<'_> {
             return zset::count_shown(self, key);
         }
         Ok(self.here().head.count_scores())
+    }
+
+    fn cardinality(&mut self, key: KeyAddress<'_>, part: Part) -> Result<Option<u64>, ReadError> {
+        self.enter(key)?;
+        let Here { head, hidden, .. } = self.here();
+        Ok(match part {
+            _ if hidden.hides_any() => None,
+            Part::Zset => Some(head.count_scores()),
+            Part::Map if self.shows_all || !head.has_expiring_fields() => {
+                head.counter_fields().map(|count| count + head.count(Family::MapField))
+            }
+            Part::Map | Part::String => None,
+        })
     }
 
     fn families(&mut self, key: KeyAddress<'_>) -> Result<Families, ReadError> {

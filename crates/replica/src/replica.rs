@@ -46,6 +46,8 @@ pub struct Settings {
     pub payload_size_max: usize,
     /// The most bytes of preimages kept for one state snapshot.
     pub snapshot_bytes_max: usize,
+    /// From this many cells on, a key is cleared with a range tombstone.
+    pub bulk_clear_min: u64,
     /// How many operations of the log are looked at one by one for a request about few keys;
     /// beyond, they are listed by key.
     pub unlisted_max: u64,
@@ -121,6 +123,7 @@ impl Default for Settings {
             column_size_max: 64 * 1024,
             payload_size_max: 64 * 1024 * 1024,
             snapshot_bytes_max: 64 * 1024 * 1024,
+            bulk_clear_min: 8_192,
             unlisted_max: 256,
             expected_count_max: 8 << 20,
         }

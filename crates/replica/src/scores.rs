@@ -142,6 +142,6 @@ pub(crate) fn written_score(address: CellAddress<'_>, cell: &Cell<'_>) -> Option
     is_member.then(|| zset::visible_score(cell, &Tally::default()).ok().flatten()).flatten()
 }
 
-fn score_column(score: f64, member: &[u8]) -> Vec<u8> {
+pub(crate) fn score_column(score: f64, member: &[u8]) -> Vec<u8> {
     [&[SCORE_COLUMN], &zset::score_key(score)[..], member].concat()
 }

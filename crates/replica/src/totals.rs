@@ -57,7 +57,7 @@ pub(crate) struct Counting {
 }
 
 impl Totals {
-    fn note_key(&mut self, keyspace: Keyspace, listed: Listed) {
+    pub(crate) fn note_key(&mut self, keyspace: Keyspace, listed: Listed) {
         let count = self.keys.entry(keyspace).or_default();
         match listed {
             Listed::Yes => *count += 1,
@@ -97,6 +97,10 @@ impl Totals {
     /// Whether any cell holds the floor of a counter.
     pub(crate) const fn has_floors(&self) -> bool {
         self.floors > 0
+    }
+
+    pub(crate) const fn has_counters(&self) -> bool {
+        self.unclearable > 0
     }
 
     /// Follows a cell from so many bytes to so many.

@@ -72,10 +72,12 @@ impl Replica {
     /// # Errors
     /// A row cannot be read, or the rows are not to be trusted: it stays quarantined.
     pub fn accept_rows(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
-        let sums = self.sum_rows(store)?;
-        if self.judge(&sums) == Scrubbed::Untrusted {
+        if self.judge(&self.sum_rows(store)?) == Scrubbed::Untrusted {
             return Err(ReplicaError::Quarantined);
         }
+        self.reindex(store)?;
+        // Keys are counted by their heads, so the totals are summed afterwards.
+        let sums = self.sum_rows(store)?;
         (self.tree, self.totals) = (sums.tree, sums.totals);
         self.state.digest = sums.digest;
         self.state.element_count = sums.element_count;

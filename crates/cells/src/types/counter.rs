@@ -9,7 +9,7 @@
 //! Siblings of one entry or floor are joined by their maximum: an entry only grows, so a version
 //! of it that comes twice, or late under a new name, changes nothing. For the same reason an entry
 //! may be deleted only when its floor hides all of it, and the floor must outlive every copy of
-//! the entry that may still come: see [`sweep`].
+//! the entry that may still come: see [`sweep()`].
 //!
 //! ```text
 //! column:  family | subkey of the register | birth actor 8 B | birth counter 8 B (big-endian)
@@ -17,18 +17,22 @@
 //! ```
 
 mod integer;
+mod sweep;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use causality::{Actor, Dot, Dots};
 use codec::{DecodeError, Reader, put_varint};
 use smallvec::SmallVec;
 
-use super::walk::{walk, walk_from};
-use super::{Draft, Fixed, TypeError};
+use super::pick::Ordered;
+use super::walk::walk;
+use super::{Draft, Elements, Fixed, TypeError};
 use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl};
 
 pub use integer::{begin, grow};
+pub(crate) use sweep::reset_entry;
+pub use sweep::{Fate, Swept, sweep};
 
 /// An entry beyond this starts a new birth, so that no amount ever leaves 128 bits with sign.
 const AMOUNT_MAX: u128 = 1 << 126;
@@ -159,6 +163,13 @@ impl Entry {
     fn is_reset(&self) -> bool {
         self.excess() == Amounts::default()
     }
+
+    fn reset(&self, floor_column: Vec<u8>, draft: &mut Draft) {
+        if !self.is_reset() {
+            let raised = self.counted.join(self.floor).encode();
+            draft.insert(floor_column, self.floor_dots.clone(), raised, None);
+        }
+    }
 }
 
 impl Tally {
@@ -205,22 +216,8 @@ impl Tally {
 
     /// Resets every increment that is seen here.
     pub fn reset(&self, part: Part, subkey: &[u8], draft: &mut Draft) {
-        self.reset_births(part, subkey, |_| true, draft);
-    }
-
-    /// Resets the increments of some births.
-    pub(crate) fn reset_births(
-        &self,
-        part: Part,
-        subkey: &[u8],
-        is_wanted: impl Fn(Dot) -> bool,
-        draft: &mut Draft,
-    ) {
-        let entries = self.entries.iter().filter(|(_, entry)| !entry.is_reset());
-        for (birth, entry) in entries.filter(|(birth, _)| is_wanted(*birth)) {
-            let raised = entry.counted.join(entry.floor).encode();
-            let column = column(part.floor(), subkey, *birth);
-            draft.insert(column, entry.floor_dots.clone(), raised, None);
+        for (birth, entry) in &self.entries {
+            entry.reset(column(part.floor(), subkey, *birth), draft);
         }
     }
 }
@@ -284,95 +281,42 @@ pub fn tallies<R: ReadCells>(
     Ok(tallies)
 }
 
-/// Says whether any counter of a part of the key has an increment that was not reset; it looks no
-/// further than the first one.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn has_any<R: ReadCells>(
+/// Whether a type that has no registers exists through an increment that was not reset.
+pub(crate) fn has_any<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     part: Part,
 ) -> Result<bool, TypeError> {
-    let prefix = [part.count() as u8];
-    let mut from = prefix.to_vec();
-    loop {
-        let mut first = None;
-        walk_from(cells, key, &prefix, &from, &mut |rest, _| {
-            first = Some(rest.to_vec());
-            Ok(ReadControl::Stop)
-        })?;
-        let Some(first) = first else { return Ok(false) };
-        let (subkey, _) = split_birth(&first, part.count())?;
-        if tally(cells, key, part, subkey)?.total().is_some() {
-            return Ok(true);
-        }
-        // The next column is this one and a zero.
-        from = [&prefix[..], &first, &[0]].concat();
+    match cells.cardinality(key, part)? {
+        Some(count) => Ok(count > 0),
+        None => Ok(!page(cells, key, part, (&[], &[]), 1, |_| true)?.is_empty()),
     }
 }
 
-/// What may be deleted of a counter's birth.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// Nothing: another actor may still write to it.
-    Kept,
-    /// The entry, once its floor hides all of it: this replica is the owner and will never write
-    /// to it again, or the owner is retired and every replica has all that it minted.
-    Owned,
-    /// The floor as well: no operation of the birth can come any more, under no name, because
-    /// every replica has all of them.
-    Settled,
-}
-
-/// Deletes what is left of counters that were reset: entries hidden by their floors, and floors
-/// that have nothing to hide. `fate` says what is known of a birth; a floor deleted too early
-/// would let a late copy of its entry count again. `stored` shows what is stored, hidden or not:
-/// a floor whose entry is hidden has something to hide.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn sweep<R: ReadCells>(
-    stored: &mut R,
+/// Returns the subkeys of up to `limit` counters that were not reset, in order: those that begin
+/// with `prefix`, from `from` on, and fit.
+pub(crate) fn page<R: ReadCells>(
+    cells: &mut R,
     key: KeyAddress<'_>,
-    fate: impl Fn(Dot) -> Fate,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
-    for part in Part::ALL {
-        for (subkey, tally) in tallies(stored, key, part)? {
-            for (birth, entry) in &tally.entries {
-                let fate = fate(*birth);
-                if fate != Fate::Kept && entry.is_reset() {
-                    let column = column(part.count(), &subkey, *birth);
-                    draft.remove(column, entry.counted_dots.clone());
-                }
-                // The entry goes first: a floor without its entry hides nothing that is known.
-                if fate == Fate::Settled && entry.counted_dots.is_empty() {
-                    let column = column(part.floor(), &subkey, *birth);
-                    draft.remove(column, entry.floor_dots.clone());
-                }
-            }
+    part: Part,
+    (prefix, from): (&[u8], &[u8]),
+    limit: usize,
+    fits: impl Fn(&[u8]) -> bool,
+) -> Result<Vec<Vec<u8>>, TypeError> {
+    let (family, mut from) = (part.count(), from.to_vec());
+    let mut found: Vec<Vec<u8>> = Vec::new();
+    while found.len() < limit
+        && let Some(name) = (Elements { cells, key, family }).first_from(&from)?
+        && name.starts_with(prefix)
+    {
+        let (subkey, _) = split_birth(&name, family)?;
+        let is_new = found.last().is_none_or(|last| last != subkey);
+        if is_new && fits(subkey) && tally(cells, key, part, subkey)?.total().is_some() {
+            found.push(subkey.to_vec());
         }
+        from = [&name[..], &[0]].concat();
     }
-    Ok(())
-}
-
-/// The births of which only floors are left.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn orphans<R: ReadCells>(
-    stored: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<BTreeSet<Dot>, TypeError> {
-    let mut orphans = BTreeSet::new();
-    for part in Part::ALL {
-        for tally in tallies(stored, key, part)?.values() {
-            let alone = tally.entries.iter().filter(|(_, entry)| entry.counted_dots.is_empty());
-            orphans.extend(alone.map(|(birth, _)| *birth));
-        }
-    }
-    Ok(orphans)
+    Ok(found)
 }
 
 fn read_floors<R: ReadCells>(
@@ -406,7 +350,10 @@ fn column(family: Family, subkey: &[u8], birth: Dot) -> Vec<u8> {
 }
 
 /// Splits the subkey of an entry or floor into that of its register, and its birth.
-pub(crate) fn split_birth(subkey: &[u8], family: Family) -> Result<(&[u8], Dot), TypeError> {
+///
+/// # Errors
+/// A `Malformed` subkey.
+pub fn split_birth(subkey: &[u8], family: Family) -> Result<(&[u8], Dot), TypeError> {
     let at = subkey.len().checked_sub(BIRTH_SIZE).ok_or(TypeError::Malformed(family))?;
     Ok((&subkey[..at], read_birth(&subkey[at..], family)?))
 }

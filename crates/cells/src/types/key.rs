@@ -3,12 +3,10 @@
 //! Types live in cells of their own families, so replicas that wrote different types to one key
 //! lose nothing: the newest type shows, the others are reported, and deleting takes all of them.
 
-use std::collections::BTreeSet;
-
-use causality::{Dot, Dots, HybridTime, Millis};
+use causality::{Dots, HybridTime, Millis};
 use smallvec::SmallVec;
 
-use super::counter::{Part, has_any, split_birth, tallies};
+use super::counter::{Part, has_any, reset_entry, tallies};
 use super::{Draft, KeyExpiry, TypeError, key_expiry, string};
 use crate::{Cell, Change, Families, Family, KeyAddress, ReadCells, ReadControl};
 
@@ -159,7 +157,16 @@ pub fn is_at_most<R: ReadCells>(
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn exists<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, TypeError> {
-    Ok(kinds(cells, key)?.is_some())
+    let families = cells.families(key)?;
+    if families.is_plain() {
+        return has_element(cells, key, Family::Register);
+    }
+    for kind in Kind::ALL {
+        if shows(cells, key, kind, families)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns about when the key was written last, by its first few cells.
@@ -208,7 +215,11 @@ pub fn delete<R: ReadCells>(
             }
         }
     }
-    reset_counters(cells, key, |_| true, draft)?;
+    for part in Part::ALL {
+        for (subkey, tally) in tallies(cells, key, part)? {
+            tally.reset(part, &subkey, draft);
+        }
+    }
     Ok(was_there)
 }
 
@@ -323,11 +334,11 @@ pub fn reap<R: ReadCells>(
     if !record.is_spent(now) {
         return Ok(None);
     }
-    let (mut removals, mut counts, mut births) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let (mut removals, mut counts) = (Vec::new(), Vec::new());
     let (mut visited, mut next, mut shows) = (0, None, false);
     let first = from.unwrap_or(&FIRST_TYPE);
     scan_types(stored, key, first, &mut |family, column, cell| {
-        if visited == limits.visit_max || removals.len() + births.len() == limits.count_max {
+        if visited == limits.visit_max || removals.len() + counts.len() == limits.count_max {
             next = Some(column.to_vec());
             return Ok(ReadControl::Stop);
         }
@@ -339,9 +350,8 @@ pub fn reap<R: ReadCells>(
             return Ok(ReadControl::Continue);
         }
         let removal = Change { column: column.to_vec(), removed, insert: None };
-        if Part::of_count(family).is_some() {
-            births.insert(split_birth(&column[1..], family)?.1);
-            counts.push(removal);
+        if let Some(part) = Part::of_count(family) {
+            counts.push((part, removal));
         } else {
             removals.push(removal);
         }
@@ -353,12 +363,12 @@ pub fn reap<R: ReadCells>(
         // No write that the record must hide can still arrive, so one clear removes it and all
         // cells. Increments are not covered by clears; these are final, so they need no floors.
         draft.clear_key();
-        counts.into_iter().for_each(|removal| draft.push(removal));
+        counts.into_iter().for_each(|(_, removal)| draft.push(removal));
         return Ok(None);
     }
     removals.into_iter().for_each(|removal| draft.push(removal));
-    if !births.is_empty() {
-        reset_counters(stored, key, |birth| births.contains(&birth), draft)?;
+    for (part, entry) in counts {
+        reset_entry(stored, key, part, &entry.column[1..], draft)?;
     }
     if has_seen_all && is_over {
         record.forget(draft);
@@ -461,20 +471,6 @@ fn few_cells<R: ReadCells>(
         Ok(if removals.len() > CELL_COUNT_MAX { ReadControl::Stop } else { ReadControl::Continue })
     })?;
     Ok((removals.len() <= CELL_COUNT_MAX).then_some(removals))
-}
-
-fn reset_counters<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    is_wanted: impl Fn(Dot) -> bool,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
-    for part in Part::ALL {
-        for (subkey, tally) in tallies(cells, key, part)? {
-            tally.reset_births(part, &subkey, &is_wanted, draft);
-        }
-    }
-    Ok(())
 }
 
 /// Visits the cells of the key's types; cells of a future format are passed over.

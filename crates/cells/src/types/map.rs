@@ -13,7 +13,7 @@ use codec::{Reader, put_slice};
 use super::counter::{self, Part};
 use super::number::{self, Number, Place};
 use super::walk::walk;
-use super::{Draft, TypeError, register};
+use super::{Draft, Elements, TypeError, register};
 use crate::{Family, KeyAddress, ReadCells, ReadControl};
 
 /// The most bytes of one component of a path.
@@ -274,13 +274,61 @@ pub fn ranked_below<R: ReadCells>(
     Ok(fields.collect())
 }
 
-/// Counts the fields of the whole map. Fields that have increments and no register are found by
-/// visiting the increments.
+/// Counts the fields of the whole map.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn count<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<u64, TypeError> {
-    let mut count = cells.count(key, Family::MapField)?;
+    match cells.cardinality(key, Part::Map)? {
+        Some(count) => Ok(count),
+        None => Ok(cells.count(key, Family::MapField)? + count_counter_fields(cells, key)?),
+    }
+}
+
+/// Returns up to `limit` top-level fields after one, in the order of their subkeys.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn page<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    after: Option<&Path>,
+    limit: usize,
+) -> Result<Vec<Path>, TypeError> {
+    let after = after.map(Path::subkey);
+    let fits = |subkey: &[u8]| {
+        Some(subkey) != after && Path(subkey.to_vec()).components().is_ok_and(|all| all.len() == 1)
+    };
+    let mut subkeys = Elements { cells, key, family: Family::MapField }.page(after, limit, fits)?;
+    let from = after.unwrap_or_default();
+    subkeys.extend(counter::page(cells, key, Part::Map, (&[], from), limit, fits)?);
+    subkeys.sort_unstable();
+    subkeys.dedup();
+    Ok(subkeys.into_iter().take(limit).map(Path).collect())
+}
+
+/// Whether a field has increments that were not reset, and no register.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn is_counter_field<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    subkey: &[u8],
+) -> Result<bool, TypeError> {
+    Ok(cells.read(key, &Family::MapField.column(subkey), |cell| cell.live.is_empty())?
+        && counter::tally(cells, key, Part::Map, subkey)?.total().is_some())
+}
+
+/// Counts those fields by scanning all counters.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn count_counter_fields<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+) -> Result<u64, TypeError> {
+    let mut count = 0;
     for (subkey, tally) in counter::tallies(cells, key, Part::Map)? {
         let column = Family::MapField.column(&subkey);
         if tally.total().is_some() && cells.read(key, &column, |cell| cell.live.is_empty())? {

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 use codec::{Reader, put_slice};
 
 use super::counter::{self, Part, Tally};
+use super::pick::Ordered;
 use super::walk::{live_dots, walk};
-use super::{Draft, Fixed, TypeError};
+use super::{Draft, Elements, Fixed, TypeError};
 use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl, ReadError};
 
 /// Increments nearer to zero would lose more than their ninth digit in seventeen places.
@@ -289,6 +290,38 @@ pub fn members<R: ReadCells>(
         .filter_map(|(member, tally)| tally.total().map(|total| (member, total.to_float())));
     members.extend(counted);
     members.sort_by_cached_key(|(member, score)| index_key(*score, member));
+    Ok(members)
+}
+
+/// Returns up to `limit` members after one, in the order of their names.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn page<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    after: Option<&[u8]>,
+    limit: usize,
+) -> Result<Vec<Vec<u8>>, TypeError> {
+    let mut members =
+        Elements { cells, key, family: Family::ZsetMember }.page(after, limit, |_| true)?;
+    // Counters are stored by the length of the name first: each length is a sorted run.
+    let (family, mut next_run) = (Family::ZsetCount, Vec::new());
+    while let Some(first) = (Elements { cells, key, family }).first_from(&next_run)? {
+        let (subkey, _) = counter::split_birth(&first, family)?;
+        let size = read_member(subkey)?.len();
+        let (prefix, start) = (&subkey[..subkey.len() - size], after.unwrap_or_default());
+        let from = [prefix, &start[..size.min(start.len())]].concat();
+        let fits = |subkey: &[u8]| subkey.get(prefix.len()..) > after;
+        for subkey in counter::page(cells, key, Part::Zset, (prefix, &from), limit, fits)? {
+            members.push(read_member(&subkey)?.to_vec());
+        }
+        next_run = prefix.to_vec();
+        *next_run.last_mut().expect("a varint ends in a byte below 128") += 1;
+    }
+    members.sort_unstable();
+    members.dedup();
+    members.truncate(limit);
     Ok(members)
 }
 

@@ -150,7 +150,7 @@ fn run<C: Counter>(seed: u64, trouble: Trouble) -> (World, Truth) {
 fn sweep_own(world: &mut World, at: usize) {
     let me = world.replicas[at].me;
     let fate = |birth: Dot| if birth.actor == me { Fate::Owned } else { Fate::Kept };
-    world.run(at, |view, draft| sweep(view, KEY, fate, draft)).unwrap();
+    world.run(at, |view, draft| sweep(view, KEY, (&[], usize::MAX), fate, draft)).unwrap();
 }
 
 /// A replica mints a copy of any entry or floor that was ever written.
@@ -183,13 +183,17 @@ fn what_is_left_of_a_counter_goes_once_all_of_it_has_come_everywhere() {
         let (mut world, truth) = run::<Floors>(seed, Trouble::SweepsAndNewNames);
         for _ in 0..2 {
             // Entries first, then the floors that hide nothing any more.
-            world.run(0, |view, draft| sweep(view, KEY, |_| Fate::Settled, draft)).unwrap();
+            world
+                .run(0, |view, draft| sweep(view, KEY, (&[], usize::MAX), |_| Fate::Settled, draft))
+                .unwrap();
             world.settle(&mut fastrand::Rng::with_seed(seed));
         }
         assert_eq!(world.see(0, Floors::value), truth.value(), "seed {seed}");
         world.run(1, |view, draft| key::delete(view, KEY, draft)).unwrap();
         for _ in 0..2 {
-            world.run(1, |view, draft| sweep(view, KEY, |_| Fate::Settled, draft)).unwrap();
+            world
+                .run(1, |view, draft| sweep(view, KEY, (&[], usize::MAX), |_| Fate::Settled, draft))
+                .unwrap();
         }
         assert!(world.replicas[1].cells.is_empty(), "seed {seed}");
     }

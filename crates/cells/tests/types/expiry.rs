@@ -172,7 +172,7 @@ fn reaping_leaves_what_shows_and_nothing_of_what_had_ended() {
         assert_eq!(world.see(0, |view| set::members(view, KEY)), [b"new"]);
     }
     for _ in 0..2 {
-        world.run(0, |v, d| sweep(v, KEY, |_| Fate::Settled, d)).unwrap();
+        world.run(0, |v, d| sweep(v, KEY, (&[], usize::MAX), |_| Fate::Settled, d)).unwrap();
         settle(&mut world);
     }
     let columns: Vec<_> = world.replicas[0].cells.keys().cloned().collect();

@@ -19,7 +19,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Dot, Instant, Millis, NodeId, SKEW_BOUND_MS};
-use cells::types::counter::{Fate, orphans, sweep};
+use cells::types::counter::{Fate, sweep};
 use cells::types::key::{ReapLimits, reap};
 use cells::{Draft, KeyAddress};
 use replica::Leftover;
@@ -42,9 +42,6 @@ const SHARDS_PER_ROUND: usize = 16;
 /// rest follows with the next.
 const EMPTIED_MAX: usize = 256;
 const LOOKED_AT_MAX: usize = 4_096;
-
-/// A key with more entries and floors of counters than this is left as it is.
-const COUNTERS_MAX: u64 = 16_384;
 
 /// Walks over all keys begin no sooner than this after each other.
 const WALK_PERIOD_MS: u64 = 60_000;
@@ -84,7 +81,7 @@ struct Orphans {
     births: BTreeSet<u64>,
     /// How much this node had minted by then.
     minted: u64,
-    /// Those of the current walk, and how much was minted when it began.
+    /// Those of the current walk, and how much was minted when the last of them was seen.
     next: BTreeSet<u64>,
     minted_next: u64,
 }
@@ -112,11 +109,8 @@ impl BirthRules {
 }
 
 impl Orphans {
-    fn begin(&mut self, minted: u64) {
-        (self.next, self.minted_next) = (BTreeSet::new(), minted);
-    }
-
-    fn note(&mut self, births: impl Iterator<Item = u64>) {
+    fn note(&mut self, births: impl Iterator<Item = u64>, minted: u64) {
+        self.minted_next = minted;
         let room = ORPHANS_MAX.saturating_sub(self.next.len());
         self.next.extend(births.take(room));
     }
@@ -169,8 +163,7 @@ impl Walk {
         }
         let Some(replica) = cx.replicas.get(shard) else { return (0, None) };
         if at.key.is_none() {
-            let minted = replica.next_dot().counter - 1;
-            self.orphans.entry(shard).or_default().begin(minted);
+            self.orphans.entry(shard).or_default().next.clear();
         }
         // Unreadable rows are left to verification.
         let Ok(found) = replica.find_leftovers(&mut cx.store, at.key.as_deref(), count_max) else {
@@ -216,9 +209,9 @@ impl Walk {
         let limits = reap_limits(cx, shard);
         let known = BirthRules {
             me: Actor::new(cx.config.me, cx.config.incarnation),
-            settled: match found.counter_count {
-                0 => BTreeSet::new(),
-                _ => self.settled_births(cx, shard),
+            settled: match found.has_floors {
+                false => BTreeSet::new(),
+                true => self.settled_births(cx, shard),
             },
             is_leader: cx.maintains(shard),
             is_careless: cx.is_mutated(Mutation::FloorsForgotten),
@@ -234,15 +227,17 @@ impl Walk {
                 Err(_) => return (0, None),
             }
         }
-        if (1..=COUNTERS_MAX).contains(&found.counter_count) && draft.is_empty() {
+        if found.has_floors && draft.is_empty() {
             let sealed = replica.sealed();
             let fate = |birth: Dot| known.fate(birth, sealed.is_retired(birth.actor));
-            let alone = orphans(&mut stored, key);
-            let swept = sweep(&mut stored, key, fate, &mut draft);
-            let (Ok(alone), Ok(())) = (alone, swept) else { return (0, None) };
-            let mine = alone.into_iter().filter(|birth| birth.actor == known.me);
+            let window = (from.unwrap_or_default(), LOOKED_AT_MAX);
+            let Ok(swept) = sweep(&mut stored, key, window, fate, &mut draft) else {
+                return (0, None);
+            };
+            next = next.into_iter().chain(swept.next).min();
+            let mine = swept.orphans.into_iter().filter(|birth| birth.actor == known.me);
             if let Some(orphans) = self.orphans.get_mut(&shard) {
-                orphans.note(mine.map(|birth| birth.counter));
+                orphans.note(mine.map(|birth| birth.counter), replica.next_dot().counter - 1);
             }
         }
         if draft.is_empty() {

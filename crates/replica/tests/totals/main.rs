@@ -9,7 +9,7 @@ use cells::types::{Draft, TypeError, key, map, set, string, zset};
 use cells::{KeyAddress, Keyspace, ReadCells};
 use fastrand::Rng;
 use replica::{Replica, SealedDetail, Settings};
-use storage::MemoryStore;
+use storage::{MemoryStore, Row, ScanControl, Store as _};
 use wire::shard::GroupsGiven;
 
 const KEYSPACES: [Keyspace; 3] = [Keyspace::OWN, Keyspace(1), Keyspace(2)];
@@ -24,7 +24,10 @@ impl Side {
     fn new(node: u32) -> Self {
         let me = Actor::new(NodeId(node), Incarnation(1));
         let mut store = MemoryStore::new();
-        let replica = Replica::open(0, me, Settings::default(), &mut store).unwrap();
+        // One side clears in bulk, the other cell by cell.
+        let settings =
+            Settings { bulk_clear_min: if node == 1 { 1 } else { 99 }, ..Settings::default() };
+        let replica = Replica::open(0, me, settings, &mut store).unwrap();
         Self { replica, store }
     }
 
@@ -32,6 +35,10 @@ impl Side {
     fn act(&mut self, now: Millis, rng: &mut Rng) {
         let keyspace = KEYSPACES[rng.usize(..KEYSPACES.len())];
         let key = KeyAddress { keyspace, key: KEYS[rng.usize(..KEYS.len())] };
+        self.act_on(key, now, rng);
+    }
+
+    fn act_on(&mut self, key: KeyAddress<'_>, now: Millis, rng: &mut Rng) {
         let mut draft = Draft::new(self.replica.next_dot());
         write(&mut self.replica.reader(&mut self.store, now), key, rng, &mut draft).unwrap();
         if draft.clears_key() {
@@ -59,6 +66,27 @@ impl Side {
         shown.map(|(keyspace, key)| (keyspace, key.to_vec())).collect()
     }
 
+    /// Lengths and pages, which rely on heads and seeks, agree with a scan of all cells.
+    fn check_collections(&mut self, now: Millis, key: KeyAddress<'_>, context: &str) {
+        let cells = &mut self.replica.reader(&mut self.store, now);
+        let fields = map::below(cells, key, &map::Path::default()).unwrap();
+        let fields: Vec<_> = fields.into_iter().map(|(path, _)| path).collect();
+        let members = zset::members(cells, key).unwrap();
+        let mut members: Vec<_> = members.into_iter().map(|(member, _)| member).collect();
+        members.sort();
+        let scanned = [fields.len(), members.len(), set::members(cells, key).unwrap().len()];
+        let counted = [map::count(cells, key), zset::count(cells, key), set::count(cells, key)];
+        assert_eq!(counted.map(Result::unwrap), scanned.map(|count| count as u64), "{context}");
+        for at in 0..=fields.len() {
+            let page = map::page(cells, key, fields[..at].last(), 2).unwrap();
+            assert!(page.iter().eq(fields[at..].iter().take(2)), "{context}");
+        }
+        for at in 0..=members.len() {
+            let page = zset::page(cells, key, members[..at].last().map(Vec::as_slice), 2).unwrap();
+            assert!(page.iter().eq(members[at..].iter().take(2)), "{context}");
+        }
+    }
+
     fn check(&mut self, now: Millis, context: &str) {
         let shown = self.shown(now);
         for keyspace in KEYSPACES {
@@ -78,9 +106,9 @@ fn write<R: ReadCells>(
     rng: &mut Rng,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let member = [b'm' + rng.u8(..3)];
+    let member = ["", "m", "mm", "n", "lo"][rng.usize(..5)].as_bytes().to_vec();
     let end = cells.now().plus(rng.u64(1..4_000));
-    match rng.u8(..16) {
+    match rng.u8(..24) {
         0 => string::set(cells, key, b"text", None, draft)?,
         1 => string::set(cells, key, b"text", Some(end), draft)?,
         2 => _ = string::increment(cells, key, 1, draft).ok(),
@@ -92,6 +120,11 @@ fn write<R: ReadCells>(
         9 => _ = zset::remove(cells, key, &member, draft)?,
         10 | 11 => _ = key::expire(cells, key, end, draft)?,
         12 => _ = key::persist(cells, key, draft)?,
+        13 => _ = map::set(cells, key, &map::Path::field(&member), b"1", draft)?,
+        14 => _ = map::increment(cells, key, &map::Path::field(&member), -1, draft)?,
+        15 => _ = zset::add(cells, key, &member, 2.0, draft)?,
+        16 | 17 => _ = zset::increment(cells, key, &member, 1.0, draft)?,
+        18..=20 => (0..30).try_for_each(|byte| set::add(cells, key, &[byte], draft).map(|_| ()))?,
         _ => _ = key::delete(cells, key, draft)?,
     }
     Ok(())
@@ -141,5 +174,49 @@ fn every_key_that_ends_is_noticed_once() {
             side.replica.expire(&mut side.store, now).unwrap();
             before = side.shown(now);
         }
+    }
+}
+
+const BUSY_KEY: KeyAddress<'_> = KeyAddress { keyspace: Keyspace(1), key: b"a" };
+
+#[test]
+fn derived_data_of_a_busy_key_follows_its_cells() {
+    for seed in 0..60 {
+        let mut rng = Rng::with_seed(seed);
+        let ([mut one, mut other], mut now) = ([1, 2].map(Side::new), Millis(1_000_000));
+        for step in 0..80 {
+            now = now.plus(rng.u64(0..100));
+            match rng.u8(..8) {
+                0 => one.pull(now, &mut other),
+                1 => std::mem::swap(&mut one, &mut other),
+                _ => one.act_on(BUSY_KEY, now, &mut rng),
+            }
+            let context = format!("seed {seed}, step {step}");
+            one.check(now, &context);
+            one.check_collections(now, BUSY_KEY, &context);
+        }
+        one.pull(now, &mut other);
+        other.pull(now, &mut one);
+        assert_eq!(one.replica.summary(), other.replica.summary(), "seed {seed}");
+        assert_eq!(one.replica.data_bytes(), other.replica.data_bytes(), "seed {seed}");
+    }
+}
+
+#[test]
+fn lengths_do_not_count_rows_that_were_lost() {
+    for seed in 0..100 {
+        let (mut rng, mut side, now) = (Rng::with_seed(seed), Side::new(1), Millis(1_000_000));
+        (0..20).for_each(|_| side.act_on(BUSY_KEY, now, &mut rng));
+        let mut rows = Vec::new();
+        let scanned = side.store.scan_shard(0, &[0, 0, 0, 1], &mut |row, _| {
+            rows.push((row.group.to_vec(), row.column.to_vec()));
+            ScanControl::Continue
+        });
+        scanned.unwrap();
+        for (group, column) in rows.iter().filter(|_| rng.u8(..4) == 0) {
+            side.store.delete(Row { shard: 0, group, column }).unwrap();
+        }
+        side.replica.accept_rows(&mut side.store).unwrap();
+        side.check_collections(now, BUSY_KEY, &format!("seed {seed}"));
     }
 }

@@ -18,6 +18,7 @@ pub const SETTINGS: Settings = Settings {
     column_size_max: 64,
     payload_size_max: 64,
     snapshot_bytes_max: 1_500,
+    bulk_clear_min: 2,
     unlisted_max: 2,
     expected_count_max: 1_024,
 };

@@ -1,0 +1,100 @@
+//! Removes what reset counters leave behind, a few cells of a key at a time.
+
+use causality::Dot;
+
+use super::{Amounts, Entry, Part, split_birth};
+use crate::types::walk::walk_from;
+use crate::types::{Draft, TypeError};
+use crate::{Family, KeyAddress, ReadCells, ReadControl};
+
+/// What may be deleted of a counter's birth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// Nothing: another actor may still write to it.
+    Kept,
+    /// The entry, once its floor hides all of it: this replica is the owner and will never write
+    /// to it again, or the owner is retired and every replica has all that it minted.
+    Owned,
+    /// The floor as well: no operation of the birth can come any more, under no name, because
+    /// every replica has all of them.
+    Settled,
+}
+
+/// The result of one step of a sweep.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Swept {
+    /// The births of which only floors were left.
+    pub orphans: Vec<Dot>,
+    /// The column to resume at, if there are more cells.
+    pub next: Option<Vec<u8>>,
+}
+
+/// Deletes entries that their floors hide, and floors that have nothing to hide, among `visit_max`
+/// cells from a column on. `fate` decides for each birth: a floor deleted too early would let a
+/// late copy of its entry count again. `stored` must show expired cells too.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn sweep<R: ReadCells>(
+    stored: &mut R,
+    key: KeyAddress<'_>,
+    (from, visit_max): (&[u8], usize),
+    fate: impl Fn(Dot) -> Fate,
+    draft: &mut Draft,
+) -> Result<Swept, TypeError> {
+    let (mut swept, mut found, mut left) = (Swept::default(), Vec::new(), visit_max);
+    walk_from(stored, key, &[], from, &mut |column, _| {
+        if left == 0 {
+            swept.next = Some(column.to_vec());
+            return Ok(ReadControl::Stop);
+        }
+        left -= 1;
+        let is_of = |part: &Part| [part.count() as u8, part.floor() as u8].contains(&column[0]);
+        found.extend(Part::ALL.into_iter().find(is_of).map(|part| (part, column.to_vec())));
+        Ok(ReadControl::Continue)
+    })?;
+    for (part, column) in found {
+        let (_, birth) = split_birth(&column[1..], part.count())?;
+        let entry = read_entry(stored, key, part, &column[1..])?;
+        // The entry goes first, and its floor in a later sweep.
+        if column[0] == part.count() as u8 {
+            if fate(birth) != Fate::Kept && entry.is_reset() {
+                draft.remove(column, entry.counted_dots);
+            }
+        } else if entry.counted_dots.is_empty() {
+            swept.orphans.push(birth);
+            if fate(birth) == Fate::Settled {
+                draft.remove(column, entry.floor_dots);
+            }
+        }
+    }
+    Ok(swept)
+}
+
+/// Resets one entry, named by its column without the family.
+pub(crate) fn reset_entry<R: ReadCells>(
+    stored: &mut R,
+    key: KeyAddress<'_>,
+    part: Part,
+    name: &[u8],
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    read_entry(stored, key, part, name)?.reset(part.floor().column(name), draft);
+    Ok(())
+}
+
+fn read_entry<R: ReadCells>(
+    stored: &mut R,
+    key: KeyAddress<'_>,
+    part: Part,
+    name: &[u8],
+) -> Result<Entry, TypeError> {
+    let mut read = |family: Family| {
+        stored.read(key, &family.column(name), |cell| {
+            Amounts::of(cell, family).map(|amounts| (amounts, cell.dots()))
+        })
+    };
+    let (counted, counted_dots) = read(part.count())??;
+    let (floor, floor_dots) = read(part.floor())??;
+    Ok(Entry { counted, counted_dots, floor, floor_dots })
+}

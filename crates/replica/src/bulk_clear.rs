@@ -1,0 +1,116 @@
+//! The fast path for clearing a large key: one pass sums its cells, and one range tombstone drops
+//! its rows, the head and the score index included.
+//!
+//! Invariant: the result equals that of dropping cell by cell. Cells that survive the clear, or are
+//! listed in an index of the shard, are removed the ordinary way first and written back afterwards.
+
+use causality::Clock;
+use cells::{Cell, CellAddress, CellHash, KeyAddress, element_digest};
+use merkle::Digest;
+use storage::{Row, ScanControl, Store};
+
+use crate::edit::Listed;
+use crate::error::ReplicaError;
+use crate::format::decode_cell;
+use crate::head::is_element;
+use crate::replica::Replica;
+use crate::rows::{behind, is_cell_column, put_group};
+use crate::totals::bytes_of;
+
+/// The sums over the cells that the range tombstone drops, and the rows of all other cells.
+#[derive(Default)]
+struct Scanned {
+    digest: u128,
+    version_count: u64,
+    bytes: u64,
+    others: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Replica {
+    /// Drops the covered versions of a key, if it is large and most of it is covered; returns
+    /// whether it did.
+    pub(crate) fn clear_in_bulk(
+        &mut self,
+        store: &mut dyn Store,
+        key: KeyAddress<'_>,
+        covered: &Clock,
+    ) -> Result<bool, ReplicaError> {
+        let mut group = Vec::new();
+        let key_hash = put_group(key, &mut group);
+        let head = self.read_head(store, &group)?;
+        let cell_count: u64 = head.families().map(|family| head.count(family)).sum();
+        // An open snapshot needs the pre-image of each row.
+        if cell_count < self.settings.bulk_clear_min || !self.snapshots.is_empty() {
+            return Ok(false);
+        }
+        let Some(scanned) = self.scan_covered(store, (key, &group), covered, cell_count / 3)?
+        else {
+            return Ok(false);
+        };
+
+        let mut survivors = Vec::new();
+        for (column, bytes) in &scanned.others {
+            let address = CellAddress { key, column };
+            let mut cell = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
+            self.replace_cell(store, address, &cell, &Cell::default())?;
+            if address.family().is_none_or(cells::Family::is_clearable) {
+                cell.live.retain(|version| !covered.contains(version.dot));
+            }
+            survivors.push((address, cell));
+        }
+
+        store.drop_groups(self.shard, &group, &behind(&group))?;
+        self.tree.subtract_many(key_hash, Digest(scanned.digest), scanned.version_count);
+        self.state.digest = self.state.digest.wrapping_sub(scanned.digest);
+        self.state.element_count = self.state.element_count.saturating_sub(scanned.version_count);
+        self.totals.note_bytes(scanned.bytes, 0);
+        self.totals.note_key(key.keyspace, Listed::No);
+        self.growing = None;
+        self.ranks.clear();
+
+        for (address, cell) in &survivors {
+            self.replace_cell(store, *address, &Cell::default(), cell)?;
+        }
+        Ok(true)
+    }
+
+    /// Returns `None` if more than `others_max` cells need the ordinary way, or all do.
+    fn scan_covered(
+        &self,
+        store: &mut dyn Store,
+        (key, group): (KeyAddress<'_>, &[u8]),
+        covered: &Clock,
+        others_max: u64,
+    ) -> Result<Option<Scanned>, ReplicaError> {
+        let mut scanned = Scanned::default();
+        let is_too_many = |scanned: &Scanned| scanned.others.len() as u64 > others_max;
+        let from = Row { shard: self.shard, group, column: &[cells::Family::Clear as u8] };
+        store.scan_group(from, &mut |column, bytes| {
+            if !is_cell_column(column) || is_too_many(&scanned) {
+                return ScanControl::Stop;
+            }
+            let address = CellAddress { key, column };
+            match decode_cell(bytes) {
+                Ok(cell) if is_dropped_whole(address, &cell, covered) => {
+                    let hash = CellHash::new(address);
+                    for version in &cell.live {
+                        let digest = element_digest(hash, version.dot);
+                        scanned.digest = scanned.digest.wrapping_add(digest);
+                        scanned.version_count += 1;
+                    }
+                    scanned.bytes += bytes_of(address, &cell);
+                }
+                _ => scanned.others.push((column.to_vec(), bytes.to_vec())),
+            }
+            ScanControl::Continue
+        })?;
+        Ok((scanned.version_count > 0 && !is_too_many(&scanned)).then_some(scanned))
+    }
+}
+
+fn is_dropped_whole(address: CellAddress<'_>, cell: &Cell<'_>, covered: &Clock) -> bool {
+    address.family().is_some_and(is_element)
+        && cell.gone.is_empty()
+        && !cell.has_expiry()
+        && cell.live.iter().all(|version| covered.contains(version.dot))
+}

@@ -1,0 +1,66 @@
+//! Rebuilds heads and score indexes after rows were lost: they still count the lost cells, and
+//! would count them twice once those are reinstated.
+
+use std::collections::BTreeMap;
+
+use cells::types::zset;
+use cells::{Family, KeyAddress};
+use storage::{Row, ScanControl, Store};
+
+use crate::error::ReplicaError;
+use crate::format::decode_cell;
+use crate::head::{EXPIRING_FIELDS, Head};
+use crate::replica::Replica;
+use crate::rows::{REGISTER, is_cell_column, scan_keys, split_group};
+use crate::scores::{SCORE_COLUMN, score_column};
+
+impl Replica {
+    /// Derives every head and score index of the shard from its cells.
+    pub(crate) fn reindex(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+        let mut heads: BTreeMap<Vec<u8>, Head> = BTreeMap::new();
+        scan_keys(store, self.shard, &[], &mut |row, _, bytes| {
+            if row.column == REGISTER {
+                return ScanControl::Continue;
+            }
+            let head = heads.entry(row.group.to_vec()).or_default();
+            if is_cell_column(row.column)
+                && let Ok(cell) = decode_cell(bytes)
+                && !cell.live.is_empty()
+            {
+                head.raise(row.column[0]);
+                if row.column[0] == Family::MapField as u8 {
+                    let expiring = cell.live.iter().filter(|version| version.expiry.is_some());
+                    expiring.for_each(|_| head.raise(EXPIRING_FIELDS));
+                }
+            }
+            ScanControl::Continue
+        })?;
+        for (group, head) in heads {
+            let Some((key, _)) = split_group(&group) else { continue };
+            self.reindex_key(store, key, &group, head)?;
+        }
+        self.ranks.clear();
+        Ok(())
+    }
+
+    fn reindex_key(
+        &mut self,
+        store: &mut dyn Store,
+        key: KeyAddress<'_>,
+        group: &[u8],
+        mut head: Head,
+    ) -> Result<(), ReplicaError> {
+        let (shard, mut stale) = (self.shard, Vec::new());
+        store.scan_group(Row { shard, group, column: &[SCORE_COLUMN] }, &mut |column, _| {
+            stale.push(column.to_vec());
+            ScanControl::Continue
+        })?;
+        stale.iter().try_for_each(|column| store.delete(Row { shard, group, column }))?;
+        let members = zset::members(&mut self.stored_reader(store), key).unwrap_or_default();
+        for (member, score) in members {
+            store.put(Row { shard, group, column: &score_column(score, &member) }, &[])?;
+            head.raise(SCORE_COLUMN);
+        }
+        self.write_head(store, group, &head)
+    }
+}
