@@ -4,7 +4,8 @@
 //! down instead of growing.
 
 use std::cell::{Cell, RefCell};
-use std::mem::swap;
+use std::collections::VecDeque;
+use std::mem::{replace, take};
 
 use node::{Event, Micros};
 use tokio::sync::Notify;
@@ -23,7 +24,7 @@ pub(crate) type Arrivals = Vec<(Micros, Event)>;
 /// A queue of events from many tasks of one thread to its node.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
-    events: RefCell<Arrivals>,
+    events: RefCell<VecDeque<(Micros, Event)>>,
     /// How many bytes were read for the events, and for those taken last, which may be put back.
     bytes: Cell<usize>,
     taken_bytes: Cell<usize>,
@@ -44,7 +45,7 @@ impl Inbox {
         if events.is_empty() {
             self.arrived.notify_one();
         }
-        events.push((arrived, event));
+        events.push_back((arrived, event));
     }
 
     /// Notes how many bytes were read for events that were added.
@@ -58,7 +59,7 @@ impl Inbox {
         assert!(taken.is_empty(), "what was taken before is done");
         let mut events = self.events.borrow_mut();
         if events.len() <= count {
-            swap(&mut *events, taken);
+            *taken = replace(&mut *events, take(taken).into()).into();
             self.taken_bytes.set(self.bytes.take());
         } else {
             taken.extend(events.drain(..count));
@@ -69,11 +70,9 @@ impl Inbox {
     }
 
     /// Puts events that were taken, and for which there was no time, in front of all others.
-    pub(crate) fn put_back(&self, rest: impl Iterator<Item = (Micros, Event)>) {
+    pub(crate) fn put_back(&self, rest: impl DoubleEndedIterator<Item = (Micros, Event)>) {
         let mut events = self.events.borrow_mut();
-        let later = std::mem::take(&mut *events);
-        events.extend(rest);
-        events.extend(later);
+        rest.rev().for_each(|event| events.push_front(event));
         if !events.is_empty() {
             // Which of them were large is not known: all are counted until none is left.
             self.note_read(self.taken_bytes.take());
