@@ -27,6 +27,9 @@ use crate::mutation::Mutation;
 /// The most concurrent repairs; the rest is left to the exchange.
 const REPAIRS_MAX: usize = 1_024;
 
+/// The same for repairs that a read waits for; further reads get no answer from this owner.
+const BLOCKING_REPAIRS_MAX: usize = 16_384;
+
 /// What reads have repaired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairCounts {
@@ -114,12 +117,15 @@ impl ReadRepairs {
         let Ok(given) = replica.give_key_groups(&mut cx.store, wanted, keys) else { return };
         let is_whole = matches!(given, GroupsGiven::Groups { .. });
         let is_behind = is_whole && asked.repair != Repair::No && replica.is_behind(wanted, keys);
-        if !is_behind || self.open.len() >= REPAIRS_MAX {
+        let is_first = asked.repair == Repair::First && !cx.is_mutated(Mutation::RepairedLater);
+        if !is_behind || !is_first && self.open.len() >= REPAIRS_MAX {
             cx.send(from, Message::Given { shard, request, given });
             return;
         }
+        if self.open.len() >= BLOCKING_REPAIRS_MAX {
+            return;
+        }
         self.counts.behind += 1;
-        let is_first = asked.repair == Repair::First && !cx.is_mutated(Mutation::RepairedLater);
         let owed = if is_first {
             Some(DeferredAnswer { to: from, shard, request, given })
         } else {
