@@ -5,6 +5,7 @@
 //! single Redis. Where every shard has a primary of its own, only scripts are forwarded, and touch
 //! one shard.
 
+mod command;
 mod execution;
 mod format;
 mod records;

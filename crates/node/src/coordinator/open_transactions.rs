@@ -14,8 +14,8 @@ pub(super) const PART_BIT: u64 = 1 << 61;
 /// The running transaction, and those that wait for acknowledgements.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    /// What the running transaction has written, by shard.
-    pub(super) written: BTreeMap<u16, Vec<OwnedOp>>,
+    /// What the running transaction has written, by message and shard.
+    pub(super) written: BTreeMap<(usize, u16), Vec<OwnedOp>>,
     /// About how much memory that takes.
     pub(super) written_size: usize,
     pub(super) level: Option<Level>,

@@ -25,7 +25,7 @@ use crate::fallbacks::ReplicaKind;
 /// as much.
 const WRITTEN_SIZE_MAX: usize = 256 << 20;
 
-/// The largest transaction that is replicated as one message.
+/// The largest transaction that is replicated as one message. An owner applies a message in one turn.
 const MESSAGE_SIZE_MAX: usize = 16 << 20;
 
 impl Coordinator {
@@ -49,9 +49,10 @@ impl Coordinator {
         match execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call) {
             Ok((outcome, ops)) => {
                 if !ops.is_empty() {
+                    let message = self.transactions.written_size / MESSAGE_SIZE_MAX;
                     self.transactions.written_size += ops.iter().map(size_of_op).sum::<usize>();
                     self.transactions.level = Some(call.write);
-                    self.transactions.written.entry(shard).or_default().extend(ops);
+                    self.transactions.written.entry((message, shard)).or_default().extend(ops);
                 }
                 outcome
             }
@@ -93,7 +94,7 @@ impl Coordinator {
                 part,
                 PendingTransaction { client, left: written.len(), is_sloppy: false, outcome },
             );
-            for (shard, ops) in written {
+            for ((_, shard), ops) in written {
                 self.sessions.touch(session, shard, Touch::WrittenUnchecked);
                 self.forwards.note_written(cx, client, shard);
                 // The transaction may have run past the caller's deadline.

@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Check, Consistency, Operation, Outcome};
-use resp::{Protocol, Writer};
-use smallvec::SmallVec;
+use resp::Writer;
 
+use super::command::RunningCommand;
 use super::format::Parcel;
 use super::running::RunningScript;
 use crate::assembly::write_failure;
@@ -15,10 +15,11 @@ use crate::families::transactions::bound_reply;
 use crate::hub::Classes;
 use crate::hub::{BusyScript, ClientHub};
 use crate::keyspec::Keys;
-use crate::refusal::Refusal;
 use crate::session::{ClientId, Session};
 use crate::users::Guard;
-use crate::{ClusterView, Now, Origin, Step, begin, finish, table};
+use crate::{ClusterView, Now, Origin, begin, table};
+
+const NOT_FINISHED: &str = "ERR not finished: the time limit was reached; what was written stays";
 
 /// What a command needs of the node that carries it out.
 pub trait World {
@@ -42,6 +43,10 @@ pub struct Execution {
     checks: Vec<Check>,
     ahead: VecDeque<Vec<Vec<u8>>>,
     script: Option<RunningScript>,
+    paused: Option<Box<RunningCommand>>,
+    /// Where the reply to the current command begins.
+    reply_start: usize,
+    is_timed_out: bool,
     /// The words of the last one that was begun.
     command: Vec<Vec<u8>>,
     reply: Vec<u8>,
@@ -82,6 +87,9 @@ impl Execution {
             checks: parcel.checks,
             ahead,
             script: None,
+            paused: None,
+            reply_start: 0,
+            is_timed_out: false,
             command: Vec::new(),
             reply,
         })
@@ -106,31 +114,47 @@ impl Execution {
         }
         loop {
             if let Some(script) = &mut self.script {
-                let said = script.go_on(&mut self.session, (now, view), world)?;
-                let start = self.reply.len();
-                self.reply.extend_from_slice(&said);
-                bound_reply(&mut self.reply, start, start);
+                let reply = script.go_on(&mut self.session, (now, view), world)?;
+                self.reply.extend_from_slice(&reply);
                 self.script = None;
                 self.track_declared_keys();
-            }
-            let Some(words) = self.ahead.pop_front() else {
+            } else if let Some(command) = self.paused.take() {
+                let mut writer = Writer::new(&mut self.reply, self.session.protocol);
+                self.paused = command.resume(world, &mut writer);
+            } else if let Some(words) = self.ahead.pop_front() {
+                self.start_command(words, (now, view), world);
+            } else {
                 return Some(std::mem::take(&mut self.reply));
-            };
-            let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            let start = self.reply.len();
-            let is_full = start > ANSWER_SIZE_MAX;
-            let mut writer = Writer::new(&mut self.reply, self.session.protocol);
-            // Writes are still carried out: a transaction is not left half done.
-            if is_full && table::find(&args).is_ok_and(|one| one.flags.contains(&Flag::Readonly)) {
-                write_failure(&CallError::TooLarge { what: "the answer".into() }, &mut writer);
-                continue;
             }
-            carry_out(&mut self.session, &args, (now, view), world, &mut writer);
-            if let Some(begun) = self.session.begun.take() {
-                self.script = begun.start(&mut self.session, &args, world, &mut writer);
-                self.command = words;
+            bound_reply(&mut self.reply, self.reply_start, self.reply_start);
+            if self.paused.is_some() || !self.ahead.is_empty() && world.is_late() {
+                return None;
             }
-            bound_reply(&mut self.reply, start, start);
+        }
+    }
+
+    fn start_command(
+        &mut self,
+        words: Vec<Vec<u8>>,
+        (now, view): (Now, &ClusterView),
+        world: &mut dyn World,
+    ) {
+        let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        self.reply_start = self.reply.len();
+        let mut writer = Writer::new(&mut self.reply, self.session.protocol);
+        if self.is_timed_out {
+            return writer.error(NOT_FINISHED);
+        }
+        // Writes still run, so that the size of its replies does not leave a transaction half done.
+        let is_read = || table::find(&args).is_ok_and(|one| one.flags.contains(&Flag::Readonly));
+        if self.reply_start > ANSWER_SIZE_MAX && is_read() {
+            return write_failure(&CallError::TooLarge { what: "the answer".into() }, &mut writer);
+        }
+        let step = begin(&mut self.session, &args, now, view, &mut writer);
+        self.paused = RunningCommand::start(step, world, &mut writer);
+        if let Some(begun) = self.session.begun.take() {
+            self.script = begun.start(&mut self.session, &args, world, &mut writer);
+            self.command = words;
         }
     }
 
@@ -201,53 +225,14 @@ impl Execution {
             script.kill(why);
         }
     }
-}
 
-/// Carries one command out, making each call at once.
-pub(super) fn carry_out(
-    session: &mut Session,
-    args: &[&[u8]],
-    (now, view): (Now, &ClusterView),
-    world: &mut dyn World,
-    writer: &mut Writer<'_>,
-) {
-    let mut step = begin(session, args, now, view, writer);
-    loop {
-        step = match step {
-            Step::Calls { calls, pending } => {
-                let mut size = 0;
-                let make = |call: Call| {
-                    if size > ANSWER_SIZE_MAX && !call.operation.is_write() {
-                        return Outcome::Failed(CallError::TooLarge { what: "the answer".into() });
-                    }
-                    let outcome = world.call(call);
-                    size += outcome.size();
-                    outcome
-                };
-                let outcomes: SmallVec<[Outcome; 1]> = calls.into_iter().map(make).collect();
-                finish(pending, &outcomes, writer)
-            }
-            Step::Wait(blocked) => return blocked.skip_wait(writer),
-            Step::Ask(_) => {
-                let text = "ERR this command cannot be part of a transaction";
-                return Refusal::text(text).write("", writer);
-            }
-            Step::Reply | Step::Close => return,
-        };
+    /// Fails the current command and all later ones, once this is resumed.
+    pub fn time_out(&mut self) {
+        self.is_timed_out = true;
+        self.kill("Script ended at its time limit; what it wrote stays.");
+        if self.paused.take().is_some() {
+            self.reply.truncate(self.reply_start);
+            Writer::new(&mut self.reply, self.session.protocol).error(NOT_FINISHED);
+        }
     }
-}
-
-/// Carries one command out and returns its reply in a protocol of its own.
-pub(super) fn reply_to(
-    session: &mut Session,
-    words: &[&[u8]],
-    protocol: Protocol,
-    surroundings: (Now, &ClusterView),
-    world: &mut dyn World,
-) -> Vec<u8> {
-    let mut reply = Vec::new();
-    let spoken = std::mem::replace(&mut session.protocol, protocol);
-    carry_out(session, words, surroundings, world, &mut Writer::new(&mut reply, protocol));
-    session.protocol = spoken;
-    reply
 }

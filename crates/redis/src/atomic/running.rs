@@ -7,7 +7,8 @@ use lua::{Callee, Flags, Run, Step};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
-use super::execution::{World, reply_to};
+use super::command::RunningCommand;
+use super::execution::World;
 use super::scripts::{Named, Way};
 use super::sending::arguments;
 use crate::command::{Command, Flag};
@@ -16,7 +17,7 @@ use crate::session::{Database, Session};
 use crate::slot::shard_of;
 use crate::turn::is_word;
 use crate::users::{Denial, Rights};
-use crate::{ClusterView, Now, table};
+use crate::{ClusterView, Now, begin, table};
 
 /// After so many calls a script looks whether others should have a turn.
 const CALLS_COUNT: u32 = 4;
@@ -33,6 +34,8 @@ enum Ahead {
     GoOn,
     /// It waits for the reply to a command.
     Command(Vec<Vec<u8>>, Protocol),
+    /// That command has paused; this much of its reply is written.
+    Paused(Box<RunningCommand>, Protocol, Vec<u8>),
     End(&'static str),
 }
 
@@ -104,6 +107,11 @@ impl RunningScript {
             Ahead::Begin(run) => interpreter().begin(run),
             Ahead::GoOn => interpreter().go_on(),
             Ahead::Command(words, protocol) => Step::Called { words, protocol },
+            Ahead::Paused(command, protocol, mut reply) => {
+                let paused = command.resume(world, &mut Writer::new(&mut reply, protocol));
+                let reply = self.reply_unless_paused(paused, protocol, reply)?;
+                interpreter().answer(reply)
+            }
             Ahead::End(why) => interpreter().kill(why),
         };
         loop {
@@ -114,7 +122,7 @@ impl RunningScript {
                         self.ahead = Ahead::Command(words, protocol);
                         return None;
                     }
-                    let reply = self.reply_to(session, &words, protocol, surroundings, world);
+                    let reply = self.reply_to(session, &words, protocol, surroundings, world)?;
                     interpreter().answer(reply)
                 }
                 Step::Asked(words) => {
@@ -143,19 +151,35 @@ impl RunningScript {
         protocol: Protocol,
         (now, view): (Now, &ClusterView),
         world: &mut dyn World,
-    ) -> Vec<u8> {
+    ) -> Option<Vec<u8>> {
         let args: SmallVec<[&[u8]; 8]> = words.iter().map(Vec::as_slice).collect();
         let command = match self.admit(session, &args, (now, view)) {
             Ok(command) => command,
             Err(refusal) => {
                 let mut reply = Vec::new();
                 refusal.write("", &mut Writer::new(&mut reply, protocol));
-                return reply;
+                return Some(reply);
             }
         };
-        let reply = reply_to(session, &args, protocol, (now, view), world);
+        let mut reply = Vec::new();
+        let mut writer = Writer::new(&mut reply, protocol);
+        let client_protocol = std::mem::replace(&mut session.protocol, protocol);
+        let step = begin(session, &args, now, view, &mut writer);
+        session.protocol = client_protocol;
+        let paused = RunningCommand::start(step, world, &mut writer);
         self.has_written |= command.flags.contains(&Flag::Write) && !reply.starts_with(b"-");
-        reply
+        self.reply_unless_paused(paused, protocol, reply)
+    }
+
+    fn reply_unless_paused(
+        &mut self,
+        paused: Option<Box<RunningCommand>>,
+        protocol: Protocol,
+        reply: Vec<u8>,
+    ) -> Option<Vec<u8>> {
+        let Some(command) = paused else { return Some(reply) };
+        self.ahead = Ahead::Paused(command, protocol, reply);
+        None
     }
 
     fn admit(

@@ -1,6 +1,6 @@
 //! Runs transactions and scripts atomically, call by call, for clients of any node.
 //!
-//! A script may need more than one turn. Then calls on its keys wait, while peers and other work
+//! Either may need more than one turn. Then calls on its keys wait, while peers and other work
 //! get turns in between. After `busy-reply-threshold`, waiting clients get a `BUSY` error.
 
 use std::collections::VecDeque;
@@ -17,6 +17,10 @@ use crate::{clock, status};
 
 /// How long a command runs before it yields.
 const SLICE_MICROS: u64 = 50_000;
+
+/// How many slices a command or transaction gets before it first yields. A turn's writes are
+/// logged, so a crash between two turns can leave a part of it behind.
+const FIRST_TURN_SLICES: u32 = 4;
 
 /// How often peers are notified of a busy script.
 const TELL_MICROS: u64 = 200_000;
@@ -146,7 +150,8 @@ impl Clients {
             }
             let (id, event_classes) = (running.command.id(), running.run.event_classes());
             let mut here = Here { clients: self, node, now, until, id, event_classes };
-            let reply = running.run.go_on(at, &view, &mut here);
+            let slices = if running.since.is_none() { FIRST_TURN_SLICES } else { 1 };
+            let reply = (0..slices).find_map(|_| running.run.go_on(at, &view, &mut here));
             if running.run.is_caching() {
                 self.tell_changes(node, now, running.run.take_reads().as_ref());
             }
@@ -163,7 +168,7 @@ impl Clients {
                         steady.0.saturating_sub(running.since.get_or_insert(begun).0) / 1_000;
                     let limit_ms = self.hub.busy_after_ms().saturating_mul(LIMIT_FACTOR);
                     if took_ms >= limit_ms.max(LIMIT_MS_MIN) {
-                        running.run.kill("Script ended at its time limit; what it wrote stays.");
+                        running.run.time_out();
                     }
                     let is_too_long = took_ms >= self.hub.busy_after_ms();
                     node.suspend_transaction(

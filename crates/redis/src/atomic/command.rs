@@ -1,0 +1,71 @@
+//! One command of a transaction or a script. Its calls run one after another, and it can pause
+//! between two of them.
+
+use api::{ANSWER_SIZE_MAX, Call, CallError, Outcome};
+use resp::Writer;
+use smallvec::SmallVec;
+
+use super::execution::World;
+use crate::refusal::Refusal;
+use crate::{Pending, Step, finish};
+
+/// A command that has calls left to run.
+#[derive(Debug)]
+pub(super) struct RunningCommand {
+    pending: Pending,
+    calls: std::vec::IntoIter<Call>,
+    outcomes: SmallVec<[Outcome; 1]>,
+    /// The bytes of the outcomes.
+    size: usize,
+}
+
+impl RunningCommand {
+    /// Runs a command from its first step; returns it if it has paused before its reply.
+    pub(super) fn start(
+        step: Step,
+        world: &mut dyn World,
+        writer: &mut Writer<'_>,
+    ) -> Option<Box<Self>> {
+        Self::of(step, writer)?.resume(world, writer)
+    }
+
+    /// Runs at least one call; returns the command if it has paused again.
+    pub(super) fn resume(
+        mut self,
+        world: &mut dyn World,
+        writer: &mut Writer<'_>,
+    ) -> Option<Box<Self>> {
+        loop {
+            if let Some(call) = self.calls.next() {
+                let outcome = match self.size > ANSWER_SIZE_MAX && !call.operation.is_write() {
+                    true => Outcome::Failed(CallError::TooLarge { what: "the answer".into() }),
+                    false => world.call(call),
+                };
+                self.size += outcome.size();
+                self.outcomes.push(outcome);
+            }
+            if self.calls.len() == 0 {
+                self = Self::of(finish(self.pending, &self.outcomes, writer), writer)?;
+            }
+            if world.is_late() {
+                return Some(Box::new(self));
+            }
+        }
+    }
+
+    /// Returns `None` if the step needs no call; its reply is written then.
+    fn of(step: Step, writer: &mut Writer<'_>) -> Option<Self> {
+        match step {
+            Step::Calls { calls, pending } => {
+                let outcomes = SmallVec::with_capacity(calls.len());
+                return Some(Self { pending, calls: calls.into_iter(), outcomes, size: 0 });
+            }
+            Step::Wait(blocked) => blocked.skip_wait(writer),
+            Step::Ask(_) => {
+                Refusal::text("ERR this command cannot be part of a transaction").write("", writer);
+            }
+            Step::Reply | Step::Close => {}
+        }
+        None
+    }
+}
