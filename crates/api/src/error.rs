@@ -87,6 +87,15 @@ pub enum CallError {
     /// A script runs for long, and whatever needs its keys has to wait. Nothing was written.
     #[error("Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")]
     HeldUp,
+    /// The call would read more elements than the node allows. Nothing was written.
+    #[error("the command reads more elements than command_reads_max allows; read in parts")]
+    TooManyReads,
+    /// The call would write or remove more elements than the node allows. Nothing was written.
+    #[error(
+        "the command changes more elements than command_writes_max allows; work in parts, or let \
+         the key expire"
+    )]
+    TooManyWrites,
     /// A size is over its limit. Nothing was written.
     #[error("{what} exceeds the maximum allowed size")]
     TooLarge {

@@ -249,7 +249,10 @@ impl From<CallError> for Problem {
             }
             CallError::EmptyKey => Self::new(BAD_PARAMETER, detail).with("parameter", "key"),
             CallError::Busy | CallError::Full { .. } => Self::busy(&detail),
-            CallError::TooLarge { .. } | CallError::StringTooLong => Self::new(TOO_LARGE, detail),
+            CallError::TooLarge { .. }
+            | CallError::TooManyReads
+            | CallError::TooManyWrites
+            | CallError::StringTooLong => Self::new(TOO_LARGE, detail),
             CallError::NoOwner | CallError::NoPrimary => {
                 Self::new(NO_OWNER, detail).with_header("Retry-After", "1")
             }

@@ -84,6 +84,10 @@ pub struct CoordinationConfig {
     pub calls_max: usize,
     /// How many bytes they may take.
     pub call_bytes_max: usize,
+    /// How many elements of a key one operation may scan.
+    pub command_reads_max: usize,
+    /// How many it may write or remove one by one.
+    pub command_writes_max: usize,
     /// Whether a write crosses once to each remote datacenter, where a relay passes it on.
     pub relays: bool,
     /// What owners do when a read finds them stale.
@@ -107,6 +111,8 @@ impl Default for CoordinationConfig {
             ops_given_max: 4_096,
             calls_max: 65_536,
             call_bytes_max: 256 << 20,
+            command_reads_max: 2_000_000,
+            command_writes_max: 100_000,
             relays: true,
             read_repair: ReadRepair::Blocking,
             read_repair_per_mille: 0,

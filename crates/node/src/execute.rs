@@ -102,13 +102,21 @@ fn execute_on_key(
     let replica = replica.ok_or(CallError::NoOwner)?;
     let mut draft = Draft::new(replica.next_dot()).with_history(cx.topology.history());
     let group = replica.lend_group();
-    let mut reader = replica.reader(&mut cx.store, read_time).over(group);
+    let limits = &cx.config.coordination;
+    let reader = replica.reader(&mut cx.store, read_time).over(group);
+    let mut reader = reader.with_budget(limits.command_reads_max as u64);
     let outcome = match on_stream {
         Some(operation) => streams::run(&mut reader, key, operation, &mut draft),
         None => run(&mut reader, key, &call.operation, &mut draft, contexts),
     };
-    let outcome = outcome.map_err(call_error)?;
+    if draft.changes().len() > limits.command_writes_max {
+        return Err(CallError::TooManyWrites);
+    }
     let begun = key::begin(&mut reader, key, &mut draft);
+    if reader.is_over_budget() {
+        return Err(CallError::TooManyReads);
+    }
+    let outcome = outcome.map_err(call_error)?;
     begun.map_err(|error| call_error(error.into()))?;
     let group = reader.into_group();
     replica.keep_group(group);

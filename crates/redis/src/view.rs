@@ -23,6 +23,8 @@ pub struct ClusterView {
     pub has_one_primary: bool,
     /// Whether there is no other datacenter.
     pub has_one_datacenter: bool,
+    /// How many elements the inputs of a union, intersection or difference may have together.
+    pub command_reads_max: usize,
 }
 
 /// One member.

@@ -36,6 +36,7 @@ fn of_members(
         ranges,
         has_one_primary: false,
         has_one_datacenter,
+        command_reads_max: config.coordination.command_reads_max,
     }
 }
 

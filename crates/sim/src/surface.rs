@@ -82,6 +82,7 @@ pub(crate) fn seen_by(
         ranges: Vec::new(),
         has_one_primary: node.has_one_primary(),
         has_one_datacenter: setup.datacenters.len() == 1,
+        command_reads_max: usize::MAX,
     };
     let time = node.time(clock);
     (Now { instant: clock, time, date: time }, view)

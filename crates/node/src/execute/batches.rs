@@ -1,7 +1,8 @@
 //! Batches: several operations on keys of one shard, with nothing between them.
 //!
 //! A batch runs in one turn of its coordinator. An operation that fails changes nothing by itself
-//! and does not undo the others, as in a transaction of Redis.
+//! and does not undo the others. No write runs after one that has failed, so a rename never removes
+//! a source that it could not copy.
 
 use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome};
 use cells::types::key;
@@ -42,10 +43,14 @@ pub(super) fn execute_batch(
     }
     let (mut outcomes, mut ops) = (Vec::with_capacity(batch.parts.len()), Vec::new());
     let (mut size, mut written) = (0, 0);
+    let mut failure = check_writes(cx, batch).err();
     for part in &batch.parts {
         let outcome = match &part.operation {
             Operation::Batch(_) | Operation::OnShard { .. } => Err(CallError::EmptyKey),
             _ if part.key.is_empty() => Err(CallError::EmptyKey),
+            operation if let Some(error) = failure.as_ref().filter(|_| operation.is_write()) => {
+                Err(error.clone())
+            }
             // Each change of a string holds its full value, and all travel in one message.
             operation if written > WRITTEN_SIZE_MAX && operation.needs_room() => {
                 Err(CallError::TooLarge { what: "what a transaction writes".into() })
@@ -69,10 +74,25 @@ pub(super) fn execute_batch(
                 ops.extend(minted);
                 if is_dropped { Outcome::Failed(CallError::AnswerNotKept) } else { outcome }
             }
-            Err(error) => Outcome::Failed(error),
+            Err(error) => {
+                if part.operation.is_write() {
+                    failure = Some(error.clone());
+                }
+                Outcome::Failed(error)
+            }
         });
     }
     Ok((Outcome::Batch(outcomes), ops))
+}
+
+/// Checks in advance, since a hash is replaced by a deletion and a write.
+fn check_writes(cx: &Context, batch: &Batch) -> Result<(), CallError> {
+    let counts = batch.parts.iter().map(|part| match &part.operation {
+        Operation::MapSet { fields } => fields.len(),
+        _ => 0,
+    });
+    let fits = counts.sum::<usize>() <= cx.config.coordination.command_writes_max;
+    if fits { Ok(()) } else { Err(CallError::TooManyWrites) }
 }
 
 /// Returns a number that changes whenever the key does: 0 when there is no such key.

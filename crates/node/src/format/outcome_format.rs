@@ -305,6 +305,8 @@ fn put_error(out: &mut Vec<u8>, error: &CallError) {
         CallError::EmptyKey => 39,
         CallError::TooLarge { .. } => 40,
         CallError::Storage(_) => 41,
+        CallError::TooManyReads => 42,
+        CallError::TooManyWrites => 43,
         _ => 7,
     };
     out.push(kind);
@@ -351,6 +353,8 @@ fn read_error(reader: &mut Reader<'_>) -> Result<CallError, DecodeError> {
         33 => CallError::Stream(Coded::read(reader)?),
         34 => CallError::IdempotencyKeyReused,
         35 => CallError::AnswerNotKept,
+        42 => CallError::TooManyReads,
+        43 => CallError::TooManyWrites,
         36 => CallError::NotAScore,
         37 => CallError::NoSuchKey,
         38 => CallError::StringTooLong,

@@ -187,9 +187,7 @@ impl Way {
         let mut checks: Vec<_> = is_kept.then(|| self.to.check(0)).into_iter().collect();
         let mut parts = self.to.write(held.content, held.expiry);
         let goes = self.source == Source::Goes;
-        // A batch goes on behind a part that is refused, as the write to a long key may be.
-        let is_short = self.to.key.len() <= api::SHORT_KEY_SIZE_MAX;
-        let is_together = goes && is_short && self.shard(&self.from) == self.shard(&self.to);
+        let is_together = goes && self.shard(&self.from) == self.shard(&self.to);
         if is_together {
             checks.push(self.from.check(held.version));
             parts.push(self.from.part(Operation::Delete));
@@ -243,6 +241,10 @@ impl Way {
         let then = Then::go(move |outcomes, writer| match outcomes {
             // The target is this command's own by now.
             [Outcome::Nothing] => Self { target: Target::Replaced, ..self }.look(),
+            [Outcome::Batch(done)] if let Some(error) = first_failure(done) => {
+                write_failure(error, writer);
+                Ok(Next::Answered)
+            }
             _ => {
                 self.tell(true, writer);
                 Ok(Next::Answered)

@@ -117,13 +117,36 @@ fn sdiffstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     store(turn, Algebra::Difference)
 }
 
+/// Reads the inputs of a set operation, and refuses it if they are too large together.
+pub(crate) fn read_inputs(turn: &Turn<'_, '_>, reads: Asked, then: Then) -> Result<Step, Refusal> {
+    let count_max = turn.view.command_reads_max;
+    let is_last = then.is_last();
+    let checked = move |outcomes: &[Outcome], writer: &mut resp::Writer<'_>| {
+        let counts = outcomes.iter().map(|outcome| match outcome {
+            Outcome::Values(members) => members.len(),
+            Outcome::Scored(members) => members.len(),
+            _ => 0,
+        });
+        if counts.sum::<usize>() > count_max {
+            return Err(Refusal::owned(format!("ERR {}", api::CallError::TooManyReads)));
+        }
+        then.take(outcomes, writer)
+    };
+    let then = match is_last {
+        true => Then::write(|outcomes, writer| checked(outcomes, writer).map(drop)),
+        false => Then::go(checked),
+    };
+    turn.ask(reads, then)
+}
+
 fn gather(keys: &[&[u8]]) -> Asked {
     keys.iter().map(|key| (key.to_vec(), Operation::SetMembers)).collect()
 }
 
 fn answer(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let keys = turn.args.get(1..).unwrap_or_default();
-    turn.ask(
+    read_inputs(
+        turn,
         gather(keys),
         Then::write(move |outcomes, writer| {
             let result = algebra.combine(outcomes)?;
@@ -139,7 +162,8 @@ fn store(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
         return Err(Refusal::Arity);
     };
     let target = target.to_vec();
-    turn.ask(
+    read_inputs(
+        turn,
         gather(keys),
         Then::go(move |outcomes, _| {
             let result = algebra.combine(outcomes)?;
@@ -156,7 +180,8 @@ fn sintercard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let args = turn.args.get(1..).unwrap_or_default();
     let (keys, words) = counted_keys(args, [least.clone(), least, most])?;
     let limit = parse_limit(words)?;
-    turn.ask(
+    read_inputs(
+        turn,
         gather(keys),
         Then::write(move |outcomes, writer| {
             let count = Algebra::Intersection.combine(outcomes)?.len();

@@ -200,6 +200,9 @@ fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
         ("zset", _, _, Outcome::Scored(scored)) => {
             Ok(scored.iter().map(|(member, _)| member.clone()).collect())
         }
+        ("list", Outcome::Failed(error), ..)
+        | ("set", _, Outcome::Failed(error), _)
+        | ("zset", _, _, Outcome::Failed(error)) => Err(too_large(error)),
         _ => {
             let text = format!("WRONGTYPE {}", CallError::WrongType);
             Err(Refusal::owned(text))

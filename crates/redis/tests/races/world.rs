@@ -158,6 +158,7 @@ impl World {
         let view = ClusterView {
             has_one_primary: false,
             has_one_datacenter: true,
+            command_reads_max: usize::MAX,
             me: id(node),
             process: 1,
             started: Instant(0),

@@ -211,6 +211,8 @@ fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> 
         hint_bytes_per_second: rate,
         calls_max: required(settings.calls_max, "calls_max")?,
         call_bytes_max: required(settings.call_bytes_max, "call_bytes_max")?,
+        command_reads_max: element_limit(settings.command_reads_max, "command_reads_max")?,
+        command_writes_max: element_limit(settings.command_writes_max, "command_writes_max")?,
         relays: required(settings.relays, "relays")?,
         read_repair: read_repair(required(settings.read_repair.as_deref(), "read_repair")?)?,
         read_repair_per_mille: per_mille(required(settings.read_repair_per_mille, PER_MILLE)?)?,
@@ -218,6 +220,13 @@ fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> 
         spreads_primaries: primaries == Primaries::Spread,
         ..CoordinationConfig::default()
     })
+}
+
+fn element_limit(setting: Option<usize>, name: &'static str) -> Result<usize, ConfigError> {
+    match required(setting, name)? {
+        count @ ..1_000 => Err(invalid(name, count, "1000 or more")),
+        count => Ok(count),
+    }
 }
 
 fn verification(settings: &Settings) -> Result<VerificationConfig, ConfigError> {

@@ -138,6 +138,12 @@ settings! {
     /// How many bytes they may take
     #[arg(value_name = "BYTES")]
     call_bytes_max: usize, "STARLING_CALL_BYTES_MAX";
+    /// How many elements one command may scan
+    #[arg(value_name = "COUNT")]
+    command_reads_max: usize, "STARLING_COMMAND_READS_MAX";
+    /// How many elements of a key one command may write or remove one by one
+    #[arg(value_name = "COUNT")]
+    command_writes_max: usize, "STARLING_COMMAND_WRITES_MAX";
     /// For how long operations are kept for an absent owner
     #[arg(value_name = "MS")]
     hint_ttl_ms: u64, "STARLING_HINT_TTL_MS";

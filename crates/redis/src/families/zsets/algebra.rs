@@ -9,7 +9,7 @@ use super::ranges::replace;
 use super::{Shown, row, write_members};
 use crate::Step;
 use crate::command::{Command, GROW, READ, integer};
-use crate::families::set_algebra::parse_limit;
+use crate::families::set_algebra::{parse_limit, read_inputs};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Asked, Then, misfit};
@@ -252,7 +252,8 @@ fn zdiffstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 fn answer(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let (keys, words) = keys_of(turn, turn.args.get(1..).unwrap_or_default())?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::No)?;
-    turn.ask(
+    read_inputs(
+        turn,
         gather(keys),
         Then::write(move |outcomes, writer| {
             let members = plan.combine(outcomes)?;
@@ -270,7 +271,8 @@ fn store(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let (keys, words) = keys_of(turn, args)?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::Yes)?;
     let target = target.to_vec();
-    turn.ask(
+    read_inputs(
+        turn,
         gather(keys),
         Then::go(move |outcomes, _| {
             let members = plan.combine(outcomes)?;
@@ -283,7 +285,8 @@ fn zintercard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let (keys, words) = keys_of(turn, turn.args.get(1..).unwrap_or_default())?;
     let limit = parse_limit(words)?;
     let plan = Plan::parse(Algebra::Intersection, keys.len(), &[], Stores::No)?;
-    turn.ask(
+    read_inputs(
+        turn,
         gather(keys),
         Then::write(move |outcomes, writer| {
             writer.integer(integer(plan.combine(outcomes)?.len().min(limit)));

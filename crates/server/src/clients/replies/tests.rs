@@ -25,6 +25,7 @@ fn begin(replies: &mut Replies, args: &[&[u8]]) -> Ticket {
         ranges: vec![],
         has_one_primary: false,
         has_one_datacenter: true,
+        command_reads_max: usize::MAX,
     };
     let step =
         replies.write(|writer| redis::begin(&mut session, args, Now::at(Millis(0)), &view, writer));
