@@ -14,11 +14,11 @@ use tokio::sync::oneshot;
 
 use crate::inbox::Inbox;
 
-/// Requests of this side have this bit in their ids, those of Redis clients do not. The top bit is
-/// the node's own.
+/// Set in the request ids of these calls, and clear in those of Redis clients. The top bit is
+/// reserved for the node.
 const ID_BIT: u64 = 1 << 62;
 
-/// The outcome of a call, and how it came about.
+/// The outcome of a call.
 #[derive(Debug)]
 pub(crate) struct Answered {
     pub(crate) request: RequestId,
@@ -51,7 +51,7 @@ impl Caller {
         self.last_id.get()
     }
 
-    /// Makes a call and waits for its outcome; nothing when the node is gone.
+    /// Makes a call and waits for its outcome; `None` if the node has stopped.
     pub(crate) async fn call(&self, call: Call) -> Option<Answered> {
         self.inbox.room().await;
         let request = RequestId(self.new_id());
@@ -61,7 +61,7 @@ impl Caller {
         outcome.await.ok()
     }
 
-    /// Keeps the outcomes of calls that were made here, and gives back those of others.
+    /// Delivers the outcome of a call that was made here; returns any other outcome.
     pub(crate) fn take(&self, answered: Answered) -> Option<Answered> {
         if answered.request.0 & ID_BIT == 0 {
             return Some(answered);

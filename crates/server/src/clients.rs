@@ -53,9 +53,9 @@ use transactions::TransactionQueue;
 pub(crate) use held_replies::Served;
 pub(crate) use rumours::{RUMOUR, Rumour};
 
-/// How long nothing is accepted after the system refused to.
+/// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long a client may take until its connection is encrypted.
+/// The timeout of the TLS handshake.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The clients of one node.
@@ -76,17 +76,17 @@ pub(crate) struct Clients {
     queue: RefCell<Vec<Rc<Client>>>,
     called: Notify,
     transactions: RefCell<TransactionQueue>,
-    /// Of the transactions that ran here and are not answered yet.
+    /// The notifications of transactions that ran here and are not answered yet.
     notifications: RefCell<BTreeMap<RequestId, transactions::Notifications>>,
     subscriptions: RefCell<invalidations::Subscriptions>,
-    /// Memory for what clients send.
+    /// A pool of input buffers.
     inputs: RefCell<Vec<Vec<u8>>>,
     pub(crate) held_replies: HeldReplies,
     records: Rc<Records>,
     tls: Option<Rc<Tls>>,
-    /// Connections that are being greeted.
+    /// Connections that are in their TLS handshake.
     handshakes: EvictableConnections,
-    /// The other nodes; they hold the describer, which holds these.
+    /// Set after construction, because it depends on the `Describer`.
     neighbours: OnceCell<Weak<Neighbours>>,
 }
 
@@ -139,12 +139,11 @@ impl Clients {
         self.neighbours.get().and_then(Weak::upgrade)
     }
 
-    /// Returns what all connections share.
     pub(crate) fn hub(&self) -> Rc<ClientHub> {
         Rc::clone(&self.hub)
     }
 
-    /// Lets clients wait for other nodes.
+    /// Completes construction.
     pub(crate) fn meet(&self, neighbours: &Rc<Neighbours>) {
         self.neighbours.get_or_init(|| Rc::downgrade(neighbours));
     }
@@ -162,19 +161,18 @@ impl Clients {
         }
     }
 
-    /// Notes that the node begins with a request.
+    /// Records when the node starts a request, for latency statistics.
     pub(crate) fn note_begun(&self, request: RequestId, at: Micros) {
         self.asked.borrow_mut().begin(request, at);
     }
 
-    /// Notes that requests have their outcomes.
+    /// Records when requests got their outcomes.
     pub(crate) fn note_done(&self, requests: impl Iterator<Item = RequestId>, at: Micros) {
         let mut asked = self.asked.borrow_mut();
         requests.for_each(|request| asked.end(request, at));
     }
 
-    /// Sends what turns came to, with one write for each connection: replies that were held until
-    /// now, and outcomes.
+    /// Sends the held replies and the outcomes of flushed turns, with one write per connection.
     pub(crate) fn answer(
         &self,
         served: impl IntoIterator<Item = Served>,
@@ -214,7 +212,7 @@ impl Clients {
         }
     }
 
-    /// Takes no more commands and waits until all clients have their replies, or the timeout.
+    /// Stops taking commands, and waits until all replies are sent or `limit` has passed.
     pub(crate) async fn drain(&self, limit: Duration) {
         for client in self.connected.borrow().values() {
             client.close();
@@ -230,7 +228,7 @@ impl Clients {
         }
     }
 
-    /// Does what connections left to be done for others.
+    /// Runs the actions queued in the hub, and flushes the affected clients.
     pub(crate) fn deliver(&self) {
         let mut touched: BTreeMap<ClientId, Rc<Client>> = BTreeMap::new();
         loop {
@@ -317,7 +315,7 @@ impl Clients {
         }
     }
 
-    /// Keeps track of whether a client waits.
+    /// Updates the hub when a client blocks or unblocks.
     pub(crate) fn follow(&self, client: &Rc<Client>) {
         match client.follow_waiting() {
             Followed::Same => {}
@@ -333,14 +331,14 @@ impl Clients {
         }
     }
 
-    /// Lets the other nodes know what a client waits for.
+    /// Announces to the other nodes which keys a client is blocked on.
     pub(crate) fn announce(&self, client: &Client) {
         for (key, since) in self.hub.awaited_by(client.id) {
             self.tell(None, &Rumour::Awaited(key, since));
         }
     }
 
-    /// Tells a node, or all that can be reached.
+    /// Sends a message to one node, or to all that are up.
     fn tell(&self, to: Option<NodeId>, rumour: &Rumour) {
         let view = self.view();
         let is_meant = |id: NodeId| to.map_or(id != view.me, |to| to == id);
@@ -350,7 +348,7 @@ impl Clients {
         self.describer.peers.send(messages);
     }
 
-    /// Takes what another node tells; what does not parse is ignored.
+    /// Handles a message from another node; a malformed one is ignored.
     pub(crate) fn hear(&self, from: NodeId, bytes: &[u8]) {
         match Rumour::decode(bytes) {
             Some(Rumour::Said(said)) => {
@@ -369,7 +367,7 @@ impl Clients {
         self.deliver();
     }
 
-    /// Replaces what clients are told about the cluster.
+    /// Replaces the cluster view that clients see.
     pub(crate) fn set_view(&self, view: ClusterView) {
         *self.view.borrow_mut() = Rc::new(view);
         if self.hub.is_tracking() {
@@ -398,7 +396,7 @@ impl Clients {
             return;
         }
         if socket.set_nodelay(true).is_err() {
-            // It left before it was looked at.
+            // The client has already disconnected.
             return;
         }
         let clients = Rc::clone(self);
@@ -415,7 +413,7 @@ impl Clients {
         stranger.inspect(|client| client.close()).is_some()
     }
 
-    /// Makes a connection an encrypted one.
+    /// Runs the TLS handshake, then serves the client.
     async fn greet(self: Rc<Self>, socket: TcpStream, config: Arc<ServerConfig>) {
         let Ok(address) = socket.peer_addr() else { return };
         let registration = self.handshakes.enter(address.ip());
@@ -436,7 +434,7 @@ impl Clients {
     fn begin(self: &Rc<Self>, socket: Socket) {
         let id = ClientId(self.last_id.get() + 1);
         self.last_id.set(id.0);
-        // Without addresses it has left before it was looked at.
+        // `Client::new` fails if the client has already disconnected.
         let (hub, guard) = (Rc::clone(&self.hub), self.records.accounts.guard());
         let certified = self.tls.as_ref().and_then(|tls| tls.user_of(&socket));
         let client = Client::new(id, socket, hub, (guard, certified), self.request_size_max);
@@ -447,7 +445,7 @@ impl Clients {
             if let Err(error) = client.run(&clients).await {
                 clients.log.debug(format_args!("client {} left: {error}", id.0));
             }
-            // What it has sent is carried out all the same.
+            // Commands that were received before the disconnect still run.
             clients.take_queued(&client);
             clients.connected.borrow_mut().remove(&id);
             clients.hub.leave(id);
@@ -456,7 +454,7 @@ impl Clients {
         });
     }
 
-    /// Puts the calls of one command, which arrived a moment ago, into the inbox.
+    /// Puts the calls of one command into the inbox.
     fn ask(&self, client: &Rc<Client>, ticket: Ticket, calls: Vec<Call>, arrived: Micros) {
         let is_awaited = self.hub.is_anything_awaited();
         let is_told = self.hub.publishes_events();

@@ -40,13 +40,13 @@ pub struct Config {
     pub me: NodeId,
     /// The cluster's name, hashed: nodes of different clusters never talk.
     pub cluster: u64,
-    /// What a peer has to know.
+    /// The shared secret that authenticates peers.
     pub secret: String,
     /// The password of the user `default`, if there is one.
     pub password: Option<Secret>,
     /// The certificates, if traffic is encrypted.
     pub tls: Option<TlsConfig>,
-    /// Where everything is kept.
+    /// The data directory.
     pub data: PathBuf,
     /// Every member, this node too, by rising id.
     pub members: Vec<Member>,
@@ -58,17 +58,17 @@ pub struct Config {
     pub replication: u8,
     /// When bytes are made durable.
     pub flush: Flush,
-    /// How often two owners compare what they hold.
+    /// The interval of anti-entropy exchanges.
     pub exchange_interval_ms: u64,
-    /// How often a node gossips, and looks whether a peer is alive.
+    /// The interval of gossip and liveness probes.
     pub gossip_interval_ms: u64,
     /// With how many random peers a round gossips.
     pub gossip_fanout: usize,
     /// How long a coordinator waits for owners.
     pub request_timeout_ms: u64,
-    /// How far a node may lag behind others and still say that it is ready.
+    /// The most replication lag at which the node reports itself ready.
     pub ready_lag_max_ms: u64,
-    /// Parameters of Redis that hold from the start, with their values.
+    /// Redis parameters and their values, set at startup.
     pub redis_parameters: Vec<(String, String)>,
     /// Origins of web pages that may send requests, besides the node's own.
     pub http_origins: Vec<String>,
@@ -76,21 +76,21 @@ pub struct Config {
     pub clients_count_max: usize,
     /// The largest request of a client, in bytes.
     pub request_size_max: usize,
-    /// How much of what is stored may be held in memory, in bytes.
+    /// The store's memory budget, in bytes.
     pub store_memory_max: usize,
-    /// Below how much free space writes are refused, in bytes.
+    /// Writes are refused below this much free disk space, in bytes.
     pub disk_free_min: u64,
-    /// How much may wait for one peer, in bytes.
+    /// The size limit of the send queue to one peer, in bytes.
     pub peer_queue_size_max: usize,
     /// How calls are coordinated.
     pub coordination: CoordinationConfig,
     /// How often and at what cost shards are verified.
     pub verification: VerificationConfig,
-    /// How long messages to other datacenters are held back, to feel distance on one machine.
+    /// An artificial delay of messages to other datacenters.
     pub simulated_latency_ms: u64,
-    /// A file with the ids of nodes to which the links are cut, to feel partitions.
+    /// A file with the ids of nodes whose links are cut, to simulate partitions.
     pub simulated_cuts: Option<PathBuf>,
-    /// What is worth a line in the log, and how the lines look.
+    /// The log level and format.
     pub log: Logging,
 }
 
@@ -99,7 +99,7 @@ pub struct Config {
 pub struct Listen {
     /// For clients.
     pub redis: SocketAddr,
-    /// For HTTP, if it is spoken.
+    /// For HTTP, if enabled.
     pub http: Option<SocketAddr>,
     /// For peers.
     pub peers: SocketAddr,
@@ -108,16 +108,16 @@ pub struct Listen {
 /// When bytes are made durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flush {
-    /// Before they are promised to anyone.
+    /// Before a write is acknowledged.
     Always,
-    /// Some time later: a machine that loses power may forget its last second.
+    /// Once a second, so a power failure may lose the last second.
     Periodic,
-    /// When the operating system likes.
+    /// Left to the operating system.
     Never,
 }
 
 impl Config {
-    /// Returns what the members know about this node.
+    /// Returns this node's entry in the member list.
     #[must_use]
     pub fn own(&self) -> &Member {
         let own = self.members.iter().find(|member| member.id() == self.me);
@@ -149,7 +149,7 @@ impl Config {
         addresses.into_iter().flatten().all(|address| address.ip().is_loopback())
     }
 
-    /// Returns what clients have to do about TLS.
+    /// Returns the TLS mode for clients.
     #[must_use]
     pub fn clients_tls(&self) -> ClientsTls {
         self.tls.as_ref().map_or(ClientsTls::Off, |tls| tls.clients)

@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The most keys that are removed at once.
 const BATCH_MAX: u128 = 256;
 
-/// Looks for ever.
+/// Polls for expired keys and memory pressure, for ever.
 pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
     let hub = clients.hub();
     let node = Rc::clone(&clients.describer().node);
@@ -51,7 +51,7 @@ pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
     }
 }
 
-/// Chooses about as many keys as are too many.
+/// Chooses about enough keys to get below the memory limit.
 fn choose(clients: &Clients, eviction: Eviction) -> BTreeSet<KeyOf> {
     let describer = clients.describer();
     let mut node = describer.node.borrow_mut();

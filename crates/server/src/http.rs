@@ -35,10 +35,10 @@ use history::History;
 
 /// The bytes of requests that are being read, of all connections together.
 const INPUT_SIZE_MAX: usize = 256 * 1024 * 1024;
-/// How long nothing is accepted after the system refused to.
+/// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Everything that speaks HTTP with one node.
+/// The HTTP server of one node.
 pub(crate) struct Http {
     log: Log,
     describer: Rc<Describer>,
@@ -68,7 +68,6 @@ impl fmt::Debug for Http {
 }
 
 impl Http {
-    /// Puts the HTTP side of a node together; it listens once it is told to.
     pub(crate) fn new(
         config: &Config,
         caller: Rc<Caller>,
@@ -99,7 +98,7 @@ impl Http {
         }
     }
 
-    /// Accepts connections for ever, and remembers how things go.
+    /// Starts sampling the history, and accepts connections for ever.
     pub(crate) async fn listen(self: Rc<Self>, listener: TcpListener) {
         spawn_local(Rc::clone(&self.history).run(Rc::clone(&self.describer)));
         loop {
@@ -113,7 +112,7 @@ impl Http {
         }
     }
 
-    /// Takes no more requests and waits until all are answered, or the timeout.
+    /// Stops taking requests, and waits until all are answered or `timeout` has passed.
     pub(crate) async fn drain(&self, timeout: Duration) {
         self.is_closing.set(true);
         self.closing.notify_waiters();

@@ -1,4 +1,4 @@
-//! Whose data a directory holds, and which incarnation of the node this is.
+//! The data directory: its lock, the node that owns it, and the node's incarnation.
 //!
 //! ```text
 //! DIR/lock            held by the process that serves the directory
@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Invariant: every start takes a new incarnation, durably, before anything is minted. The store
-//! may be a restored old copy, or have lost its log tail, and no two operations may have one name.
-//! Incarnations start from a timestamp, so they do not repeat even if the directory is lost.
+//! may be a restored old copy, or have lost its log tail, and no two operations may have the same
+//! dot. Incarnations start from a timestamp, so they do not repeat even if the directory is lost.
 
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, Write as _};
@@ -27,12 +27,12 @@ use crate::config::Config;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum DirectoryError {
-    /// The system refuses.
+    /// An IO error.
     #[error("cannot use the data directory {path}: {cause}")]
     Unusable {
         /// Which file or directory.
         path: PathBuf,
-        /// The cause; part of the message, so not told again.
+        /// The cause, which the message includes.
         cause: io::Error,
     },
     /// Another process serves it.
@@ -46,10 +46,10 @@ pub enum DirectoryError {
         /// Whose it is.
         owner: String,
     },
-    /// There is something in it, but nothing that says whose it is.
+    /// It is not empty, but has no identity file.
     #[error("{0} is not empty and no data directory of Starling: choose another `data_directory`")]
     Unknown(PathBuf),
-    /// The identity file makes no sense.
+    /// The identity file is corrupt.
     #[error(
         "{path} is damaged ({what}): remove the whole data directory to have this node fetch \
          everything from the other owners"
@@ -68,9 +68,9 @@ struct Record {
     cluster: String,
     node: u32,
     incarnation: u32,
-    /// An incarnation with a digit changed would be an incarnation that was used before.
+    /// Detects corruption, which could cause an incarnation to be reused.
     checksum: String,
-    /// Which file this was written to, as some earlier versions noted.
+    /// Written by some earlier releases, and covered by their checksums.
     #[serde(default)]
     file: String,
 }
@@ -98,8 +98,8 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Takes the directory, creating it if need be. A new one stays empty until
-    /// [`Identity::begin`], so that a node that is not let in leaves nothing behind.
+    /// Locks the directory, and creates it if needed. A new one gets no identity until
+    /// [`Identity::begin`], so that a refused join leaves none behind.
     pub(crate) fn open(config: &Config, now: Millis) -> Result<Self, DirectoryError> {
         let directory = &config.data;
         make_private(directory).map_err(unusable(directory))?;
@@ -123,29 +123,28 @@ impl Identity {
         Ok(Self { path, record, is_new, _lock: lock })
     }
 
-    /// Notes durably whose directory this is, and its new incarnation.
+    /// Persists the identity with its new incarnation.
     pub(crate) fn begin(&self) -> Result<(), DirectoryError> {
         self.write()
     }
 
-    /// Takes the incarnation that the node has begun, durably.
+    /// Persists an incarnation that the running node has started.
     pub(crate) fn live(&mut self, incarnation: Incarnation) -> Result<(), DirectoryError> {
         let Record { cluster, node, .. } = &self.record;
         self.record = Record::new(cluster.clone(), *node, incarnation.0);
         self.write()
     }
 
-    /// Whether nothing was ever kept here before.
+    /// Whether the directory had no identity file.
     pub(crate) const fn is_new(&self) -> bool {
         self.is_new
     }
 
-    /// Returns which incarnation this is.
     pub(crate) const fn incarnation(&self) -> Incarnation {
         Incarnation(self.record.incarnation)
     }
 
-    /// Replaces the file at once and durably.
+    /// Replaces the file atomically and durably.
     fn write(&self) -> Result<(), DirectoryError> {
         let draft = self.path.with_extension("toml.new");
         let write = || {
@@ -180,13 +179,13 @@ fn make_private(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Gives back the space that the store beside a file keeps for a full disk.
+/// Frees the space that the store next to `path` has reserved for a full disk.
 fn give_back_spare(path: &Path) -> bool {
     let store = path.with_file_name("store");
     store.is_dir() && RealDisk::open(store).is_ok_and(|mut disk| storage::give_back(&mut disk))
 }
 
-/// Turns what the system says about a path into our own words.
+/// Adds the path to an IO error.
 pub(crate) fn unusable(path: &Path) -> impl Fn(io::Error) -> DirectoryError + '_ {
     move |cause| DirectoryError::Unusable { path: path.into(), cause }
 }
@@ -206,7 +205,7 @@ fn read(path: &Path) -> Result<Option<Record>, DirectoryError> {
     Ok(Some(record))
 }
 
-/// Whether the directory holds nothing but what a start that was cut short leaves behind.
+/// Whether the directory is empty, except for the files of an interrupted first start.
 fn is_ours_to_take(directory: &Path) -> Result<bool, DirectoryError> {
     for entry in fs::read_dir(directory).map_err(unusable(directory))? {
         let name = entry.map_err(unusable(directory))?.file_name();

@@ -1,4 +1,4 @@
-//! What has arrived for the node since its last turn.
+//! The queue of events for the node's next turn.
 //!
 //! Bound: a socket reader waits for room first, so that a busy node slows its clients and peers
 //! down instead of growing.
@@ -14,7 +14,7 @@ use crate::clock;
 /// Events that may wait before reading stops; one read may go over it.
 const EVENTS_COUNT_MAX: usize = 65_536;
 
-/// Bytes of events that may wait before reading stops; what has been read may go over it.
+/// Bytes of events that may wait before reading stops; one read may go over it.
 const BYTES_MAX: usize = 64 << 20;
 
 /// Events, each with when it arrived.
@@ -37,7 +37,7 @@ impl Inbox {
         self.push_at(clock::steady(), event);
     }
 
-    /// Adds an event that arrived a moment ago, together with others.
+    /// Adds an event with an explicit arrival time.
     pub(crate) fn push_at(&self, arrived: Micros, event: Event) {
         let mut events = self.events.borrow_mut();
         // The consumer waits only when the queue is empty.
@@ -52,8 +52,8 @@ impl Inbox {
         self.bytes.set(self.bytes.get() + bytes);
     }
 
-    /// Moves at most `count` events, oldest first, into `taken`, which is empty: mostly all of
-    /// them, and then the two exchange their memory.
+    /// Moves at most `count` events, oldest first, into the empty `taken`. Swaps the buffers if all
+    /// events fit.
     pub(crate) fn take(&self, count: usize, taken: &mut Arrivals) {
         assert!(taken.is_empty(), "what was taken before is done");
         let mut events = self.events.borrow_mut();
@@ -68,14 +68,14 @@ impl Inbox {
         }
     }
 
-    /// Puts events that were taken, and for which there was no time, in front of all others.
+    /// Returns unprocessed events to the front of the queue.
     pub(crate) fn put_back(&self, rest: impl Iterator<Item = (Micros, Event)>) {
         let mut events = self.events.borrow_mut();
         let later = std::mem::take(&mut *events);
         events.extend(rest);
         events.extend(later);
         if !events.is_empty() {
-            // Which of them were large is not known: all are counted until none is left.
+            // The size of each event is unknown, so the whole batch counts until it is done.
             self.note_read(self.taken_bytes.take());
             self.arrived.notify_one();
         }
@@ -99,7 +99,7 @@ impl Inbox {
     /// Waits until more may be added.
     pub(crate) async fn room(&self) {
         loop {
-            // Registered before anything is looked at, so that nothing is missed.
+            // Register before checking, so that no wake-up is missed.
             let emptied = self.emptied.notified();
             if self.has_room(self.events.borrow().len()) {
                 return;

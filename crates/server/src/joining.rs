@@ -20,20 +20,20 @@ use crate::tls::{ClientTls, ClientsTls, TlsError};
 /// How long connecting and the answer may take, each.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often, and after which pauses, a cluster is asked again that is busy with another change.
+/// The retries while the cluster is busy with another membership change.
 const ATTEMPTS: usize = 120;
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Where to ask to join, and which member to replace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
-    /// The address for clients of a node of the cluster, as host:port.
+    /// The Redis address of any member, as host:port.
     pub address: String,
     /// The member to replace, if any.
     pub replaces: Option<u32>,
 }
 
-/// Why a node was not let in. Nothing was changed here.
+/// Why a node could not join. Nothing was changed here.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum JoinError {
@@ -42,16 +42,16 @@ pub enum JoinError {
     Unreachable {
         /// Where.
         address: String,
-        /// The cause; part of the message, so not told again.
+        /// The cause, which the message includes.
         cause: io::Error,
     },
     /// The certificates cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The cluster says no.
+    /// The cluster has refused the request.
     #[error("the cluster does not let this node in: {0}")]
     Refused(String),
-    /// What was answered makes no sense.
+    /// The reply is malformed.
     #[error(
         "{0} does not answer as a node of this release does: give the address of one for clients, \
          as in `redis-cli`"
@@ -67,14 +67,13 @@ pub enum JoinError {
     },
 }
 
-/// Writes what a node would say if it asked to be let in, and the proof: for showing what that
-/// would do.
+/// Builds a join request and its proof for a dry run.
 #[must_use]
 pub fn join_request(config: &Config, replaces: Option<u32>) -> [String; 2] {
     request(config, Incarnation(0), replaces)
 }
 
-/// Writes what a node says when it asks to be let in, and the proof.
+/// Builds a join request and its proof.
 fn request(config: &Config, incarnation: Incarnation, replaces: Option<u32>) -> [String; 2] {
     let own = config.own();
     let request = json!({
@@ -87,7 +86,7 @@ fn request(config: &Config, incarnation: Incarnation, replaces: Option<u32>) -> 
     [request, proof]
 }
 
-/// Asks to be let in.
+/// Sends the join request, with retries, and returns the cluster's roster.
 pub(crate) fn ask(
     config: &Config,
     incarnation: Incarnation,
@@ -132,7 +131,7 @@ pub(crate) fn ask(
     roster.ok_or_else(unexpected)
 }
 
-/// Why it may help to ask again: the cluster is busy with another change, or just starts.
+/// Returns the reason if a failure is temporary: the cluster is busy or still starting.
 fn reason_to_wait(reply: &io::Result<Option<Reply>>) -> Option<String> {
     match reply {
         Ok(Some(Reply::Error(text))) => {
@@ -146,7 +145,7 @@ fn reason_to_wait(reply: &io::Result<Option<Reply>>) -> Option<String> {
     }
 }
 
-/// How clients' ports are spoken with: as our own is.
+/// Assumes that the other node's client port has the same TLS mode as ours.
 fn client_tls(config: &Config) -> Result<Option<ClientTls>, TlsError> {
     match &config.tls {
         Some(tls) if tls.clients != ClientsTls::Off => {
@@ -156,7 +155,7 @@ fn client_tls(config: &Config) -> Result<Option<ClientTls>, TlsError> {
     }
 }
 
-/// One command, one reply; nothing when the reply is none.
+/// Sends one command; `None` if no valid reply comes.
 fn call(address: &str, tls: Option<&ClientTls>, args: &[&[u8]]) -> io::Result<Option<Reply>> {
     let first = address.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound)?;
     let socket = TcpStream::connect_timeout(&first, TIMEOUT)?;

@@ -1,11 +1,11 @@
-//! Cluster time for the next process of a node: how far it is ahead of the monotonic clock.
+//! Saves cluster time across restarts, as an offset from the monotonic clock.
 //!
 //! ```text
-//! DIR/clock.toml   which start of the machine, the distance, and whether it is certain
+//! DIR/clock.toml   the boot id, the offset, and whether it is certain
 //! ```
 //!
-//! The monotonic clock restarts with the machine, so what was kept before is of no use then. A node
-//! that has nothing of use asks the others, and a file that was lost costs no more than that.
+//! The monotonic clock restarts at boot, so the file is valid only for the same boot id. Without a
+//! valid file, the node asks its peers for the time.
 
 use std::fs;
 use std::io;
@@ -23,7 +23,7 @@ struct Record {
     is_certain: bool,
 }
 
-/// Reads what an earlier process has kept since the machine was started.
+/// Reads the offset, if it was saved since the last boot.
 pub(crate) fn read(directory: &Path) -> Option<KeptTime> {
     let text = fs::read_to_string(directory.join(NAME)).ok()?;
     let record: Record = toml::from_str(&text).ok()?;
@@ -31,8 +31,7 @@ pub(crate) fn read(directory: &Path) -> Option<KeptTime> {
     (machine_start == this_start()?).then_some(KeptTime { ahead_ms, is_certain })
 }
 
-/// Keeps what the next process goes on with. It need not be durable: after a power failure it is of
-/// no use.
+/// Saves the offset. It needs no fsync, since a reboot invalidates it.
 pub(crate) fn write(directory: &Path, kept: KeptTime) -> io::Result<()> {
     let Some(machine_start) = this_start() else { return Ok(()) };
     let KeptTime { ahead_ms, is_certain } = kept;
@@ -44,7 +43,7 @@ pub(crate) fn write(directory: &Path, kept: KeptTime) -> io::Result<()> {
     fs::rename(draft, directory.join(NAME))
 }
 
-/// Names the time since the machine was started, where the system does.
+/// The kernel's boot id, if available.
 fn this_start() -> Option<String> {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     Some(id.trim().to_owned())

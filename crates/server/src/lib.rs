@@ -6,8 +6,8 @@
 //! peers   -> Peers   --+                                +-> messages to Peers
 //! ```
 //!
-//! One thread does everything; tasks meet only in the inbox. No decision about consistency is made
-//! here: what is sent, answered and kept is the node's business.
+//! One thread does everything, and tasks queue events for the node in the inbox. All decisions
+//! about consistency are made by the node. ARCHITECTURE.md has a table of the modules.
 
 mod background_tasks;
 mod caller;

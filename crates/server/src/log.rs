@@ -15,12 +15,12 @@ use serde_json::Value;
 
 use crate::clock;
 
-/// What a line is about.
+/// The severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// A person has to do something.
+    /// An operator must act.
     Error,
-    /// Something is odd, and the node went on.
+    /// Something unexpected happened, and the node continues.
     Warn,
     /// The node's state changed.
     Info,
@@ -52,7 +52,7 @@ impl FromStr for Level {
     }
 }
 
-/// How lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// For people.
@@ -64,15 +64,15 @@ pub enum Format {
 /// What is logged, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Logging {
-    /// What is worth a line.
+    /// The most verbose level that is logged.
     pub level: Level,
-    /// How lines look.
+    /// The format of lines.
     pub format: Format,
-    /// Whose they are.
+    /// The node id in JSON lines.
     pub node: NodeId,
 }
 
-/// Where lines go; copied to each component that logs.
+/// The logger; copied to each component that logs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Log(Logging);
 
@@ -124,7 +124,7 @@ impl Logging {
     }
 }
 
-/// A moment as people and programs read it, in universal time.
+/// A time, displayed as RFC 3339 in UTC.
 #[derive(Clone, Copy)]
 struct Stamp(Millis);
 

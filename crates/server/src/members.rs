@@ -1,10 +1,10 @@
 //! The membership subcommands of `STARLING NODE`.
 //!
 //! ```text
-//! LIST                                  the members, and how far this node's shards are
-//! PLAN LEAVE | REMOVE | ADMIT ...       what it would do; nothing is changed
+//! LIST                                  the members, and this node's transfer progress
+//! PLAN LEAVE | REMOVE | ADMIT ...       a dry run
 //! LEAVE id     REMOVE id [FORCE]        begins
-//! ADMIT json proof                      a node asks to be let in; it knows the cluster's secret
+//! ADMIT json proof                      a node asks to join; it knows the cluster's secret
 //! ```
 //!
 //! Answers are JSON. Nothing is decided here: the node checks, forecasts and refuses.
@@ -18,16 +18,16 @@ use crate::clock;
 use crate::config::Config;
 use crate::status::Describer;
 
-/// How fast shards are taken to travel when nothing is known better, in bytes a second.
+/// The assumed transfer rate for estimates.
 const BYTES_PER_SECOND: u64 = 20_000_000;
 
-/// What a change takes however little there is to move: every member must hear of it, twice.
+/// The least duration of a change: it must reach every member twice.
 const SECONDS_MIN: u64 = 5;
 
-/// How a refusal begins that is over in a moment.
+/// The error code of a temporary refusal.
 pub(crate) const TRY_AGAIN: &str = "TRYAGAIN";
 
-/// A node that asks to be let in, as it writes that.
+/// A join request.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Request {
@@ -55,7 +55,7 @@ pub(crate) fn proof(key: &ContextKey, request: &str) -> String {
 }
 
 impl Describer {
-    /// Answers the words behind `STARLING NODE`; an error begins with its code.
+    /// Runs a subcommand of `STARLING NODE`. An error starts with its code.
     pub(crate) fn members(&self, words: &[String]) -> Result<Value, String> {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let (verb, rest) = words.split_first().ok_or("ERR say what: LIST, PLAN, LEAVE, REMOVE")?;
@@ -111,7 +111,7 @@ impl Describer {
         Ok(self.describe_forecast(&forecast))
     }
 
-    /// Begins a change: the node's next turn keeps it and tells the peers.
+    /// Starts a change. The node's next turn persists it and notifies the peers.
     fn begin(&self, change: &MemberChange) -> Result<Value, String> {
         let begun = self.node.borrow_mut().change_members(clock::now(), change);
         let (forecast, roster) = begun.map_err(refusal)?;
@@ -158,7 +158,7 @@ impl Describer {
             })
         });
         let gainers = forecast.tallies.values().filter(|tally| tally.gains > 0).count().max(1);
-        // Of so many copies, a quorum is left when less than half of them cannot be reached.
+        // A quorum survives the loss of fewer than half of the copies.
         let may_be_down = |copies: usize| copies.saturating_sub(1) / 2;
         let datacenters = forecast.copies_in.iter().map(|(name, copies)| {
             json!({
@@ -180,7 +180,7 @@ impl Describer {
         })
     }
 
-    /// What a live version takes in this node's store, on average.
+    /// The average size of a live version in this node's store.
     fn bytes_per_element(&self) -> u64 {
         let elements = self.status().element_count.max(1);
         let usage = self.usage();
@@ -188,7 +188,7 @@ impl Describer {
     }
 }
 
-/// What will be possible in a moment begins with the word that programs look for.
+/// Formats an error reply, with `TRYAGAIN` if the cause is temporary.
 #[expect(clippy::needless_pass_by_value, reason = "as errors are mapped")]
 fn refusal(error: ChangeError) -> String {
     match error {

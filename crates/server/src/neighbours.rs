@@ -1,9 +1,9 @@
-//! Status reports that nodes exchange over their links, for operators.
+//! JSON queries between the drivers of nodes, and the status reports gathered with them.
 //!
 //! The dashboard, a terminal and a scraper each ask one node; that node asks the others. So a
 //! client needs one address, a node that cannot be reached is shown as this node sees it, and
 //! nothing is sent while no client watches. Invariants: requests have a timeout; requests in flight
-//! are bounded; an answer changes nothing but what is shown.
+//! are bounded.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -25,16 +25,16 @@ use crate::status::Describer;
 
 /// The most requests in flight; further ones get an empty answer.
 const OPEN_COUNT_MAX: usize = 256;
-/// The largest answer that is taken.
+/// The largest reply that is accepted.
 const ANSWER_SIZE_MAX: usize = 8 * 1024 * 1024;
-/// How long a report is waited for: less than the time between two.
+/// The timeout of a report; shorter than `REPORT_INTERVAL`.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
-/// Round trips to each peer that are remembered.
+/// The number of round-trip times kept per peer.
 const TRIPS_COUNT: usize = 64;
 /// How often reports are gathered while a client watches.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The other nodes, as they describe themselves.
+/// The queries in flight, and the latest report of each peer.
 pub(crate) struct Neighbours {
     describer: Rc<Describer>,
     open: RefCell<BTreeMap<RequestId, Open>>,
@@ -55,7 +55,7 @@ struct Open {
     changed: Rc<Notify>,
 }
 
-/// What a node said last, and when.
+/// A peer's latest report, and when it arrived.
 struct Heard {
     at: Instant,
     report: Value,
@@ -139,7 +139,7 @@ impl Neighbours {
         (from, Message::Described { request, bytes: to_bytes(&answer) })
     }
 
-    /// Ends the script that has run for long at any node.
+    /// Kills the running script, on whichever node it runs.
     pub(crate) async fn end_script(&self, is_function: bool) -> Answer {
         let question = json!({ "what": "end_script", "function": is_function });
         let here = self.describer.describe_for(&question);
@@ -156,12 +156,12 @@ impl Neighbours {
         }
     }
 
-    /// Asks every peer that can be reached; answers what came in time.
+    /// Queries every reachable peer, and returns the replies that arrive in time.
     pub(crate) async fn ask(&self, question: &Value, limit: Duration) -> BTreeMap<NodeId, Value> {
         self.ask_until(question, limit, |_| false).await
     }
 
-    /// Asks every peer that can be reached, until the answers are enough.
+    /// Like [`Self::ask`], but returns as soon as `is_enough` holds.
     pub(crate) async fn ask_until(
         &self,
         question: &Value,
@@ -171,7 +171,7 @@ impl Neighbours {
         let reports = self.describer.reports();
         let linked = reports.iter().filter(|peer| peer.link == "up").map(|peer| peer.id);
         let linked: BTreeSet<NodeId> = linked.collect();
-        // Others have links to those that live without one to this node.
+        // Live nodes without a direct link are queried through a linked peer.
         let others = reports.iter().filter(|peer| peer.link != "up").map(|peer| peer.id);
         let others = others.filter(|id| self.describer.seems_alive(*id));
         let by = others.zip(linked.iter().cycle());
@@ -207,7 +207,7 @@ impl Neighbours {
                 changed.notified().await;
             }
         };
-        // What did not come in time is not there.
+        // After a timeout, the replies so far are returned.
         let _ = timeout(limit, all).await;
         let closed = self.open.borrow_mut().remove(&request);
         closed.map(|open| open.answers).unwrap_or_default()
@@ -258,14 +258,13 @@ impl Neighbours {
         self.trips.borrow().iter().map(row).collect()
     }
 
-    /// Begins to watch.
     pub(crate) fn watch(self: &Rc<Self>) -> Watcher {
         self.watchers_count.set(self.watchers_count.get() + 1);
         self.watched.notify_one();
         Watcher { neighbours: Rc::clone(self) }
     }
 
-    /// Every member with what it said last and how long ago that was.
+    /// Every member with its latest report and the age of that report.
     pub(crate) fn snapshot(&self) -> Value {
         let (now, heard) = (Instant::now(), self.heard.borrow());
         let me = self.describer.config.me;

@@ -1,17 +1,16 @@
-//! How many files and connections the system lets this process have open, and how they are shared:
-//! without a file left the store could not go on.
+//! Divides the limit of open files between the ports, with a reserve for the store and for peers.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::Config;
 use crate::log::Log;
 
-/// Connections for HTTP, when there is no want.
+/// The most HTTP connections, if the limit allows.
 const HTTP_COUNT: u64 = 1024;
 /// For the store's files and peers.
 const OWN_COUNT: u64 = 256;
 
-/// How many may be connected at a time.
+/// The connection limit of each port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Connections {
     pub(crate) clients: usize,
@@ -19,7 +18,7 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Asks the system for as many files as it allows, and shares them.
+    /// Raises the soft limit of open files if needed, and divides it.
     pub(crate) fn claim(config: &Config) -> Self {
         let wanted = config.clients_count_max;
         let Rlimit { mut current, maximum } = getrlimit(Resource::Nofile);

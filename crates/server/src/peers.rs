@@ -1,8 +1,8 @@
 //! Links to all other members: connecting, and reconnecting after any failure.
 //!
 //! Members and their addresses come from the node's current view; the configuration fills gaps. The
-//! node with the lower id connects; when it does not, because it has lost its disk or looks at an
-//! old address, the other one does. Failed connections are retried with backoff. A connecting node,
+//! node with the lower id connects; when it does not, because it has lost its disk or uses an old
+//! address, the other one does. Failed connections are retried with backoff. A connecting node,
 //! known or not, has a short time to prove that it belongs to this cluster; the two then exchange
 //! their membership views. A new connection of a peer replaces its old one, which must be dead.
 
@@ -38,20 +38,19 @@ use backoff::Backoff;
 use handshake::{GreetError, Greeted, Introduction, Side};
 use link::Link;
 
-/// How long connecting and greeting may take together.
+/// The timeout of connecting and the handshake together.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
-/// How many may be greeting us at a time.
+/// The most concurrent incoming handshakes.
 const GREETINGS_COUNT_MAX: usize = 256;
 /// How long sent bytes may go unconfirmed before the link counts as dead.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How long a link may be down before the node with the higher id connects.
 const TURN_TIMEOUT: Duration = Duration::from_millis(400);
-/// How long is waited each time before it is looked whether a process is gone whose link is down,
-/// and how long that may take.
+/// The delay before each probe for a dead process after its link went down, and a probe's timeout.
 const GONE_WAITS: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(5), Duration::from_millis(20)];
 const GONE_TIMEOUT: Duration = Duration::from_millis(50);
-/// How long nothing is accepted after the system refused to.
+/// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The links of one node.
@@ -61,7 +60,7 @@ pub(crate) struct Peers {
     me: NodeId,
     inbox: Rc<Inbox>,
     log: Log,
-    /// How long messages to other datacenters are held back.
+    /// The simulated delay of messages to other datacenters.
     far_delay: Duration,
     datacenter: String,
     queue_size_max: usize,
@@ -75,24 +74,24 @@ pub(crate) struct Peers {
     evictable: EvictableConnections,
     /// Signals this process to stop, because another one runs as the same node.
     displaced: Notify,
-    /// Without it, everything is said plainly.
+    /// `None` if links are unencrypted.
     tls: Option<Rc<Tls>>,
     /// The last reason for refusing a connection, so that repeats do not flood the log.
     last_refusal: RefCell<String>,
 }
 
-/// Another node, as far as links go.
+/// A peer's link and dialling state.
 #[derive(Debug)]
 struct Known {
     link: Rc<Link>,
-    /// Where it may be reached: as it said itself, and as it was configured.
+    /// Its addresses: the advertised one first, then the previous or configured one.
     addresses: Vec<Address>,
     is_removed: bool,
     /// Whether a task connects to it.
     is_dialled: bool,
 }
 
-/// How a link is doing, for people.
+/// The state of a link, for status reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LinkReport {
     pub(crate) is_up: bool,
@@ -132,12 +131,12 @@ impl Peers {
         peers
     }
 
-    /// Says from now on that the node is in another incarnation.
+    /// Sets the incarnation that later handshakes announce.
     pub(crate) fn introduce_as(&self, incarnation: Incarnation) {
         self.introduction.incarnation.set(incarnation);
     }
 
-    /// Begins to connect and to accept; never ends.
+    /// Spawns the tasks that dial and accept peers.
     pub(crate) fn start(self: &Rc<Self>, config: &Config, listener: TcpListener) {
         self.dial_all();
         if let Some(path) = config.simulated_cuts.clone() {
@@ -147,7 +146,7 @@ impl Peers {
         spawn_local(async move { peers.listen(listener).await });
     }
 
-    /// Follows what the node knows of the members.
+    /// Updates the peers from the node's member list.
     pub(crate) fn follow(self: &Rc<Self>, members: &[MemberStatus]) {
         for member in members {
             let is_removed = member.state.is_out();
@@ -197,7 +196,7 @@ impl Peers {
         self.known.borrow().values().map(|known| Rc::clone(&known.link)).collect()
     }
 
-    /// The link to a node, also to one that was not heard of before.
+    /// Returns the link to a node, and creates it if the node is unknown.
     fn link_with(&self, id: NodeId) -> Rc<Link> {
         let mut known = self.known.borrow_mut();
         let known = known.entry(id).or_insert_with(|| self.meet(id, &self.datacenter, Vec::new()));
@@ -208,7 +207,7 @@ impl Peers {
         Some(Rc::clone(&self.known.borrow().get(&id)?.link))
     }
 
-    /// Queues messages; those that have no way are dropped.
+    /// Queues and flushes messages. Those without a connection are dropped.
     pub(crate) fn send(&self, messages: impl IntoIterator<Item = (NodeId, Message)>) {
         let now = Instant::now();
         for (to, message) in messages {
@@ -223,14 +222,13 @@ impl Peers {
         }
     }
 
-    /// Says how the link to a peer is doing.
     pub(crate) fn report(&self, peer: NodeId) -> Option<LinkReport> {
         let link = self.link(peer)?;
         let (is_up, is_cut) = (link.is_up(), link.is_cut());
         Some(LinkReport { is_up, is_cut, dropped_count: link.dropped_count() })
     }
 
-    /// Connects to one peer, for as long as it is this node's part.
+    /// Keeps reconnecting to one peer for as long as [`Self::connects_to`] holds.
     async fn dial(&self, id: NodeId, link: &Link) {
         let mut backoff = Backoff::new(u64::from(self.me.0) << 32 | u64::from(id.0));
         let mut told_reasons = BTreeSet::new();
@@ -264,14 +262,14 @@ impl Peers {
                         self.displaced.notify_one();
                     }
                 }
-                // The other side was faster.
+                // The peer has connected first.
                 None | Some(Err(_)) => told_reasons.clear(),
             }
             sleep(backoff.next()).await;
         }
     }
 
-    /// Where to connect next; nothing when it is not this node's part any more.
+    /// The next address to try; `None` if the peer is no longer dialled.
     fn next_address(&self, id: NodeId, attempt: usize) -> Option<Address> {
         let mut known = self.known.borrow_mut();
         let known = known.get_mut(&id)?;
@@ -355,7 +353,8 @@ impl Peers {
         self.introduction.has_secret() || is_open()
     }
 
-    /// Says whether a node may connect now: a link that is up must have lost its other end.
+    /// Checks whether a node may connect. An existing connection is replaced only if it fails a
+    /// ping.
     async fn expect(&self, node: NodeId) -> Result<(), GreetError> {
         let Some(link) = self.link(node) else {
             let may_join = node != self.me && self.lets_nodes_join();
@@ -377,8 +376,8 @@ impl Peers {
         self.displaced.notified().await;
     }
 
-    /// Lets the node know if a process is gone, and not only out of reach: others may take over at
-    /// once what it did.
+    /// Probes a peer's port. A refused connection shows that the process is dead, not merely
+    /// unreachable, so failover can start at once.
     async fn look_for(&self, link: &Link) {
         let address =
             self.known.borrow().get(&link.peer).and_then(|one| one.addresses.first().cloned());
@@ -391,7 +390,7 @@ impl Peers {
                     self.inbox.push(Event::Gone(link.peer));
                     return;
                 }
-                // A process that ends closes one socket after the other.
+                // An exiting process may close its listener after its connections.
                 Ok(Ok(_)) if !link.is_up() => {}
                 _ => return,
             }
@@ -411,7 +410,7 @@ fn timed_out() -> GreetError {
     std::io::Error::from(ErrorKind::TimedOut).into()
 }
 
-/// Small messages go at once, and a peer that vanished is noticed.
+/// Disables Nagle's algorithm, and enables the detection of dead peers.
 fn prepare(socket: &TcpStream) -> std::io::Result<()> {
     socket.set_nodelay(true)?;
     let options = SockRef::from(socket);

@@ -1,5 +1,4 @@
-//! What each level would cost here, and how fresh its reads would be: the model over what this node
-//! has measured, beside what reads have found.
+//! Predicts the latency and staleness of each consistency level from this node's measurements.
 
 use node::pbs::{Datacenter, Peer, Question, Quorum, predict};
 use node::{Histogram, Introspection, MemberStatus};
@@ -7,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::config::Config;
 
-/// How often the model is drawn from, for each row: a millisecond of work.
+/// Monte Carlo samples per row: about a millisecond of work.
 const DRAWS: usize = 2_000;
 
 /// A datacenter, and how many copies of a key are in it.
@@ -82,7 +81,7 @@ fn rows(sites: &[Site<'_>]) -> Vec<Value> {
             (reader, one(reader), all),
         ]
     });
-    // With one datacenter, what is local is all there is.
+    // With one datacenter, `quorum` equals `local_quorum`.
     let is_said =
         |read: &str, write: &str| sites.len() > 1 || read != "quorum" && write != "quorum";
     let pairs = pairs.filter(|(_, read, write)| is_said(read.0, write.0));

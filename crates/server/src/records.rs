@@ -1,10 +1,8 @@
 //! Metadata that the cluster stores in itself: users, and the default consistency of keyspaces.
 //!
-//! ```text
-//! keyspace 0, key `users`: a map of name -> rules           clients reach keyspaces from 1 on
-//! keyspace 0, key `keyspaces`: a map of db0.read -> quorum  one field for each thing that is set
-//! DIR/users, DIR/keyspaces                                  what was known last, for a start alone
-//! ```
+//! ```text keyspace 0, key `users`: a map of name -> rules           clients reach keyspaces from 1
+//! on keyspace 0, key `keyspaces`: a map of db0.read -> quorum  one field per setting DIR/users,
+//! DIR/keyspaces                                  local copies, for a start without peers ```
 //!
 //! A change is written at LOCAL_QUORUM, applies here at once, and on other nodes when they reload:
 //! they are notified, and also poll every few seconds. Of two concurrent changes to one field the
@@ -36,10 +34,10 @@ use crate::neighbours::Neighbours;
 pub(crate) use accounts::Accounts;
 use keyspaces::Keyspaces;
 
-/// How often the cluster is asked, and until it has answered once.
+/// The reload interval, and the shorter one before the first success.
 const INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_FIRST: Duration = Duration::from_millis(200);
-/// How long other nodes may take to hear of a change; they look anyway.
+/// The timeout for notifying peers of a change. They also poll.
 const TELL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of a request.
@@ -57,7 +55,7 @@ pub(crate) enum Answer {
 pub(crate) struct Records {
     pub(crate) accounts: Accounts,
     keyspaces: Keyspaces,
-    /// Whether the cluster has said what it knows since the node started.
+    /// Whether the records have been loaded from the cluster since startup.
     are_known: Cell<bool>,
     /// Signals that another node has changed a record.
     changed_elsewhere: Notify,
@@ -72,7 +70,7 @@ impl fmt::Debug for Records {
 }
 
 impl Records {
-    /// Knows what was known last; what the cluster knows, [`Self::follow`] finds out.
+    /// Loads the local copies; [`Self::follow`] reloads them from the cluster.
     pub(crate) fn new(config: &Config, caller: &Rc<Caller>) -> Self {
         let changed_here = Rc::new(Notify::new());
         let record =
@@ -86,7 +84,6 @@ impl Records {
         }
     }
 
-    /// Whether users can log in here that exist, and calls are made as was set for them.
     pub(crate) const fn are_known(&self) -> bool {
         self.are_known.get()
     }
@@ -96,7 +93,7 @@ impl Records {
         self.keyspaces.usual_consistency()
     }
 
-    /// Answers what only this side can.
+    /// Runs a request about users or keyspace settings.
     pub(crate) async fn answer(&self, question: Question) -> Answer {
         match question {
             Question::ChangeConsistency { keyspace, changes } => {
@@ -107,11 +104,11 @@ impl Records {
         }
     }
 
-    /// Follows what the cluster knows, for ever.
+    /// Reloads the records periodically and when notified, for ever.
     pub(crate) async fn follow(self: Rc<Self>) {
         let mut interval = INTERVAL_FIRST;
         loop {
-            // What cannot be found out now may be in a moment.
+            // A failed reload is retried in the next round.
             if self.accounts.look().await.and(self.keyspaces.look().await).is_ok() {
                 interval = INTERVAL;
                 self.are_known.set(true);
@@ -120,26 +117,26 @@ impl Records {
         }
     }
 
-    /// Looks soon: another node has changed something.
+    /// Triggers a reload, because another node has changed a record.
     pub(crate) fn look_soon(&self) {
         self.changed_elsewhere.notify_one();
     }
 
-    /// Lets other nodes know, each time something was changed here; never ends.
+    /// Notifies the peers after each local change, for ever.
     pub(crate) async fn tell(self: Rc<Self>, neighbours: Rc<Neighbours>) {
         loop {
             self.changed_here.notified().await;
             neighbours.ask(&serde_json::json!({ "what": "records" }), TELL_TIMEOUT).await;
-            // A crowd of changes is told once a moment.
+            // Coalesces a burst of changes.
             sleep(Duration::from_millis(10)).await;
         }
     }
 }
 
-/// Names with what stands beside each.
+/// Field names and values.
 type Pairs = Vec<(String, String)>;
 
-/// One map that the cluster keeps for itself, as this node knows it.
+/// The local copy of one map in the system keyspace.
 struct Record {
     name: &'static str,
     caller: Rc<Caller>,
@@ -150,7 +147,7 @@ struct Record {
 }
 
 impl Record {
-    /// Knows what was written down last.
+    /// Loads the copy in the data directory.
     fn new(
         name: &'static str,
         config: &Config,
@@ -168,7 +165,7 @@ impl Record {
         self.known.borrow().clone()
     }
 
-    /// Finds out what the cluster knows; says whether that is news.
+    /// Reloads the map from the cluster, and returns whether it has changed.
     async fn look(&self) -> Result<bool, String> {
         let Outcome::Pairs(pairs) = self.call(Operation::MapAll).await? else { return Ok(false) };
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -185,7 +182,7 @@ impl Record {
         Ok(true)
     }
 
-    /// Changes fields, and lets others know.
+    /// Sets fields, and notifies the peers.
     async fn set(&self, fields: impl IntoIterator<Item = (String, String)>) -> Result<(), String> {
         let fields =
             fields.into_iter().map(|(name, value)| (name.into_bytes(), value.into_bytes()));

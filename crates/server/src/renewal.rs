@@ -9,13 +9,13 @@ use crate::clock;
 use crate::log::Log;
 use crate::tls::Tls;
 
-/// How often the files are looked at.
+/// How often the files are polled.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// How long before its expiry a certificate is worth a warning, and how often.
+/// How long before a certificate expires the warnings start, and how often they repeat.
 const WARNING_SECONDS: u64 = 14 * 24 * 3600;
 const WARNING_INTERVAL_SECONDS: u64 = 24 * 3600;
 
-/// Looks for ever.
+/// Reloads changed certificates and warns of their expiry, for ever.
 pub(crate) async fn run(tls: Rc<Tls>, log: Log) {
     let (mut last_error, mut warned) = (String::new(), 0);
     loop {

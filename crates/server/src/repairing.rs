@@ -1,4 +1,4 @@
-//! Repairs over HTTP: begun here, described as objects.
+//! The HTTP endpoints that start and describe repairs.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::clock;
 use crate::status::Describer;
 use crate::turns;
 
-/// Begins a repair: the node's next turn goes on with it.
+/// Starts a repair, which the node's next turn continues.
 pub(crate) fn begin(describer: &Describer, shards: Option<&BTreeSet<u16>>) -> Response {
     let now = clock::now();
     let begun = describer.node.borrow_mut().begin_repair(now, shards);
@@ -26,12 +26,12 @@ pub(crate) fn begin(describer: &Describer, shards: Option<&BTreeSet<u16>>) -> Re
     }
 }
 
-/// Takes what is left of a damaged shard for the truth, durably before it is said.
+/// Accepts the remaining rows of a damaged shard as correct, and persists that before responding.
 pub(crate) fn accept(describer: &Describer, shard: u16) -> Response {
     let mut node = describer.node.borrow_mut();
     match node.accept_rows(clock::now(), shard) {
         Ok(left) => {
-            // Only a checkpoint holds rows that no entry of the log explains.
+            // The change is not in the log, so only a checkpoint makes it durable.
             if let Err(error) = turns::checkpoint(&mut node) {
                 return Problem::not_damaged(shard, error).response();
             }
@@ -85,7 +85,7 @@ fn describe(describer: &Describer, repair: &Repair, now: Instant) -> Value {
     })
 }
 
-/// So many in so many milliseconds, each second.
+/// The rate per second, rounded to one decimal.
 #[expect(clippy::cast_precision_loss, reason = "a rate that people read")]
 pub(crate) fn rate(count: u64, took_ms: u64) -> f64 {
     (count as f64 * 10_000.0 / took_ms as f64).round() / 10.0

@@ -39,12 +39,12 @@ use crate::{clock, eviction, kept_time, renewal, space, view};
 const BACKLOG: u32 = 1024;
 /// How long clients may take to fetch their last replies.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a node that stops waits for others to be primary in its place, and how often it looks.
+/// How long a stopping node waits for other primaries to replace it, and how often it checks.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 const HAND_OVER_LOOK: Duration = Duration::from_millis(5);
-/// How long it goes on then: others have sent it calls before they knew, and are told so.
+/// A grace period after the handover, to answer calls that peers had already forwarded.
 const HAND_OVER_REST: Duration = Duration::from_millis(100);
-/// How often a node that belongs to another process looks whether it is still there.
+/// How often the node checks that its parent process is alive.
 const PARENT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a node did not start, or stopped.
@@ -54,10 +54,10 @@ pub enum ServeError {
     /// The data directory cannot be used. Nothing in it was changed.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// The cluster did not let the node in. Nothing was served.
+    /// The node could not join the cluster. Nothing was served.
     #[error(transparent)]
     Join(#[from] JoinError),
-    /// Its place is taken.
+    /// Another process runs with the same node id.
     #[error(
         "another process runs as node {0} of this cluster: stop it first; a further node needs \
          another `node_id` and an empty `data_directory`"
@@ -71,17 +71,16 @@ pub enum ServeError {
     Listen {
         /// The address.
         address: SocketAddr,
-        /// The cause; part of the message, so not told again.
+        /// The cause, which the message includes.
         cause: io::Error,
     },
-    /// What the store holds cannot be opened. Nothing was served.
+    /// The stored data cannot be opened. Nothing was served.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The store failed: what was not promised yet may be lost.
+    /// The store failed: unacknowledged writes may be lost.
     #[error("the store failed, so the node stopped: {0}")]
     Store(#[from] StoreError),
-    /// Bytes that were durable are not sound any more, and no checkpoint covers them. Nothing was
-    /// served.
+    /// Durable data is corrupt, and no checkpoint covers it. Nothing was served.
     #[error(
         "the store is damaged ({what}): remove {store} to have this node fetch everything from \
          the other owners"
@@ -92,10 +91,10 @@ pub enum ServeError {
         /// The store's directory.
         store: PathBuf,
     },
-    /// The states of the shards were not saved; what was promised is in the log.
+    /// The states of the shards were not saved; acknowledged writes are in the log.
     #[error("the states of the shards were not saved, so the node stopped: {0}")]
     Save(#[from] ReplicaError),
-    /// The system refuses what a server needs.
+    /// The runtime or a signal handler cannot be set up.
     #[error("the system refuses: {0}")]
     System(#[from] io::Error),
 }
@@ -109,12 +108,12 @@ fn taken_or(cause: &io::Error, address: &SocketAddr) -> String {
     }
 }
 
-/// Runs a node until it is told to stop by a signal, or until the process `parent` is no longer
-/// its parent. A node that is to `join` a cluster asks it first; one that is a member already may
-/// say so again. `ready` gets one line once clients and peers can connect.
+/// Runs a node until a signal stops it or the process `parent` exits. With `join`, it first asks to
+/// be admitted, which an existing member may repeat. `ready` gets one line once clients and peers
+/// can connect.
 ///
 /// # Errors
-/// [`ServeError`] says what kept it from starting or going on.
+/// [`ServeError`] gives the reason why it did not start, or stopped.
 pub fn serve(
     config: &Config,
     join: Option<Join>,
@@ -135,8 +134,7 @@ pub fn serve(
     Ok(())
 }
 
-/// How the node comes to be a member. A node admitted before has kept what it needs, and starts
-/// also when the cluster cannot be asked again.
+/// Joins the cluster if requested. A node that has run before starts even if that fails.
 fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Origin, JoinError> {
     let Some(join) = join else { return Ok(Origin::Founder) };
     match joining::ask(config, identity.incarnation(), &join) {
@@ -149,7 +147,7 @@ fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Or
     }
 }
 
-/// Serves until told to stop, then until everything open is answered and saved.
+/// Serves until a stop signal, then hands over as primary and drains the connections.
 async fn live(
     config: &Config,
     identity: &Rc<RefCell<Identity>>,
@@ -216,7 +214,7 @@ fn close(node: Rc<RefCell<Node<Body>>>) -> Result<(), ServeError> {
     node.save_states()?;
     let mut store = node.into_store();
     if store.is_checkpoint_due() {
-        // On a full disk the next start does without.
+        // This may fail on a full disk. The next start then replays the log.
         let _ = store.checkpoint();
     }
     Ok(store.close()?)
@@ -229,7 +227,7 @@ fn ready_line(config: &Config, members: &[MemberStatus]) -> String {
     format!("ready: node {me} of {count}, redis {redis}, http {http}, peers {peers}")
 }
 
-/// Puts the node and everything around it together.
+/// Opens the node and connects all components.
 fn open(
     config: &Config,
     identity: &Rc<RefCell<Identity>>,

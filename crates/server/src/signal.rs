@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
-/// Given once, it wakes the task that waits for it, or the next time that one waits.
+/// Wakes the waiting task, or makes its next wait return at once.
 #[derive(Default)]
 pub(crate) struct Signal {
     is_given: Cell<bool>,
@@ -26,7 +26,7 @@ impl Signal {
         }
     }
 
-    /// Waits until it is given; only one task at a time may.
+    /// Waits for the signal. Only one task may wait at a time.
     pub(crate) async fn given(&self) {
         poll_fn(|context| {
             if self.is_given.take() {

@@ -1,8 +1,8 @@
 //! One connection of this node: plain or encrypted, behind one interface.
 //!
-//! Methods do not wait unless documented to. Encrypted bytes that the system did not take yet are
-//! kept, about 64 KiB at most: [`Socket::has_unsent`] says that there are, and every write and
-//! [`Socket::flush`] tries again. A task that waits for a socket must flush them.
+//! Methods do not block unless documented to. Up to about 64 KiB of encrypted output is buffered
+//! ([`Socket::has_unsent`]), and every write and [`Socket::flush`] tries to send it. A task that
+//! waits for a socket must flush it.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future as _, poll_fn};
@@ -20,18 +20,17 @@ use tokio::net::TcpStream;
 
 use crate::tls::{self, BINDING_LABEL, Subject};
 
-/// Room made for decrypted bytes at a time.
+/// The size of one read of decrypted bytes.
 const CHUNK_SIZE: usize = 16 * 1024;
 
-/// A value that only the two ends of a connection can derive.
+/// The TLS channel binding: a value that only the two ends of a connection can derive.
 pub(crate) type Binding = [u8; 32];
 
-/// A connection.
 #[derive(Debug)]
 pub(crate) struct Socket {
     tcp: TcpStream,
     tls: Option<Box<RefCell<Connection>>>,
-    /// Decrypted bytes wait to be read: the system would not wake anyone for them.
+    /// Decrypted bytes are buffered, for which the kernel reports no readiness.
     is_ready: Cell<bool>,
 }
 
@@ -118,10 +117,10 @@ impl Socket {
         poll_fn(|context| self.tcp.poll_write_ready(context)).await
     }
 
-    /// Appends what has come; 0 at the end.
+    /// Appends the available bytes and returns their count; 0 at end of stream.
     ///
     /// # Errors
-    /// `WouldBlock` when there is nothing yet; whatever broke the connection otherwise.
+    /// `WouldBlock` when there is nothing yet; any other error is fatal.
     pub(crate) fn try_read_buf(&self, input: &mut Vec<u8>) -> io::Result<usize> {
         let Some(tls) = &self.tls else { return self.read_plain(input) };
         if !self.is_ready.get() {
@@ -137,7 +136,7 @@ impl Socket {
                 Err(error) if error.kind() == ErrorKind::WouldBlock && input.len() > before => {
                     return Ok(input.len() - before);
                 }
-                // Not every client says goodbye before it hangs up; our messages end by themselves.
+                // Not every client sends `close_notify`. Our protocols delimit their own messages.
                 Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
                     return Ok(input.len() - before);
                 }
@@ -146,8 +145,8 @@ impl Socket {
         }
     }
 
-    /// Appends what the system has. A short read has drained the socket, so no further read is
-    /// needed until it is reported ready.
+    /// Reads without TLS. A short read has drained the socket, so no further read is needed until
+    /// it is reported ready.
     fn read_plain(&self, input: &mut Vec<u8>) -> io::Result<usize> {
         let count = self.tcp.try_read_buf(input)?;
         if count > 0 && input.len() < input.capacity() {
@@ -158,10 +157,10 @@ impl Socket {
         Ok(count)
     }
 
-    /// Takes bytes to be sent, as many as there is room for.
+    /// Writes as many bytes as fit without blocking.
     ///
     /// # Errors
-    /// `WouldBlock` when there is no room; whatever broke the connection otherwise.
+    /// `WouldBlock` when there is no room; any other error is fatal.
     pub(crate) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         let Some(tls) = &self.tls else { return self.tcp.try_write(bytes) };
         self.flush()?;
@@ -173,12 +172,12 @@ impl Socket {
         Ok(count)
     }
 
-    /// Whether bytes that were taken wait to be sent.
+    /// Whether encrypted output is buffered.
     pub(crate) fn has_unsent(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.borrow().wants_write())
     }
 
-    /// Sends what was taken, as far as the system takes it.
+    /// Sends buffered output until the socket would block.
     pub(crate) fn flush(&self) -> io::Result<()> {
         let Some(tls) = &self.tls else { return Ok(()) };
         let mut tls = tls.borrow_mut();
@@ -192,7 +191,7 @@ impl Socket {
         Ok(())
     }
 
-    /// Appends what comes next, however long that takes; 0 at the end.
+    /// Waits for bytes and appends them; 0 at end of stream.
     pub(crate) async fn read_buf(&self, input: &mut Vec<u8>) -> io::Result<usize> {
         loop {
             self.readable().await?;
@@ -203,7 +202,7 @@ impl Socket {
         }
     }
 
-    /// Writes everything, however long that takes.
+    /// Writes all bytes, without a timeout.
     pub(crate) async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() || self.has_unsent() {
             match self.try_write(bytes) {
@@ -215,35 +214,33 @@ impl Socket {
         Ok(())
     }
 
-    /// Says that nothing more will be sent.
+    /// Shuts down the sending side.
     pub(crate) fn shut_down(&self) -> io::Result<()> {
         self.say_goodbye();
         SockRef::from(&self.tcp).shutdown(Shutdown::Write)
     }
 
-    /// Where the other side is.
     pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.tcp.peer_addr()
     }
 
-    /// Where it reached us.
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.tcp.local_addr()
     }
 
-    /// What both ends of this very connection know; nothing on a plain one.
+    /// `None` without TLS.
     pub(crate) fn binding(&self) -> Option<Binding> {
         let tls = self.tls.as_ref()?.borrow();
         tls.export_keying_material([0; 32], BINDING_LABEL, None).ok()
     }
 
-    /// The common name in the certificate that the other side has shown.
+    /// The common name in the peer's certificate.
     pub(crate) fn certified_name(&self) -> Option<String> {
         let tls = self.tls.as_ref()?.borrow();
         Subject::of(tls.peer_certificates()?.first()?)?.common_name
     }
 
-    /// Takes what the system has and decrypts it; returns how much there was, 0 at the end.
+    /// Reads and decrypts TLS records. Returns the bytes read; 0 at end of stream.
     fn receive(&self) -> io::Result<usize> {
         let tls = self.tls.as_ref().expect("only encrypted connections decrypt");
         let mut tls = tls.borrow_mut();
@@ -251,7 +248,7 @@ impl Socket {
         match tls.process_new_packets() {
             Ok(state) => self.is_ready.set(state.plaintext_bytes_to_read() > 0),
             Err(error) => {
-                // The other side learns why, if it still listens.
+                // Tries to send the alert.
                 let _ = tls.write_tls(&mut Plain(&self.tcp));
                 return Err(io::Error::new(ErrorKind::InvalidData, tls::explain(&error)));
             }
@@ -276,7 +273,7 @@ impl Drop for Socket {
     }
 }
 
-/// The bytes of a connection as they travel.
+/// Adapts the TCP stream to `Read` and `Write` for rustls.
 struct Plain<'a>(&'a TcpStream);
 
 impl Read for Plain<'_> {

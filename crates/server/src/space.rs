@@ -37,8 +37,8 @@ impl Space {
         samples.push_back((now, free));
     }
 
-    /// Returns after how many milliseconds only so much will be free, if it goes on as lately;
-    /// nothing when it does not get less.
+    /// Estimates the milliseconds until only `free_min` bytes are free; `None` if free space is not
+    /// shrinking or was sampled too briefly.
     pub(crate) fn lasts_ms(&self, free_min: u64) -> Option<u64> {
         let samples = self.samples.borrow();
         let ((start, before), (end, free)) = (samples.front()?, samples.back()?);
@@ -49,7 +49,7 @@ impl Space {
     }
 }
 
-/// Notes how much is free, for ever, and says in the log when it is too little or soon will be.
+/// Samples free space for ever, and warns when it is low or soon will be.
 pub(crate) async fn watch(describer: Rc<Describer>) {
     let (space, log) = (&describer.space, Log::new(describer.config.log));
     let (mut was_low, mut was_soon) = (false, false);

@@ -10,27 +10,27 @@ use node::Micros;
 
 use crate::clock;
 
-/// How late a turn begins at most while the process runs, also on a machine with far too much to
-/// do. Clients that half-close a connection and wait would be taken for gone otherwise.
+/// A turn that starts later than this counts as a stall. Mere overload must stay below it, or
+/// clients that half-close and wait for replies would be dropped.
 const LATE_MS_MAX: u64 = 500;
 
-/// For how long after a standstill what is read may have waited through it.
+/// Input read within this time after a stall may have arrived during the stall.
 const DRAINING_MS: u64 = 100;
 
 thread_local! {
-    /// When the thread that serves should begin its next turn at the latest.
+    /// The deadline of the next turn.
     static DUE: Cell<Option<Instant>> = const { Cell::new(None) };
-    /// The last standstill: since when, and when it was over.
+    /// The start and end of the last stall.
     static LAST: Cell<Option<(Instant, Instant)>> = const { Cell::new(None) };
 }
 
-/// Notes that the thread rests, and until when at the latest.
+/// Records that the thread sleeps until `due` at the latest.
 pub(crate) fn rest_until(due: Option<Instant>) {
     let now = clock::now();
     DUE.set(due.map(|due| due.max(now)));
 }
 
-/// Notes that the thread goes on.
+/// Records that the thread has woken, and detects a stall.
 pub(crate) fn go_on() {
     let now = clock::now();
     if let Some(due) = DUE.take().filter(|due| now.since(*due) > LATE_MS_MAX) {
@@ -38,7 +38,7 @@ pub(crate) fn go_on() {
     }
 }
 
-/// Since when what is read now may have waited, if the process has just stood still.
+/// Returns the start of the stall, if the process has just stalled.
 pub(crate) fn since() -> Option<Instant> {
     let now = clock::now();
     let present = DUE.get().filter(|due| now.since(*due) > LATE_MS_MAX);
@@ -46,7 +46,7 @@ pub(crate) fn since() -> Option<Instant> {
     present.or(last.map(|(since, _)| since))
 }
 
-/// When what is read now may have arrived.
+/// The earliest time at which input that is read now may have arrived.
 pub(crate) fn arrived() -> Micros {
     since().map_or_else(clock::steady, Micros::from_millis)
 }

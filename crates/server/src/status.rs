@@ -1,4 +1,4 @@
-//! What a node says about itself, as JSON: the answer to `STARLING STATUS`.
+//! A node's status as JSON: the reply to `STARLING STATUS`.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -44,14 +44,14 @@ pub(crate) struct Describer {
     pub(crate) space: Space,
 }
 
-/// How a peer is seen from here, by the node and by the driver together.
+/// A peer's state, combined from the node and from its link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PeerReport {
     pub(crate) id: NodeId,
     /// `up`, `down` or `cut`.
     pub(crate) link: &'static str,
     pub(crate) liveness: &'static str,
-    /// How long ago it was last heard; absent when never.
+    /// The time since its last message, if there was one.
     pub(crate) silence_ms: Option<u64>,
     pub(crate) shards_differing: usize,
     pub(crate) dropped_count: u64,
@@ -61,14 +61,14 @@ pub(crate) struct PeerReport {
     pub(crate) behind_ms: Option<u64>,
 }
 
-/// What the clocks of commands show at a node.
+/// The monotonic, cluster and calendar time for a command.
 pub(crate) fn now_of(node: &Node<Body>, instant: Instant) -> Now {
     let time = node.time(instant);
     Now { instant, time, date: Millis(time.0.saturating_add_signed(node.calendar_ahead_ms())) }
 }
 
 impl Describer {
-    /// Answers what only the node can.
+    /// Answers a query that needs only the local node.
     pub(crate) fn answer(&self, session: SessionId, question: &Question, writer: &mut Writer<'_>) {
         match question {
             Question::Status => writer.bulk(self.describe().to_string().as_bytes()),
@@ -80,7 +80,7 @@ impl Describer {
                 Ok(answer) => writer.bulk(answer.to_string().as_bytes()),
                 Err(error) => writer.error_fmt(format_args!("{error}")),
             },
-            // The connection knows it better.
+            // The connection answers this itself.
             Question::Last => writer.null(),
             Question::AdoptToken(token) => {
                 match self.node.borrow_mut().adopt_token(session, token) {
@@ -98,12 +98,11 @@ impl Describer {
         }
     }
 
-    /// Forgets what the session of a client has seen.
     pub(crate) fn end_session(&self, session: SessionId) {
         self.node.borrow_mut().end_session(session);
     }
 
-    /// Answers what another node asks for people to see.
+    /// Answers a JSON query from a peer, or from this node.
     pub(crate) fn describe_for(&self, question: &Value) -> Value {
         match question["what"].as_str() {
             Some("report") => self.report(),
@@ -168,7 +167,7 @@ impl Describer {
         })
     }
 
-    /// Describes the node as it is now.
+    /// The full status of the node.
     pub(crate) fn describe(&self) -> Value {
         let (status, own) = (self.status(), self.config.own());
         let reports = self.reports();
@@ -196,12 +195,12 @@ impl Describer {
         })
     }
 
-    /// Returns what the clocks of commands show.
+    /// Returns the current time for a command.
     pub(crate) fn now(&self) -> Now {
         now_of(&self.node.borrow(), clock::now())
     }
 
-    /// Waits until the node serves; says whether that took any time.
+    /// Waits until the node has finished starting, and returns whether it had to wait.
     pub(crate) async fn wait_until_it_serves(&self) -> bool {
         let mut has_waited = false;
         while self.node.borrow().is_starting() {
@@ -211,7 +210,6 @@ impl Describer {
         has_waited
     }
 
-    /// Returns how the node's wall clock stands to those of the others.
     pub(crate) fn clock(&self) -> ClockStatus {
         self.node.borrow().clock_status()
     }
@@ -231,7 +229,6 @@ impl Describer {
         })
     }
 
-    /// Returns what the node itself knows.
     pub(crate) fn status(&self) -> Status {
         self.node.borrow().status()
     }
@@ -241,7 +238,7 @@ impl Describer {
         self.node.borrow().introspect(clock::now())
     }
 
-    /// Returns what the node's store holds.
+    /// Returns the store's use of disk and memory.
     pub(crate) fn usage(&self) -> Usage {
         self.node.borrow_mut().store_mut().usage()
     }
@@ -257,12 +254,11 @@ impl Describer {
         members
     }
 
-    /// Says whether a node can be reached, perhaps through others only.
+    /// Returns whether a node can be reached, perhaps through others only.
     pub(crate) fn seems_alive(&self, id: NodeId) -> bool {
         self.node.borrow().seems_alive(id)
     }
 
-    /// Returns how many clients are connected.
     pub(crate) fn clients_count(&self) -> usize {
         self.clients.upgrade().map_or(0, |clients| clients.count())
     }
@@ -281,7 +277,7 @@ impl Describer {
         seen.status.peers.iter().map(report).collect()
     }
 
-    /// A link counts as up when both the node and the driver think so.
+    /// A link counts as up when both the node and the driver have it up.
     fn report_peer(&self, peer: &PeerStatus, now: Instant) -> PeerReport {
         let report = self.peers.report(peer.id);
         let link = match report {
@@ -318,7 +314,7 @@ impl Describer {
         })
     }
 
-    /// Where clients reach a node: as it said itself, or as it was configured.
+    /// A node's advertised Redis address, or else its configured one.
     fn redis_of(&self, id: NodeId) -> Option<String> {
         let member = self.present_members().into_iter().find(|member| member.id == id);
         member.map(|member| member.redis).filter(|address| !address.is_empty())
@@ -329,10 +325,10 @@ impl Describer {
     }
 }
 
-/// How often it is looked whether a node serves by now.
+/// How often a waiting request checks whether the node has finished starting.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What is kept here for others, and what became of it.
+/// Hints and fallback replicas.
 fn describe_kept(kept: &Kept) -> Value {
     json!({
         "hints": kept.hint_count,
@@ -358,13 +354,11 @@ fn describe_coverage(coverage: &Coverage) -> Value {
     })
 }
 
-/// How the node's wall clock stands to those of the others.
 fn describe_clock(status: ClockStatus) -> Value {
     let ClockStatus { standing, ahead_ms, is_certain } = status;
     json!({ "standing": standing.name(), "ahead_ms": ahead_ms, "is_certain": is_certain })
 }
 
-/// How far equal clocks are proven to mean equal rows.
 fn describe_verification(status: &VerificationStatus) -> Value {
     let counts = &status.counts;
     let age = |since: Instant| clock::now().since(since);
@@ -384,7 +378,7 @@ fn describe_verification(status: &VerificationStatus) -> Value {
     })
 }
 
-/// What asking other owners has come to.
+/// Read repair, hedged reads, relays and late requests.
 fn describe_asked(status: &Status) -> Value {
     json!({
         "reads_sampled": status.repairs.sampled,
@@ -398,7 +392,6 @@ fn describe_asked(status: &Status) -> Value {
     })
 }
 
-/// For which shards this node carries out calls, and what has happened to that.
 fn describe_primaries(status: &Status) -> Value {
     json!({
         "shards_led": status.led_count,
@@ -410,7 +403,7 @@ fn describe_primaries(status: &Status) -> Value {
     })
 }
 
-/// How what came from others has come.
+/// Remote operations that were applied here, by delivery path.
 fn delivered(status: &Status) -> Value {
     json!({
         "write": status.delivered.by_write,

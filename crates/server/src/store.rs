@@ -1,7 +1,7 @@
-//! The node's store: how it is opened, what ends a turn, how it keeps itself small.
+//! Opens the node's store, and schedules its checkpoints and compactions.
 //!
-//! Rule kept here: a store whose damage no checkpoint covers is not served, because its clocks
-//! would promise what its rows do not hold.
+//! Invariant: a store with damage that no checkpoint covers is not served, because its clocks would
+//! claim operations that its rows lack.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::mpsc::{Sender, channel};
@@ -18,14 +18,13 @@ use crate::identity;
 use crate::log::Log;
 use crate::serve::ServeError;
 
-/// The body of the store that nodes run on.
 pub(crate) type Body = DurableStore;
 
-/// Background work of one turn that has nothing else to do, in bytes: about a millisecond.
+/// The background work of an idle turn, in bytes: about a millisecond.
 const WORK_SIZE: usize = 256 * 1024;
-/// How long nothing is tried after background work failed.
+/// The pause after background work has failed.
 const WORK_PAUSE: Duration = Duration::from_secs(1);
-/// How often bytes are made durable when that is not done before every promise.
+/// The interval of the `periodic` flush policy.
 const PERIOD: Millis = Millis(1000);
 
 /// Opens the store of a node.
@@ -64,7 +63,7 @@ fn options(config: &Config) -> Options {
     }
 }
 
-/// Reports damage, and refuses to go on with one that no checkpoint covers.
+/// Logs damage, and fails if no checkpoint covers it.
 fn refuse_damage(config: &Config, report: &Report) -> Result<(), ServeError> {
     let log = Log::new(config.log);
     for name in &report.healed {
@@ -81,7 +80,7 @@ fn refuse_damage(config: &Config, report: &Report) -> Result<(), ServeError> {
     }
 }
 
-/// Work in the background, a little in each turn.
+/// Runs checkpoints and compactions, a little in each turn.
 #[derive(Debug)]
 pub(crate) struct Upkeep {
     log: Log,
@@ -99,7 +98,7 @@ impl Upkeep {
         self.is_more
     }
 
-    /// Whether work is put off, because it failed.
+    /// Whether work is paused after a failure.
     pub(crate) fn is_put_off(&self) -> bool {
         self.paused_until.is_some_and(|until| Instant::now() < until)
     }
@@ -109,14 +108,13 @@ impl Upkeep {
         !self.is_put_off() && store.is_checkpoint_due()
     }
 
-    /// Begins a checkpoint; the states are saved.
+    /// Starts a checkpoint. The shard states must have been saved.
     pub(crate) fn begin_checkpoint(&mut self, store: &mut Body) {
         store.begin_checkpoint();
         self.is_more = true;
     }
 
-    /// Does what is due, or more when there is nothing else to do. A failure is reported and tried
-    /// again later, and nothing is lost by it.
+    /// Does the due work, or more if idle. A failure loses no data; it is logged and retried later.
     pub(crate) fn work(&mut self, store: &mut Body, is_idle: bool) {
         if self.is_put_off() {
             return;
@@ -132,7 +130,7 @@ impl Upkeep {
         }
     }
 
-    /// Notes that background work failed.
+    /// Logs a failure and pauses the work.
     pub(crate) fn failed(&mut self, error: &dyn std::error::Error) {
         self.log.warn(format_args!("background work is put off: {error}"));
         self.is_more = false;

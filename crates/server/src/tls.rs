@@ -32,32 +32,32 @@ use files::Identity;
 pub(crate) use subject::Subject;
 use verifier::AnyName;
 
-/// Both sides of a link prove to be on the same connection with what this label derives.
+/// The exporter label for channel binding (RFC 9266).
 pub(crate) const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 
 /// Where certificates are, and which side must present one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// What other nodes' certificates, and those of clients, are signed by.
+    /// The CA that signs node and client certificates.
     pub ca: PathBuf,
-    /// This node's certificate, and those between it and the CA.
+    /// This node's certificate and any intermediates.
     pub certificate: PathBuf,
     /// The key of the certificate.
     pub key: PathBuf,
-    /// What clients have to do.
+    /// The TLS mode for clients.
     pub clients: ClientsTls,
 }
 
-/// What clients of a node with a certificate have to do.
+/// The TLS mode of the client ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientsTls {
-    /// They speak plainly.
+    /// No TLS.
     Off,
-    /// They speak TLS, and may show a certificate.
+    /// TLS with an optional client certificate.
     On,
-    /// They speak TLS and show a certificate.
+    /// TLS with a required client certificate.
     Certificate,
-    /// The same, and the common name in it is their user.
+    /// Like `Certificate`, and the common name selects the user.
     User,
 }
 
@@ -65,7 +65,7 @@ pub enum ClientsTls {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A file cannot be read, or holds something else.
+    /// A file cannot be read or parsed.
     #[error("`{key}` is {path}: {what}")]
     File {
         /// Which setting names it.
@@ -83,7 +83,7 @@ pub enum TlsError {
         /// What is wrong.
         what: String,
     },
-    /// The TLS library refuses what it is given.
+    /// An error from rustls.
     #[error("TLS: {0}")]
     Library(#[from] rustls::Error),
 }
@@ -94,9 +94,9 @@ pub(crate) struct Tls {
     current: RefCell<Current>,
 }
 
-/// One reading of the files.
+/// The configurations built from one version of the files.
 struct Current {
-    /// When the files were written.
+    /// The modification times of the files.
     written: Vec<Option<SystemTime>>,
     peers_in: Arc<ServerConfig>,
     peers_out: Arc<ClientConfig>,
@@ -117,7 +117,7 @@ impl Tls {
         Ok(Self { config: config.clone(), current })
     }
 
-    /// Reads the files again if they were written since; says whether they were.
+    /// Reloads the files if they were modified, and returns whether they were.
     pub(crate) fn renew(&self, now_seconds: u64) -> Result<bool, TlsError> {
         if self.current.borrow().written == files::written(&self.config) {
             return Ok(false);
@@ -137,14 +137,14 @@ impl Tls {
         Arc::clone(&self.current.borrow().peers_out)
     }
 
-    /// For clients, unless they speak plainly.
+    /// For clients; `None` if they use no TLS.
     pub(crate) fn clients(&self) -> Option<Arc<ServerConfig>> {
         let is_spoken = self.config.clients != ClientsTls::Off;
         is_spoken.then(|| Arc::clone(&self.current.borrow().clients))
     }
 
-    /// Which user the certificate of a client names, if the operator trusts the authority with
-    /// that: it may sign for others too.
+    /// The user that a client's certificate names. This is opt-in, because the CA may also sign
+    /// certificates for other services.
     pub(crate) fn user_of(&self, socket: &Socket) -> Option<String> {
         let names_user = self.config.clients == ClientsTls::User;
         names_user.then(|| socket.certified_name()).flatten()
@@ -188,7 +188,7 @@ fn peers_in(roots: &Arc<RootCertStore>, own: &Identity) -> Result<ServerConfig, 
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(verifier)
         .with_single_cert(own.chain.clone(), own.key.clone_key())?;
-    // A link that is resumed would not look at certificates again.
+    // A resumed session would skip the certificate checks.
     config.send_tls13_tickets = 0;
     Ok(config)
 }
@@ -230,7 +230,7 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
             Wrong::NotValidYet | Wrong::NotValidYetContext { .. } => {
                 "its certificate is not valid yet: compare the clocks".into()
             }
-            // Authorities of one name: another one of them has signed it.
+            // A bad signature comes from another CA with the same name.
             Wrong::UnknownIssuer | Wrong::BadSignature => {
                 "its certificate is not signed by our `tls_ca`".into()
             }

@@ -1,4 +1,4 @@
-//! Where a key is: what every owner says about it, put together.
+//! Traces a key: which of its versions each owner has.
 //!
 //! Each owner is asked twice: which versions are live at it, and then which of all versions found
 //! it has applied. A version that is applied but not live was superseded there.
@@ -56,7 +56,7 @@ impl Describer {
     }
 }
 
-/// Asks every owner for a key, and puts together what they say; nothing when none answers.
+/// Queries every owner of a key and merges the replies; `None` if no owner replies.
 pub(super) async fn trace(
     neighbours: &Neighbours,
     keyspace: Keyspace,
@@ -114,7 +114,7 @@ pub(super) async fn trace(
     }))
 }
 
-/// Every version that is live at some owner, once, by where it is and its dot.
+/// The versions that are live at any owner, by cell and dot.
 fn all_versions(said: &BTreeMap<NodeId, Value>) -> BTreeMap<(String, String), Value> {
     let mut all = BTreeMap::new();
     for version in said.values().filter_map(|answer| answer["versions"].as_array()).flatten() {
@@ -124,7 +124,7 @@ fn all_versions(said: &BTreeMap<NodeId, Value>) -> BTreeMap<(String, String), Va
     all
 }
 
-/// What an owner has of a version.
+/// The state of a version at one owner.
 fn state(
     answer: Option<&Value>,
     version: &Value,
@@ -154,7 +154,7 @@ fn version(version: &TracedVersion) -> Value {
     })
 }
 
-/// Names one of a key's cells in words.
+/// A readable name for one of a key's cells.
 pub(crate) fn place(column: &[u8]) -> String {
     let (family, subkey) =
         column.split_first().map_or((0, &[][..]), |(first, rest)| (*first, rest));

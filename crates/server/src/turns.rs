@@ -1,14 +1,14 @@
 //! The node's turns: handle all input, write to the store, send all output.
 //!
 //! ```text
-//! wait -> take commands -> handle each event -> write the store's turn -> say what is flushed
+//! wait -> take commands -> handle each event -> write the store's turn -> send flushed output
 //!                                                     flush elsewhere -^
 //! ```
 //!
-//! Invariants: nothing is promised before the store has the data it depends on, as durably as the
-//! flush policy says; when the store fails, no held output is sent and the node stops. A full disk
-//! stalls the node but does not stop it. No turn waits for a flush of the log: that runs on another
-//! thread, one at a time, and serves all turns before it.
+//! Invariants: nothing is acknowledged before the store has the data it depends on, as durably as
+//! the flush policy requires; when the store fails, no held output is sent and the node stops. A
+//! full disk stalls the node but does not stop it. No turn waits for a flush of the log: that runs
+//! on another thread, one at a time, and serves all turns before it.
 
 mod held;
 mod profile;
@@ -47,25 +47,25 @@ pub(crate) use profile::Profile;
 
 /// Events of one turn: enough to share a write, few enough to answer soon.
 const EVENTS_COUNT_MAX: usize = 4096;
-/// After so long in one turn, what has arrived waits for the next: others want to be served too.
+/// The time slice of a turn. Remaining input waits for the next one.
 const TURN_MICROS: u64 = 1_000;
-/// So many events at once tell the store what they will look at.
+/// How many events are prefetched at once.
 const PREFETCH_COUNT: usize = 16;
-/// Messages and replies that wait for the disk before nothing more is taken in.
+/// No more input is taken once this many messages and replies wait for a flush.
 const HELD_COUNT_MAX: usize = 65_536;
 /// Background work starts after this much idle time.
 const REST: Duration = Duration::from_millis(1);
-/// How long a full disk is left alone before the turn is written again.
+/// The pause before a write to a full disk is retried.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 
-/// A flush that was run.
+/// A completed flush.
 #[derive(Debug)]
 struct Flushed {
     ended: EndedFlush,
     took: Duration,
 }
 
-/// A node and the world around it.
+/// The event loop of a node.
 #[derive(Debug)]
 pub(crate) struct Turns {
     pub(crate) node: Rc<RefCell<Node<Body>>>,
@@ -78,20 +78,20 @@ pub(crate) struct Turns {
     identity: Rc<RefCell<Identity>>,
     config: Config,
     profile: Rc<Profile>,
-    /// Which states of the members and of the primaries clients and links follow.
+    /// The versions of the members and primaries last applied to clients and links.
     followed_versions: Cell<(u64, u64)>,
     upkeep: RefCell<Upkeep>,
     held: RefCell<Held<(Outbox, Served)>>,
     flushing: RefCell<Option<JoinHandle<Flushed>>>,
-    /// How long the next flush waits for others to join it.
+    /// The group commit delay.
     pace: Cell<FlushPace>,
-    /// The last turn could not be written for want of space.
+    /// The last turn could not be written, because the disk is full.
     is_disk_full: Cell<bool>,
-    /// What the last turns say rests on a checkpoint that there was no space for.
+    /// Held output depends on a checkpoint that is not written yet.
     owes_checkpoint: Cell<bool>,
-    /// So much has changed that what is written has to go to tables first.
+    /// A write stall: the memtable must be written to tables first.
     is_crowded: Cell<bool>,
-    /// The memory of a turn that is over, for the next one.
+    /// The buffers of a finished turn, for reuse.
     spare: RefCell<(Arrivals, Outbox)>,
     log: Log,
 }
@@ -159,8 +159,8 @@ impl Turns {
             self.keep_up(&mut self.node.borrow_mut(), is_idle);
             self.profile.pass(Part::Upkeep);
             self.profile.end();
-            // The sockets get their turn too, however much has arrived. When nothing has, they get
-            // it while this waits, which saves a system call.
+            // Yield to the socket tasks. Without pending work, the `select!` above yields anyway,
+            // which saves a system call.
             if !self.inbox.is_empty()
                 || self.clients.is_called()
                 || self.clients.has_running_transaction()
@@ -170,8 +170,7 @@ impl Turns {
         }
     }
 
-    /// Whether the node may be given more to do. While changes come faster than they can be put
-    /// into tables, writers wait.
+    /// Whether the node may take more input; false under backpressure.
     fn may_take(&self) -> bool {
         !self.is_disk_full.get() && !self.held.borrow().is_full() && !self.is_crowded.get()
     }
@@ -182,7 +181,7 @@ impl Turns {
         self.is_crowded.get() || self.upkeep.borrow().is_more()
     }
 
-    /// How long there has to be nothing to do before work in the background has its turn.
+    /// The idle time before background work runs.
     fn rest(&self) -> Duration {
         if self.is_crowded.get() { Duration::ZERO } else { REST }
     }
@@ -204,7 +203,7 @@ impl Turns {
     fn turn(&self, deadline: Option<Instant>, flushed: Option<Flushed>) -> Result<(), ServeError> {
         let now = clock::now();
         self.node.borrow_mut().set_steady_time(clock::steady());
-        // What they say of time is not understood before the node has asked what time it is.
+        // Commands need cluster time, which a starting node does not know yet.
         if !self.node.borrow().is_starting() {
             self.clients.take_commands(Micros(clock::steady().0 + TURN_MICROS));
         }
@@ -266,7 +265,7 @@ impl Turns {
         Ok(())
     }
 
-    /// Keeps what a turn has for the log, for the next process and for the next checkpoint.
+    /// Logs the node's notices, saves its incarnation and time, and records a due checkpoint.
     fn keep_notes(&self, out: &mut Outbox) -> Result<(), ServeError> {
         std::mem::take(&mut out.notices).into_iter().for_each(|notice| self.log.warn(notice));
         if let Some(incarnation) = out.incarnation {
@@ -282,8 +281,7 @@ impl Turns {
         Ok(())
     }
 
-    /// Gives events to the node, as many as there is time for; returns the messages that are not
-    /// for it.
+    /// Passes events to the node until the deadline; returns the messages for the driver.
     fn take_in(
         &self,
         node: &mut Node<Body>,
@@ -315,7 +313,7 @@ impl Turns {
         described
     }
 
-    /// Gives an event to the node; returns when it was done.
+    /// Passes an event to the node; returns the time of completion.
     fn hand_in(
         &self,
         node: &mut Node<Body>,
@@ -344,9 +342,8 @@ impl Turns {
         }
     }
 
-    /// Hands what the turn wrote to the system, and has it flushed if that is due: so many words
-    /// rest on it. Without space that is tried again, and meanwhile nothing is taken in and nothing
-    /// said.
+    /// Writes the turn to the log, and starts a flush if one is due. `outputs_count` outputs depend
+    /// on it. If the disk is full, input and output stop until a retry succeeds.
     fn write(
         &self,
         node: &mut Node<Body>,
@@ -376,7 +373,7 @@ impl Turns {
         Ok(())
     }
 
-    /// Puts what a turn has to say behind what is held, and returns what may be said by now.
+    /// Queues a turn's output, and returns all output that may now be sent.
     fn hold(
         &self,
         store: &Body,
@@ -393,18 +390,18 @@ impl Turns {
         held.release(store.flushed())
     }
 
-    /// Lets another turn use the memory of one that has said everything.
+    /// Keeps a sent outbox for reuse.
     fn keep_memory(&self, mut out: Outbox) {
         out.clear(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().1 = out;
     }
 
-    /// Whether everything that the store was given is as durable as it has to be.
+    /// Whether all writes are as durable as the flush policy requires.
     fn is_flushed(&self, store: &Body) -> bool {
         !self.is_disk_full.get() && store.flush_ticket() <= store.flushed()
     }
 
-    /// Says what turns have to say, with one write for each peer and each client.
+    /// Sends the output of turns, with one write for each peer and each client.
     fn send_outputs(&self, turns: Vec<(Outbox, Served)>) {
         let (mut turns, served): (Vec<Outbox>, Vec<Served>) = turns.into_iter().unzip();
         self.peers.send(turns.iter_mut().flat_map(|out| out.sends.drain(..)));
@@ -423,7 +420,7 @@ impl Turns {
         turns.pop().into_iter().for_each(|out| self.keep_memory(out));
     }
 
-    /// Does a little of what the store needs done in the background.
+    /// Runs a slice of the store's background work.
     fn keep_up(&self, node: &mut Node<Body>, is_idle: bool) {
         let mut upkeep = self.upkeep.borrow_mut();
         if upkeep.is_checkpoint_due(node.store_mut()) {
@@ -436,7 +433,7 @@ impl Turns {
         self.is_crowded.set(!upkeep.is_put_off() && node.store_mut().is_crowded());
     }
 
-    /// Lets links and clients follow what the node knows of the members.
+    /// Updates the links and the clients' view when members or primaries have changed.
     fn follow_members(&self, node: &Node<Body>) {
         let version = (node.members_version(), node.primaries_version());
         if self.followed_versions.replace(version) != version {
@@ -445,7 +442,7 @@ impl Turns {
         }
     }
 
-    /// Lets clients know which peers can be reached.
+    /// Updates the clients' view when a link goes up or down.
     fn follow_links(&self, event: &Event) {
         let (peer, liveness) = match event {
             Event::LinkUp(peer) => (*peer, Liveness::Up),
@@ -466,7 +463,7 @@ fn run(flush: PendingFlush, pause: Duration) -> Flushed {
     Flushed { ended, took: start.elapsed() }
 }
 
-/// Makes rows and clocks durable together, at once.
+/// Saves the shard states and writes a checkpoint synchronously.
 pub(crate) fn checkpoint(node: &mut Node<Body>) -> Result<(), ServeError> {
     node.save_states()?;
     node.store_mut().checkpoint()?;

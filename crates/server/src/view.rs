@@ -1,4 +1,4 @@
-//! What clients are told about the cluster: members, their addresses, and slot ownership.
+//! The clients' view of the cluster: members, their addresses, and slot ownership.
 
 use causality::{Instant, NodeId};
 use node::{Liveness as Seems, MemberStatus, Node};
@@ -63,8 +63,7 @@ fn node(config: &Config, member: &MemberStatus) -> Option<ClusterNode> {
     })
 }
 
-/// The owners of every shard as runs of slots: shards that follow each other and have the same
-/// owners, in the same order, are one.
+/// The slot ranges and their owners. Adjacent shards with the same owner list are merged.
 fn ranges(config: &Config, owners: &[Vec<NodeId>]) -> Vec<SlotRange> {
     let shards = ShardCount::new(u32::from(config.shard_count))
         .expect("checked when the configuration was parsed");

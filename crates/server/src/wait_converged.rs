@@ -1,4 +1,4 @@
-//! Waiting until every node has what was written anywhere before.
+//! Waits until all earlier writes, at any node, have reached all their owners.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
 /// The pause between two polls.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Waits until every write that was answered before is everywhere; says whether it is.
+/// Waits until all writes acknowledged so far have converged; false on timeout.
 pub(crate) async fn converged(neighbours: &Neighbours, timeout: Duration) -> bool {
     let (began, own) = (Instant::now(), neighbours.describer());
     loop {
@@ -33,7 +33,7 @@ pub(crate) async fn converged(neighbours: &Neighbours, timeout: Duration) -> boo
 }
 
 impl Describer {
-    /// Whether all owners have every write of this node that is at least so old.
+    /// Whether all owners have every write of this node that is at least `age_ms` old.
     pub(crate) fn has_converged(&self, age_ms: u64) -> bool {
         self.reports().iter().all(|peer| peer.has_all_older_than(age_ms))
     }

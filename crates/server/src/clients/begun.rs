@@ -1,4 +1,4 @@
-//! What becomes of a command, and of a client that waits.
+//! The results of starting a command, and of checking a blocked client.
 
 use api::Call;
 use causality::{Instant, Millis};
@@ -6,29 +6,28 @@ use redis::{Awaited, Question};
 
 use super::replies::Ticket;
 
-/// What has become of a client's waiting.
+/// A change in whether a client is blocked.
 #[derive(Debug)]
 pub(super) enum Followed {
-    /// Nothing new.
     Same,
-    /// It waits for these keys, since a moment.
+    /// The client has blocked on these keys at this time.
     Began(Vec<Awaited>, Millis),
-    /// It waits on, but something came meanwhile.
+    /// A wake-up came while its keys were checked, so they must be checked again.
     LooksAgain,
-    /// It has its reply.
+    /// The client is no longer blocked.
     Ended,
 }
 
-/// What has become of a command.
+/// The result of starting a command.
 pub(super) enum Begun {
     /// Its reply is written.
     Now,
     /// It needs these calls.
     Calls(Ticket, Vec<Call>),
-    /// It is answered once this is found out.
+    /// It waits for a slow request, such as a login.
     Consults(Question),
-    /// It is to be begun again once the commands before are answered.
+    /// It must be started again once all earlier commands are answered.
     Later,
-    /// It is to be begun again at a moment.
+    /// It must be started again at this time, because of `CLIENT PAUSE`.
     HeldUp(Instant),
 }

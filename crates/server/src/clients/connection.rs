@@ -1,4 +1,4 @@
-//! One client: bytes in, replies out. How its commands are begun is in [`super::parsing`].
+//! One client connection: its task and its IO. Commands are started in [`super::parsing`].
 //!
 //! Bounds: no more is read while too many calls are open, too many bytes wait to be sent, or the
 //! inbox is full; a request over its size ends the connection.
@@ -25,15 +25,15 @@ use crate::signal::Signal;
 use crate::socket::Socket;
 use crate::{clock, stall, tracing, wait_converged};
 
-/// How long after it began to wait a client looks again for the first time, by itself: what was on
-/// its way when it began is there by then.
+/// The delay before a blocked client first rechecks its keys. This catches writes that were in
+/// flight when it blocked.
 const LOOK_FIRST: Duration = Duration::from_millis(20);
-/// How often it looks again afterwards.
+/// The interval of later rechecks.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// How much is read from a blocked client, so that a disconnect is noticed.
 const READ_AHEAD_SIZE_MAX: usize = 64 * 1024;
 
-/// Room made for one read.
+/// Buffer space reserved for one read.
 const READ_SIZE: usize = 16 * 1024;
 
 /// A connected client, shared by its own task and the node's turns.
@@ -44,7 +44,7 @@ pub(crate) struct Client {
     socket: Socket,
     pub(super) state: RefCell<State>,
     pub(super) arrived: RefCell<Arrived>,
-    /// Its commands are taken with those of others, before the next turn.
+    /// The client is in the queue whose commands run in the next turn.
     pub(super) is_queued: Cell<bool>,
     /// Wakes the task: there is more to send, or reading may go on.
     changed: Signal,
@@ -95,7 +95,7 @@ impl Client {
         })
     }
 
-    /// Serves the client until either side is done with the other.
+    /// Serves the client until either side closes the connection.
     pub(crate) async fn run(self: &Rc<Self>, clients: &Clients) -> io::Result<()> {
         while let Some(wants) = self.wants() {
             if self.state.borrow().may_go_on() {
@@ -147,26 +147,26 @@ impl Client {
         next
     }
 
-    /// Lets go what was held for a turn; [`Self::flush`] sends it.
+    /// Releases the replies held for a turn; [`Self::flush`] sends them.
     pub(super) fn release(&self, turn: u64) {
         self.state.borrow_mut().replies.release(turn);
     }
 
-    /// Notes that fallback nodes for owners took part in an outcome.
+    /// Records that fallback nodes took part in an outcome.
     pub(crate) fn note_sloppy(&self) {
         self.state.borrow_mut().session.note_sloppy();
     }
 
-    /// Sends what is ready, and lets the task see to the rest.
+    /// Sends ready output, and wakes the task if work remains.
     pub(crate) fn flush(&self) {
-        // A connection that is broken is noticed by its task.
+        // The task handles a broken connection.
         let is_broken = self.send().is_err();
         if is_broken || !self.listens_on() {
             self.changed.give();
         }
     }
 
-    /// Whether the task goes on listening, and would find nothing else to do if it were woken.
+    /// Whether the task only waits for input, so that it need not be woken.
     fn listens_on(&self) -> bool {
         let state = self.state.borrow();
         let is_sent = state.replies.output().is_empty() && !self.socket.has_unsent();
@@ -175,12 +175,12 @@ impl Client {
         state.is_listening && is_sent && is_at_ease && !is_held && !state.has_ended
     }
 
-    /// Returns the name of its session at the node.
+    /// Returns the id of its session in the node.
     pub(crate) fn session(&self) -> SessionId {
         self.state.borrow().session.at_node()
     }
 
-    /// Lets it look at commands that were held up.
+    /// Wakes the task after `CLIENT PAUSE` has ended.
     pub(crate) fn resume(&self) {
         self.changed.give();
     }
@@ -197,8 +197,8 @@ impl Client {
         self.changed.give();
     }
 
-    /// Sends something that the client did not ask for right now; [`Self::flush`] sends it. A
-    /// client whose user may not hear it any more is closed instead.
+    /// Queues a push message; [`Self::flush`] sends it. Closes the connection instead if the user
+    /// has lost the permission to receive it.
     pub(crate) fn push(&self, push: &Push) {
         let state = &mut *self.state.borrow_mut();
         if !state.session.may_hear(push) {
@@ -209,8 +209,8 @@ impl Client {
         state.is_cut_off |= !state.replies.push(push, protocol);
     }
 
-    /// Lets a client that waits look again; returns its calls. A client whose user may not take
-    /// what it waits for any more is closed instead.
+    /// Retries a blocked command and returns its calls. Closes the connection instead if the user
+    /// has lost the permission to run it.
     pub(crate) fn retry(&self) -> Option<(Ticket, Vec<Call>)> {
         let state = &mut *self.state.borrow_mut();
         if state.replies.blocked().is_some_and(|blocked| !state.session.may_go_on(blocked)) {
@@ -219,19 +219,17 @@ impl Client {
             return None;
         }
         let waiting = state.waiting.as_mut()?;
-        // One that is looking right now looks once more when it finds nothing.
+        // If a retry is in flight and finds nothing, another one must follow.
         waiting.looks_again = state.replies.blocked().is_none();
         waiting.look_at = Instant::now() + LOOK_INTERVAL;
         state.replies.retry()
     }
 
-    /// Ends the waiting of a client.
     pub(crate) fn unblock(&self, how: Unblocking) {
         self.state.borrow_mut().replies.unblock(how);
     }
 
-    /// Follows whether the client waits: tells for which keys, and since when, when it has just
-    /// begun, and says whether it waits at all.
+    /// Updates the blocking state, and returns how it has changed.
     pub(super) fn follow_waiting(&self) -> Followed {
         let state = &mut *self.state.borrow_mut();
         let is_looking = state.replies.is_in_rounds();
@@ -256,7 +254,7 @@ impl Client {
         }
     }
 
-    /// When a client that waits looks again, or gives up.
+    /// When a blocked or paused client next retries or times out.
     fn look_at(&self) -> Option<Instant> {
         let state = self.state.borrow();
         if let Some(until) = state.held_until {
@@ -268,7 +266,7 @@ impl Client {
         until.into_iter().chain(look_at).min()
     }
 
-    /// Looks again, or gives up.
+    /// Retries a blocked command, or times it out.
     fn look(self: &Rc<Self>, clients: &Clients) {
         let until = self.state.borrow().replies.blocked().and_then(redis::Blocked::until);
         if until.is_some_and(|until| until <= clock::now()) {
@@ -276,7 +274,7 @@ impl Client {
         } else if clients.hub.is_queued(self.id)
             && let Some(waiting) = &mut self.state.borrow_mut().waiting
         {
-            // A look of its own could overtake.
+            // A retry could overtake clients that have waited longer.
             waiting.look_at = Instant::now() + LOOK_INTERVAL;
             clients.announce(self);
         } else if let Some((ticket, calls)) = self.retry() {
@@ -295,13 +293,13 @@ impl Client {
         !self.arrived.borrow().input.is_empty()
     }
 
-    /// What to wait for; nothing when the connection is done.
+    /// What to wait for; `None` if the connection is done.
     fn wants(&self) -> Option<Wants> {
         let unread = self.arrived.borrow().input.len();
         let state = &mut *self.state.borrow_mut();
         let has_unsent = self.socket.has_unsent();
         let is_waiting = state.replies.blocked().is_some();
-        // Nothing is taken for a client that is gone.
+        // A blocked command must not pop an element for a client that has disconnected.
         let is_gone = state.is_cut_off || is_waiting && state.has_ended;
         let is_answered = state.replies.is_empty() && !state.is_consulting;
         let is_done = state.is_closing && is_answered && !has_unsent || is_gone;
@@ -314,7 +312,7 @@ impl Client {
         (!is_done).then_some(Wants { reading, writing })
     }
 
-    /// Reads once; false when there was nothing after all.
+    /// Reads once; false if the read would block.
     fn read(&self, clients: &Clients) -> io::Result<bool> {
         if stall::since().is_some() && self.socket.is_abandoned() {
             return Err(io::ErrorKind::ConnectionAborted.into());
@@ -335,7 +333,7 @@ impl Client {
         }
     }
 
-    /// Writes once what is ready.
+    /// Makes one attempt to write the ready output.
     fn send(&self) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
         if state.replies.output().is_empty() {
@@ -349,7 +347,7 @@ impl Client {
         Ok(())
     }
 
-    /// Finds out what takes a while, and goes on then.
+    /// Runs a slow request in its own task, and writes the reply when it completes.
     pub(super) fn consult(self: &Rc<Self>, clients: &Clients, question: Question) {
         let (client, records) = (Rc::clone(self), Rc::clone(&clients.records));
         let (neighbours, describer) = (clients.neighbours(), Rc::clone(&clients.describer));

@@ -1,10 +1,9 @@
-//! Point commands are carried out as they are parsed, between two turns. Their replies go into the
-//! output buffers of their clients at once, and are held there until the turn has written the data
-//! they depend on.
+//! Point commands run as they are parsed, between two turns. Their replies go into the output
+//! buffers of their clients at once, and are held there until the turn has written the data they
+//! depend on.
 //!
-//! While no write is waiting for the disk, reads depend on nothing. Then a single reply is sent at
-//! once, and several are held all the same: sent in one go with those of other clients, they cost
-//! the system less, and the client too.
+//! If no write is waiting for the disk, a single reply is sent at once. Pipelined replies are still
+//! held, because sending them in one batch is cheaper for the kernel and the client.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -13,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::connection::Client;
 
-/// Replies that may be held for one turn; what comes then waits for the turn as all calls do.
+/// The most replies held for one turn. Further commands become ordinary calls.
 const REPLIES_COUNT_MAX: usize = 4096;
 
 /// The clients whose output buffers hold replies of one turn.
@@ -30,29 +29,29 @@ impl Served {
     }
 }
 
-/// What was answered since the last turn.
+/// The replies written since the last turn.
 #[derive(Debug, Default)]
 pub(crate) struct HeldReplies {
     served: RefCell<Served>,
-    /// Everything that the node knows is as durable as it has to be.
+    /// All writes are as durable as the flush policy requires.
     is_flushed: Cell<bool>,
     is_open: Cell<bool>,
     used: Notify,
 }
 
 impl HeldReplies {
-    /// Whether commands may be carried out before the next turn.
+    /// Whether commands may run before the next turn.
     pub(super) fn is_open(&self) -> bool {
         self.is_open.get() && self.served.borrow().replies_count < REPLIES_COUNT_MAX
     }
 
-    /// Notes that the node was given something to write.
+    /// Records that there is an unflushed write.
     pub(super) fn note_written(&self) {
         self.is_flushed.set(false);
     }
 
-    /// Notes that a client is about to be answered, and whether it has sent more. `hold` holds what
-    /// it is sent from now on until the end of a turn, and says whether that is new.
+    /// Decides whether the client's next reply is held; `has_more` means that more input follows.
+    /// `hold` holds the client's output for the given turn, and returns false if it already was.
     pub(super) fn serve(
         &self,
         client: &Rc<Client>,
@@ -85,7 +84,7 @@ impl HeldReplies {
         self.served.replace(next)
     }
 
-    /// Says whether anything waits for the disk after a turn, and whether more may be begun.
+    /// Records whether all writes are flushed, and whether more commands may run.
     pub(crate) fn end_turn(&self, is_flushed: bool, may_take: bool) {
         self.is_flushed.set(is_flushed);
         self.is_open.set(may_take);

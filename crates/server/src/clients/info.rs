@@ -1,4 +1,4 @@
-//! The figures of `INFO` that cost something, and are measured only on request.
+//! The expensive fields of `INFO`, which are measured only on request.
 
 use causality::Millis;
 use cells::Keyspace;
@@ -14,7 +14,6 @@ const SAMPLING_MICROS: u64 = 2_000;
 const TICK_MS: u64 = 10;
 
 impl Clients {
-    /// Brings the figures up to date.
     pub(super) fn measure_for_info(&self, now: Now) {
         self.hub.measure(now.instant, cpu_time, |keyspace| self.sample(keyspace, now.time));
     }
@@ -37,7 +36,7 @@ impl Clients {
     }
 }
 
-/// Nothing where there is no `/proc`.
+/// `None` if there is no `/proc`.
 fn cpu_time() -> Option<CpuTime> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     // The program's name may hold blanks. `utime` is the twelfth field behind it.

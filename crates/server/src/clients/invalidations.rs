@@ -19,11 +19,11 @@ use crate::store::Body;
 const RENEWAL_MS: u64 = 500;
 const LEASE_MS: u64 = 5_000;
 
-/// What a node tells a subscriber.
+/// An invalidation message for a subscribed node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Notice {
     number: u64,
-    /// The subscriber's client whose command has done this, if that is known.
+    /// The subscriber's client that caused the changes, if known.
     client: Option<ClientId>,
     read: Vec<Vec<u8>>,
     changed: Vec<KeyOf>,
@@ -39,7 +39,7 @@ pub(super) struct Subscriptions {
     sent: BTreeMap<NodeId, u64>,
     heard: BTreeMap<NodeId, u64>,
     renewed: Instant,
-    /// The replicas note their changes.
+    /// Whether the replicas record which keys change.
     is_noting: bool,
 }
 
@@ -67,7 +67,7 @@ impl Clients {
         self.notify(from, None, Vec::from_iter(missed));
     }
 
-    /// Renews and ends subscriptions, and tells what has expired between two moments.
+    /// Renews and expires subscriptions, and invalidates the keys that expired in the interval.
     pub(crate) fn keep_subscriptions(
         &self,
         node: &mut Node<Body>,
@@ -87,8 +87,8 @@ impl Clients {
         }
     }
 
-    /// Tells what has changed since this was called last; `by` is the client that has done all of
-    /// it, with the keys that it has read meanwhile.
+    /// Sends invalidations for the keys changed since the last call. `by` is the client that made
+    /// all these changes, with the keys that it has read meanwhile.
     pub(crate) fn tell_changes(
         &self,
         node: &mut Node<Body>,

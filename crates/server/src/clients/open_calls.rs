@@ -11,7 +11,7 @@ use redis::{Fed, KeyEvent};
 use super::connection::Client;
 use super::replies::Ticket;
 
-/// So many bits of a number say the place, as many again and half how often it was used before.
+/// A request id is a slot index in its low bits, and the slot's generation above them.
 const PLACE_BITS: u32 = 24;
 const USE_BITS: u32 = 36;
 const PLACES_COUNT_MAX: usize = 1 << PLACE_BITS;
@@ -22,15 +22,15 @@ pub(super) struct OpenCall {
     pub(super) client: Rc<Client>,
     pub(super) ticket: Ticket,
     pub(super) call: usize,
-    /// Keys to which it may give something that others wait for.
+    /// Keys on which the call may wake blocked clients.
     pub(super) fed: Vec<Fed>,
     /// Its keyspace events, if any are to be published.
     pub(super) events: Vec<KeyEvent>,
-    /// From when to when the node worked on it, or waited for other owners.
+    /// The time that the call spent in the node, including waits for other owners.
     pub(super) work: Work,
 }
 
-/// A stretch of time, once it has begun.
+/// A start and an end time; `None` before the start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Work(Option<(Micros, Micros)>);
 
@@ -43,7 +43,7 @@ impl Work {
         self.0 = self.0.map(|(begun, _)| (begun, at));
     }
 
-    /// From where the first of two begins to where the last one ends.
+    /// The smallest span that covers both.
     pub(super) fn with(self, other: Self) -> Self {
         let both = self.0.zip(other.0);
         let joined = both.map(|((a, b), (c, d))| (a.min(c), b.max(d)));
@@ -55,7 +55,7 @@ impl Work {
     }
 }
 
-/// The requests that are open.
+/// A slab of open calls.
 #[derive(Debug, Default)]
 pub(super) struct OpenCalls {
     places: Vec<Slot>,
@@ -82,14 +82,14 @@ impl OpenCalls {
         RequestId(place.uses << PLACE_BITS | at as u64)
     }
 
-    /// Notes that the node begins with a request.
+    /// Records when the node starts a request.
     pub(super) fn begin(&mut self, request: RequestId, at: Micros) {
         if let Some(asker) = self.asker(request) {
             asker.work.begin(at);
         }
     }
 
-    /// Notes that a request has its outcome.
+    /// Records when a request got its outcome.
     pub(super) fn end(&mut self, request: RequestId, at: Micros) {
         if let Some(asker) = self.asker(request) {
             asker.work.end(at);

@@ -1,8 +1,8 @@
 //! Parses and starts the commands that clients have sent.
 //!
-//! All clients that have sent something wait in one queue for the next turn. So what they ask for
-//! is fetched from memory for many of them at once; and everything is read, then everything is
-//! carried out, then everything is sent, which runs through less code at a time.
+//! Clients with input wait in one queue for the next turn. This allows prefetching the rows of many
+//! clients at once. Reading, executing and sending in separate phases also keeps less code hot at a
+//! time.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ use super::connection::Client;
 use super::state::{Left, PREFETCH_COUNT};
 use crate::clock;
 
-/// Memory that is kept for what clients send next: so many pieces, none larger than this.
+/// The bounds of the input buffer pool: the number of buffers, and the size of each.
 const INPUTS_COUNT_MAX: usize = 64;
 const INPUT_SIZE_MAX: usize = 64 * 1024;
 
@@ -39,7 +39,7 @@ impl Arrived {
 }
 
 impl Clients {
-    /// Has the commands of a client taken with those of others, before the next turn.
+    /// Queues a client, so that its commands run in the next turn.
     pub(super) fn queue(&self, client: &Rc<Client>) {
         if client.is_queued.replace(true) {
             return;
@@ -51,7 +51,6 @@ impl Clients {
         queue.push(Rc::clone(client));
     }
 
-    /// Whether a client has sent something.
     pub(crate) fn is_called(&self) -> bool {
         !self.queue.borrow().is_empty()
     }
@@ -63,8 +62,8 @@ impl Clients {
         }
     }
 
-    /// Takes the commands of the clients that have sent some, of as many as there is time for; the
-    /// others come first next time.
+    /// Runs the commands of queued clients until the deadline. The remaining clients come first in
+    /// the next turn.
     pub(crate) fn take_commands(&self, until: Micros) {
         let mut queue = self.queue.take();
         let mut taken_count = 0;
@@ -89,7 +88,7 @@ impl Clients {
         }
     }
 
-    /// Takes the commands of a client that is in the queue.
+    /// Runs the commands of a client if it is queued.
     pub(super) fn take_queued(&self, client: &Rc<Client>) {
         if client.is_queued.replace(false) {
             client.take_commands(self);
@@ -97,14 +96,14 @@ impl Clients {
         }
     }
 
-    /// Gives a client memory for what it sends, if it has none.
+    /// Gives a client an input buffer from the pool, if it has none.
     pub(super) fn lend_input(&self, input: &mut Vec<u8>) {
         if input.capacity() == 0 {
             *input = self.inputs.borrow_mut().pop().unwrap_or_default();
         }
     }
 
-    /// Takes that memory back once it is empty: a client may be idle for long.
+    /// Returns an empty input buffer to the pool, so that idle clients hold no memory.
     pub(super) fn return_input(&self, input: &mut Vec<u8>) {
         if !input.is_empty() {
             return;
@@ -115,7 +114,7 @@ impl Clients {
         }
     }
 
-    /// Looks ahead at the next command of each of some clients.
+    /// Prefetches the row for the next command of each client.
     fn prefetch(&self, clients: &[Rc<Client>]) {
         if clients.len() < 2 {
             return;
@@ -156,7 +155,7 @@ impl Client {
                     let has_more = position + consumed < input.len();
                     match state.take(clients, self, (&args, has_more), (now, &mut arrived)) {
                         Begun::Now => {}
-                        // Nothing is asked before it has its turn.
+                        // A command without calls is answered after the commands before it.
                         Begun::Calls(_, calls) if calls.is_empty() => {}
                         Begun::Calls(ticket, calls) => clients.ask(self, ticket, calls, arrived),
                         Begun::Consults(question) => self.consult(clients, question),

@@ -18,51 +18,49 @@ use smallvec::SmallVec;
 use super::open_calls::Work;
 use crate::clock;
 
-/// Room for output that an idle connection keeps, in bytes.
+/// The output capacity that an idle connection keeps, in bytes.
 const OUTPUT_KEPT_SIZE_MAX: usize = 16 * 1024;
 
-/// Bytes that may wait to be sent, and that calls under way may be expected to add, before no more
-/// commands are taken.
+/// No more commands are taken once unsent output plus expected replies reach this size.
 const OUTPUT_SIZE_MAX: usize = 1024 * 1024;
-/// Bytes that may wait for a client that is sent what it listens to; one that takes it too slowly
-/// is cut off.
+/// The output buffer limit for push messages. A client that exceeds it is disconnected.
 const PUSHED_SIZE_MAX: usize = 32 * 1024 * 1024;
 /// Calls that may be open, however short their replies.
 const OPEN_CALLS_COUNT_MAX: usize = 1024;
-/// What a call of a new connection is expected to be answered with, in bytes.
+/// The initial estimate of a reply's size, in bytes.
 const REPLY_SIZE_FIRST: usize = 64 * 1024;
-/// An expectation is never lower: replies may grow from one to the next.
+/// The lowest estimate, since the next reply may be larger than the last.
 const REPLY_SIZE_MIN: usize = 1024;
 
-/// Names a command of one connection whose calls are under way.
+/// Identifies an open command of one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ticket(u64);
 
 /// Replies that wait for outcomes, and bytes that are ready.
 #[derive(Debug)]
 pub(crate) struct Replies {
-    /// A reply was left out, so the connection has to end.
+    /// A reply was dropped, so the connection must be closed.
     pub(super) is_lost: bool,
     output: Vec<u8>,
-    /// Where in the output begins what is held until the end of a turn, and of which.
+    /// For each unreleased turn, its number and the offset of its output.
     held: VecDeque<(u64, usize)>,
     asked: VecDeque<Asked>,
     /// Bytes that are ready but wait for replies before them.
     behind_size: usize,
-    /// How long the reply to one call is expected to be: as long as they have been lately.
+    /// The estimated size of the reply to one call, from recent replies.
     reply_size: usize,
-    /// The command whose client waits; then it is the only one.
+    /// The blocked command. While there is one, no other command is open.
     blocked: Option<Blocked>,
     /// Ticket of the front of `asked`.
     front: u64,
     open_calls_count: usize,
     /// Times commands.
     meter: Option<Meter>,
-    /// What is noted of the commands that are open.
+    /// The arguments of open commands, for the slow log.
     notes: Notes,
 }
 
-/// How long a command has taken so far, and how much is noted of it.
+/// The time that a command has taken so far, and the size of its entry in `notes`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Taken {
     work: Work,
@@ -78,12 +76,12 @@ struct Asked {
     behind: Vec<u8>,
 }
 
-/// What the calls of a command came to, as far as they are answered.
+/// The outcomes of a command's calls that have arrived so far.
 #[derive(Debug)]
 struct Outcomes {
     /// In the order of the calls; `Nothing` stands where an outcome is missing.
     all: SmallVec<[Outcome; 1]>,
-    /// Which are there. Commands of one call are most, and have no list.
+    /// Which outcomes have arrived. Empty in the common case of a single call.
     came: Vec<bool>,
     missing: usize,
     /// How much memory they take together.
@@ -97,7 +95,7 @@ impl Outcomes {
         Self { all, came, missing: count, size: 0 }
     }
 
-    /// Takes an outcome; says whether it was missing.
+    /// Stores an outcome; false if it is a duplicate.
     fn take(&mut self, call: usize, outcome: Outcome) -> bool {
         let Some(place) = self.all.get_mut(call) else { return false };
         let has_come = self.missing == 0 || self.came.get(call) == Some(&true);
@@ -136,7 +134,7 @@ impl Default for Replies {
 }
 
 impl Replies {
-    /// Measures how long commands take from now on.
+    /// Creates a queue that times its commands.
     pub(crate) fn measured(meter: Meter) -> Self {
         Self { meter: Some(meter), ..Self::default() }
     }
@@ -158,7 +156,7 @@ impl Replies {
         step
     }
 
-    /// Writes the reply of a command that began at a moment, and measures it; then it is later.
+    /// Writes and times the reply of a command that started at `at`, and advances `at` to now.
     pub(crate) fn answer(
         &mut self,
         (args, at): (&[&[u8]], &mut Micros),
@@ -177,7 +175,7 @@ impl Replies {
         self.write_from(write).0
     }
 
-    /// Returns also where what was written begins.
+    /// Like [`Self::write`], but also returns the offset of the reply.
     fn write_from<T>(&mut self, write: impl FnOnce(&mut Writer<'_>) -> T) -> (T, usize) {
         // The caller sets the protocol that the connection speaks.
         let Some(asked) = self.asked.back_mut() else {
@@ -190,7 +188,7 @@ impl Replies {
         (written, before)
     }
 
-    /// Whether another command may be taken: what is held, and what is expected, is not too much.
+    /// Whether the bounds on output and on open calls allow another command.
     pub(crate) const fn has_room(&self) -> bool {
         let expected = self.open_calls_count * self.reply_size;
         self.output.len() + self.behind_size + expected < OUTPUT_SIZE_MAX
@@ -215,22 +213,20 @@ impl Replies {
         self.asked.is_empty() && self.blocked.is_none()
     }
 
-    /// Keeps a command whose client waits.
     pub(crate) fn block(&mut self, blocked: Blocked) {
         assert!(self.is_settled(), "nothing waits behind anything");
         self.blocked = Some(blocked);
     }
 
-    /// The command whose client waits.
     pub(crate) const fn blocked(&self) -> Option<&Blocked> {
         self.blocked.as_ref()
     }
 
-    /// Lets the command that waits look again: returns its calls.
+    /// Retries the blocked command and returns its calls.
     pub(crate) fn retry(&mut self) -> Option<(Ticket, Vec<Call>)> {
         match self.blocked.take()?.retry() {
             Step::Calls { calls, pending } => {
-                // How long it waits is not measured.
+                // Time spent blocked is not measured.
                 Some((self.open_again(pending, calls.len(), Taken::default()), calls))
             }
             Step::Wait(blocked) => {
@@ -241,20 +237,19 @@ impl Replies {
         }
     }
 
-    /// Answers the command that waits; says whether there was one.
+    /// Answers the blocked command; false if there is none.
     pub(crate) fn unblock(&mut self, how: Unblocking) -> bool {
         let Some(blocked) = self.blocked.take() else { return false };
         blocked.unblock(how, &mut Writer::new(&mut self.output, Protocol::Resp2));
         true
     }
 
-    /// Forgets the command that waits, without a reply.
+    /// Drops the blocked command without a reply.
     pub(crate) fn forget_blocked(&mut self) {
         self.blocked = None;
     }
 
-    /// Sends something that no command asked for: at once, or behind the replies that are open.
-    /// Says whether the client has taken what it was sent before.
+    /// Queues a push message after all open replies; false if the output limit is exceeded.
     pub(crate) fn push(&mut self, push: &Push, protocol: Protocol) -> bool {
         self.write(|writer| {
             writer.set_protocol(protocol);
@@ -281,7 +276,7 @@ impl Replies {
         self.settle()
     }
 
-    /// Holds what is written from now on until a turn is released; false when that was said before.
+    /// Holds all further output until `turn` is released; false if it is held already.
     pub(crate) fn hold(&mut self, turn: u64) -> bool {
         let is_new = self.held.back().is_none_or(|(held, _)| *held != turn);
         if is_new {
@@ -290,12 +285,12 @@ impl Replies {
         is_new
     }
 
-    /// Lets go what was held for a turn, and for those before.
+    /// Releases the output of `turn` and of all earlier turns.
     pub(crate) fn release(&mut self, turn: u64) {
         while self.held.pop_front_if(|(held, _)| *held <= turn).is_some() {}
     }
 
-    /// Whether a command may ask again, so that no other one may begin.
+    /// Whether a command may need another round of calls, so that no other one may start.
     pub(crate) fn is_in_rounds(&self) -> bool {
         self.blocked.is_some()
             || self.asked.back().is_some_and(|asked| !asked.pending.is_last_round())
@@ -320,7 +315,8 @@ impl Replies {
         self.is_settled() && self.output.is_empty()
     }
 
-    /// Moves what is complete at the front to the output, up to a command that asks again.
+    /// Moves complete replies from the front to the output. Stops at a command that needs another
+    /// round, and returns its calls.
     pub(crate) fn settle(&mut self) -> Option<(Ticket, Vec<Call>)> {
         while let Some(Asked { pending, taken, outcomes, behind, .. }) =
             self.asked.pop_front_if(|asked| asked.outcomes.missing == 0)
@@ -358,7 +354,7 @@ impl Replies {
         None
     }
 
-    /// Measures a command whose reply stands at the end of the output.
+    /// Records the statistics of a command whose reply starts at offset `reply`.
     fn measure(&mut self, command: Named, taken: Taken, reply: usize) {
         if let Some(meter) = &self.meter {
             let note = (&mut self.notes, taken.note_size);
@@ -367,14 +363,14 @@ impl Replies {
         }
     }
 
-    /// Keeps what came without being asked for behind a command that asks again.
+    /// Keeps push messages queued behind a command that needs another round.
     fn keep_behind(&mut self, behind: Vec<u8>) {
         if let Some(asked) = self.asked.back_mut() {
             asked.behind = behind;
         }
     }
 
-    /// Expects replies like this one: longer ones at once, shorter ones little by little.
+    /// Updates the estimated reply size: it rises at once and decays slowly.
     fn expect_like(&mut self, size: usize) {
         let shorter = self.reply_size - self.reply_size / 8;
         self.reply_size = size.max(shorter).max(REPLY_SIZE_MIN);

@@ -5,7 +5,7 @@
 //! 1 | kind 1 B | keyspace 4 B LE | moment 8 B LE | size of the name 4 B LE | name | payload
 //! ```
 //!
-//! They are sent as requests that expect no reply. A lost rumour is covered by a retry, or is
+//! They are sent as requests that expect no reply. A lost message is covered by a retry, or is
 //! missed by subscribers; malformed ones are ignored.
 
 use causality::Millis;
@@ -16,22 +16,21 @@ use wire::{Message, RequestId};
 
 use super::invalidations::Notice;
 
-/// The first byte of a rumour; requests that expect a reply are JSON and never begin with it.
+/// The first byte of these messages; requests that expect a reply are JSON and never begin with it.
 pub(crate) const RUMOUR: u8 = 1;
 
 const SUBSCRIBED: u8 = 6;
 
-/// What is told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Rumour {
-    /// On a channel.
+    /// A Pub/Sub message.
     Said(Said),
     /// A client of the sender has been blocked on a key since the given time.
     Awaited(Awaited, Millis),
     /// The receiver's clients blocked on a key may retry.
     Fed(Fed),
-    /// A script of the sender has run for so many milliseconds that whatever needs its keys is
-    /// refused; with 0 it has ended.
+    /// A script has run at the sender for this many milliseconds, so commands on its keys are
+    /// refused. 0 means that it has finished.
     Busy(BusyScript, Millis),
     /// Clients of the sender cache keys.
     Subscribed { is_renewal: bool },
@@ -40,7 +39,7 @@ pub(crate) enum Rumour {
 }
 
 impl Rumour {
-    /// Returns the message to a node.
+    /// Wraps it in a peer message.
     pub(crate) fn message(&self) -> Message {
         let bytes = self.encode().into_boxed_slice();
         Message::Describe { request: RequestId(0), bytes }
@@ -78,13 +77,12 @@ impl Rumour {
         out
     }
 
-    /// Says whether bytes renew a subscription; nothing when they are about something else.
+    /// Returns whether a subscription is a renewal; `None` for any other message.
     pub(crate) fn subscription(bytes: &[u8]) -> Option<bool> {
         let read = bytes.starts_with(&[RUMOUR, SUBSCRIBED]).then(|| Self::decode(bytes))??;
         Some(read == Self::Subscribed { is_renewal: true })
     }
 
-    /// Reads a rumour.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (&[RUMOUR, kind], rest) = bytes.split_first_chunk()? else { return None };
         let (keyspace, rest) = rest.split_first_chunk()?;

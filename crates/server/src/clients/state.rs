@@ -82,7 +82,7 @@ impl State {
         self.replies.forget_blocked();
     }
 
-    /// Has the node stop counting for a `WAIT` that is answered.
+    /// Stops counting replicas for a `WAIT` that is answered.
     pub(super) fn end_wait(&mut self, clients: &Clients) {
         if self.wait.take().is_some() {
             clients.describer.node.borrow_mut().end_wait(self.session.at_node());
@@ -271,7 +271,7 @@ impl State {
         }
     }
 
-    /// Answers what only the driver knows, at once if it can.
+    /// Answers a query to the driver, or defers it if it is slow.
     fn ask(&mut self, clients: &Clients, question: Question) -> Begun {
         match question {
             Question::Last => {

@@ -21,8 +21,8 @@ const SLICE_MICROS: u64 = 50_000;
 /// How often peers are notified of a busy script.
 const TELL_MICROS: u64 = 200_000;
 
-/// A script is ended after so many times `busy-reply-threshold`, and no sooner than this. One that
-/// has written cannot be killed, and would hold up its datacenter for ever.
+/// A script is killed after this multiple of `busy-reply-threshold`, but not before `LIMIT_MS_MIN`.
+/// `SCRIPT KILL` refuses one that has written, so it could block its datacenter for ever.
 const LIMIT_FACTOR: u64 = 6;
 const LIMIT_MS_MIN: u64 = 10_000;
 
@@ -37,7 +37,7 @@ pub(super) struct Running {
     told_at: Option<Micros>,
 }
 
-/// What other clients learn of a transaction when it is answered.
+/// The keyspace events and wake-ups that are deferred until a transaction is answered.
 #[derive(Debug, Default)]
 pub(super) struct Notifications {
     events: Vec<Said>,
@@ -48,7 +48,7 @@ pub(super) struct Notifications {
 /// The first transaction is running; the others wait for it.
 pub(super) type TransactionQueue = VecDeque<Running>;
 
-/// The node as a command sees it.
+/// The interface through which a transaction calls the node.
 struct Here<'a> {
     clients: &'a Clients,
     node: &'a mut Node<Body>,
@@ -182,8 +182,8 @@ impl Clients {
         }
     }
 
-    /// Publishes the events of a transaction that has met its level. Blocked clients are woken
-    /// in any case: what it wrote may be there.
+    /// Publishes the events of a transaction that has met its level. Blocked clients are woken in
+    /// any case: its writes may have been applied.
     pub(crate) fn on_answered(&self, transaction: RequestId, is_done: bool) {
         let Some(held) = self.notifications.borrow_mut().remove(&transaction) else { return };
         if is_done {

@@ -1,4 +1,4 @@
-//! From settings to a configuration: every value parsed, and the whole checked to make sense.
+//! Parses and validates settings into a configuration.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -18,7 +18,7 @@ const STORE_MEMORY_MIN: usize = 16 << 20;
 const SLOTS_COUNT: u16 = 16_384;
 
 impl Settings {
-    /// Parses the settings, after taking what is not said from the defaults.
+    /// Parses the settings, with defaults for unset keys.
     ///
     /// # Errors
     /// Something is missing, impossible, or contradicts something else.
@@ -115,7 +115,7 @@ fn http_origins(said: Vec<String>) -> Result<Vec<String>, ConfigError> {
     }
 }
 
-/// What the nodes of a cluster know, from the one place where it is said.
+/// Returns the cluster secret, which is set either directly or in a file.
 fn secret(settings: &Settings) -> Result<String, ConfigError> {
     let said = required(settings.cluster_secret.as_deref(), "cluster_secret")?;
     let Some(path) = &settings.cluster_secret_file else { return Ok(said.into()) };
@@ -125,7 +125,7 @@ fn secret(settings: &Settings) -> Result<String, ConfigError> {
     secret_in("cluster_secret_file", path)
 }
 
-/// The one line of a file.
+/// Reads a secret from a file, without surrounding whitespace.
 fn secret_in(key: &'static str, path: &Path) -> Result<String, ConfigError> {
     let text = std::fs::read_to_string(path)
         .map_err(|cause| ConfigError::Unreadable { path: path.into(), cause })?;
@@ -309,8 +309,8 @@ fn http_address(text: &str) -> Result<Option<SocketAddr>, ConfigError> {
     if text == "off" { Ok(None) } else { address("http_address", text).map(Some) }
 }
 
-/// Where this node listens: as its keys say, and else where others reach it. That must be numbers
-/// then: a name does not say which of the machine's addresses is meant.
+/// Returns the listen addresses, which default to the advertised ones. A default must be an IP
+/// address, since a host name does not identify an interface.
 fn listen(settings: &Settings, own: &mut Member) -> Result<Listen, ConfigError> {
     let one = |key: &'static str, said: Option<&String>, reached: &Address| match said {
         Some(text) => address(key, text),
@@ -375,7 +375,7 @@ fn check_numbers(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Plain traffic stays on this machine.
+/// Refuses unencrypted listeners beyond loopback.
 fn check_exposure(config: &Config) -> Result<(), ConfigError> {
     if config.tls.is_none() {
         check_loopback("peer_address", config.peer_address())?;

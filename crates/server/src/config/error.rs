@@ -16,38 +16,38 @@ pub enum ConfigError {
     Unreadable {
         /// Which file.
         path: PathBuf,
-        /// The cause; part of the message, so not told again.
+        /// The cause, which the message includes.
         cause: std::io::Error,
     },
-    /// The text is no TOML, or a value is of the wrong kind.
+    /// The text is not valid TOML, or a value has the wrong type.
     #[error("line {line}: {what}")]
     Malformed {
-        /// Where.
+        /// The line number.
         line: usize,
-        /// What the parser says.
+        /// The parser's message.
         what: String,
     },
     /// A key that does not exist.
     #[error("line {line}: unknown key `{key}`{}", did_you_mean(.suggestion.as_ref()))]
     UnknownKey {
-        /// Where.
+        /// The line number.
         line: usize,
         /// As written.
         key: String,
         /// The key it resembles.
         suggestion: Option<String>,
     },
-    /// A key without which nothing can be served.
+    /// A required key is not set.
     #[error("`{0}` is missing: set it in the file, by flag or by environment")]
     Missing(&'static str),
-    /// A value that is not one of those possible.
+    /// A value is not allowed.
     #[error("`{key}` is `{value}`, but must be {expected}")]
     Invalid {
         /// Which key.
         key: &'static str,
         /// As written.
         value: String,
-        /// What is possible.
+        /// The allowed values.
         expected: &'static str,
     },
     /// No listen address is configured.
@@ -76,7 +76,7 @@ pub enum ConfigError {
          certificates"
     )]
     NoSecret,
-    /// Everyone on the network could do everything.
+    /// A client port beyond loopback has no authentication.
     #[error(
         "`{key}` is {address}, which is not a loopback address, and nobody has to say who they \
          are: set `password_file`, or `auth = \"off\"` if everyone there may do everything"
@@ -87,10 +87,10 @@ pub enum ConfigError {
         /// The address.
         address: SocketAddr,
     },
-    /// The secret is said twice.
+    /// The secret is set twice.
     #[error("`cluster_secret` and `cluster_secret_file` are both set: keep one")]
     TwoSecrets,
-    /// The members' list says something else than the rest.
+    /// The member list is invalid or contradicts other keys.
     #[error("{0}")]
     Members(String),
     /// Plain traffic would leave the machine.

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use super::{Config, Flush};
 use crate::tls::ClientsTls;
 
-/// Says in plain words what a node with this configuration will do.
+/// Describes what a node with this configuration will do.
 #[must_use]
 pub fn explain(config: &Config) -> String {
     let mut text = String::new();

@@ -7,8 +7,8 @@ use std::str::FromStr;
 use causality::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// Where others reach something: a name or an IP address, and a port. Names are looked up with
-/// every connection, so that what they stand for may move.
+/// An advertised address: a host name or IP address, and a port. Names are resolved for every
+/// connection, so DNS changes take effect.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(try_from = "String", into = "String")]
 pub struct Address {
@@ -16,7 +16,7 @@ pub struct Address {
     port: u16,
 }
 
-/// Where a member stands and how it is reached.
+/// A member's location and addresses.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
@@ -30,7 +30,7 @@ pub struct Member {
     pub redis: Address,
     /// Where peers reach it.
     pub peers: Address,
-    /// Where it speaks HTTP, if it does.
+    /// Its HTTP address, if enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<Address>,
 }
@@ -48,7 +48,7 @@ impl Address {
         self.port
     }
 
-    /// The address as one that can be listened on; nothing for a name.
+    /// Returns the socket address; `None` for a host name.
     #[must_use]
     pub fn socket(&self) -> Option<SocketAddr> {
         let address: IpAddr = self.host.parse().ok()?;
@@ -72,7 +72,7 @@ impl FromStr for Address {
         let wrong = || format!("`{text}` is no address like 127.0.0.1:7001 or db1.example:7001");
         let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
         let is_fit = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-        // Four numbers that are no IP address are no name either.
+        // An invalid IP address must not pass as a host name.
         let is_name = host.bytes().any(|byte| byte.is_ascii_alphabetic());
         if host.len() > 253 || !is_name || !host.bytes().all(is_fit) {
             return Err(wrong());

@@ -15,7 +15,7 @@ use super::spelling;
 /// Declares the keys: the struct, the list of their names, and the layering.
 macro_rules! settings {
     ($($(#[$attribute:meta])* $key:ident: $kind:ty, $variable:literal;)*) => {
-        /// What one layer says; see `default.toml` for what each key means.
+        /// One layer of settings; see `default.toml` for what each key means.
         #[derive(Args, Clone, Debug, Default, Deserialize, PartialEq, Eq)]
         #[serde(default, deny_unknown_fields)]
         pub struct Settings {
@@ -26,13 +26,13 @@ macro_rules! settings {
             /// Every key, in the order of the file.
             pub const KEYS: &[&str] = &[$(stringify!($key)),*];
 
-            /// Takes from `below` what is not said here.
+            /// Fills unset keys from `below`.
             #[must_use]
             pub fn over(self, below: Self) -> Self {
                 Self { $($key: self.$key.or(below.$key),)* }
             }
 
-            /// Every key that is said, with its value.
+            /// Every key that is set, with its value.
             fn pairs(&self) -> Vec<(&'static str, serde_json::Value)> {
                 let pairs = [$((stringify!($key), serde_json::json!(self.$key)),)*];
                 pairs.into_iter().filter(|(_, value)| !value.is_null()).collect()
@@ -48,25 +48,25 @@ settings! {
     /// The cluster's name
     #[arg(value_name = "TEXT")]
     cluster_id: String, "STARLING_CLUSTER_ID";
-    /// What nodes have to know to be let in
+    /// The shared secret that authenticates nodes
     #[arg(value_name = "TEXT", hide_env_values = true)]
     cluster_secret: String, "STARLING_CLUSTER_SECRET";
     /// A file that holds the cluster secret
     #[arg(value_name = "FILE")]
     cluster_secret_file: PathBuf, "STARLING_CLUSTER_SECRET_FILE";
-    /// The datacenter the node stands in
+    /// The node's datacenter
     #[arg(value_name = "NAME")]
     datacenter: String, "STARLING_DATACENTER";
-    /// The rack the node stands in
+    /// The node's rack
     #[arg(value_name = "NAME")]
     rack: String, "STARLING_RACK";
-    /// Where everything is kept
+    /// The data directory
     #[arg(value_name = "DIR")]
     data_directory: PathBuf, "STARLING_DATA_DIRECTORY";
     /// Where clients connect
     #[arg(value_name = "ADDRESS")]
     redis_address: String, "STARLING_REDIS_ADDRESS";
-    /// Where HTTP is spoken: the API, the metrics and the dashboard; or off
+    /// The address of the HTTP API, the metrics and the dashboard; or off
     #[arg(value_name = "ADDRESS")]
     http_address: String, "STARLING_HTTP_ADDRESS";
     /// Origins of web pages that may send requests, besides the node's own
@@ -78,10 +78,10 @@ settings! {
     /// A file that holds the password of the user `default`
     #[arg(value_name = "FILE")]
     password_file: PathBuf, "STARLING_SERVE_PASSWORD_FILE";
-    /// Whether clients beyond loopback have to say who they are: on, off
+    /// Whether clients beyond loopback must authenticate: on, off
     #[arg(value_name = "MODE")]
     auth: String, "STARLING_AUTH";
-    /// What signs the certificates of nodes, and of clients that have one
+    /// The CA that signs node and client certificates
     #[arg(value_name = "FILE")]
     tls_ca: PathBuf, "STARLING_TLS_CA";
     /// This node's certificate
@@ -90,7 +90,7 @@ settings! {
     /// The key of this node's certificate
     #[arg(value_name = "FILE")]
     tls_key: PathBuf, "STARLING_TLS_KEY";
-    /// Whether clients speak TLS: off, on, certificate, user
+    /// Whether clients use TLS: off, on, certificate, user
     #[arg(value_name = "MODE")]
     tls_clients: String, "STARLING_TLS_CLIENTS";
     /// Allow unencrypted traffic beyond loopback
@@ -105,10 +105,10 @@ settings! {
     /// When bytes are made durable: always, periodic, never
     #[arg(value_name = "WHEN")]
     flush: String, "STARLING_FLUSH";
-    /// How often two owners compare what they hold
+    /// The interval of anti-entropy exchanges
     #[arg(value_name = "MS")]
     exchange_interval_ms: u64, "STARLING_EXCHANGE_INTERVAL_MS";
-    /// How often a node gossips and looks whether a peer is alive
+    /// The interval of gossip and liveness probes
     #[arg(value_name = "MS")]
     gossip_interval_ms: u64, "STARLING_GOSSIP_INTERVAL_MS";
     /// With how many random peers a round gossips
@@ -117,16 +117,16 @@ settings! {
     /// How long a request may wait for owners
     #[arg(value_name = "MS")]
     request_timeout_ms: u64, "STARLING_REQUEST_TIMEOUT_MS";
-    /// Who may take part in writes while owners are down: strict, sloppy
+    /// Whether fallback nodes count in writes while owners are down: strict, sloppy
     #[arg(value_name = "MODE")]
     quorum: String, "STARLING_QUORUM";
-    /// Who carries out the calls on a shard in its datacenter: one, spread, off
+    /// Which owner runs the calls on a shard in its datacenter: one, spread, off
     #[arg(value_name = "MODE")]
     primaries: String, "STARLING_PRIMARIES";
     /// Send a write once to each remote datacenter, where an owner passes it on
     #[arg(value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     relays: bool, "STARLING_RELAYS";
-    /// What an owner does that a read finds behind: blocking, background, off
+    /// How a read repairs a stale owner: blocking, background, off
     #[arg(value_name = "MODE")]
     read_repair: String, "STARLING_READ_REPAIR";
     /// How many of a thousand reads at one owner compare with the others
@@ -135,28 +135,28 @@ settings! {
     /// How many calls may wait for other nodes at once
     #[arg(value_name = "COUNT")]
     calls_max: usize, "STARLING_CALLS_MAX";
-    /// How many bytes they may take
+    /// The total size of the calls that wait for other nodes
     #[arg(value_name = "BYTES")]
     call_bytes_max: usize, "STARLING_CALL_BYTES_MAX";
-    /// For how long operations are kept for an absent owner
+    /// How long hints are kept for an absent owner
     #[arg(value_name = "MS")]
     hint_ttl_ms: u64, "STARLING_HINT_TTL_MS";
-    /// How much is kept for one absent owner, in bytes
+    /// The most hints for one absent owner, in bytes
     #[arg(value_name = "BYTES")]
     hint_bytes_max: u64, "STARLING_HINT_BYTES_MAX";
-    /// How fast that is handed over, in bytes a second
+    /// The rate of hint replay, in bytes a second
     #[arg(value_name = "BYTES")]
     hint_bytes_per_second: u64, "STARLING_HINT_BYTES_PER_SECOND";
     /// How often every shard is compared with each other owner, row sums included; 0: never
     #[arg(value_name = "MS")]
     verification_period_ms: u64, "STARLING_VERIFICATION_PERIOD_MS";
-    /// How much verification may take
+    /// The rate limit of verification, in bytes a second
     #[arg(value_name = "BYTES")]
     verification_bytes_per_second: u64, "STARLING_VERIFICATION_BYTES_PER_SECOND";
-    /// How much of what is stored may be held in memory, in bytes
+    /// The store's memory budget, in bytes
     #[arg(value_name = "BYTES")]
     store_memory_max: usize, "STARLING_STORE_MEMORY_MAX";
-    /// Below how much free space on the disk writes are refused, in bytes
+    /// Refuse writes below this much free disk space, in bytes
     #[arg(value_name = "BYTES")]
     disk_free_min: u64, "STARLING_DISK_FREE_MIN";
     /// A parameter of Redis with its value, as CONFIG SET takes it; several, or joined by ';'
@@ -168,22 +168,22 @@ settings! {
     /// The largest request of a client, in bytes
     #[arg(value_name = "BYTES")]
     request_size_max: usize, "STARLING_REQUEST_SIZE_MAX";
-    /// How much may wait for one peer, in bytes
+    /// The size limit of the send queue to one peer, in bytes
     #[arg(value_name = "BYTES")]
     peer_queue_size_max: usize, "STARLING_PEER_QUEUE_SIZE_MAX";
-    /// Hold messages to other datacenters back
+    /// Delay messages to other datacenters
     #[arg(value_name = "MS")]
     simulated_latency_ms: u64, "STARLING_SIMULATED_LATENCY_MS";
-    /// A file of node ids to keep apart from, one cut link each; read while running
+    /// A file with the ids of nodes whose links are cut; read while running
     #[arg(value_name = "FILE")]
     simulated_cuts: PathBuf, "STARLING_SIMULATED_CUTS";
     /// How far a node may lag behind others of its datacenter and still be ready
     #[arg(value_name = "MS")]
     ready_lag_max_ms: u64, "STARLING_READY_LAG_MAX_MS";
-    /// What is worth a line in the log: error, warn, info, debug
+    /// The log level: error, warn, info, debug
     #[arg(value_name = "LEVEL")]
     log_level: String, "STARLING_LOG_LEVEL";
-    /// How lines of the log look: text, json
+    /// The log format: text, json
     #[arg(value_name = "FORMAT")]
     log_format: String, "STARLING_LOG_FORMAT";
     /// A member as id,datacenter,rack,redis address,peer address and, if it speaks HTTP, that
@@ -208,7 +208,7 @@ impl Settings {
         toml::from_str(super::DEFAULT_TOML).expect("the defaults are part of the program")
     }
 
-    /// Writes what is said as a file would say it, but for secrets.
+    /// Formats the set keys as TOML, without the secret.
     #[must_use]
     pub fn show(&self) -> String {
         let mut text = String::new();
@@ -218,7 +218,7 @@ impl Settings {
                 None if key == "cluster_secret" && value != "" => {
                     format!("# {key} is set, and not shown\n")
                 }
-                // What JSON writes of numbers, words and text, TOML reads.
+                // JSON numbers, booleans and strings are valid TOML.
                 None => format!("{key} = {value}\n"),
             };
             text.push_str(&line);
@@ -229,7 +229,7 @@ impl Settings {
     /// Reads one layer from the text of a file.
     ///
     /// # Errors
-    /// The text is no TOML, a key is unknown, or a value is of the wrong kind.
+    /// The text is not TOML, a key is unknown, or a value has the wrong type.
     pub fn from_toml(text: &str) -> Result<Self, ConfigError> {
         toml::from_str(text).map_err(|error| spelling::explain(text, &error, Self::KEYS))
     }

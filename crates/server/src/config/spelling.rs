@@ -2,7 +2,7 @@
 
 use super::error::ConfigError;
 
-/// Turns what the TOML parser says into our own words.
+/// Converts a TOML error, with a suggestion if a key is unknown.
 pub(super) fn explain(text: &str, error: &toml::de::Error, keys: &[&str]) -> ConfigError {
     let start = error.span().map_or(0, |span| span.start);
     let before = text.get(..start).unwrap_or_default();
@@ -30,7 +30,7 @@ fn nearest<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
     (near.0 <= limit).then_some(near.1)
 }
 
-/// How many bytes have to be put in, taken out or replaced.
+/// The Levenshtein distance in bytes.
 fn distance(a: &str, b: &str) -> usize {
     let (a, b) = (a.as_bytes(), b.as_bytes());
     let mut row: Vec<usize> = (0..=b.len()).collect();

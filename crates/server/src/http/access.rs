@@ -22,7 +22,7 @@ pub(super) struct ClientIdentity {
 }
 
 impl Http {
-    /// Lets a request pass that its user may make.
+    /// Authenticates a request and checks the user's permissions.
     pub(super) async fn admit(
         &self,
         request: &Request,
@@ -88,18 +88,18 @@ impl Http {
     }
 }
 
-/// A wish about the node and no key: to look, or to give an order.
+/// The permission for an administrative command without a key.
 fn about_the_node(command: &'static str) -> Wish<'static> {
     Wish { command, database: 0, key: None, is_write: false }
 }
 
-/// The command that does what an operation does; its keys are checked with the call.
+/// The permission for an operation's command. Its keys are checked with the call.
 fn wish(keyspace: Keyspace, operation: &Operation) -> Wish<'static> {
     let database = keyspace.0.saturating_sub(1);
     Wish { command: command(operation), database, key: None, is_write: false }
 }
 
-/// The command of Redis that does the same.
+/// The equivalent Redis command.
 fn command(operation: &Operation) -> &'static str {
     match operation {
         Operation::Get | Operation::Siblings => "get",
@@ -124,7 +124,7 @@ fn command(operation: &Operation) -> &'static str {
         Operation::Zset(ZsetOperation::Increment { .. }) => "zincrby",
         Operation::String(StringOperation::Resolve { .. }) => "starling|resolve",
         Operation::String(StringOperation::Range { .. }) => "getrange",
-        // What no route does yet is as free as changing keys wholesale, or looking at them.
+        // Operations without a route need the broadest permissions.
         other if other.is_write() => "flushdb",
         _ => "keys",
     }

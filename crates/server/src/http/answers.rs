@@ -1,4 +1,4 @@
-//! How each request is answered: by calls, or by what the driver knows.
+//! Answers each request, by calls to the node or from the driver's state.
 
 use std::time::Duration;
 
@@ -18,20 +18,20 @@ use super::{Http, health, metrics};
 use crate::caller::Answered;
 use crate::{background_tasks, predicting, repairing, tracing};
 
-/// Says in a response that fallback nodes for owners took part in it.
+/// Adds the header that marks a sloppy quorum.
 fn marked(response: Response, is_sloppy: bool) -> Response {
     if is_sloppy { response.with(SLOPPY_HEADER, "true") } else { response }
 }
 
-/// What requests that come together are answered: what would make it longer is refused.
+/// Once a batch's response exceeds this size, its further reads are refused.
 const ANSWER_SIZE_MAX: usize = 16 << 20;
-/// How long they may take; those that have not begun by then are refused.
+/// The timeout of a batch. Calls that have not started by then are refused.
 const CALLS_TIMEOUT: Duration = Duration::from_secs(30);
-/// With it a token has less than 3,000 digits: nginx takes heads of 4 KB by default.
+/// Keeps a token below 3,000 digits: nginx limits response headers to 4 KB by default.
 const TOKEN_CLOCKS_SIZE_MAX: usize = 1_300;
 
 impl Http {
-    /// Answers one request; nothing when a stream of events is wanted.
+    /// Answers one request; `None` if it asks for an event stream.
     pub(super) async fn respond(
         &self,
         request: &Request,
@@ -63,7 +63,7 @@ impl Http {
         })
     }
 
-    /// Makes calls in a session, which ends here and goes on with the token in the response.
+    /// Makes calls in a temporary session, and returns its token in the response.
     async fn call_in_session(
         &self,
         session: Session,
@@ -86,7 +86,7 @@ impl Http {
         marked(finish(pending, outcomes), is_sloppy).with(SESSION_HEADER, token.to_string())
     }
 
-    /// Makes calls one after the other; says too whether fallback nodes took part in any.
+    /// Makes calls in sequence. Also returns whether fallback nodes took part in any.
     async fn call_all(
         &self,
         calls: impl IntoIterator<Item = Call>,

@@ -16,20 +16,21 @@ use super::{Http, INPUT_SIZE_MAX, watching};
 use crate::socket::Socket;
 use crate::stall;
 
-/// How long a connection may have nothing to say.
+/// How long a connection may be idle.
 const IDLE_MAX: Duration = Duration::from_secs(75);
 /// How long a head may take from its first byte on.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a body may take.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a response may wait to be taken.
+/// How long writing a response may take.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-/// A request line with all headers; keys stand in it, three bytes for one.
+/// The limit of the request line and headers. A percent-encoded key takes up to three times its
+/// size.
 const HEAD_SIZE_MAX: usize = 256 * 1024;
-/// How long, and how many reads, a refused client is listened to.
+/// The limits of a lingering close, in time and in reads.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 const LINGER_READS_COUNT_MAX: usize = 1024;
-/// Room made for one read.
+/// Buffer space reserved for one read.
 const READ_SIZE: usize = 16 * 1024;
 
 /// What came next on a connection.
@@ -37,11 +38,11 @@ enum Next {
     Request(Box<Request>),
     /// The client is done, or was idle for too long, or the node is about to stop.
     End,
-    /// There is a response, but no way to go on.
+    /// An error response, after which the connection is closed.
     Refusal(Problem),
 }
 
-/// The bytes that one connection holds of a request, counted against those of all.
+/// A connection's input buffer, counted against the limit for all connections.
 struct Input<'a> {
     bytes: Vec<u8>,
     counted: usize,
@@ -92,7 +93,7 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
     }
 }
 
-/// Tells a connection that is one too many, if that is possible without waiting.
+/// Sends 503 to a connection over the limit, if that does not block.
 pub(super) fn turn_away(socket: &TcpStream) {
     let mut out = Vec::new();
     let problem = Problem::busy("too many connections are open");
@@ -101,7 +102,7 @@ pub(super) fn turn_away(socket: &TcpStream) {
     let _ = socket.try_write(&out);
 }
 
-/// Drops what a refused client still sends: closing at once would take the refusal from it.
+/// Discards further input before closing. Otherwise a TCP reset could destroy the error response.
 async fn linger(socket: Socket, input: &mut Input<'_>) -> io::Result<()> {
     socket.shut_down()?;
     let deadline = Instant::now() + LINGER_TIMEOUT;
@@ -139,7 +140,7 @@ async fn next(
             }
             Err(error) => return Ok(Next::Refusal(error.into())),
         }
-        // A longer time begins with each stage, not with each byte.
+        // The timeout restarts with each stage, not with each byte.
         let stage = match (parser.is_inside(), input.bytes.is_empty()) {
             (true, _) => BODY_TIMEOUT,
             (false, false) => HEAD_TIMEOUT,

@@ -1,4 +1,4 @@
-//! Whether a node runs, and whether requests should be sent to it.
+//! The liveness and readiness probes.
 
 use std::time::Duration;
 
@@ -9,15 +9,14 @@ use serde_json::{Value, json};
 use crate::clock;
 use crate::status::Describer;
 
-/// The node runs: it answers at all.
+/// Passes whenever the node can respond.
 pub(super) fn live() -> Response {
     Response::json(200, &json!({ "status": "pass" }))
 }
 
-/// The node can be relied on: it has all that it should have, so another one may be taken down.
-/// Peers that cannot be reached any more are a warning and no refusal: writes never stop, and which
-/// levels can be met is said call by call. So is a disk that is nearly full: reads, removals and
-/// repair go on, and writes are refused one by one.
+/// Passes when the node has caught up, so that another one may be taken down. Unreachable peers and
+/// a nearly full disk are only warnings: the node still serves, and the affected calls fail
+/// individually.
 pub(super) fn ready(describer: &Describer, is_closing: bool) -> Response {
     if is_closing {
         return Problem::not_ready("the node is about to stop").response();
@@ -55,7 +54,7 @@ pub(super) fn ready(describer: &Describer, is_closing: bool) -> Response {
     Response::json(200, &document)
 }
 
-/// Whether the clock shows what most show, and time can be relied on.
+/// Checks that the wall clock agrees with the majority, and that cluster time is certain.
 fn time(status: ClockStatus) -> (&'static str, String) {
     let ClockStatus { standing, ahead_ms, is_certain } = status;
     let seconds = Duration::from_millis(ahead_ms.unsigned_abs());

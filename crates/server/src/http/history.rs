@@ -1,4 +1,4 @@
-//! What a node remembers of its last day, in two rings: every second, and every minute.
+//! A node's statistics of the last day, in two ring buffers: by second and by minute.
 //!
 //! Bound: a fixed number of fixed-size samples.
 
@@ -34,10 +34,10 @@ const SERIES: [&str; 10] = [
     "elements",
 ];
 
-/// Over how many seconds convergence is told: one alone may have few writes.
+/// The window of the convergence quantiles, in seconds. A single second may have few writes.
 const WINDOW_COUNT: usize = 10;
 
-/// What is not known, such as the convergence of no writes, is nothing.
+/// `None` marks an undefined value, such as a quantile of no writes.
 type Numbers = [Option<f64>; SERIES.len()];
 
 /// The numbers of one moment.
@@ -57,25 +57,25 @@ pub(crate) struct History {
 struct Rings {
     seconds: VecDeque<Sample>,
     minutes: VecDeque<Sample>,
-    /// Seconds that no minute stands for yet.
+    /// The samples of the current minute.
     waiting: Vec<Sample>,
-    /// What was minted and what was delivered up to the last look.
+    /// The counts of minted and delivered operations at the last sample.
     totals: Option<[u64; 2]>,
     window: Window,
 }
 
-/// The last seconds of a histogram that only grows: its buckets now, and at each second before.
+/// A sliding window over a cumulative histogram: a snapshot of its buckets for each second.
 #[derive(Debug, Default)]
 struct Window {
     seconds: VecDeque<BTreeMap<u64, u64>>,
 }
 
-/// How often values up to each end were seen.
+/// Counts by the upper bound of their bucket.
 #[derive(Debug, Default)]
 struct Recent(BTreeMap<u64, u64>);
 
 impl Window {
-    /// Takes the histogram as it is now; answers what was added to it within the window.
+    /// Adds a snapshot, and returns the values recorded within the window.
     fn move_on(&mut self, all: &Histogram) -> Recent {
         let now: BTreeMap<u64, u64> = all.buckets().collect();
         let before = self.seconds.front();
@@ -93,7 +93,7 @@ impl Window {
 }
 
 impl Recent {
-    /// The end of the bucket that a part of all values does not exceed; nothing without values.
+    /// The upper bound of the quantile's bucket; `None` without values.
     fn quantile(&self, part: f64) -> Option<u64> {
         let all: u64 = self.0.values().sum();
         let mut seen = 0;
@@ -115,7 +115,7 @@ impl History {
         }
     }
 
-    /// Tells everything that is remembered.
+    /// Returns all samples.
     pub(crate) fn tell(&self) -> Value {
         let rings = self.rings.borrow();
         let rows = |samples: &VecDeque<Sample>| -> Vec<Value> { samples.iter().map(row).collect() };
@@ -126,13 +126,13 @@ impl History {
         })
     }
 
-    /// Tells the last second.
+    /// Returns the latest sample.
     pub(crate) fn last(&self) -> Value {
         self.rings.borrow().seconds.back().map_or(Value::Null, row)
     }
 }
 
-/// A sample as a row: the moment, then the numbers, with three digits behind the point.
+/// A sample as a row: its time, then its values rounded to three decimals.
 fn row(sample: &Sample) -> Value {
     let number = |number: &Option<f64>| json!(number.map(|it| (it * 1000.0).round() / 1000.0));
     let numbers = sample.numbers.iter().map(number);
@@ -179,7 +179,7 @@ impl Rings {
     }
 }
 
-/// The largest of each number: a minute is as bad as its worst second.
+/// The maximum of each series.
 fn worst(samples: &[Sample]) -> Sample {
     let mut worst = Sample { at_ms: 0, numbers: [None; SERIES.len()] };
     for sample in samples {
@@ -201,7 +201,7 @@ fn push(ring: &mut VecDeque<Sample>, count_max: usize, sample: Sample) {
     ring.push_back(sample);
 }
 
-/// Counts beyond 2^53 lose their last digit, which no graph shows.
+/// Counts above 2^53 lose precision, which is harmless in a graph.
 #[expect(clippy::cast_precision_loss, reason = "said above")]
 const fn float(count: u64) -> f64 {
     count as f64

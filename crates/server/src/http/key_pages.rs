@@ -1,4 +1,4 @@
-//! A page of the keys of a keyspace: shard after shard, within a bound on how many are asked.
+//! Lists the keys of a keyspace in pages, shard by shard.
 
 use api::{Call, CallOrder, Level, Operation, Outcome, Position, ShardOperation};
 use cells::Keyspace;
@@ -7,10 +7,9 @@ use serde_json::json;
 
 use super::Http;
 
-/// The most shards that one page asks: a page of an empty keyspace ends, too.
+/// The most shards scanned for one page, which bounds the work in a sparse keyspace.
 const SHARDS_COUNT_MAX: usize = 256;
 
-/// What a page is of.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Walk {
     pub(super) keyspace: Keyspace,
@@ -20,7 +19,7 @@ pub(super) struct Walk {
 }
 
 impl Http {
-    /// Answers a page of keys and where the next one begins.
+    /// Returns a page of keys and the cursor of the next page.
     pub(super) async fn walk(&self, walk: Walk) -> Response {
         let is_shard = |at: &(u16, Position)| at.0 < self.describer.config.shard_count;
         let (mut found, mut next) = (Vec::new(), Some(walk.from).filter(is_shard));

@@ -115,8 +115,7 @@ families! {
         "Shared shards whose clocks differed from a peer's at the last comparison.";
 }
 
-/// The bounds of all histograms of times, in microseconds. What is measured is known to a
-/// sixteenth.
+/// The bucket bounds of all latency histograms, in microseconds. Recorded values are exact to 1/16.
 const BOUNDS_MICROS: [u64; 17] = [
     250,
     500,
@@ -211,7 +210,7 @@ pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize
     text.finish()
 }
 
-/// How the wall clock stands to the others, and whether time can be relied on.
+/// The wall clock's offset from the majority, and whether cluster time is certain.
 fn clock(text: &mut Exposition, status: ClockStatus) {
     #[expect(clippy::cast_precision_loss, reason = "a span that people read")]
     let ahead_seconds = status.ahead_ms as f64 / 1000.0;
@@ -219,7 +218,6 @@ fn clock(text: &mut Exposition, status: ClockStatus) {
     text.family(TIME_CERTAIN, [(Labels::new(), f64::from(u8::from(status.is_certain)))]);
 }
 
-/// How far equal clocks are proven to mean equal rows.
 fn verification(text: &mut Exposition, status: &VerificationStatus) {
     let counts = &status.counts;
     let ends = [
@@ -238,7 +236,7 @@ fn verification(text: &mut Exposition, status: &VerificationStatus) {
     text.family(MENDING, alone(status.mending_count));
 }
 
-/// What the store takes, and whether it has room.
+/// The store's use of disk and memory.
 fn store(text: &mut Exposition, usage: &Usage) {
     let memory = usage.rows_bytes + usage.cache_bytes + usage.other_bytes;
     text.family(DISK_LOW, alone(usize::from(usage.is_disk_low)));
@@ -247,7 +245,7 @@ fn store(text: &mut Exposition, usage: &Usage) {
     text.family(MEMORY, alone(memory));
 }
 
-/// Which shards can be reached, and how long the disk lasts.
+/// Shard availability, and the time until the disk is full.
 fn coverage(text: &mut Exposition, describer: &Describer) {
     let coverage = describer.coverage();
     let levels = coverage.unavailable.iter();
@@ -260,7 +258,7 @@ fn coverage(text: &mut Exposition, describer: &Describer) {
     text.family(DISK_LASTS, lasts.map(|lasts| (Labels::new(), float(lasts) / 1000.0)));
 }
 
-/// How long the node is busy at a time, and with what.
+/// The duration of turns, and the causes of long ones.
 fn turns(text: &mut Exposition, describer: &Describer) {
     let turns = describer.profile.turns();
     let bounds = BOUNDS_MICROS.map(|bound| float(bound) / 1e6);
@@ -298,7 +296,7 @@ fn convergence(text: &mut Exposition, describer: &Describer) {
     text.family(STALE, one(ledger.reads.stale));
 }
 
-/// How many values fell between each two bounds; one more than bounds, the last above all.
+/// The count of each bucket of `BOUNDS_MICROS`, followed by the overflow bucket.
 fn in_buckets(histogram: &Histogram) -> Vec<u64> {
     let mut counts = vec![0; BOUNDS_MICROS.len() + 1];
     for (end, count) in histogram.buckets() {
@@ -311,7 +309,7 @@ fn alone<'a>(count: usize) -> [(Labels<'a>, f64); 1] {
     [(Labels::new(), float(count as u64))]
 }
 
-/// Counts beyond 2^53 lose their last digit, which no graph shows.
+/// Counts above 2^53 lose precision, which is harmless in a graph.
 #[expect(clippy::cast_precision_loss, reason = "said above")]
 const fn float(count: u64) -> f64 {
     count as f64

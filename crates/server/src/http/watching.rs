@@ -14,7 +14,7 @@ use super::Http;
 use super::connection::write_all;
 use crate::socket::Socket;
 
-/// How long an event may wait to be taken.
+/// How long writing an event may take.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Streams to one watcher until it leaves or the node stops.
@@ -50,7 +50,7 @@ pub(super) async fn stream(http: &Http, socket: &Socket, request: &Request) -> i
     write_all(socket, end, Instant::now() + EVENT_TIMEOUT).await
 }
 
-/// Waits until the watcher closes; what it says is not listened to.
+/// Waits until the client disconnects, and discards its input.
 async fn is_gone(socket: &Socket) -> io::Result<()> {
     loop {
         socket.readable().await?;

@@ -5,7 +5,6 @@ use std::time::Duration;
 const FIRST_MS: u64 = 100;
 const LAST_MS: u64 = 1_000;
 
-/// The waits of one link.
 #[derive(Debug)]
 pub(super) struct Backoff {
     rng: fastrand::Rng,
@@ -17,13 +16,12 @@ impl Backoff {
         Self { rng: fastrand::Rng::with_seed(seed), span_ms: FIRST_MS }
     }
 
-    /// Starts small again, after a link that worked.
+    /// Resets the delay after a successful connection.
     pub(super) const fn reset(&mut self) {
         self.span_ms = FIRST_MS;
     }
 
-    /// Returns the next wait: between half the span and all of it, so that two nodes that lost
-    /// each other do not come back in step.
+    /// Returns the next delay, with jitter so that two nodes do not reconnect in step.
     pub(super) fn next(&mut self) -> Duration {
         let wait = self.rng.u64(self.span_ms / 2..=self.span_ms);
         self.span_ms = (self.span_ms * 2).min(LAST_MS);

@@ -1,5 +1,4 @@
-//! Simulated cuts: a file of node ids, read while the node runs, for trying out what a partition of
-//! the network does.
+//! Simulated network partitions, controlled by a file of node ids.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -10,7 +9,7 @@ use tokio::time::sleep;
 
 use super::Peers;
 
-/// How often the file is read; it is tiny and its reader is only started where it is asked for.
+/// How often the file is read.
 const INTERVAL: Duration = Duration::from_millis(200);
 
 /// Cuts the links to the nodes that the file names and restores the others, for ever. A file that
@@ -25,7 +24,7 @@ pub(super) async fn watch(path: PathBuf, peers: Rc<Peers>) {
     }
 }
 
-/// The ids in a text; anything else is passed over.
+/// Parses node ids, and ignores anything else.
 fn parse(text: &str) -> BTreeSet<u32> {
     text.split_whitespace().filter_map(|word| word.parse().ok()).collect()
 }

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! both send       HELLO challenge           and check cluster, id and versions
-//! who connects    HELLO challenge + proof   which the other side checks
-//! who accepts     HELLO challenge + proof   which the first side checks
+//! the dialler     HELLO challenge + proof   which the other side checks
+//! the acceptor    HELLO challenge + proof   which the first side checks
 //! ```
 //!
 //! The acceptor sends its proof only after the dialler's: an attacker could replay it to a third
@@ -29,10 +29,10 @@ use wire::{
 use crate::config::Config;
 use crate::socket::{Binding, Socket};
 
-/// Greetings and refusals are short.
+/// The size limit of a frame before authentication.
 const GREETING_LIMIT: FrameLimit = FrameLimit(4096);
 
-/// What this node says about itself, and which peers it admits.
+/// This node's identity and secret for handshakes.
 #[derive(Clone, Debug)]
 pub(super) struct Introduction {
     me: NodeId,
@@ -48,7 +48,7 @@ pub(super) struct Greeted {
     pub(super) socket: Socket,
     pub(super) encoder: Encoder,
     pub(super) decoder: Decoder,
-    /// Bytes that came right behind the greeting.
+    /// Bytes that were read past the handshake.
     pub(super) input: Vec<u8>,
 }
 
@@ -59,7 +59,7 @@ pub(super) enum Side {
     Accepts,
 }
 
-/// Why no link was made.
+/// Why a handshake failed.
 #[derive(Debug, Error)]
 pub(super) enum GreetError {
     #[error("{0}")]
@@ -107,7 +107,7 @@ impl Introduction {
         !self.secret.is_empty()
     }
 
-    /// Runs the handshake; `expect` says whose link this may be.
+    /// Runs the handshake; `expect` checks the peer's id.
     pub(super) async fn greet(
         &self,
         socket: Socket,
@@ -121,7 +121,7 @@ impl Introduction {
         {
             let text = error.to_string();
             let request = RequestId::default();
-            // The other side learns why, if it still listens.
+            // Best effort: the peer may have disconnected.
             let _ = talk.say(&Message::Refused { request, reason, text }).await;
         }
         let node = greeted?;
@@ -167,7 +167,7 @@ impl Introduction {
         Ok(theirs.node)
     }
 
-    /// What `prover` has to say to `verifier` about its challenge.
+    /// Computes the response of `prover` to the challenge of `verifier`.
     fn prove(
         &self,
         challenge: Challenge,
@@ -188,7 +188,7 @@ impl Introduction {
 }
 
 impl GreetError {
-    /// What to tell the other side; nothing when it is gone or refused us itself.
+    /// The reason to send to the peer; `None` if no refusal is sent.
     const fn reason(&self) -> Option<Reason> {
         match self {
             Self::Socket(_) | Self::Refused { .. } | Self::Crowded => None,
@@ -201,7 +201,7 @@ impl GreetError {
     }
 }
 
-/// A connection on which only greetings have been said.
+/// A connection during its handshake.
 struct Talk {
     socket: Socket,
     encoder: Encoder,

@@ -1,7 +1,7 @@
 //! The link to one peer: at most one connection at a time, both directions, one write per turn.
 //!
-//! Invariants: the node hears `LinkUp` before anything received on a connection and `LinkDown`
-//! after it, and never two of one kind in a row; what is sent without a connection is dropped.
+//! Invariants: the node gets `LinkUp` before anything received on a connection and `LinkDown` after
+//! it, and never two of one kind in a row; what is sent without a connection is dropped.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -21,18 +21,17 @@ use crate::inbox::Inbox;
 use crate::socket::Socket;
 use crate::{clock, stall};
 
-/// Room made for one read.
+/// Buffer space reserved for one read.
 const READ_SIZE: usize = 64 * 1024;
 
-/// For how long a connection is new.
+/// A connection younger than this is not replaced.
 const NEW: Duration = Duration::from_secs(1);
 
 /// The request id of a liveness ping; the link itself consumes the reply.
 const IS_THERE: RequestId = RequestId(0);
-/// How often and how long the answer is waited for.
+/// The number and the length of the waits for the reply to a ping.
 const IS_THERE_WAITS: (u32, Duration) = (50, Duration::from_millis(10));
 
-/// The way to one peer.
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) peer: NodeId,
@@ -87,7 +86,7 @@ impl Link {
         }
     }
 
-    /// Uses a connection until it ends, one way or another.
+    /// Serves a connection until it fails, is replaced or is cut.
     pub(super) async fn run(&self, greeted: Greeted, inbox: &Inbox) -> LinkEnd {
         let socket = Rc::new(greeted.socket);
         let outgoing = Outgoing::new(self.delay, self.queue_size_max);
@@ -119,7 +118,7 @@ impl Link {
         self.is_up() && self.since.get().is_some_and(|since| since.elapsed() < NEW)
     }
 
-    /// Asks whether there is still a process at the other end.
+    /// Pings the peer; false if it does not reply in time.
     pub(super) async fn is_answered(&self) -> bool {
         let question = Message::Describe { request: IS_THERE, bytes: Box::from(*b"{}") };
         let now = Instant::now();
@@ -154,16 +153,16 @@ impl Link {
         }
     }
 
-    /// Writes what is due, and lets the task see to the rest.
+    /// Writes the due bytes, and wakes the task if any remain.
     pub(super) fn flush(&self, now: Instant) {
-        // A connection that is broken is noticed by its task.
+        // The task handles a broken connection.
         let _ = self.write(now);
         if self.readiness(now) != Readiness::Empty || self.has_unsent() {
             self.changed.notify_waiters();
         }
     }
 
-    /// Pretends that the peer cannot be reached, or that it can again.
+    /// Starts or ends a simulated partition.
     pub(super) fn set_cut(&self, is_cut: bool) {
         if self.is_cut.replace(is_cut) != is_cut {
             self.changed.notify_waiters();
@@ -191,7 +190,7 @@ impl Link {
         inbox: &Inbox,
     ) -> Result<std::convert::Infallible, LinkEnd> {
         loop {
-            // Registered before anything is looked at, so that no change is missed.
+            // Register before checking, so that no wake-up is missed.
             let changed = self.changed.notified();
             if !self.is_current(socket) {
                 return Err(LinkEnd::Replaced);

@@ -1,17 +1,16 @@
-//! Bytes on their way to one peer: bounded, and held back when distance is simulated.
+//! The send queue of one link: bounded, and delayed if latency is simulated.
 //!
-//! Bound: beyond the limit nothing is taken; the caller counts what it drops, and the next
-//! exchange brings it.
+//! Bound: a full queue refuses messages. The caller counts them, and anti-entropy repairs the loss.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How much memory a link without work keeps.
+/// The buffer capacity that an idle link keeps.
 const SPARE_SIZE_MAX: usize = 256 * 1024;
 
-/// What of the queue may be sent.
+/// Whether queued bytes may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Readiness {
     /// Nothing waits.
@@ -31,11 +30,11 @@ pub(super) struct Outgoing {
     size: usize,
     /// Bytes of the first chunk that are sent.
     sent: usize,
-    /// The memory of a chunk that is sent, for the next one.
+    /// The buffer of a sent chunk, for reuse.
     spare: Vec<u8>,
 }
 
-/// What was queued at one moment.
+/// Bytes that are due at the same time.
 #[derive(Debug)]
 struct Chunk {
     due: Instant,
@@ -68,7 +67,6 @@ impl Outgoing {
         Some(written)
     }
 
-    /// Says whether something may be sent.
     pub(super) fn readiness(&self, now: Instant) -> Readiness {
         match self.chunks.front() {
             None => Readiness::Empty,

@@ -18,24 +18,24 @@ use super::{Answer, Record, passwords};
 use crate::config::Config;
 use crate::evictable::EvictableConnections;
 
-/// Passwords that wait for comparison; one more is refused.
+/// The most pending password checks; further ones are refused.
 const WAITING_COUNT_MAX: usize = 256;
-/// Of these, how many from one address: others wait for a second at most because of it.
+/// The most from one address, which can thus delay other logins by about a second.
 const WAITING_OF_ONE_COUNT_MAX: usize = 8;
-/// Comparisons that are remembered.
+/// The size of the cache of successful logins.
 const KNOWN_COUNT_MAX: usize = 1024;
 
 /// The user accounts, and the state for checking logins.
 pub(crate) struct Accounts {
     guard: Rc<Guard>,
     record: Record,
-    /// The user of unauthenticated clients, unless the cluster knows another.
+    /// The user `default`, unless the cluster stores its own.
     default: User,
     key: hmac::Key,
-    /// Pairs of user and password that were found right; looked up only, never iterated.
+    /// The tags of successful logins; never iterated.
     known: RefCell<HashSet<Vec<u8>>>,
     comparing: Semaphore,
-    /// Those whose passwords wait for comparison.
+    /// The pending password checks, by address.
     waiting: EvictableConnections,
 }
 
@@ -62,7 +62,7 @@ impl Accounts {
         Rc::clone(&self.guard)
     }
 
-    /// Answers what only this side can.
+    /// Runs a request that changes users or generates a password.
     pub(super) async fn answer(&self, question: Question) -> Answer {
         match question {
             Question::ChangeUsers(UsersChange::Set { name, words }) => {
@@ -86,7 +86,7 @@ impl Accounts {
         }
     }
 
-    /// Compares a password that came from an address with a user's.
+    /// Checks a user's password, with a limit of pending checks per address.
     pub(crate) async fn log_in(&self, from: IpAddr, user: &str, password: &[u8]) -> Answer {
         let found = self.guard.active(user);
         if found.as_ref().is_some_and(|found| found.needs_no_password()) {
@@ -135,7 +135,7 @@ impl Accounts {
         context.sign().as_ref().to_vec()
     }
 
-    /// Changes a user, or makes one.
+    /// Applies the rules of `ACL SETUSER`, and creates the user if needed.
     async fn set(&self, name: &str, words: Vec<String>) -> Result<(), String> {
         self.look().await?;
         let known = self.guard.users().get(name).map(|user| User::clone(user));
@@ -151,7 +151,7 @@ impl Accounts {
         self.look().await
     }
 
-    /// What a word with a password becomes; nothing for other words.
+    /// Converts an ACL rule with a cleartext password to its hashed form; `None` for other rules.
     async fn without_password(&self, user: &User, word: &str) -> Option<String> {
         if let Some(password) = word.strip_prefix('>') {
             let password = password.as_bytes().to_vec();
@@ -183,7 +183,7 @@ impl Accounts {
         Ok(())
     }
 
-    /// A user whose rules make no sense here may do nothing.
+    /// Parses the users. One with invalid rules gets no permissions.
     fn users(&self) -> Users {
         let read = |(name, rules): (String, String)| {
             let user = User::parse(&rules).unwrap_or_else(|error| {

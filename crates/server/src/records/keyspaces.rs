@@ -7,7 +7,6 @@ use cells::Keyspace;
 
 use super::Record;
 
-/// The usual consistency of the keyspaces, as the cluster has them.
 pub(super) struct Keyspaces {
     record: Record,
     usual_consistency: Rc<KeyspaceConsistency>,
@@ -24,7 +23,6 @@ impl Keyspaces {
         Rc::clone(&self.usual_consistency)
     }
 
-    /// Finds out how calls are made.
     pub(super) async fn look(&self) -> Result<(), String> {
         if self.record.look().await? {
             self.follow_known();
@@ -32,7 +30,7 @@ impl Keyspaces {
         Ok(())
     }
 
-    /// Changes how calls on a keyspace are made, everywhere.
+    /// Changes a keyspace's default consistency in the whole cluster.
     pub(super) async fn change(
         &self,
         keyspace: Keyspace,
@@ -45,7 +43,7 @@ impl Keyspaces {
         self.look().await
     }
 
-    /// Calls are made as is known. What makes no sense here, a later version may have written.
+    /// Applies the record. Invalid fields are skipped, since a later release may have written them.
     fn follow_known(&self) {
         keyspaces()
             .for_each(|(keyspace, _)| self.usual_consistency.set(keyspace, Consistency::default()));

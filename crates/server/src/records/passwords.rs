@@ -1,8 +1,8 @@
 //! Password hashes, and the comparison, which is slow on purpose.
 //!
 //! ```text
-//! pbkdf2-sha512:ITERATIONS:SALT:HASH     what is made here; salt and hash in hexadecimal digits
-//! HASH                                   SHA-256 in 64 digits, as Redis keeps it; taken as well
+//! pbkdf2-sha512:ITERATIONS:SALT:HASH     written here; salt and hash in hexadecimal digits
+//! HASH                                   SHA-256 in 64 digits, as Redis keeps it; also accepted
 //! ```
 
 use std::num::NonZeroU32;
@@ -18,7 +18,7 @@ const SALT_SIZE: usize = 16;
 const HASH_SIZE: usize = 32;
 const METHOD: &str = "pbkdf2-sha512";
 
-/// Makes what is kept of a password.
+/// Hashes a password with a random salt.
 pub(crate) fn hash(password: &[u8]) -> String {
     let salt = random::<SALT_SIZE>();
     let mut hash = [0; HASH_SIZE];
@@ -27,7 +27,7 @@ pub(crate) fn hash(password: &[u8]) -> String {
     format!("{METHOD}:{ITERATIONS}:{}:{}", to_hex(&salt), to_hex(&hash))
 }
 
-/// Says whether a password matches a stored one; takes as long when none is stored.
+/// Returns whether a password matches a stored one; takes as long when none is stored.
 pub(crate) fn is_among(kept: &[String], password: &[u8]) -> bool {
     if kept.is_empty() {
         // Only the time spent matters.
@@ -37,7 +37,7 @@ pub(crate) fn is_among(kept: &[String], password: &[u8]) -> bool {
     kept.iter().any(|kept| is_same(kept, password) == Some(true))
 }
 
-/// Nothing when what is kept makes no sense.
+/// `None` if the stored hash is malformed.
 fn is_same(kept: &str, password: &[u8]) -> Option<bool> {
     let parts: Vec<&str> = kept.split(':').collect();
     match parts[..] {
@@ -52,7 +52,7 @@ fn is_same(kept: &str, password: &[u8]) -> Option<bool> {
             let known = from_hex(sha)?;
             let said = digest::digest(&digest::SHA256, password);
             let pairs = known.iter().zip(said.as_ref());
-            // Every byte is looked at, whatever the first ones are.
+            // A constant-time comparison.
             let differences = pairs.fold(0, |all, (known, said)| all | (known ^ said));
             Some(known.len() == said.as_ref().len() && differences == 0)
         }
@@ -67,7 +67,7 @@ pub(crate) fn random<const SIZE: usize>() -> [u8; SIZE] {
     bytes
 }
 
-/// So many random hexadecimal digits, 1024 at most.
+/// Returns `count` random hexadecimal digits, 1024 at most.
 pub(crate) fn random_digits(count: usize) -> String {
     let mut digits = to_hex(&random::<512>());
     digits.truncate(count);

@@ -15,16 +15,15 @@ use super::{TlsError, explain, provider};
 /// A connection on which everything is encrypted.
 pub type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
-/// How a program speaks TLS with nodes.
+/// The TLS configuration of a client.
 #[derive(Clone, Debug)]
 pub struct ClientTls(Arc<ClientConfig>);
 
 impl ClientTls {
-    /// Trusts certificates signed by `ca`; shows a certificate of its own, with its key, if it has
-    /// one.
+    /// Trusts certificates signed by `ca`. `own` is an optional client certificate and its key.
     ///
     /// # Errors
-    /// A file cannot be read, or holds something else.
+    /// A file cannot be read or parsed.
     pub fn new(ca: &Path, own: Option<(&Path, &Path)>) -> Result<Self, TlsError> {
         let config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13, &TLS12])?
@@ -44,7 +43,7 @@ impl ClientTls {
         Arc::clone(&self.0)
     }
 
-    /// Greets the node at `host` over a connection that has its timeouts.
+    /// Runs the handshake with `host`. The caller sets the socket's timeouts.
     ///
     /// # Errors
     /// The connection fails, or either side does not trust the other.
@@ -59,7 +58,7 @@ impl ClientTls {
     }
 }
 
-/// Says what went wrong with a connection in our words.
+/// Replaces a TLS error by a readable explanation.
 #[must_use]
 pub fn in_words(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {

@@ -10,10 +10,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::{TlsConfig, TlsError};
 
-/// What a side shows of itself.
+/// A certificate chain and its private key.
 #[derive(Debug)]
 pub(super) struct Identity {
-    /// At least one: its own first.
+    /// Not empty; the leaf comes first.
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
 }
@@ -29,7 +29,7 @@ impl Identity {
     }
 }
 
-/// Reads the certificates that others have to be signed by.
+/// Reads the trusted root certificates.
 pub(super) fn roots(key: &'static str, path: &Path) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(key, path)? {
@@ -38,7 +38,7 @@ pub(super) fn roots(key: &'static str, path: &Path) -> Result<RootCertStore, Tls
     Ok(roots)
 }
 
-/// When each file was written; nothing for one that cannot be looked at.
+/// The modification time of each file, if available.
 pub(super) fn written(config: &TlsConfig) -> Vec<Option<SystemTime>> {
     let paths = [&config.ca, &config.certificate, &config.key];
     let written = |path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();

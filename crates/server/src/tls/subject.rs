@@ -1,4 +1,4 @@
-//! What a certificate says about its holder: the common name, and the expiry.
+//! Extracts the common name and the expiry from an X.509 certificate.
 //!
 //! ```text
 //! Certificate { tbs { [0] version, serial, algorithm, issuer, validity, subject, .. }, .. }
@@ -53,7 +53,7 @@ fn common_name(mut subject: Der<'_>) -> Option<String> {
     found
 }
 
-/// A moment as certificates write it: years of two digits, or of four.
+/// Converts an ASN.1 `UTCTime` or `GeneralizedTime` to Unix seconds.
 fn seconds(kind: u8, text: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
     let (year, rest) = text.split_at_checked(if kind == UTC_TIME { 2 } else { 4 })?;
@@ -81,7 +81,7 @@ fn days_since_1970(year: u64, month: u64, day: u64) -> Option<u64> {
     days.checked_sub(DAYS_TO_1970)
 }
 
-/// A run of values, each a kind, a length and its bytes.
+/// A reader of DER values: tag, length, content.
 struct Der<'a>(&'a [u8]);
 
 impl<'a> Der<'a> {
@@ -91,7 +91,7 @@ impl<'a> Der<'a> {
         let (&first, rest) = rest.split_first()?;
         let (size, rest) = match first {
             size @ ..=0x7f => (usize::from(size), rest),
-            // Certificates of four gigabytes are none.
+            // Lengths of 16 MiB or more are refused.
             0x81..=0x83 => {
                 let (digits, rest) = rest.split_at_checked(usize::from(first - 0x80))?;
                 (digits.iter().fold(0, |size, digit| size << 8 | usize::from(*digit)), rest)
@@ -103,7 +103,7 @@ impl<'a> Der<'a> {
         Some((kind, value))
     }
 
-    /// Takes the next value, which must be of a kind.
+    /// Takes the next value, which must have the tag `kind`.
     fn expect(&mut self, kind: u8) -> Option<&'a [u8]> {
         self.next().filter(|(found, _)| *found == kind).map(|(_, value)| value)
     }

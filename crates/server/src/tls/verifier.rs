@@ -1,4 +1,4 @@
-//! Whose certificates are accepted between nodes: those that the cluster's CA has signed.
+//! Verifies peer certificates against the cluster's CA.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 
 use super::{TlsError, explain, provider};
 
-/// Checks everything about a certificate but which host it names: the ordinary verifier looks at
-/// names last, so that a certificate that fails there has passed all else.
+/// Verifies everything but the host name. The standard verifier checks the name last, so a name
+/// error means that all other checks have passed.
 #[derive(Debug)]
 pub(super) struct AnyName(Arc<WebPkiServerVerifier>);
 

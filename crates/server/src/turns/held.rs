@@ -1,14 +1,13 @@
 //! The output of turns, held in order until the data it depends on is on disk.
 //!
-//! Invariant: what was held first goes first, so that messages of a link and replies of a
-//! connection keep their order; and nothing goes before its ticket is flushed. A turn that wrote
-//! nothing waits too, behind those before it: it may reveal what they wrote.
+//! Invariant: output is released in order, and not before its ticket is flushed. A turn that wrote
+//! nothing also waits for earlier turns, because it may reveal their writes.
 
 use std::collections::VecDeque;
 
 use storage::Ticket;
 
-/// What turns have to say, oldest first.
+/// The output of turns, oldest first.
 #[derive(Debug)]
 pub(super) struct Held<T> {
     turns: VecDeque<(Ticket, usize, T)>,
@@ -17,13 +16,13 @@ pub(super) struct Held<T> {
 }
 
 impl<T> Held<T> {
-    /// Holds about so many words; see [`Held::is_full`].
+    /// `count_max` is a soft limit of messages and replies; see [`Held::is_full`].
     pub(super) const fn new(count_max: usize) -> Self {
         Self { turns: VecDeque::new(), count: 0, count_max }
     }
 
-    /// Takes what a turn has to say in so many words, resting on everything up to a ticket. Hands
-    /// it back when there are none.
+    /// Holds a turn's `count` outputs until `ticket` is flushed. Returns the argument if `count` is
+    /// 0.
     pub(super) fn hold(&mut self, ticket: Ticket, count: usize, words: T) -> Option<T> {
         if count == 0 {
             return Some(words);
@@ -33,7 +32,7 @@ impl<T> Held<T> {
         None
     }
 
-    /// Returns what all turns have to say that rest on no more than is flushed now.
+    /// Removes and returns the output of all turns up to `flushed`.
     pub(super) fn release(&mut self, flushed: Ticket) -> Vec<T> {
         let mut released = Vec::new();
         while let Some(turn) = self.turns.pop_front_if(|(ticket, ..)| *ticket <= flushed) {
@@ -43,18 +42,18 @@ impl<T> Held<T> {
         released
     }
 
-    /// Counts the words.
+    /// Counts the held messages and replies.
     pub(super) const fn count(&self) -> usize {
         self.count
     }
 
-    /// Counts the words that a flush up to a ticket leaves waiting.
+    /// Counts those that still wait after a flush up to `flushed`.
     pub(super) fn count_behind(&self, flushed: Ticket) -> usize {
         let behind = self.turns.iter().rev().take_while(|(ticket, ..)| *ticket > flushed);
         behind.map(|(_, count, _)| count).sum()
     }
 
-    /// Whether so much is held that no more should be begun.
+    /// Whether the node should stop taking input.
     pub(super) const fn is_full(&self) -> bool {
         self.count >= self.count_max
     }

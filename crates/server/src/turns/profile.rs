@@ -1,4 +1,4 @@
-//! How long turns take, and what long ones were held up by.
+//! Measures the duration of turns, and which phase dominates the long ones.
 
 use std::cell::{Cell, RefCell};
 
@@ -9,20 +9,20 @@ use crate::clock;
 /// A turn longer than this causes noticeable latency.
 const LONG_MICROS: u64 = 2_000;
 
-/// The parts of a turn, in their order.
+/// The phases of a turn, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     /// Commands of clients.
     Commands,
     /// Calls, and messages of peers.
     Events,
-    /// What is done now and then: comparing, expiring, verifying.
+    /// Timers: anti-entropy, expiry, verification.
     Rounds,
     /// Writing the log, and checkpoints that cannot wait.
     Writing,
     /// Replies and messages.
     Sending,
-    /// Checkpoints and merges in the background.
+    /// Checkpoints and compactions in the background.
     Upkeep,
 }
 
@@ -38,13 +38,13 @@ impl Part {
     ];
 }
 
-/// What turns have taken since the node started.
+/// Turn durations since the node started.
 #[derive(Debug, Default)]
 pub(crate) struct Profile {
     turns: RefCell<Histogram>,
-    /// Long turns, by the part that took longest.
+    /// Long turns, by the phase that took longest.
     long: RefCell<[u64; Part::ALL.len()]>,
-    /// The present turn: when its last part ended, and what its parts have taken.
+    /// The current turn: when its last phase ended, and the duration of each phase.
     at: Cell<Micros>,
     parts: Cell<[u64; Part::ALL.len()]>,
 }
@@ -55,7 +55,7 @@ impl Profile {
         self.parts.set([0; Part::ALL.len()]);
     }
 
-    /// What was done since the last part ended was a part of this kind.
+    /// Charges the time since the last phase ended to this one.
     pub(super) fn pass(&self, part: Part) {
         let now = clock::steady();
         let mut parts = self.parts.get();
@@ -78,7 +78,7 @@ impl Profile {
         self.turns.borrow().clone()
     }
 
-    /// Counts the turns of more than two milliseconds by the part that took longest.
+    /// Counts the turns of more than two milliseconds by the phase that took longest.
     pub(crate) fn long(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let long = *self.long.borrow();
         Part::ALL.into_iter().map(move |(part, name)| (name, long[part as usize]))
