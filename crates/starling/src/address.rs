@@ -14,17 +14,17 @@ pub(crate) struct NodeAddress {
     /// Address of the node to ask
     #[arg(long, value_name = "ADDRESS", env = "STARLING_NODE", default_value = "127.0.0.1:7001")]
     node: String,
-    /// What signs the certificates of nodes; with it, everything is encrypted
+    /// The CA that signs node certificates; enables TLS
     #[arg(long, value_name = "FILE", env = "STARLING_TLS_CA", help_heading = "Access")]
     tls_ca: Option<PathBuf>,
-    /// A certificate to show
+    /// A client certificate
     #[arg(long, value_name = "FILE", env = "STARLING_TLS_CERTIFICATE", help_heading = "Access")]
     #[arg(requires = "tls_ca", requires = "tls_key")]
     tls_certificate: Option<PathBuf>,
     /// The key of the certificate
     #[arg(long, value_name = "FILE", env = "STARLING_TLS_KEY", help_heading = "Access")]
     tls_key: Option<PathBuf>,
-    /// Whom to speak as; the password is in STARLING_PASSWORD or in a file
+    /// The user; the password is in STARLING_PASSWORD or in a file
     #[arg(long, value_name = "NAME", env = "STARLING_USER", help_heading = "Access")]
     user: Option<String>,
     /// A file that holds the password
@@ -32,7 +32,7 @@ pub(crate) struct NodeAddress {
     password_file: Option<PathBuf>,
 }
 
-/// How nodes are spoken with.
+/// TLS settings and credentials.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Access {
     pub(crate) tls: Option<ClientTls>,
@@ -52,7 +52,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Where a node is, and how it is spoken with.
+/// A node's address, with TLS settings and credentials.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     /// A name, or an address without brackets.
@@ -76,7 +76,7 @@ impl NodeAddress {
                 let text = std::fs::read_to_string(path);
                 Some(text.with_context(|| format!("cannot read {}", path.display()))?)
             }
-            // Not a flag: everyone on the machine sees flags.
+            // Not a flag, because other users can see the command line.
             None => std::env::var("STARLING_PASSWORD").ok(),
         };
         let user = self.user.clone().unwrap_or_else(|| "default".into());
@@ -87,7 +87,7 @@ impl NodeAddress {
 }
 
 impl Endpoint {
-    /// Returns another node, spoken with in the same way.
+    /// Returns another address with the same TLS settings and credentials.
     pub(crate) fn at(&self, address: &str) -> anyhow::Result<Self> {
         let (host, port) = split(address)?;
         Ok(Self { host, port, access: Arc::clone(&self.access) })
@@ -103,7 +103,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Parts an address into host and port.
+/// Splits an address into host and port.
 fn split(address: &str) -> anyhow::Result<(String, u16)> {
     let wrong = || format!("`{address}` is no address like 127.0.0.1:7001 or db1:7001");
     let (host, port) = address.rsplit_once(':').with_context(wrong)?;

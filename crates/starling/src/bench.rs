@@ -1,4 +1,4 @@
-//! `starling bench`: load over the Redis protocol, measured; ours or any other server.
+//! `starling bench`: benchmarks any server that implements the Redis protocol.
 
 mod page;
 mod report;
@@ -15,11 +15,11 @@ use clap::Args;
 use crate::address::{Credentials, NodeAddress};
 use crate::{Ending, output};
 
-/// Load servers over the Redis protocol and measure what they answer
+/// Measure throughput and latency over the Redis protocol
 ///
-/// Without --rate every connection sends as soon as it was answered: that finds what servers can
-/// take. With --rate requests are due at fixed moments, and latency counts from there, also for
-/// those that a stalled server kept from being sent: that finds what clients feel.
+/// Without --rate, every connection sends as soon as it has a reply, which finds the peak
+/// throughput. With --rate, requests follow a fixed schedule and latency counts from the scheduled
+/// time, which avoids coordinated omission.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Mixes: get, set, insert, modify, scan, index, incr, hset, sadd, zadd, lpush; several with their
@@ -44,7 +44,7 @@ pub(crate) struct Bench {
     /// Threads that serve them [default: half of the processors]
     #[arg(long)]
     threads: Option<usize>,
-    /// Requests that a connection sends in one go
+    /// Requests that a connection sends in one batch
     #[arg(long, default_value_t = 1)]
     pipeline: usize,
     /// Requests a second, all connections together, whether or not answers come
@@ -74,13 +74,13 @@ pub(crate) struct Bench {
     /// The level of writes (Starling only)
     #[arg(long, value_name = "LEVEL")]
     write: Option<Level>,
-    /// What all choices depend on
+    /// The random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Keep the figures in a file
+    /// Save the results to a file
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
-    /// Compare two kept runs instead of loading anything
+    /// Compare two saved runs instead of running a benchmark
     #[arg(long, num_args = 2, value_names = ["BEFORE", "AFTER"])]
     compare: Vec<PathBuf>,
     /// Write a page with plots to a file

@@ -1,4 +1,4 @@
-//! `starling cert`: a certificate authority of the cluster's own, and what it signs.
+//! `starling cert`: creates a cluster's CA, and certificates for nodes and users.
 //!
 //! ```text
 //! DIR/ca.pem  DIR/ca.key        made once; only the signer needs the key
@@ -24,7 +24,7 @@ use crate::{Ending, output};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const CA_DAYS: u32 = 3650;
-/// Clocks differ: what is made now is valid since an hour.
+/// Certificates are backdated by this much, to allow for clock skew.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);
 const CA_NAME: &str = "Starling cluster CA";
 
@@ -58,7 +58,7 @@ enum Action {
         #[command(flatten)]
         place: Place,
     },
-    /// Make a certificate by which a client shows that it is a user
+    /// Make a client certificate for a user
     User {
         /// The user
         name: String,
@@ -105,7 +105,7 @@ impl Cert {
     }
 }
 
-/// Makes the authority; one that is there already stays.
+/// Creates the CA; fails if it exists.
 pub(crate) fn make_ca(directory: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(directory).with_context(|| format!("cannot create {directory:?}"))?;
     let key = KeyPair::generate()?;
@@ -123,7 +123,7 @@ pub(crate) fn make_ca(directory: &Path) -> anyhow::Result<()> {
     write(&directory.join("ca.pem"), &certificate.pem())
 }
 
-/// Makes a node's certificate: for those that connect to it, and for those it connects to.
+/// Creates a node's certificate, valid for both server and client authentication.
 pub(crate) fn make_node(
     directory: &Path,
     name: &str,
@@ -161,7 +161,7 @@ fn sign(
     write(Path::new(&path), &certificate.pem())
 }
 
-/// What signs: its key, and the name under which [`make_ca`] made it.
+/// Loads the CA's key, with the parameters that [`make_ca`] used.
 fn read_ca(directory: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
     let path = directory.join("ca.key");
     let text = match fs::read_to_string(&path) {
@@ -175,7 +175,7 @@ fn read_ca(directory: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
     Ok(Issuer::new(authority(), key))
 }
 
-/// What the authority says of itself: the same whenever it signs.
+/// The CA's parameters. Its name must be the same for every signature.
 fn authority() -> CertificateParams {
     let mut params = valid(CA_DAYS);
     params.distinguished_name = called(CA_NAME);

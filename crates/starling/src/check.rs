@@ -53,7 +53,7 @@ pub(crate) struct Check {
     /// Between two writes of a session
     #[arg(long, value_name = "SPAN", default_value = "5ms", value_parser = crate::span::parse)]
     pause: u64,
-    /// 99 of 100 writes must be seen everywhere after so long
+    /// The limit for p99 of the time until a write is visible everywhere
     #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = crate::span::parse)]
     within: u64,
     /// Meanwhile cut off, pause and kill nodes, one after another, of a cluster of `starling up`
@@ -62,7 +62,7 @@ pub(crate) struct Check {
     /// Directory of that cluster
     #[arg(long, value_name = "DIR", default_value = DATA_DEFAULT, requires = "faults")]
     data: PathBuf,
-    /// Write what was done and seen to a file, one line of JSON each
+    /// Save the history to a file, one line of JSON per operation
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
     /// Judge a history from a file instead of testing a cluster

@@ -15,7 +15,7 @@ use crate::address::{Credentials, Endpoint};
 /// The first byte from a server that expected TLS; no RESP reply starts with it.
 const TLS_ALERT: u8 = 0x15;
 
-/// What bytes are written to and read from.
+/// A plain or TLS stream.
 pub(crate) trait Stream: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Stream for T {}

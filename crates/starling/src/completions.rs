@@ -1,4 +1,4 @@
-//! `starling completions`: what a shell needs to complete our command lines.
+//! `starling completions`: generates shell completions.
 
 use std::io;
 

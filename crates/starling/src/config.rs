@@ -1,4 +1,4 @@
-//! `starling config`: the defaults, what a file means, and what all layers come to.
+//! `starling config`: prints the defaults or the effective settings, or checks a file.
 
 use std::path::PathBuf;
 
@@ -26,7 +26,7 @@ enum Action {
     Show(Box<Show>),
     /// Say what a node with this configuration would do, or what is wrong with it
     Check {
-        /// The file; without it, what the environment says
+        /// The file; without it, only flags and the environment are used
         file: Option<PathBuf>,
         #[command(flatten)]
         settings: Box<Settings>,

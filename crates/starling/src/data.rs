@@ -65,7 +65,7 @@ impl Get {
         let mut client = self.how.client("READ")?;
         match client.call(&[b"GET", self.key.as_bytes()])? {
             Reply::Bulk(value) if self.how.json => {
-                // Bytes that are no text are shown as well as they can be.
+                // Invalid UTF-8 is replaced.
                 let value = String::from_utf8_lossy(&value);
                 output::line(json!({ "key": self.key, "value": value }).to_string())
             }

@@ -1,4 +1,4 @@
-//! `starling keyspace`: how calls on each keyspace are made by clients that do not say.
+//! `starling keyspace`: the default consistency of each keyspace.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use crate::{Ending, output};
 /// Longer than a coordinator waits for its owners.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Show or set the usual levels and staleness of a keyspace
+/// Show or set the default levels and staleness of a keyspace
 ///
-/// Clients that say nothing read and write as is usual in their keyspace. A change reaches every
-/// node within seconds, and connections that are open as well.
+/// The defaults apply to clients that set no level. A change reaches every node within seconds,
+/// including open connections.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  starling keyspace\n  starling keyspace db2 --read quorum \
                         --write each_quorum\n  starling keyspace db3 --staleness 2000")]
@@ -73,7 +73,7 @@ impl Keyspace {
     }
 }
 
-/// Reads names with a value after each, as the older protocol writes maps.
+/// Reads a RESP2 map: an array of alternating names and values.
 fn read_map(reply: &Reply) -> anyhow::Result<Map<String, Value>> {
     let Reply::Array(parts) = reply else { bail!("the node answered something odd: {reply:?}") };
     let pair = |pair: &[Reply; 2]| match pair {

@@ -23,7 +23,7 @@ pub(crate) struct Lag {
     json: bool,
 }
 
-/// A report older than this says nothing about now, in milliseconds.
+/// A report older than this is stale.
 const FRESH_MS: u64 = 3500;
 
 impl Lag {
@@ -86,7 +86,7 @@ fn sign(from: &Value, to: &Value) -> String {
     }
 }
 
-/// The same as one object for each pair.
+/// The table as JSON, with one object per pair of nodes.
 fn pairs(cluster: &Value) -> Value {
     let pair = |from: &Value, row: &Value| {
         json!({

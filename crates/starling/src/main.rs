@@ -76,7 +76,7 @@ enum Command {
     Version,
 }
 
-/// How a command that did not fail ended.
+/// The exit status of a command that returned no error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
     Done,

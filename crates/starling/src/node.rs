@@ -21,7 +21,7 @@ use crate::{Ending, output};
 const TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// See who the members of a cluster are, and change it
+/// List or change the members of a cluster
 ///
 /// A change shows first what it would do: which shards move, how many bytes, how long it takes
 /// about, and what is at risk. With --yes it is made.
@@ -138,7 +138,7 @@ impl Node {
 }
 
 impl ChangeOptions {
-    /// Shows what an order would do, and gives it with `--yes`.
+    /// Shows the plan of a change, and starts it with `--yes`.
     fn order(&self, words: &[&str], title: &str) -> anyhow::Result<Ending> {
         let node = self.address.endpoint()?;
         let plan: Vec<&str> = [&["PLAN"], words].concat();
@@ -146,7 +146,7 @@ impl ChangeOptions {
         plan::show(&forecast, title, self.yes, self.json)
     }
 
-    /// Waits, if it is asked for, until the members are at rest and a node has given all up.
+    /// With `--wait`, waits until the change is complete and the node has handed off all shards.
     fn finish(&self, wait: bool, ending: Ending, id: u32) -> anyhow::Result<Ending> {
         if !wait || !self.yes {
             return Ok(ending);
@@ -157,8 +157,8 @@ impl ChangeOptions {
             let members = seen["members"].as_array().into_iter().flatten();
             let gone = members.clone().find(|member| member["node"] == id);
             let address = gone.and_then(|member| node.at(member["redis"].as_str()?).ok());
-            // A node that does not answer has nothing left to give. One that does has to know that
-            // it is out: until then others may count on it.
+            // An unreachable node has nothing to hand off. A reachable one must first learn of its
+            // removal, because peers may rely on it until then.
             let own = address.and_then(|address| ask(&address, &["LIST"]).ok());
             let is_done = own.is_none_or(|own| {
                 own["progress"]["shards_to_drop"] == 0
@@ -200,7 +200,7 @@ fn arrive(path: &Path, replaces: Option<u32>, options: &ChangeOptions) -> anyhow
     Ok(ending)
 }
 
-/// Says words behind `STARLING NODE` to a node.
+/// Sends a subcommand of `STARLING NODE`.
 fn ask(node: &Endpoint, words: &[&str]) -> anyhow::Result<Value> {
     let words = words.iter().map(|word| word.as_bytes());
     let args: Vec<&[u8]> = [&b"STARLING"[..], b"NODE"].into_iter().chain(words).collect();

@@ -1,4 +1,4 @@
-//! What is printed: data on standard output, complaints on standard error.
+//! Prints data to standard output, and diagnostics to standard error.
 
 use std::io::{self, Write as _};
 
@@ -21,13 +21,13 @@ pub(crate) fn bytes(bytes: &[u8]) -> anyhow::Result<Ending> {
     }
 }
 
-/// Says what went wrong, in one line with its causes.
+/// Prints an error and its causes in one line.
 pub(crate) fn complain(error: &anyhow::Error) {
     note(&format!("starling: {error:#}"));
 }
 
-/// Says something beside the data.
+/// Prints a line to standard error.
 pub(crate) fn note(text: &str) {
-    // There is nowhere else to say that nothing can be said.
+    // A failure here cannot be reported.
     let _ = writeln!(io::stderr().lock(), "{text}");
 }

@@ -1,4 +1,4 @@
-//! `starling repair`: reads every row again, and has every owner give back what others have lost.
+//! `starling repair`: scrubs every row, and restores lost versions from other owners.
 
 use std::time::Duration;
 
@@ -11,12 +11,11 @@ use crate::{Ending, output, status, web};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Read every row again and give back what was lost
+/// Check every row and restore lost versions
 ///
-/// Each node of the cluster in its turn reads all its rows, compares every shard with every other
-/// owner, and fetches and gives back versions that one of them has lost. Nothing is ever removed,
-/// and the cluster serves meanwhile. Nodes do the same by themselves once in a period, reading the
-/// rows apart: this is for when a disk is in doubt.
+/// One node after another reads all its rows, compares every shard with every other owner, and
+/// restores versions that either has lost. Nothing is removed, and the cluster keeps serving. Nodes
+/// also verify their shards periodically; use this when a disk is suspect.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exits with 4 when an owner could not be reached or a difference is left.\n\n\
@@ -62,7 +61,7 @@ impl Repair {
         Ok(if is_clean && !failed { Ending::Done } else { Ending::NotWhole })
     }
 
-    /// Repairs one node, and shows how far it is.
+    /// Repairs one node, and shows its progress.
     fn repair(&self, node: &Endpoint) -> anyhow::Result<Value> {
         let address = web::http_of(node)?;
         let query = self.shards.as_ref().map(|shards| format!("?shards={shards}"));
@@ -88,7 +87,7 @@ impl Repair {
     }
 }
 
-/// How far a repair is, in one line.
+/// Formats the progress of a repair.
 fn progress(repair: &Value) -> String {
     let left = repair["ends_in_ms"]
         .as_u64()
@@ -99,7 +98,7 @@ fn progress(repair: &Value) -> String {
     )
 }
 
-/// What a repair has found, in one line.
+/// Formats the result of a repair.
 fn ended(repair: &Value) -> String {
     let count = |name: &str| repair[name].as_u64().unwrap_or_default();
     let took_ms = count("ended_ms").saturating_sub(count("began_ms"));

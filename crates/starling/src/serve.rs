@@ -23,7 +23,7 @@ pub(crate) struct Serve {
     /// Stop when this process is no longer the parent
     #[arg(long, value_name = "PID", hide = true)]
     parent: Option<u32>,
-    /// Join the cluster of the node at this address for clients
+    /// Join the cluster of the node at this Redis address
     #[arg(long, value_name = "ADDRESS")]
     join: Option<String>,
     /// Take the place of this node, which does not come back

@@ -1,4 +1,4 @@
-//! `starling sim`: the simulator on the command line: what happens to a cluster if...?
+//! `starling sim`: runs the simulator from the command line.
 
 mod summary;
 
@@ -37,10 +37,10 @@ pub(crate) struct Sim {
     /// Messages that are lost, in percent
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0)]
     loss: f64,
-    /// The longest way of a message within a datacenter
+    /// The longest message delay within a datacenter
     #[arg(long, value_name = "MS", default_value_t = 2)]
     latency: u64,
-    /// The longest way of a message between datacenters
+    /// The longest message delay between datacenters
     #[arg(long, value_name = "MS", default_value_t = 80)]
     dc_latency: u64,
     /// Cut nodes off from the others for a while
@@ -49,7 +49,7 @@ pub(crate) struct Sim {
     /// Let nodes be down for a while
     #[arg(long, value_name = "FROM-TO[:NODES]", value_parser = parse_outage)]
     crash: Vec<Outage>,
-    /// Clients that ask, each one thing after the other
+    /// Clients, each with one command at a time
     #[arg(long, default_value_t = 10)]
     clients: u32,
     /// Commands a second, all clients together
@@ -61,7 +61,7 @@ pub(crate) struct Sim {
     /// The level of writes
     #[arg(long, default_value = "local_quorum")]
     write: Level,
-    /// Seconds during which clients ask
+    /// Seconds during which clients send commands
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     duration: u64,
     /// Draw worlds from a family (mixed, small, members, ...) instead of these flags
@@ -73,10 +73,10 @@ pub(crate) struct Sim {
     /// How many seeds
     #[arg(long, default_value_t = 1)]
     runs: u64,
-    /// Run one seed, and make it smaller if it fails
+    /// Run one seed, and shrink it if it fails
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seed", "runs"])]
     replay: Option<u64>,
-    /// Tell every event of the replayed seed, one line each
+    /// Print every event of the replayed seed, one line each
     #[arg(long, requires = "replay")]
     trace: bool,
     /// Print JSON
@@ -119,7 +119,7 @@ impl Sim {
         self.seed..=self.seed.saturating_add(self.runs.max(1) - 1)
     }
 
-    /// Runs one seed and tells it; if it fails, the least of it that still does.
+    /// Runs one seed. If it fails, shrinks it and runs the result.
     fn replay(&self, seed: u64) -> anyhow::Result<Ending> {
         let plan = self.plan(seed);
         let Err(violation) = self.follow(&plan) else {

@@ -1,11 +1,11 @@
-//! Spans of time as people write them: `80ms`, `2s`, `10m`, `1h`.
+//! Parses durations such as `80ms`, `2s`, `10m` and `1h`.
 
 /// The longest span that any flag takes: a day.
 const MILLIS_MAX: u64 = 24 * 3_600_000;
-/// From the longest ending: `ms` ends like `s`.
+/// `ms` must be tried before `s`.
 const UNITS: [(&str, u64); 4] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000)];
 
-/// Reads a span into milliseconds; a number alone counts them.
+/// Parses a duration into milliseconds, which is also the default unit.
 pub(crate) fn parse(text: &str) -> Result<u64, String> {
     let in_unit = |(unit, factor): &(&str, u64)| Some((text.strip_suffix(unit)?, *factor));
     let (number, factor) = UNITS.iter().find_map(in_unit).unwrap_or((text, 1));

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Show every node of a cluster
 ///
-/// Asks one node who the others are, then each of them how it is.
+/// Gets the member list from one node, then the status from each member.
 #[derive(Args, Debug)]
 #[command(after_help = "Exits with 4 when a node does not answer or a link is down.\n\n\
                         Example:\n  starling status --node 127.0.0.1:7002 --json")]
@@ -56,7 +56,7 @@ impl Status {
     }
 }
 
-/// What a person should know beyond the table, and which nodes say so.
+/// Each warning, with the nodes that report it.
 fn warnings(nodes: &[Value]) -> BTreeMap<String, String> {
     let mut found: BTreeMap<String, String> = BTreeMap::new();
     for node in nodes {
@@ -93,7 +93,7 @@ fn warnings_of(node: &Value) -> Vec<String> {
     warnings
 }
 
-/// Asks a node how it is.
+/// Fetches a node's status.
 pub(crate) fn ask(address: &Endpoint) -> anyhow::Result<Value> {
     let reply = Client::connect(address, TIMEOUT)?.call(&[b"STARLING", b"STATUS"])?;
     let text = reply.as_bytes().context("the node's status is no text")?;
@@ -106,12 +106,12 @@ pub(crate) fn links_down_count(status: &Value) -> usize {
     peers.map_or(0, |peers| peers.iter().filter(|peer| peer["link"] != "up").count())
 }
 
-/// Whether a node said more than others know about it.
+/// Whether this is a real status, not the placeholder for an unreachable node.
 fn is_answering(status: &Value) -> bool {
     status["peers"].is_array()
 }
 
-/// How many of its writes some owner may lack, and after which time the rest was everywhere.
+/// The number of unconverged writes, and the p99 convergence time.
 fn convergence(node: &Value) -> (Value, Value) {
     let times = &node["convergence"]["everywhere_us"];
     let p99 = times["p99"].as_u64().filter(|_| times["count"] != 0);

@@ -1,8 +1,7 @@
-//! Rows in columns, for people.
+//! Text tables with aligned columns.
 
 use serde_json::Value;
 
-/// A table that grows by rows.
 #[derive(Debug)]
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,

@@ -12,7 +12,7 @@ use crate::table::Table;
 use crate::{Ending, lag, output, web};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Goes to the corner and clears what is there.
+/// Moves the cursor home and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// Watch a cluster in the terminal; Ctrl-C ends
@@ -40,7 +40,7 @@ impl Top {
             return output::line(screen(&web::get(&address, "/v1/convergence")?));
         }
         loop {
-            // A node that does not answer may come back; the last screen is not worth keeping.
+            // Errors are displayed and retried, since the node may come back.
             let text = look(&address);
             output::line(format!("{CLEAR}{text}"))?;
             pause();
@@ -60,7 +60,7 @@ fn look(address: &Endpoint) -> String {
     }
 }
 
-/// Everything worth a screen.
+/// Renders one screen.
 fn screen(now: &Value) -> String {
     let mut text = headline(now);
     text.push('\n');

@@ -60,7 +60,7 @@ fn show(found: &Value) -> String {
     format!("shard {}\n{}", found["shard"], table.text())
 }
 
-/// What an owner has of a version, in words.
+/// Describes the state of a version at one owner.
 fn state(version: &Value, owner: &Value) -> Value {
     let all = version["at"].as_array().into_iter().flatten();
     let found = all.clone().find(|one| one["node"] == owner["node"]);

@@ -1,4 +1,4 @@
-//! `starling up`: a real cluster on one machine, one process per node, and ways to play with it.
+//! `starling up`: a real cluster on one machine, one process per node, with fault injection.
 
 mod control;
 mod layout;
@@ -19,10 +19,10 @@ use layout::Layout;
 pub(crate) use playground::Playground;
 use supervisor::Supervisor;
 
-/// The farthest that datacenters of a playground can be apart.
+/// The largest simulated latency between datacenters.
 const LATENCY_MS_MAX: u64 = 60_000;
 
-/// Where a local cluster is, unless another place is named.
+/// The default directory of a local cluster.
 pub(crate) const DATA_DEFAULT: &str = "data";
 
 /// Run a cluster on this machine, one process per node; Ctrl-C stops it
@@ -42,7 +42,7 @@ pub(crate) struct Up {
     /// Port of the first node for clients; HTTP is 1000 above, peers are 2000 above
     #[arg(long, default_value_t = 7001)]
     port: u16,
-    /// Hold messages between datacenters back for so long
+    /// Delay messages between datacenters
     #[arg(long, value_name = "MS", default_value = "0ms", value_parser = parse_latency)]
     dc_latency: u64,
     /// Encrypt everything, with certificates made for it in the directory
@@ -64,13 +64,13 @@ struct Place {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// End a node at once, as a crash would
+    /// Kill a node, as in a crash
     Kill(OneNode),
     /// Start a node that is down
     Start(OneNode),
-    /// Stop a node in its tracks; it does not answer, but is still there
+    /// Suspend a node's process
     Pause(OneNode),
-    /// Let a paused node go on
+    /// Resume a paused node
     Resume(OneNode),
     /// Cut the links between two nodes
     Cut {
@@ -81,7 +81,7 @@ enum Action {
         #[command(flatten)]
         place: Place,
     },
-    /// Mend all links that were cut
+    /// Restore all links that were cut
     Heal {
         #[command(flatten)]
         place: Place,
@@ -166,7 +166,7 @@ impl Place {
         self.print(&answer)
     }
 
-    /// Returns when the nodes have told each other what was written meanwhile.
+    /// Returns when the nodes have converged, or after a timeout.
     fn heal(&self) -> anyhow::Result<Ending> {
         let root = absolute(&self.data)?;
         let answer = control::request(&root, "heal")?;
@@ -205,7 +205,7 @@ impl Place {
     }
 }
 
-/// Says that every node is ready, in one line.
+/// Prints the ready line.
 fn announce(layout: &Layout, is_json: bool) -> anyhow::Result<()> {
     let texts = |address: fn(&Layout, u16) -> SocketAddr| -> Vec<String> {
         layout.nodes().map(|node| address(layout, node).to_string()).collect()
@@ -239,7 +239,6 @@ fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
     std::path::absolute(path).with_context(|| format!("`{}` is no directory", path.display()))
 }
 
-/// Reads how long messages take from one datacenter to another.
 fn parse_latency(text: &str) -> Result<u64, String> {
     let millis = span::parse(text)?;
     if millis <= LATENCY_MS_MAX { Ok(millis) } else { Err("expected 0ms to 60s, like 80ms".into()) }

@@ -1,6 +1,6 @@
 //! A small HTTP client: one request, one JSON document, one connection.
 //!
-//! Bound: a document ends within a time and a size; a node that does not answer is an error.
+//! Bound: a response has a read timeout and a size limit.
 
 use std::io::{Read as _, Write as _};
 use std::time::Duration;
@@ -15,24 +15,24 @@ use crate::status;
 const TIMEOUT: Duration = Duration::from_secs(5);
 const SIZE_MAX: u64 = 64 * 1024 * 1024;
 
-/// Finds where a node speaks HTTP, by asking where it speaks with Redis clients.
+/// Finds a node's HTTP address through its Redis port.
 pub(crate) fn address_of(node: &NodeAddress) -> anyhow::Result<Endpoint> {
     http_of(&node.endpoint()?)
 }
 
-/// The same of a node that is known already.
+/// Like [`address_of`], for an endpoint.
 pub(crate) fn http_of(node: &Endpoint) -> anyhow::Result<Endpoint> {
     let status = status::ask(node)?;
     let address = status["http"].as_str();
     node.at(address.with_context(|| format!("{node} speaks no HTTP: see http_address"))?)
 }
 
-/// Gets a document; a refusal is an error in the node's own words.
+/// Sends a GET. A problem document becomes an error.
 pub(crate) fn get(address: &Endpoint, path: &str) -> anyhow::Result<Value> {
     ask(address, "GET", path)
 }
 
-/// Has something begun; a refusal is an error in the node's own words.
+/// Sends a POST without a body. A problem document becomes an error.
 pub(crate) fn post(address: &Endpoint, path: &str) -> anyhow::Result<Value> {
     ask(address, "POST", path)
 }
@@ -48,7 +48,7 @@ fn ask(address: &Endpoint, method: &str, path: &str) -> anyhow::Result<Value> {
     Ok(document)
 }
 
-/// Writes bytes so that they are one part of a path.
+/// Percent-encodes a path segment.
 pub(crate) fn path_part(bytes: &[u8]) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_~".contains(&byte);
     let code = |byte: &u8| match is_plain(*byte) {

@@ -1,4 +1,4 @@
-//! Figures of one or two loads as a page with plots.
+//! The results of one or two runs as an HTML page with plots.
 
 use ::bench::{Figures, Measured};
 use sim::{Line, Page, Plot, Scale};
@@ -8,7 +8,7 @@ use super::report::{TITLES, row};
 /// The most lines that a plot can tell apart.
 const LINES_MAX: usize = 6;
 
-/// Writes the page; the name of a run stands before its figures when there are several.
+/// Renders the page. Each row is prefixed with the name of its run.
 pub(crate) fn page(runs: &[(&str, &Measured)]) -> String {
     let mut plans: Vec<&str> = runs.iter().map(|(_, run)| &*run.plan).collect();
     plans.dedup();
@@ -26,11 +26,11 @@ pub(crate) fn page(runs: &[(&str, &Measured)]) -> String {
     page.finish()
 }
 
-/// How slow the slowest one of so many requests is.
+/// Plots latency by percentile.
 fn latencies(figures: &[(String, &Figures)]) -> Plot {
     let lines = figures.iter().take(LINES_MAX).map(|(name, figures)| {
         let points = figures.latencies.iter().filter(|point| point.part < 1.0);
-        // Parts are not exact: one in ten thousand must not be a little more.
+        // Round, so that float error does not push 10,000 past the end of the axis.
         let one_in = |part: f64| (100.0 / (1.0 - part)).round() / 100.0;
         let points = points.map(|point| (one_in(point.part), point.us / 1_000.0)).collect();
         Line { name: name.clone(), points, ..Line::default() }

@@ -1,4 +1,4 @@
-//! Figures of a load, for people, and two loads side by side.
+//! Benchmark results as text, and the comparison of two runs.
 
 use ::bench::{Figures, Measured};
 use serde_json::{Value, json};
@@ -9,11 +9,10 @@ use crate::table::Table;
 const PARTS: [(&str, f64); 5] =
     [("p50", 0.5), ("p95", 0.95), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)];
 
-/// What a row of figures tells, its name first.
+/// The column titles.
 pub(super) const TITLES: [&str; 8] =
     ["", "requests/s", "p50", "p95", "p99", "p99.9", "max", "errors"];
 
-/// One row of figures.
 pub(super) fn row(name: &str, figures: &Figures) -> [String; 8] {
     let [p50, p95, p99, p999, max] = PARTS.map(|(_, part)| span(figures.latency_us(part)));
     let rate = format!("{:.0}", figures.per_second);
@@ -51,7 +50,7 @@ pub(crate) struct Compared {
     rows: Vec<Row>,
 }
 
-/// One figure before, after, and the second as a part of the first.
+/// One measurement in both runs.
 struct Row {
     what: String,
     before: f64,

@@ -1,5 +1,4 @@
-//! Faults for a cluster that `starling up` runs: one after another, each with a time of peace after
-//! it, so that what it has left behind can be seen to heal.
+//! Injects faults into a cluster of `starling up`, one at a time, each followed by time to recover.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +7,6 @@ use super::workload::{micros_since, now, pause};
 use crate::address::Endpoint;
 use crate::up::Playground;
 
-/// What is done to a node.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Cut,
@@ -49,7 +47,7 @@ impl Fault {
     }
 }
 
-/// Does every fault once within `duration`, with peace before, between and after, as long as each.
+/// Injects every fault once within `duration`, with equally long pauses before, between and after.
 pub(super) fn run(
     cluster: &Playground,
     endpoints: &[Endpoint],

@@ -1,22 +1,20 @@
-//! What was done to a cluster and what came of it: one line of JSON for each operation.
+//! The history of a check: one line of JSON per operation.
 //!
 //! ```text
 //! {"process":"a","endpoint":"127.0.0.1:7001","op":"write","key":"k","value":7,
 //!  "start_us":120,"end_us":340,"outcome":"ok"}
 //! ```
 //!
-//! A process is one session: it does one thing at a time. `op` is `write` (the value replaces what
-//! was there), `read` (the value is what was seen, null for nothing) or `add` (to a counter).
-//! `outcome` is `ok`, `failed` (nothing was done) or `unknown`. Times are of one clock. A `fault`
-//! is what was done to the cluster meanwhile: the key says what, the endpoint where, the times from
-//! when until when.
+//! A process is one session, with one operation at a time. `op` is `write`, `read` (`value` is the
+//! result, or null) or `add` (to a counter). `outcome` is `ok`, `failed` (no effect) or `unknown`.
+//! All times come from one clock. For a `fault`, `key` is its kind, `endpoint` the affected node,
+//! and the times are its start and end.
 
 use std::io::{BufRead, Write};
 
 use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
 
-/// What was done.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Op {
@@ -26,7 +24,6 @@ pub(crate) enum Op {
     Fault,
 }
 
-/// What came of it.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Outcome {
@@ -49,7 +46,7 @@ pub(crate) struct Record {
     pub(crate) outcome: Outcome,
 }
 
-/// Reads a history; what is no record is an error with its line.
+/// Reads a history. An error names the invalid line.
 pub(crate) fn read(input: impl BufRead) -> anyhow::Result<Vec<Record>> {
     let mut records = Vec::new();
     for (index, line) in input.lines().enumerate() {
@@ -67,7 +64,6 @@ pub(crate) fn read(input: impl BufRead) -> anyhow::Result<Vec<Record>> {
     Ok(records)
 }
 
-/// Writes a history.
 pub(crate) fn write(records: &[Record], mut out: impl Write) -> anyhow::Result<()> {
     for record in records {
         serde_json::to_writer(&mut out, record)?;

@@ -1,8 +1,8 @@
 //! How long writes take to be seen everywhere, from a history of writes and of reads that poll.
 //!
-//! A write is seen at an endpoint when the first read that ends there after it shows it, or
-//! anything newer. How often an endpoint polls is the error of the measurement, and is told. What a
-//! fault has held up is counted from the end of that fault.
+//! A write is visible at an endpoint when a read there first returns it or a newer value. The
+//! polling interval is reported as the measurement error. A write delayed by a fault is timed from
+//! the end of that fault.
 
 use std::collections::BTreeMap;
 
@@ -20,25 +20,24 @@ pub(crate) struct Spread {
     pub(crate) p95_ms: f64,
     pub(crate) p99_ms: f64,
     pub(crate) max_ms: f64,
-    /// The 99th of 100 pauses between two reads of a key at an endpoint.
+    /// The p99 interval between two reads of a key at an endpoint.
     pub(crate) polling_ms: f64,
 }
 
-/// What a fault did, and how long it took until nothing of it was left.
+/// The impact of a fault, and the time to recover from it.
 #[derive(Debug, Serialize)]
 pub(crate) struct Healing {
     pub(crate) fault: String,
     pub(crate) endpoint: String,
     pub(crate) lasted_ms: f64,
-    /// Operations that other endpoints did not carry out meanwhile.
+    /// Operations that did not succeed at other endpoints during the fault.
     pub(crate) refused_elsewhere: usize,
-    /// Writes from before its end that were not seen everywhere when it ended.
+    /// Writes that were not yet visible everywhere when the fault ended.
     pub(crate) held_up: usize,
-    /// From its end until those were.
+    /// The time from the end of the fault until those writes were visible.
     pub(crate) healed_ms: f64,
 }
 
-/// Everything that a history tells about how writes spread.
 #[derive(Debug, Default)]
 pub(crate) struct Measured {
     pub(crate) spread: Spread,
@@ -134,7 +133,7 @@ fn pauses_between(reads: &[&Record]) -> impl Iterator<Item = u64> {
     reads.windows(2).map(|pair| pair[1].end_us.saturating_sub(pair[0].end_us))
 }
 
-/// The value so many of a hundred are at or below, in milliseconds.
+/// A percentile, in milliseconds.
 fn at(sorted: &[u64], percent: usize) -> f64 {
     let rank = (sorted.len() * percent).div_ceil(100).max(1) - 1;
     sorted.get(rank).copied().map_or(0.0, millis)

@@ -1,4 +1,4 @@
-//! What a history says about the cluster it was taken from: each guarantee, and its violations.
+//! Checks a history against each guarantee, and collects the violations.
 //!
 //! Every key that is written has one writer, whose values rise. So of two values of a key the
 //! larger is the newer, and no order has to be guessed. A history in which that is not so is
@@ -11,14 +11,14 @@ use serde::Serialize;
 
 use super::history::{Op, Outcome, Record};
 
-/// The most violations that are told for one guarantee.
+/// The most violations that are reported for one guarantee.
 const EXAMPLES_COUNT_MAX: usize = 10;
 
 /// One guarantee, and what was found.
 #[derive(Debug, Serialize)]
 pub(crate) struct Verdict {
     pub(crate) guarantee: &'static str,
-    /// How many chances there were to break it.
+    /// The number of checks.
     pub(crate) checked: usize,
     pub(crate) broken: usize,
     pub(crate) examples: Vec<String>,
@@ -136,7 +136,7 @@ fn monotonic_writes(records: &[Record], writers: &BTreeMap<&str, Vec<&Record>>) 
     verdict
 }
 
-/// What was added is what is there at the end, at every endpoint: no more, no less.
+/// At every endpoint, a counter's final value must equal the sum of its additions.
 fn counters(records: &[Record]) -> Verdict {
     let mut verdict = Verdict::new("counters count exactly");
     let mut sums: BTreeMap<&str, (i64, i64, u64)> = BTreeMap::new();

@@ -1,9 +1,8 @@
 //! The load that a check puts on a cluster: one session at each endpoint, all at once.
 //!
-//! Every session writes a key of its own, reads it back, reads the keys of all others, and adds to
-//! one counter that all share. It does one thing at a time, and writes down when each began and
-//! ended on one clock. A session ends with its connection, and when it does not know what came of a
-//! write: that one may still be carried out, at any later time. The next one has a key of its own.
+//! Every session writes its own key, reads all keys, and increments a shared counter. It runs one
+//! operation at a time and records its start and end. A session ends at its first error, because a
+//! write with an unknown outcome may still be applied later. The next session uses a new key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -16,21 +15,21 @@ use super::history::{Op, Outcome, Record};
 use crate::address::Endpoint;
 use crate::client::Client;
 
-/// How long one operation may take; longer, and what came of it is not known.
+/// After this timeout, the outcome of an operation is unknown.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long everything may take to be the same everywhere.
+/// How long the endpoints may take to converge.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Before an endpoint that refused is asked again.
+/// The pause after a failed operation.
 const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 
-/// What is done, and for how long.
+/// The parameters of the workload.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) duration: Duration,
     /// Between two writes of a session.
     pub(super) pause: Duration,
-    /// The beginning of every key, so that runs do not meet.
+    /// A key prefix that is unique to this run.
     pub(super) prefix: String,
 }
 
@@ -55,8 +54,8 @@ impl Plan {
     }
 }
 
-/// Runs the plan, then waits until everything is settled; answers everything that was done.
-/// `meanwhile` runs beside it, and is told when it began.
+/// Runs the plan, waits for convergence, and returns the history. `meanwhile` runs concurrently and
+/// gets the start time.
 pub(super) fn run(
     plan: &Plan,
     meanwhile: impl FnOnce(Instant) -> anyhow::Result<Vec<Record>> + Send,
@@ -99,8 +98,8 @@ pub(super) fn micros_since(begun: Instant) -> u64 {
     u64::try_from(now().saturating_duration_since(begun).as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Reads everything everywhere until it is what was written, or the timeout: what is seen then is
-/// judged like everything else.
+/// Reads all keys at all endpoints until they have converged or time is up. These reads are part of
+/// the history.
 fn settle(plan: &Plan, begun: Instant, keys: &[String], done: &[Record]) -> Vec<Record> {
     let sure = |op| move |one: &&Record| one.op == op && one.outcome == Outcome::Ok;
     let sum: i64 = done.iter().filter(sure(Op::Add)).filter_map(|one| one.value).sum();
@@ -133,13 +132,13 @@ fn settle(plan: &Plan, begun: Instant, keys: &[String], done: &[Record]) -> Vec<
     }
 }
 
-/// Takes away what the check has written.
+/// Deletes the keys of the check.
 fn remove(plan: &Plan, done: &[Record]) {
     let Ok(mut client) = Client::connect(&plan.endpoints[0], TIMEOUT) else { return };
     let keys: BTreeSet<&str> =
         done.iter().filter(|one| one.op != Op::Fault).map(|one| one.key.as_str()).collect();
     for key in keys {
-        // What cannot be removed now does no harm: its name is used once.
+        // A leftover key is harmless, since its name is never reused.
         let _ = client.call(&[b"DEL", key.as_bytes()]);
     }
 }
@@ -154,7 +153,7 @@ impl<'a> Asker<'a> {
         let end = self.begun + self.plan.duration;
         let mut next_write = self.begun;
         let (mut own, mut value) = (self.own_key(), 0);
-        // The last value is waited for a little longer, so that it is seen to spread.
+        // Keep reading a little longer, to observe the last write.
         while now() < end + self.plan.pause + Duration::from_millis(200) {
             let generation = self.generation;
             if now() >= next_write && now() < end {
@@ -181,7 +180,7 @@ impl<'a> Asker<'a> {
         format!("{}:{}.{}", self.plan.prefix, self.index, self.generation)
     }
 
-    /// Does one thing and writes it down.
+    /// Runs one operation and records it.
     fn do_one(&mut self, op: Op, key: &str, value: Option<i64>) {
         let start_us = micros_since(self.begun);
         let process = format!("{} {}.{}", self.name, self.index, self.generation);
@@ -200,7 +199,7 @@ impl<'a> Asker<'a> {
                 Err(()) => (None, Outcome::Failed),
             },
             Some(Ok(_)) => (value, Outcome::Ok),
-            // A write that was refused may still spread, as the refusal of a level says.
+            // A write that missed its level may still replicate.
             Some(Err(_)) => (value, Outcome::Unknown),
         };
         if outcome != Outcome::Ok {
@@ -219,7 +218,7 @@ impl<'a> Asker<'a> {
         });
     }
 
-    /// Asks the endpoint, if it can be reached.
+    /// Sends a command; `None` if connecting fails.
     fn call(&mut self, args: &[&[u8]]) -> Option<anyhow::Result<Reply>> {
         if self.client.is_none() {
             self.client = Client::connect(&self.plan.endpoints[self.index], TIMEOUT).ok();
@@ -228,7 +227,7 @@ impl<'a> Asker<'a> {
     }
 }
 
-/// The number in a reply to GET, or nothing when the key is not there.
+/// The number in a reply to GET, or `None` if the key is not there.
 fn number(reply: &Reply) -> Result<Option<i64>, ()> {
     match reply {
         Reply::Null => Ok(None),

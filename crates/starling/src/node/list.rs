@@ -1,4 +1,4 @@
-//! `starling node list`: the members, and how far the moving shards are.
+//! `starling node list`: the members, and the progress of shard transfers.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use crate::address::{Endpoint, NodeAddress};
 use crate::table::Table;
 use crate::{Ending, output};
 
-/// Show who the members are, and how far those on the way are
+/// Show the members, and the progress of those that join or leave
 #[derive(Args, Debug)]
 #[command(after_help = "Exits with 4 while members are on the way, or when one is down.\n\n\
                         Example:\n  starling node list --json")]
@@ -41,7 +41,7 @@ impl List {
     }
 }
 
-/// Asks the member itself how far it is.
+/// Adds the transfer progress that the member itself reports.
 fn with_progress(node: &Endpoint, mut member: Value) -> Value {
     let address = member["redis"].as_str().and_then(|text| node.at(text).ok());
     let own = address.and_then(|address| ask(&address, &["LIST"]).ok());
@@ -68,7 +68,7 @@ fn table(members: &[Value]) -> Table {
     table
 }
 
-/// How far a member is, in words.
+/// Formats a member's transfer progress.
 fn moving(progress: &Value) -> String {
     let number = |key: &str| progress[key].as_u64().unwrap_or(0);
     let (done, total) = (number("shards_done"), number("shards_total"));

@@ -1,4 +1,4 @@
-//! What a change of members would do, for people and programs.
+//! Prints the plan of a membership change.
 
 use serde_json::Value;
 

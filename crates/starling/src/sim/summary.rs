@@ -1,11 +1,11 @@
-//! What runs came to, for people, programs and pages.
+//! The results of simulation runs as text, JSON or HTML.
 
 use serde_json::{Value, json};
 use sim::{Measures, Path, Plan, Report, Violation, percentile};
 
 use crate::table::Table;
 
-/// The shares of a distribution that are shown, in thousandths.
+/// The quantiles that are shown, in thousandths.
 const SHARES: [(u32, &str); 4] = [(500, "p50"), (950, "p95"), (990, "p99"), (1000, "max")];
 
 /// The sum of runs.
@@ -79,7 +79,7 @@ impl Summary {
         &self.violations
     }
 
-    /// Names and values, in the order in which people ask.
+    /// The rows of the report: names and values.
     fn facts(&self) -> Vec<(String, String)> {
         let measures = &self.measures;
         let path = |path: Path| {

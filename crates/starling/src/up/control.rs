@@ -1,4 +1,4 @@
-//! The other terminal: asks the process that runs a local cluster to do something to it.
+//! The client of the supervisor's control socket.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
@@ -49,8 +49,8 @@ pub(super) fn wait_until_answering(root: &Path, name: &str) -> anyhow::Result<()
     Ok(())
 }
 
-/// Waits until what every running node says of every other one is as it should be, or for as long
-/// as a person would: a node under load always has writes that others lack.
+/// Waits until `is_settled` holds for every pair of running nodes. A timeout is not an error: under
+/// load, some writes are always in flight.
 pub(super) fn wait_for_peers(
     root: &Path,
     is_settled: impl Fn(&Value, &Value) -> bool,

@@ -4,7 +4,7 @@
 //! DIR/cluster.json      how many nodes and datacenters, and the first port
 //! DIR/control           socket of the process that runs the cluster
 //! DIR/certs/            certificates, with --tls
-//! DIR/n1/starling.toml  configuration    DIR/n1/data  what the node keeps
+//! DIR/n1/starling.toml  configuration    DIR/n1/data  data directory
 //! DIR/n1/log            its log          DIR/n1/pid   its process, while it runs
 //! DIR/n1/cut            the nodes it is cut off from
 //! ```
@@ -25,19 +25,17 @@ use server::tls::ClientTls;
 use crate::address::{Access, Endpoint};
 use crate::cert;
 
-/// HTTP of node i is this far above its port for clients.
+/// The offset of a node's HTTP port from its Redis port.
 const HTTP_PORT_OFFSET: u16 = 1000;
-/// Peers of node i listen this far above its port for clients.
+/// The offset of a node's peer port from its Redis port.
 const PEER_PORT_OFFSET: u16 = 2000;
-/// More processes than any machine of one person is good for.
 const NODES_COUNT_MAX: u16 = 64;
-/// They are made again with every start.
+/// Node certificates are recreated at every start.
 const CERTIFICATE_DAYS: u32 = 90;
 
-/// What a local cluster looks like.
+/// The shape of a local cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Layout {
-    /// Where everything is kept.
     pub(super) root: PathBuf,
     /// Nodes in all datacenters together.
     pub(super) nodes_count: u16,
@@ -50,7 +48,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Checks that such a cluster can be.
+    /// Validates the counts and the ports.
     pub(super) fn check(&self) -> anyhow::Result<()> {
         let Self { nodes_count: nodes, datacenters_count: datacenters, port, .. } = *self;
         ensure!((1..=NODES_COUNT_MAX).contains(&nodes), "--nodes must be from 1 to 64");
@@ -77,7 +75,7 @@ impl Layout {
         }))
     }
 
-    /// Creates the directories and writes every file; what the nodes keep is left alone.
+    /// Creates the directories and writes every file; the nodes' data is not touched.
     pub(super) fn write(&self) -> anyhow::Result<()> {
         self.check_earlier()?;
         if self.is_tls {
@@ -126,7 +124,7 @@ impl Layout {
         self.root.join("certs")
     }
 
-    /// Where a node answers, and how it is spoken with.
+    /// A node's Redis endpoint.
     pub(super) fn endpoint(&self, node: u16) -> anyhow::Result<Endpoint> {
         let ca = self.certificates().join("ca.pem");
         let tls = self.is_tls.then(|| ClientTls::new(&ca, None)).transpose()?;
@@ -135,7 +133,7 @@ impl Layout {
         Ok(Endpoint { host: address.ip().to_string(), port: address.port(), access })
     }
 
-    /// Makes what is missing: an authority once, the nodes' certificates each time.
+    /// Creates the CA if it is missing, and new node certificates.
     fn write_certificates(&self) -> anyhow::Result<()> {
         let directory = self.certificates();
         if !directory.join("ca.pem").exists() {
@@ -147,14 +145,13 @@ impl Layout {
         })
     }
 
-    /// The datacenter of a node: neighbours share one.
+    /// The datacenter of a node: consecutive ids share one.
     pub(super) fn datacenter(&self, node: u16) -> String {
         let index = u32::from(node - 1) * u32::from(self.datacenters_count);
         format!("dc{}", index / u32::from(self.nodes_count) + 1)
     }
 
-    /// Refuses a directory in which a cluster of another shape lives: nodes would look for their
-    /// keys in the wrong places.
+    /// Refuses a directory that holds a cluster of another shape, whose placement would differ.
     fn check_earlier(&self) -> anyhow::Result<()> {
         let Some(earlier) = Self::read(&self.root)? else { return Ok(()) };
         let (nodes, datacenters) = (earlier.nodes_count, earlier.datacenters_count);
@@ -209,7 +206,7 @@ fn create_directory(path: &Path) -> anyhow::Result<()> {
 }
 
 fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
-    // The cluster's secret is in one of them.
+    // The configuration files contain the cluster secret.
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o600);
     let written = options.open(path).and_then(|mut file| file.write_all(text.as_bytes()));

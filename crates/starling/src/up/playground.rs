@@ -1,4 +1,4 @@
-//! A running local cluster, as other subcommands of this binary play with it.
+//! Lets other subcommands inject faults into a running local cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +23,7 @@ impl Playground {
         Ok(Self { root, layout })
     }
 
-    /// Where each node answers; node 1 is the first.
+    /// The endpoints of all nodes, in order of their ids.
     pub(crate) fn endpoints(&self) -> anyhow::Result<Vec<Endpoint>> {
         self.layout.nodes().map(|node| self.layout.endpoint(node)).collect()
     }
@@ -39,17 +39,17 @@ impl Playground {
         self.order("heal")
     }
 
-    /// Stops a node in its tracks.
+    /// Sends `SIGSTOP` to a node.
     pub(crate) fn pause(&self, node: u16) -> anyhow::Result<()> {
         self.order(&format!("pause {node}"))
     }
 
-    /// Lets a paused node go on.
+    /// Sends `SIGCONT` to a node.
     pub(crate) fn resume(&self, node: u16) -> anyhow::Result<()> {
         self.order(&format!("resume {node}"))
     }
 
-    /// Ends a node as a crash would.
+    /// Sends `SIGKILL` to a node.
     pub(crate) fn kill(&self, node: u16) -> anyhow::Result<()> {
         self.order(&format!("kill {node}"))
     }

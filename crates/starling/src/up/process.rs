@@ -9,7 +9,6 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::layout::Layout;
 
-/// A node's process and what we did to it.
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) node: u16,
@@ -43,7 +42,7 @@ impl Process {
         Ok(())
     }
 
-    /// Ends the process at once, as a crash would.
+    /// Kills and reaps the process.
     pub(super) fn kill(&mut self, layout: &Layout) -> anyhow::Result<()> {
         self.child()?.kill()?;
         self.child()?.wait()?;
@@ -63,15 +62,15 @@ impl Process {
         Ok(())
     }
 
-    /// Asks the process to end in order; does nothing when there is none.
+    /// Requests a graceful shutdown, if the process runs.
     pub(super) fn ask_to_stop(&mut self) {
         if self.child.is_some() {
-            // One that is gone already has done what it is asked.
+            // It may have exited already.
             let _ = self.signal(Signal::TERM).and_then(|()| self.signal(Signal::CONT));
         }
     }
 
-    /// Notices that the process ended; returns how, once.
+    /// Reaps the process if it has exited, and returns its status once.
     pub(super) fn ended(&mut self, layout: &Layout) -> Option<String> {
         let status = self.child.as_mut()?.try_wait().ok()??;
         self.forget(layout);
@@ -107,11 +106,11 @@ impl Process {
     }
 }
 
-/// The last line of a node's log: what it said before it ended.
+/// The last line of a node's log, which usually explains its exit.
 pub(super) fn last_words(layout: &Layout, node: u16) -> String {
     let text = fs::read_to_string(layout.directory(node).join("log")).unwrap_or_default();
     text.lines().last().unwrap_or("it said nothing").trim_start_matches("starling: ").into()
 }
 
-/// How often processes are looked at.
+/// How often processes are polled.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(50);

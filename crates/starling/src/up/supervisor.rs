@@ -1,8 +1,7 @@
-//! The process behind `starling up`: starts the nodes, obeys other terminals, stops all cleanly.
+//! The process behind `starling up`: starts the nodes, serves the control socket, and stops them.
 //!
-//! Invariant: nodes are started, ended and paused by this process only, which knows them as its
-//! children; other terminals ask over the control socket. A node that dies is reported and stays
-//! down until someone starts it.
+//! Invariant: only this process starts, kills and pauses nodes, which are its children. A node that
+//! dies is reported, and stays down until it is started explicitly.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -40,7 +39,7 @@ impl Supervisor {
         Ok(Self { layout, processes, interrupted, terminated })
     }
 
-    /// Runs the cluster until it is told to stop; `ready` is called once it is.
+    /// Runs the cluster until a stop signal; calls `ready` once all nodes are ready.
     pub(super) async fn run(
         mut self,
         ready: impl FnOnce(&Layout) -> anyhow::Result<()>,
@@ -73,7 +72,7 @@ impl Supervisor {
         self.supervise(control).await
     }
 
-    /// Waits until every node is ready; false when told to stop before.
+    /// Waits until every node is ready; false if a stop signal comes first.
     async fn wait_until_ready(&mut self) -> anyhow::Result<bool> {
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
@@ -96,7 +95,8 @@ impl Supervisor {
     async fn supervise(&mut self, control: &UnixListener) -> anyhow::Result<()> {
         loop {
             tokio::select! {
-                // First: nodes that end because all are told to stop are no deaths to report.
+                // Signals first: Ctrl-C also stops the nodes, which must not be reported as
+                // crashes.
                 biased;
                 () = told_to_stop(&mut self.interrupted, &mut self.terminated) => return Ok(()),
                 Ok((stream, _)) = control.accept() => self.obey(stream).await,
@@ -117,7 +117,7 @@ impl Supervisor {
         }
     }
 
-    /// Answers one request of another terminal; a terminal that is slow or gone is left alone.
+    /// Answers one control request. A slow client is dropped.
     async fn obey(&mut self, stream: UnixStream) {
         let (reading, mut writing) = stream.into_split();
         let mut line = String::new();
@@ -168,7 +168,7 @@ impl Supervisor {
         json!({ "nodes": self.processes.iter().map(node).collect::<Vec<_>>() })
     }
 
-    /// Cuts the links between two nodes; each is told about the other.
+    /// Cuts the link between two nodes, at both ends.
     fn cut(&mut self, a: &str, b: &str) -> anyhow::Result<()> {
         let (a, b) = (self.process(a)?.node, self.process(b)?.node);
         ensure!(a != b, "a node cannot be cut off from itself");
@@ -188,7 +188,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Finds a node by its number, or by its number behind an `n`.
+    /// Finds a node by a name such as `1` or `n1`.
     fn process(&mut self, name: &str) -> anyhow::Result<&mut Process> {
         let number = name.strip_prefix('n').unwrap_or(name).parse::<u16>();
         let count = self.layout.nodes_count;
@@ -196,7 +196,7 @@ impl Supervisor {
         found.with_context(|| format!("there is no node `{name}`: nodes are 1 to {count}"))
     }
 
-    /// Stops every node cleanly, and those that will not by force.
+    /// Stops every node gracefully, and kills those that exceed the timeout.
     async fn stop(&mut self) -> anyhow::Result<()> {
         for process in &mut self.processes {
             process.ask_to_stop();
@@ -214,7 +214,7 @@ impl Supervisor {
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
         for process in &mut self.processes {
-            // Those that ended in time have nothing to be killed.
+            // This fails for a process that has exited.
             let _ = process.kill(&self.layout);
         }
         bail!("not every node stopped in {} seconds; the rest was killed", STOP_TIMEOUT.as_secs())
