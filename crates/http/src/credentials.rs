@@ -1,11 +1,10 @@
 //! The `Authorization` header: user name and password.
 //!
-//! `Basic` as in RFC 7617; `Bearer` with the same pair as it is, for programs that only know
-//! tokens.
+//! `Basic` follows RFC 7617. `Bearer` takes `user:password` unencoded, for token-only clients.
 
 use crate::text::unbase64;
 
-/// Reads a user and a password; nothing when the header holds something else.
+/// Reads a user and a password; `None` if the header holds something else.
 #[must_use]
 pub fn credentials(header: &str) -> Option<(String, Vec<u8>)> {
     let (scheme, rest) = header.trim().split_once(' ')?;

@@ -1,4 +1,4 @@
-//! Responses made smaller for clients that take gzip.
+//! Compresses responses with gzip.
 //!
 //! Only texts small enough to compress quickly, since this blocks the node's thread. Values are
 //! sent as stored; clients compress large ones themselves.
@@ -14,10 +14,10 @@ use crate::response::Response;
 
 /// Smaller bodies fit into one packet anyway.
 const SIZE_MIN: usize = 1024;
-/// Larger ones would hold the node up: this takes about 2 ms.
+/// Larger bodies would block the node too long: this size takes about 2 ms.
 const SIZE_MAX: usize = 256 * 1024;
 
-/// Makes a response smaller if its client takes that and it is worth it.
+/// Compresses a text response of suitable size if the client accepts gzip.
 #[must_use]
 pub fn compress(request: &Request, response: Response) -> Response {
     let is_of_size = (SIZE_MIN..=SIZE_MAX).contains(&response.body.len());
@@ -47,7 +47,7 @@ fn is_text(response: &Response) -> bool {
         || media.starts_with("application/") && !media.starts_with("application/octet-stream")
 }
 
-/// Whether a list of codings allows gzip: it is named, or everything is, and not with weight zero.
+/// Whether `Accept-Encoding` gives `gzip`, or else `*`, a weight above zero.
 fn takes_gzip(said: &str) -> bool {
     let weight = |name: &str| {
         said.split(',').find_map(|one| {

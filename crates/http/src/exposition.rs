@@ -1,11 +1,11 @@
 //! Metrics as text: the format of Prometheus, and OpenMetrics where it is asked for.
 //!
 //! Invariants: each family is begun once and its samples follow it; a counter's samples end in
-//! `_total`, a family with a unit ends in it. Which families there are is the driver's business.
+//! `_total`, a family with a unit ends in it. The driver defines the families.
 
 use std::fmt::Write as _;
 
-/// Which text is written.
+/// The exposition format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TextFormat {
     /// The text of Prometheus, version 0.0.4.
@@ -14,31 +14,31 @@ pub enum TextFormat {
     OpenMetrics,
 }
 
-/// What a family's numbers do.
+/// The metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// They only grow.
+    /// A value that only grows.
     Counter,
-    /// They go up and down.
+    /// A value that goes up and down.
     Gauge,
-    /// They count what fell into buckets.
+    /// Counts by bucket.
     Histogram,
 }
 
-/// A named group of numbers.
+/// A metric family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Family {
     /// Its name, with its unit and without `_total`.
     pub name: &'static str,
-    /// What its numbers do.
+    /// Its type.
     pub kind: Kind,
-    /// Its unit, or nothing for plain counts.
+    /// Its unit; empty for plain counts.
     pub unit: &'static str,
-    /// What it tells.
+    /// Its help text.
     pub help: &'static str,
 }
 
-/// The text as it grows.
+/// A writer of the metrics text.
 #[derive(Debug)]
 pub struct Exposition {
     format: TextFormat,
@@ -46,7 +46,7 @@ pub struct Exposition {
 }
 
 impl Kind {
-    /// Returns the word that both formats use.
+    /// Returns the type name that both formats use.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -164,7 +164,7 @@ fn show(value: f64) -> String {
     if value == f64::INFINITY { "+Inf".into() } else { format!("{value}") }
 }
 
-/// Counts beyond 2^53 lose their last digit, which no graph shows.
+/// Counts above 2^53 lose precision, which is harmless in a graph.
 #[expect(clippy::cast_precision_loss, reason = "said above")]
 fn count_as_f64(count: u64) -> f64 {
     count as f64

@@ -42,7 +42,7 @@ pub use response::{Ending, Response, Shape};
 use routes::data::{Answering, Part};
 pub use routes::keys::cursor;
 
-/// What becomes of a request.
+/// The next step for a request.
 #[derive(Debug)]
 #[must_use]
 pub enum Step {
@@ -50,7 +50,7 @@ pub enum Step {
     Reply(Response),
     /// The calls are to be made, and their outcomes given to [`finish`].
     Calls {
-        /// What to ask; at least one call.
+        /// At least one call.
         calls: Vec<Call>,
         /// How to answer.
         pending: Pending,
@@ -61,78 +61,78 @@ pub enum Step {
     Ask(Question),
 }
 
-/// The session that a request is made in: what it has seen stays visible to it.
+/// A request's session, which gives read-your-writes and monotonic reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Session {
     /// One that begins with this request.
     New,
-    /// One that has seen what the token says.
+    /// One that is resumed from a token.
     Known(Token),
 }
 
 /// The header that carries a session's token, in and out.
 pub const SESSION_HEADER: &str = "Starling-Session";
 
-/// The header of a response in which fallback nodes for owners took part: then it is `true`.
+/// The response header that is `true` if fallback nodes took part.
 pub const SLOPPY_HEADER: &str = "Starling-Sloppy";
 
-/// What only the driver of a node can answer.
+/// A request that the node's driver answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// Does the node run at all?
+    /// The liveness probe.
     Live,
-    /// Should requests be sent here?
+    /// The readiness probe.
     Ready,
-    /// What has been counted and measured?
+    /// The metrics.
     Metrics(TextFormat),
-    /// How is this node?
+    /// This node's status.
     Node,
     /// The default consistency of each keyspace.
     Keyspaces,
-    /// Where is a key?
+    /// The versions of a key at each owner.
     Trace {
         /// Its keyspace.
         keyspace: Keyspace,
         /// The key.
         key: Vec<u8>,
     },
-    /// What would each level cost, and how fresh would its reads be?
+    /// The predicted latency and staleness of each level.
     Predict,
-    /// Which keys are there?
+    /// A page of keys.
     Keys {
         /// In which keyspace.
         keyspace: Keyspace,
-        /// How many owners take part in the walk over each shard.
+        /// The read level for each shard.
         level: Level,
         /// Where to begin.
         from: (u16, Position),
         /// How many at most.
         limit: u32,
     },
-    /// Take what is left of a damaged shard for the truth.
+    /// Accept the remaining rows of a damaged shard as correct.
     AcceptLosses {
         /// Which one.
         shard: u16,
     },
     /// Begin a repair of some shards, or of all.
     BeginRepair {
-        /// Which; nothing names all.
+        /// The shards; `None` means all.
         shards: Option<BTreeSet<u16>>,
     },
-    /// How were the last repairs?
+    /// The recent repairs.
     Repairs,
-    /// How is a repair?
+    /// The status of one repair.
     Repair {
         /// Its number.
         id: u64,
     },
     /// Running and recently finished background tasks.
     BackgroundTasks,
-    /// Where have values met that had not seen each other?
+    /// The recent conflicts of concurrent writes.
     Conflicts,
-    /// How is every node?
+    /// The status of every node.
     Cluster,
-    /// How is every node, and how was this one in the last day?
+    /// The status of every node, and this node's history of the last day.
     Convergence,
     /// The same as a stream of events, for as long as the connection lasts.
     Watch,
@@ -146,8 +146,8 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Checks the calls of a request. Of requests that came together, each is refused by itself,
-    /// and its calls are taken out.
+    /// Checks the calls of a request. In a batch, each request is refused separately, and its calls
+    /// are removed.
     ///
     /// # Errors
     /// Why the request is refused.
@@ -172,8 +172,7 @@ impl Pending {
     }
 }
 
-/// Begins to answer a request that came at `now`; what it does not say about its calls is usual in
-/// the keyspace.
+/// Routes a request that arrived at `now`. Unset consistency options take the keyspace's defaults.
 pub fn begin(
     request: &Request,
     guard: &Guard,
@@ -192,7 +191,7 @@ pub fn finish(pending: Pending, outcomes: Vec<Outcome>) -> Response {
     pending.answering.finish(outcomes).unwrap_or_else(Problem::response)
 }
 
-/// The OpenAPI document of everything that is offered.
+/// Returns the OpenAPI document.
 #[must_use]
 pub fn openapi() -> serde_json::Value {
     openapi::document()

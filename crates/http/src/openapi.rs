@@ -18,7 +18,7 @@ const ABOUT: &str = "Keys and values of a Starling cluster, and how far its repl
 static READ: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(SCHEMAS).expect("a file of ours, read by a test"));
 
-/// Finds a member of a document that its schema does not know.
+/// Finds a member of a document that is not in its schema.
 pub(crate) fn unknown_member(schema: &str, document: &Value) -> Option<String> {
     unknown_in(&READ[schema], document)
 }
@@ -40,7 +40,6 @@ fn unknown_in(schema: &Value, value: &Value) -> Option<String> {
     }
 }
 
-/// Makes the document.
 pub(crate) fn document() -> Value {
     let mut paths = Map::new();
     for route in route::all() {
@@ -149,7 +148,7 @@ fn content(media: &[Media]) -> Value {
             Some(schema) => {
                 json!({ "schema": { "$ref": format!("#/components/schemas/{schema}") } })
             }
-            // Not `{}`: clients are made from this, and want to know that it is bytes.
+            // Not `{}`: client generators need to know that the body is binary.
             None => json!({ "schema": { "type": "string", "format": "binary" } }),
         };
         content.insert((*name).to_owned(), body);

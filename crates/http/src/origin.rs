@@ -1,18 +1,16 @@
 //! Refuses cross-site requests from browsers.
 //!
-//! A node on loopback has no users to tell apart, so the browser of the person in front of it is
-//! the way in for any page on the web: by sending what needs no permission (a form's POST), or by
-//! pointing a name of its own at 127.0.0.1. The first says its `Origin`; the second has a `Host`
-//! that is no address.
+//! A node on loopback may have no password, so any web page could attack it through a local
+//! browser: by CSRF (a form's POST) or by DNS rebinding. The first is detected by its `Origin`, the
+//! second by a `Host` that is not an IP address.
 
 use crate::problem::{FORBIDDEN_ORIGIN, Problem};
 use crate::request::Request;
 
-/// Which pages' requests are let in.
+/// The policy for the `Origin` and `Host` headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Guard {
-    /// The node listens on this machine only: it is asked by an address or as `localhost`. On a
-    /// network, nodes may have names.
+    /// The node listens on loopback only, so `Host` must be an IP address or `localhost`.
     pub is_on_loopback: bool,
     /// Origins besides the node's own that an operator allows, like `https://app.example`. A proxy
     /// may send their hosts as its own.
@@ -20,7 +18,7 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Lets a request in, or says why not.
+    /// Checks a request's `Host` and `Origin`.
     pub(crate) fn admit(&self, request: &Request) -> Result<(), Problem> {
         let host = request.header("host").unwrap_or_default();
         let is_allowed = |host: &str| self.hosts().any(|allowed| allowed == host);

@@ -1,4 +1,4 @@
-//! Parameters: what each is called, where it stands, what it takes, and how it is read.
+//! Route parameters: their definitions and their parsers.
 
 use std::str::FromStr;
 
@@ -11,7 +11,6 @@ use crate::problem::{BAD_CONTEXT, BAD_PARAMETER, NO_PRECONDITIONS, NO_SUCH_KEYSP
 use crate::route::Asked;
 use crate::{Method, Session};
 
-/// Where a parameter stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Location {
     Path,
@@ -28,7 +27,7 @@ pub(crate) struct Parameter {
     pub(crate) schema: fn() -> Value,
 }
 
-/// The longest lifetime that can be said: about thirty thousand years.
+/// The longest TTL: about thirty thousand years.
 const LIFETIME_MS_MAX: u64 = 1_000_000_000_000_000;
 
 pub(crate) const KEYSPACE: Parameter = Parameter {
@@ -98,7 +97,7 @@ pub(crate) const IDEMPOTENCY_KEY: Parameter = Parameter {
 
 const IDEMPOTENCY_KEY_SIZE_MAX: usize = 255;
 
-/// Reads the name by which repeats of a POST are known; other methods are idempotent without one.
+/// Reads the `Idempotency-Key` of a POST. Other methods are idempotent without one.
 pub(crate) fn idempotency_key(asked: &Asked<'_>) -> Result<Option<Vec<u8>>, Problem> {
     let said = asked.request.headers.iter().find(|(name, _)| name == "idempotency-key");
     let Some((_, said)) = said.filter(|_| asked.request.method == Method::Post) else {
@@ -110,7 +109,7 @@ pub(crate) fn idempotency_key(asked: &Asked<'_>) -> Result<Option<Vec<u8>>, Prob
     Ok(Some(said.clone()))
 }
 
-/// Reads which versions a write supersedes: those that are named, or all that are seen.
+/// Reads the causal context of a write. Without one, it supersedes all visible versions.
 pub(crate) fn context(asked: &Asked<'_>) -> Result<Option<SealedContext>, Problem> {
     for name in ["if-match", "if-none-match", "if-unmodified-since"] {
         if asked.request.header(name).is_some() {
@@ -155,7 +154,6 @@ fn level_names(is_wanted: fn(Level) -> bool) -> Vec<&'static str> {
     Level::all().filter(|level| is_wanted(*level)).map(Level::name).collect()
 }
 
-/// Reads a value by its text.
 pub(crate) fn parse<T: FromStr>(said: &[u8]) -> Option<T> {
     std::str::from_utf8(said).ok()?.parse().ok()
 }
@@ -166,7 +164,7 @@ pub(crate) fn wrong(parameter: &Parameter, said: &[u8], takes: impl std::fmt::Di
         .with("parameter", parameter.name)
 }
 
-/// Reads the keyspace, which stands first in the path.
+/// Reads the keyspace, which is the first path parameter.
 pub(crate) fn keyspace(asked: &Asked<'_>) -> Result<Keyspace, Problem> {
     let keyspace = api::parse_keyspace(asked.value(0));
     keyspace.ok_or_else(|| Problem::new(NO_SUCH_KEYSPACE, "the path names no keyspace"))

@@ -1,18 +1,18 @@
 //! Requests from a stream of bytes: HTTP/1.0 and 1.1, bounded, strict where leniency is dangerous.
 //!
-//! Invariants: whatever the bytes and however they are cut, the same requests come out; a request
-//! whose length could be read in two ways is refused (two lengths, a length and an encoding, an
-//! unknown encoding), because a proxy in front might read the other one. Bytes are kept by the
-//! caller: at most one head and one body, both bounded.
+//! Invariants: the result does not depend on how the input is split; a request whose length could
+//! be read in two ways is refused (two lengths, a length and an encoding, an unknown encoding),
+//! because a proxy in front might read the other one. Bytes are kept by the caller: at most one
+//! head and one body, both bounded.
 
 use thiserror::Error;
 
 use crate::request::{Method, Request, parse_target};
 
 const HEADERS_COUNT_MAX: usize = 64;
-/// A chunk's size line with its extensions, and each line behind the last chunk.
+/// The limit of a chunk's size line with its extensions, and of a trailer line.
 const CHUNK_LINE_SIZE_MAX: usize = 1024;
-/// Lines behind the last chunk, which are read and dropped.
+/// Trailers are read and discarded.
 const TRAILERS_COUNT_MAX: usize = 16;
 
 /// How large a request may be.
@@ -24,17 +24,17 @@ pub struct Limits {
     pub body_size_max: usize,
 }
 
-/// What the bytes came to.
+/// The result of parsing.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Parsed {
-    /// A request, in so many bytes.
+    /// A complete request.
     Complete {
         /// The request.
         request: Box<Request>,
         /// How many bytes it took.
         consumed: usize,
     },
-    /// More is needed; so many bytes are not needed again.
+    /// More input is needed.
     Incomplete {
         /// How many bytes may be dropped.
         consumed: usize,
@@ -43,11 +43,11 @@ pub enum Parsed {
     },
 }
 
-/// Why a connection cannot go on. Nothing of the request was carried out.
+/// Why a request cannot be parsed. It was not executed, and the connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ParseError {
-    /// The bytes are no request.
+    /// The syntax is invalid.
     #[error("the request cannot be understood: {0}")]
     Malformed(&'static str),
     /// The head is over its limit.
@@ -59,7 +59,7 @@ pub enum ParseError {
     /// The version of HTTP is unknown.
     #[error("only HTTP/1.0 and HTTP/1.1 are spoken here")]
     Version,
-    /// The body is encoded in a way that is unknown.
+    /// The transfer encoding is not supported.
     #[error("the only transfer encoding that is understood is chunked")]
     Encoding,
 }
@@ -93,13 +93,13 @@ impl Parser {
         Self { limits, state: State::Head }
     }
 
-    /// Says whether a request has begun.
+    /// Returns whether the parser is past a head and waits for the body.
     #[must_use]
     pub const fn is_inside(&self) -> bool {
         !matches!(self.state, State::Head)
     }
 
-    /// Reads on; `input` begins with the first byte that was not consumed.
+    /// Continues parsing; `input` begins with the first byte that was not consumed.
     ///
     /// # Errors
     /// [`ParseError`]; the connection has to end, because where the next request begins is unknown.
@@ -124,7 +124,7 @@ impl Parser {
         }
     }
 
-    /// Reads a head; answers its size once it is complete.
+    /// Reads a head; returns its size once it is complete.
     fn parse_head(&mut self, input: &[u8]) -> Result<Option<usize>, ParseError> {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_COUNT_MAX];
         let mut head = httparse::Request::new(&mut headers);
@@ -172,7 +172,7 @@ impl Parser {
         }
     }
 
-    /// Reads of the body what is there; answers how much, and whether that was all.
+    /// Reads the available body. Returns the bytes consumed, and whether the body is complete.
     fn parse_body(&mut self, input: &[u8]) -> Result<(usize, bool), ParseError> {
         match &mut self.state {
             State::Head => Ok((0, false)),
@@ -189,7 +189,7 @@ impl Parser {
         }
     }
 
-    /// Whether the client has to be told to go on; once.
+    /// Returns true once if the client expects `100 Continue`.
     fn take_waiting(&mut self) -> bool {
         match &mut self.state {
             State::Head => false,
@@ -219,11 +219,11 @@ fn content_length(text: Option<&str>) -> Result<usize, ParseError> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(ParseError::Malformed("the body's length"));
     }
-    // A number beyond all numbers is too large, not malformed.
+    // A number that overflows is too large, not malformed.
     text.parse().map_err(|_| ParseError::BodyTooLarge)
 }
 
-/// Appends the data of chunks; answers how many bytes were taken, and whether that was all.
+/// Appends chunk data. Returns the bytes consumed, and whether the body is complete.
 fn parse_chunks(
     body: &mut Vec<u8>,
     stage: &mut Stage,
@@ -265,7 +265,7 @@ fn parse_chunks(
     }
 }
 
-/// The first line without its end, once that is there.
+/// The first line without its CRLF, if it is complete.
 fn take_line(input: &[u8]) -> Result<Option<&[u8]>, ParseError> {
     let within = &input[..input.len().min(CHUNK_LINE_SIZE_MAX)];
     match within.windows(2).position(|pair| pair == b"\r\n") {

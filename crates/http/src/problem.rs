@@ -9,17 +9,17 @@ use crate::response::Response;
 /// A kind of problem: one row of [`PROBLEMS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProblemKind {
-    /// The last part of its type's address.
+    /// The last segment of its `type` URI.
     pub name: &'static str,
-    /// The status it comes with.
+    /// Its HTTP status.
     pub status: u16,
-    /// What it is, in a few words.
+    /// A short summary.
     pub title: &'static str,
     /// What the client can do about it.
     pub advice: &'static str,
 }
 
-/// One thing that went wrong.
+/// One occurrence of a problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     kind: &'static ProblemKind,
@@ -115,12 +115,12 @@ problems! {
 }
 
 impl Problem {
-    /// A problem of a kind, told in one sentence.
+    /// `detail` is one sentence.
     pub(crate) fn new(kind: &'static ProblemKind, detail: impl Into<String>) -> Self {
         Self { kind, detail: detail.into(), more: Map::new(), headers: Vec::new() }
     }
 
-    /// The node has too much to do.
+    /// The node is overloaded.
     #[must_use]
     pub fn busy(detail: &str) -> Self {
         Self::new(BUSY, detail).with_header("Retry-After", "1")
@@ -139,7 +139,7 @@ impl Problem {
         Self::new(FORBIDDEN, detail)
     }
 
-    /// The node should not be asked.
+    /// The node is not ready to serve.
     #[must_use]
     pub fn not_ready(detail: &str) -> Self {
         Self::new(NOT_READY, detail).with_header("Retry-After", "5")
@@ -175,7 +175,7 @@ impl Problem {
         Self::new(BAD_SESSION, detail.to_string())
     }
 
-    /// The client began a request and did not end it in time.
+    /// The request did not arrive completely in time.
     #[must_use]
     pub fn too_slow() -> Self {
         Self::new(TOO_SLOW, "the request did not arrive in time")
@@ -254,7 +254,7 @@ impl From<CallError> for Problem {
                 Self::new(NO_OWNER, detail).with_header("Retry-After", "1")
             }
             CallError::Unanswered => Self::new(UNANSWERED, detail),
-            // What another node refused is told in its own words; it is no failure of this one.
+            // A refusal by another node is not an internal error of this one.
             CallError::Elsewhere(_) => Self::new(BUSY, detail).with_header("Retry-After", "1"),
             _ => Self::new(INTERNAL, detail),
         }

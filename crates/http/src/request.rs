@@ -1,19 +1,19 @@
-//! A request as its parts, decoded once: everything behind the parser works on these.
+//! A parsed and decoded request.
 
 use crate::percent;
 
-/// What a request wants done.
+/// The request method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// Read.
+    /// `GET`.
     Get,
-    /// Read, and answer without the body.
+    /// `HEAD`.
     Head,
-    /// Write a whole thing.
+    /// `PUT`.
     Put,
-    /// Do something to a thing.
+    /// `POST`.
     Post,
-    /// Remove.
+    /// `DELETE`.
     Delete,
     /// Anything else: no route takes it.
     Other,
@@ -22,9 +22,9 @@ pub enum Method {
 /// A complete request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// What to do.
+    /// The method.
     pub method: Method,
-    /// The decoded parts of the path between slashes; none for `/`.
+    /// The decoded path segments; none for `/`.
     pub path: Vec<Vec<u8>>,
     /// The decoded query, in the order it was written.
     pub query: Vec<(Vec<u8>, Vec<u8>)>,
@@ -65,7 +65,7 @@ impl Method {
 }
 
 impl Request {
-    /// Makes a request for a target with these headers; nothing when it is none.
+    /// Builds a request; `None` if the target is invalid.
     pub(crate) fn new(
         (method, target): (Method, &str),
         headers: Vec<(String, Vec<u8>)>,
@@ -75,7 +75,7 @@ impl Request {
         Some(Self { method, path, query, headers, body, is_modern: true })
     }
 
-    /// Returns the value of a header that is there once, if it is text.
+    /// Returns the first value of a header, if it is UTF-8.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(known, _)| known == name);
@@ -89,7 +89,7 @@ impl Request {
         named.next().map(|(_, value)| &value[..])
     }
 
-    /// Says whether the client takes the media type rather than plain bytes.
+    /// Returns whether `Accept` lists the media type.
     #[must_use]
     pub fn prefers(&self, media: &str) -> bool {
         let ranges = self.header("accept").unwrap_or_default().split(',');
@@ -97,7 +97,7 @@ impl Request {
         names.any(|name| name.eq_ignore_ascii_case(media))
     }
 
-    /// Says whether the connection is to be kept after the response.
+    /// Returns whether the connection is to be kept after the response.
     #[must_use]
     pub fn keeps_alive(&self) -> bool {
         let said = self.header("connection").unwrap_or_default().to_ascii_lowercase();
@@ -109,10 +109,10 @@ impl Request {
 /// The decoded parts of a path and its query.
 pub(crate) type Target = (Vec<Vec<u8>>, Vec<(Vec<u8>, Vec<u8>)>);
 
-/// Takes a request's target apart; `None` when it is none.
+/// Splits and decodes a request target; `None` if it is invalid.
 pub(crate) fn parse_target(target: &str) -> Option<Target> {
     let local = match target.strip_prefix("http://") {
-        // The absolute form, which proxies send: what stands before the path is the host again.
+        // The absolute form, which proxies send: skip the host.
         Some(rest) => &rest[rest.find('/')?..],
         None => target,
     };

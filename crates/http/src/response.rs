@@ -1,13 +1,13 @@
 //! A response, and how it is written.
 //!
-//! Every response forbids a browser to guess its type and, unless it is a part of the page, to do
-//! anything with it but show it: what is stored here may be anyone's.
+//! Stored values are untrusted, so every response disables MIME sniffing. All but the dashboard are
+//! also sandboxed by their content security policy.
 
 use std::borrow::Cow;
 
 use serde_json::Value;
 
-/// What a response is made of.
+/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     /// The status code.
@@ -18,7 +18,7 @@ pub struct Response {
     pub body: Cow<'static, [u8]>,
 }
 
-/// What becomes of the connection.
+/// Whether the connection stays open after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// The next request may follow.
@@ -34,15 +34,15 @@ pub enum Shape {
     Whole,
     /// Everything but the body: the answer to HEAD.
     Head,
-    /// Status and headers; the body follows in chunks, for as long as it likes.
+    /// Status and headers; a chunked body follows.
     Stream,
-    /// The same for clients that know no chunks: the body ends with the connection.
+    /// Status and headers for HTTP/1.0; the body ends with the connection.
     Endless,
 }
 
-/// What a browser may do with what is not the page.
+/// The content security policy of everything but the dashboard.
 const INERT: &str = "default-src 'none'; frame-ancestors 'none'; sandbox";
-/// What the page may do: use its own files and talk to its own node, nothing else.
+/// The dashboard's policy: it may only load from, and connect to, its own node.
 const PAGE: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
                     img-src 'self' data:; base-uri 'none'; form-action 'none'; \
                     frame-ancestors 'none'";
@@ -74,7 +74,7 @@ impl Response {
         self
     }
 
-    /// Makes the response a part of the page, which may do more than data.
+    /// Sets the dashboard's content security policy.
     #[must_use]
     pub fn as_page(self) -> Self {
         self.with("Content-Security-Policy", PAGE)
@@ -83,7 +83,7 @@ impl Response {
     /// Appends the response as bytes.
     ///
     /// # Panics
-    /// A header of ours has more than one line.
+    /// A header value contains a line break.
     pub fn encode(&self, shape: Shape, ending: Ending, out: &mut Vec<u8>) {
         let status = format!("HTTP/1.1 {} {}\r\n", self.status, reason(self.status));
         out.extend_from_slice(status.as_bytes());
@@ -128,7 +128,7 @@ fn put_header(out: &mut Vec<u8>, name: &str, value: &str) {
     }
 }
 
-/// The words that people know a status by.
+/// The reason phrase of a status.
 const fn reason(status: u16) -> &'static str {
     match status {
         100 => "Continue",

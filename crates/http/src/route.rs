@@ -1,4 +1,4 @@
-//! The table of routes: what is offered, once, for matching and for the OpenAPI document.
+//! The route table, used both for matching and for the OpenAPI document.
 
 use api::KeyspaceConsistency;
 use causality::Millis;
@@ -9,11 +9,11 @@ use crate::problem::{BAD_PARAMETER, METHOD_NOT_ALLOWED, NOT_FOUND, Problem, Prob
 use crate::request::{Method, Request};
 use crate::routes;
 
-/// One thing that can be asked.
+/// One endpoint.
 pub(crate) struct Route {
-    /// How to ask; HEAD goes where GET goes.
+    /// A GET route also serves HEAD.
     pub(crate) method: Method,
-    /// The path; a part in braces takes any text that is not empty.
+    /// The path template; a segment in braces matches any non-empty segment.
     pub(crate) path: &'static str,
     /// Its name in the OpenAPI document.
     pub(crate) id: &'static str,
@@ -21,26 +21,26 @@ pub(crate) struct Route {
     pub(crate) tag: &'static str,
     /// What it does, in one line.
     pub(crate) summary: &'static str,
-    /// What may be said beside the path and the body.
+    /// Its path, query and header parameters.
     pub(crate) parameters: &'static [Parameter],
-    /// What the body is.
+    /// The request body.
     pub(crate) body: Option<Media>,
-    /// What is answered when all is well.
+    /// The successful responses.
     pub(crate) answers: &'static [Answer],
-    /// What is answered otherwise.
+    /// The error responses.
     pub(crate) problems: &'static [&'static ProblemKind],
-    /// Begins to answer.
+    /// The handler.
     pub(crate) run: fn(&Asked<'_>) -> Result<Step, Problem>,
 }
 
-/// A good answer.
+/// A successful response, for the OpenAPI document.
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) about: &'static str,
     pub(crate) media: &'static [Media],
 }
 
-/// A kind of body.
+/// A media type.
 #[derive(Clone, Copy)]
 pub(crate) struct Media {
     pub(crate) name: &'static str,
@@ -48,18 +48,17 @@ pub(crate) struct Media {
     pub(crate) schema: Option<&'static str>,
 }
 
-/// A request that found its route.
+/// The input of a handler.
 pub(crate) struct Asked<'a> {
-    /// The route that takes it.
     pub(crate) route: &'static Route,
     pub(crate) request: &'a Request,
-    /// What stands in the path where the route has braces, in order.
+    /// The path parameters, in order.
     pub(crate) values: &'a [Vec<u8>],
     pub(crate) now: Millis,
     pub(crate) usual_consistency: &'a KeyspaceConsistency,
 }
 
-/// A route and what stands in its braces.
+/// A route and its path parameters.
 #[derive(Debug)]
 pub(crate) struct Matched {
     pub(crate) route: &'static Route,
@@ -81,7 +80,7 @@ impl Route {
         };
         let names = request.query.iter().map(|(name, _)| name);
         let is_twice = |name: &Vec<u8>| names.clone().filter(|other| *other == name).count() > 1;
-        // Pages are linked to with whatever others append to addresses.
+        // Links to pages may carry foreign parameters, such as for tracking.
         let is_page = !self.path.starts_with("/v1/");
         match names.clone().find(|name| !is_known(name) || is_twice(name)) {
             Some(name) if !is_page => {
@@ -96,7 +95,7 @@ impl Route {
 }
 
 impl Asked<'_> {
-    /// What stands in the braces of this number.
+    /// The path parameter at `index`.
     pub(crate) fn value(&self, index: usize) -> &[u8] {
         self.values.get(index).map_or(&[], Vec::as_slice)
     }
@@ -129,7 +128,7 @@ pub(crate) fn find(request: &Request) -> Result<Matched, Problem> {
     Err(Problem::new(METHOD_NOT_ALLOWED, detail).with_header("Allow", allowed.join(", ")))
 }
 
-/// What stands in the braces when a path fits a template.
+/// Returns the path parameters if a path matches a template.
 fn fit(template: &str, path: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
     let parts = template.strip_prefix('/').unwrap_or(template);
     let parts: Vec<&str> = if parts.is_empty() { Vec::new() } else { parts.split('/').collect() };

@@ -1,4 +1,4 @@
-//! What is offered, one file per group.
+//! The routes, one file per group.
 
 mod batch;
 mod body;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// Bytes as text where they are text, and as `{"base64": "..."}` where they are not.
+/// Bytes as a string if they are UTF-8, and otherwise as `{"base64": "..."}`.
 #[must_use]
 pub fn show(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
@@ -42,7 +42,7 @@ pub(crate) fn read_score(value: &Value) -> Option<Score> {
     Score::new(number)
 }
 
-/// Reads bytes as [`show`] writes them; nothing when they are neither.
+/// Reads bytes as [`show`] writes them; `None` if malformed.
 pub(crate) fn read(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),
@@ -51,7 +51,7 @@ pub(crate) fn read(value: &Value) -> Option<Vec<u8>> {
     }
 }
 
-/// Reads base 64 with its padding; nothing when it could be read in two ways.
+/// Decodes padded base64; `None` unless it is canonical.
 pub(crate) fn unbase64(text: &str) -> Option<Vec<u8>> {
     let (groups, []) = text.as_bytes().as_chunks::<4>() else { return None };
     let mut out = Vec::with_capacity(groups.len() * 3);

@@ -1,7 +1,6 @@
 //! Several requests in one: each is answered as it would be alone, in order.
 //!
-//! What comes together is not done together: other requests may come between, and what one of them
-//! fails at, the others have done.
+//! A batch is not atomic: other requests may interleave, and each of its requests fails separately.
 
 use api::Outcome;
 use serde_json::{Value, json};
@@ -18,7 +17,7 @@ use crate::response::Response;
 use crate::route::{self, Answer, Asked, Route};
 use crate::{Pending, Step, text};
 
-/// The most requests that come together.
+/// The most requests in a batch.
 const REQUESTS_COUNT_MAX: usize = 1_000;
 
 pub(crate) const ROUTES: &[Route] = &[Route {
@@ -76,7 +75,7 @@ fn batch(asked: &Asked<'_>) -> Result<Step, Problem> {
     Ok(Step::Calls { calls, pending: Pending { answering }, session: session(asked)? })
 }
 
-/// Reads one of the requests; nothing when it is none, and no request where its path is no path.
+/// Parses one request of a batch: `None` if it is malformed, `Some(None)` if its path is invalid.
 fn request_of(value: &Value) -> Option<Option<Request>> {
     let method = Method::parse(value.get("method")?.as_str()?);
     let header = |name: &str, value: &str| (name.to_owned(), value.as_bytes().to_vec());
@@ -87,7 +86,7 @@ fn request_of(value: &Value) -> Option<Option<Request>> {
             headers.push(header(name, said.as_str()?));
         }
     }
-    // A value is bytes; what other resources take is an object.
+    // The body of a PUT is bytes; other bodies are JSON objects.
     let body = match (method, value.get("body")) {
         (_, None) => Vec::new(),
         (Method::Put, Some(body)) => text::read(body)?,

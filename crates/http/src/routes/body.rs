@@ -1,4 +1,4 @@
-//! Bodies: JSON objects that say what to change.
+//! Parses JSON request bodies.
 
 use api::{Batch, Operation, Part};
 use serde_json::{Value, json};
@@ -9,11 +9,11 @@ use crate::problem::{BAD_BODY, Problem, TOO_LARGE};
 use crate::route::Asked;
 use crate::{Pending, Step, openapi, text};
 
-/// The longest member of a set or field of a map: half of what owners take, because some bytes are
+/// The longest member of a set or field of a map: half of the owners' limit, because some bytes are
 /// stored as two.
 const ELEMENT_SIZE_MAX: usize = 32_000;
 
-/// Some changes of one key, one after the other.
+/// Builds one call that applies several changes to a key in order.
 pub(super) fn changes(
     asked: &Asked<'_>,
     changes: impl Iterator<Item = (&'static str, Operation)>,
@@ -24,7 +24,7 @@ pub(super) fn changes(
     }
     let operation = match <[Operation; 1]>::try_from(operations) {
         Ok([operation]) => operation,
-        // Together, so that nothing is done where one of them would be refused for want of room.
+        // One batch, so that no change is applied if one of them exceeds a limit.
         Err(operations) => {
             let keyspace = parameter::keyspace(asked)?;
             let part = |operation| Part { keyspace, key: asked.value(1).to_vec(), operation };
@@ -99,7 +99,7 @@ pub(super) fn elements(body: &Value, name: &str) -> Result<Option<Vec<Vec<u8>>>,
     Ok(elements)
 }
 
-/// Refuses a member or field that no owner takes, before anything is done.
+/// Refuses an oversized member or field before any call is made.
 pub(super) fn check_size(name: &str, element: &[u8]) -> Result<(), Problem> {
     if element.len() <= ELEMENT_SIZE_MAX {
         return Ok(());
@@ -109,7 +109,7 @@ pub(super) fn check_size(name: &str, element: &[u8]) -> Result<(), Problem> {
     Err(Problem::new(TOO_LARGE, detail))
 }
 
-/// A whole number of the body that is not negative, if it is there.
+/// Reads an optional non-negative integer.
 pub(super) fn number(body: &Value, name: &str) -> Result<Option<u64>, Problem> {
     let Some(number) = body.get(name) else { return Ok(None) };
     let expected = || wrong(&format!("`{name}` is a whole number from 0 on"));

@@ -1,4 +1,4 @@
-//! Counters, sets and maps: what merges, one resource for each view of a key.
+//! The routes for counters, sets and maps.
 
 use api::{Operation, Outcome};
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ use crate::{Step, text};
 const READ: &[Parameter] = &[KEYSPACE, KEY, READ_LEVEL, MAX_STALENESS, SESSION];
 pub(super) const WRITE: &[Parameter] = &[KEYSPACE, KEY, WRITE_LEVEL, SESSION, IDEMPOTENCY_KEY];
 
-/// What a call on a key of some type may come to.
+/// The errors of a call on a typed key.
 const TYPED: &[&ProblemKind] = &[
     BAD_BODY,
     BAD_PARAMETER,
@@ -147,7 +147,7 @@ fn fields_of(body: &Value) -> Result<Option<Pairs>, Problem> {
     Ok(Some(fields).filter(|fields| !fields.is_empty()))
 }
 
-/// One member for each call: its number.
+/// A JSON object with the numeric result of each operation.
 pub(crate) fn numbers(names: &[&'static str], outcomes: &[Outcome]) -> Response {
     let number = |outcome: &Outcome| match outcome {
         Outcome::Integer(number) => json!(number),
@@ -161,7 +161,7 @@ pub(crate) fn numbers(names: &[&'static str], outcomes: &[Outcome]) -> Response 
     Response::json(200, &Value::Object(members.collect()))
 }
 
-/// The members of a set; a key that is not there has none.
+/// The members of a set; empty for a missing key.
 pub(crate) fn members(outcomes: &[Outcome]) -> Response {
     let members: Vec<Value> = match outcomes {
         [Outcome::Values(members)] => members.iter().map(|member| text::show(member)).collect(),
@@ -170,7 +170,7 @@ pub(crate) fn members(outcomes: &[Outcome]) -> Response {
     Response::json(200, &json!({ "members": members }))
 }
 
-/// The fields of a map; a key that is not there has none.
+/// The fields of a map; empty for a missing key.
 pub(crate) fn fields(outcomes: &[Outcome]) -> Response {
     let pair = |(field, value): &(Vec<u8>, Vec<u8>)| {
         let (field, value) = (text::show(field), text::show(value));

@@ -1,4 +1,4 @@
-//! Keys and their values: bytes as they are, or a document with every live version.
+//! The routes for strings, as raw bytes or as a document with every live version.
 
 use api::{
     Batch, Call, CallError, Lifetime, Operation, Outcome, SealedContext, SetCondition, Sibling,
@@ -119,7 +119,7 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
-/// How the outcomes of a request's calls are told.
+/// How a request's outcomes become a response.
 #[derive(Debug)]
 pub(crate) enum Answering {
     /// The bytes of the one value.
@@ -129,9 +129,9 @@ pub(crate) enum Answering {
         /// The key, to be shown.
         key: Vec<u8>,
     },
-    /// Done, whatever the number.
+    /// 204 No Content.
     Done,
-    /// A document of one member for each call: its number.
+    /// A JSON object with the numeric result of each operation, under these names.
     Numbers(Vec<&'static str>),
     /// The members of a set.
     Members,
@@ -141,16 +141,16 @@ pub(crate) enum Answering {
     Scored,
     /// The elements of a list.
     Elements,
-    /// Requests that came together: for each, how many calls are its, and how they are told.
+    /// A batch of requests.
     Together(Vec<Part>),
 }
 
-/// One of several requests that came together.
+/// One request of a batch.
 #[derive(Debug)]
 pub(crate) enum Part {
     /// It is answered.
     Answered(Response),
-    /// So many calls are its.
+    /// The number of its calls, and the format of its response.
     Calls(usize, Answering),
 }
 
@@ -190,7 +190,7 @@ fn resolve(value: Option<Vec<u8>>, lifetime: Lifetime, context: SealedContext) -
     Operation::String(StringOperation::Resolve { value, lifetime, context })
 }
 
-/// One call, and how its outcome is told.
+/// The step for a request with a single call.
 pub(crate) fn one(
     asked: &Asked<'_>,
     operation: Operation,
@@ -205,7 +205,7 @@ pub(crate) fn call(asked: &Asked<'_>, operation: Operation) -> Result<Call, Prob
     let keyspace = parameter::keyspace(asked)?;
     let usual = asked.usual_consistency.of(keyspace);
     let (read, write) = match operation.is_write() {
-        // What a write reads first is what its coordinator has.
+        // A write reads only its coordinator's replica.
         true => (api::Level::LocalOne, parameter::write_level(asked, usual)?),
         false => (parameter::read_level(asked, usual)?, api::Level::One),
     };
@@ -233,14 +233,14 @@ pub(crate) fn call(asked: &Asked<'_>, operation: Operation) -> Result<Call, Prob
 }
 
 impl Answering {
-    /// Tells what the calls came to.
+    /// Builds the response from the outcomes.
     pub(crate) fn finish(self, outcomes: Vec<Outcome>) -> Result<Response, Problem> {
-        // What changes one key in several ways is one call.
+        // Several changes of one key were sent as one batch call.
         let outcomes = match (&self, outcomes.as_slice()) {
             (Self::Numbers(_) | Self::Elements, [Outcome::Batch(parts)]) => parts.clone(),
             _ => outcomes,
         };
-        // Of requests that came together, each fails by itself.
+        // In a batch, each request fails separately.
         let is_alone = !matches!(self, Self::Together(_));
         if is_alone && let Some(error) = outcomes.iter().find_map(failure) {
             return Err(error.clone().into());

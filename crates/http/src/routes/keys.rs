@@ -70,7 +70,7 @@ fn walk(asked: &Asked<'_>) -> Result<Step, Problem> {
     Ok(Step::Ask(Question::Keys { keyspace, level, from, limit }))
 }
 
-/// Writes the place where a walk goes on.
+/// Encodes a scan position as a cursor.
 #[must_use]
 pub fn cursor((shard, position): (u16, Position)) -> String {
     format!("{shard:x}-{:x}", position.number())

@@ -1,4 +1,4 @@
-//! The node about itself: health, metrics, status, and what this interface is.
+//! The operational routes: health, metrics, status and the API description.
 
 use serde_json::json;
 

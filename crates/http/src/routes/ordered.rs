@@ -1,4 +1,4 @@
-//! Sorted sets and lists: what has an order.
+//! The routes for sorted sets and lists.
 
 use api::{
     Counted, ListEnd, ListOperation, Operation, Order, Outcome, PushRule, Score, ScoreRule,
@@ -114,7 +114,7 @@ fn change_zset(asked: &Asked<'_>) -> Result<Step, Problem> {
 /// Members and their scores, as an operation takes them.
 type Scored = Vec<(Score, Vec<u8>)>;
 
-/// The members to give scores, if there are any.
+/// The members to add with their scores, if any.
 fn scored_of(body: &Value) -> Result<Option<Scored>, Problem> {
     let expected = || wrong("`add` is a list of objects with `member` and `score`");
     let Some(list) = body.get("add") else { return Ok(None) };
@@ -157,7 +157,7 @@ fn pop_list(asked: &Asked<'_>) -> Result<Step, Problem> {
     one(asked, Operation::List(ListOperation::Pop { end, limit }), Answering::Elements)
 }
 
-/// The members of a sorted set; a key that is not there has none.
+/// The members of a sorted set; empty for a missing key.
 pub(super) fn scored(outcomes: &[Outcome]) -> Response {
     let member = |(member, score): &(Vec<u8>, Score)| {
         let (member, score) = (text::show(member), text::score(*score));
@@ -170,7 +170,7 @@ pub(super) fn scored(outcomes: &[Outcome]) -> Response {
     Response::json(200, &json!({ "members": members }))
 }
 
-/// The elements of a list; a key that is not there has none.
+/// The elements of a list; empty for a missing key.
 pub(super) fn shown_elements(outcomes: &[Outcome]) -> Response {
     let elements: Vec<Value> = match outcomes {
         [Outcome::Values(elements)] => elements.iter().map(|one| text::show(one)).collect(),

@@ -1,4 +1,4 @@
-//! The dashboard: its files as bytes, a part of the program, so that it works without a network.
+//! The dashboard. Its files are embedded in the binary.
 
 use crate::Step;
 use crate::parameter::{Location, Parameter};
@@ -7,7 +7,6 @@ use crate::request::Method;
 use crate::response::Response;
 use crate::route::{Answer, Asked, Media, Route};
 
-/// One file of the page.
 struct File {
     name: &'static str,
     media: &'static str,
@@ -26,7 +25,7 @@ macro_rules! files {
 
 const INDEX: &[File] = files! { "index.html": "text/html; charset=utf-8", };
 
-/// What the page is made of.
+/// The dashboard's assets.
 const FILES: &[File] = files! {
     "style.css": "text/css; charset=utf-8",
     "app.js": "text/javascript; charset=utf-8",

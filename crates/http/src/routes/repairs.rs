@@ -1,4 +1,4 @@
-//! Repairs: things that are begun, and looked at while they go on.
+//! The routes that start and monitor repairs.
 
 use std::collections::BTreeSet;
 
