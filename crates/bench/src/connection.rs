@@ -8,10 +8,10 @@ use std::time::Duration;
 use resp::{Replies, Reply, ReplyLimits};
 use thiserror::Error;
 
-/// How long a connection waits for a reply before the load is given up.
+/// How long a connection waits for a reply before the run fails.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a load could not be carried out.
+/// Why a benchmark failed.
 #[derive(Debug, Error)]
 pub enum LoadError {
     /// A server cannot be reached, or broke a connection.
@@ -22,7 +22,7 @@ pub enum LoadError {
         /// What happened.
         source: io::Error,
     },
-    /// A server sent what is no reply.
+    /// A server sent invalid RESP.
     #[error("{address} sent what is no reply: {text}")]
     NoReply {
         /// Which server.
@@ -30,26 +30,26 @@ pub enum LoadError {
         /// What is wrong with it.
         text: String,
     },
-    /// A server refuses what the load begins with.
+    /// A server refused a setup command.
     #[error("{address} refuses: {text}")]
     Refused {
         /// Which server.
         address: String,
-        /// What it said.
+        /// The error reply.
         text: String,
     },
-    /// Nothing to load.
+    /// The list of servers is empty.
     #[error("there is no server to load")]
     NoServer,
 }
 
-/// A connection to one server. It waits for what it is asked until it is [set free](Self::free).
+/// A connection to one server. It is blocking until [`Self::free`].
 pub(crate) struct Connection {
     address: String,
     stream: TcpStream,
     replies: Replies,
     unsent: Vec<u8>,
-    /// How much at the front of that is sent already.
+    /// The bytes at the front of `unsent` that are already sent.
     sent_size: usize,
     is_free: bool,
 }
@@ -81,7 +81,6 @@ impl Connection {
         })
     }
 
-    /// From now on nothing waits: what cannot be done at once is left for later.
     pub(crate) fn free(&mut self) -> Result<(), LoadError> {
         self.is_free = true;
         self.stream.set_nonblocking(true).map_err(|source| self.lost(source))
@@ -100,7 +99,7 @@ impl Connection {
         }
     }
 
-    /// What is sent next, to be added to.
+    /// The output buffer.
     pub(crate) const fn unsent(&mut self) -> &mut Vec<u8> {
         &mut self.unsent
     }
@@ -110,7 +109,7 @@ impl Connection {
         !self.unsent.is_empty()
     }
 
-    /// Sends what there is to send.
+    /// Sends the output buffer, or as much as fits if non-blocking.
     pub(crate) fn flush(&mut self) -> Result<(), LoadError> {
         while self.sent_size < self.unsent.len() {
             match self.stream.write(&self.unsent[self.sent_size..]) {
@@ -152,7 +151,7 @@ impl Connection {
         }
     }
 
-    /// The next reply among what was read.
+    /// Parses the next buffered reply.
     pub(crate) fn arrived(&mut self) -> Result<Option<Reply>, LoadError> {
         self.replies.take().map_err(|error| LoadError::NoReply {
             address: self.address.clone(),
@@ -160,7 +159,7 @@ impl Connection {
         })
     }
 
-    /// Why the load cannot go on with this connection.
+    /// Adds the server's address to an IO error.
     pub(crate) fn lost(&self, source: io::Error) -> LoadError {
         LoadError::Socket { address: self.address.clone(), source }
     }

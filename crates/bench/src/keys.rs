@@ -1,4 +1,4 @@
-//! Which key a request is about.
+//! Key distributions.
 
 /// How keys are drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub enum Choice {
     Latest,
 }
 
-/// The keys of a load: so many at first, more as some are inserted.
+/// The key range of a run, which grows with inserts.
 #[derive(Clone, Debug)]
 pub struct Keys {
     choice: Choice,
@@ -28,20 +28,20 @@ impl Keys {
         Self { choice, count, zipf }
     }
 
-    /// How many there are at first.
+    /// The initial number of keys.
     #[must_use]
     pub const fn count(&self) -> u64 {
         self.count
     }
 
-    /// Draws a key; `inserted` keys have come since the beginning.
+    /// Draws a key; `inserted` counts the keys added since the start.
     #[must_use]
     pub fn draw(&self, rng: &mut fastrand::Rng, inserted: u64) -> u64 {
         let Some(zipf) = &self.zipf else { return rng.u64(..self.count + inserted) };
         let rank = zipf.draw(rng.f64());
         match self.choice {
             Choice::Latest => (self.count + inserted - 1).saturating_sub(rank),
-            // Neighbours in popularity are no neighbours as keys.
+            // Scatter the popular keys over the key range.
             _ => spread(rank) % self.count,
         }
     }
@@ -86,7 +86,7 @@ impl Zipf {
     }
 }
 
-/// A number far from those of its neighbours.
+/// The `SplitMix64` hash.
 const fn spread(number: u64) -> u64 {
     let mut mixed = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

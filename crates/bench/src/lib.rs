@@ -1,10 +1,8 @@
-//! Load over the Redis protocol, and what came of it: rates, latencies, errors, and what it cost
-//! the servers.
+//! A load generator for the Redis protocol. It measures throughput, latency, errors and server CPU.
 //!
-//! Two ways to load. *Closed*: every connection sends as soon as it was answered; it finds what a
-//! server can take. *Open*: requests are due at a fixed rate whether or not earlier ones were
-//! answered, and latency counts from when a request was due; so a server that stalls is charged for
-//! every request that it kept waiting, also for those that could not be sent meanwhile.
+//! In a *closed loop*, every connection sends as soon as it has a reply, which finds the peak
+//! throughput. In an *open loop*, requests are due at a fixed rate and latency counts from the due
+//! time, which avoids coordinated omission.
 //!
 //! A few threads serve all connections, each as it becomes ready.
 

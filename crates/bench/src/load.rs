@@ -1,4 +1,4 @@
-//! Carrying out a load: filling, warming up, measuring.
+//! Runs a benchmark: preload, warm-up, measurement.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -12,37 +12,37 @@ use crate::mix::{Action, Mix};
 use crate::requests::{encode_index, key_name};
 use crate::servers::Servers;
 
-/// How many commands fill the keys in one go.
+/// The keys per pipelined batch of the preload.
 const FILL_BATCH: u64 = 200;
 
-/// What to do.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The servers, as `host:port`; connections are spread over them.
     pub servers: Vec<String>,
-    /// What every connection begins with: commands that must not be refused.
+    /// Setup commands for every connection, which must succeed.
     pub greeting: Vec<Vec<String>>,
     /// How many connections.
     pub connections: usize,
     /// How many threads serve them.
     pub threads: usize,
-    /// How many requests a connection sends in one go (closed), or may be late by (open).
+    /// The batch size of a connection (closed loop), or its largest batch (open loop).
     pub pipeline: usize,
-    /// Requests due in a second, all connections together; closed without it.
+    /// Requests per second over all connections; `None` for a closed loop.
     pub rate: Option<u64>,
     /// How long to load before measuring.
     pub warmup: Duration,
     /// How long to measure.
     pub duration: Duration,
-    /// Which requests.
+    /// The request mix.
     pub mix: Mix,
-    /// About which keys.
+    /// The key distribution.
     pub keys: Keys,
-    /// How long values are.
+    /// The size of values, in bytes.
     pub value_size: usize,
     /// Whether to write all keys first.
     pub is_filled: bool,
-    /// What every choice depends on.
+    /// The random seed.
     pub seed: u64,
 }
 
@@ -56,10 +56,10 @@ pub(crate) struct Shared<'a> {
     is_over: AtomicBool,
 }
 
-/// Carries out a load.
+/// Runs a benchmark.
 ///
 /// # Errors
-/// A server cannot be reached, breaks off, or refuses the greeting.
+/// A server cannot be reached, disconnects, or refuses a setup command.
 pub fn run(plan: &Plan) -> Result<Measured, LoadError> {
     if plan.servers.is_empty() {
         return Err(LoadError::NoServer);
@@ -156,7 +156,7 @@ impl Shared<'_> {
         self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Whether what is answered now counts.
+    /// Whether replies are recorded now.
     pub(crate) fn is_measuring(&self) -> bool {
         self.is_measuring.load(Ordering::Relaxed) && !self.is_over()
     }

@@ -1,7 +1,7 @@
 //! One thread of a load: it serves some of the connections, each whenever it is ready.
 //!
-//! Many replies are taken for one time that the thread sleeps. With a thread for each connection
-//! every reply would wake one, and servers on the same machine would pay for that.
+//! One wake-up handles many replies. A thread per connection would wake for every reply, and take
+//! CPU from servers on the same machine.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,17 +17,17 @@ use crate::measured::Tallies;
 use crate::mix::Action;
 use crate::requests::encode;
 
-/// How much is read from a connection in one go.
+/// The size of one read.
 const READ_SIZE: usize = 64 * 1024;
-/// How long nothing happens at most before a thread looks whether the load is over.
+/// The longest sleep before a thread checks whether the run is over.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A request that was sent, and what it counts as.
+/// A request in flight.
 struct Sent {
     action: Action,
     key: u64,
     due: Instant,
-    /// It is the second half of its action.
+    /// It is the write of a read-modify-write.
     is_rest: bool,
 }
 
@@ -37,7 +37,7 @@ struct Link {
     rng: fastrand::Rng,
     sent: VecDeque<Sent>,
     sent_at: Instant,
-    /// When its next request is due, if they are due at fixed moments.
+    /// When its next request is due, in an open loop.
     due: Instant,
 }
 
@@ -46,13 +46,13 @@ pub(crate) struct Loader<'a> {
     shared: &'a Shared<'a>,
     links: Vec<Link>,
     value: Vec<u8>,
-    /// From one request of a connection to the next; nothing when each follows a reply.
+    /// The interval between a connection's requests; `None` in a closed loop.
     pause: Option<Duration>,
     tallies: Tallies,
 }
 
 impl<'a> Loader<'a> {
-    /// Takes connections by their numbers among all.
+    /// Each connection comes with its index among all threads' connections.
     pub(crate) fn new(shared: &'a Shared<'a>, connections: Vec<(usize, Connection)>) -> Self {
         let plan = shared.plan;
         let step = |requests: u64, rate: u64| {
@@ -78,7 +78,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Loads until it is over.
+    /// Sends requests until the run is over.
     pub(crate) fn run(mut self) -> Result<Tallies, LoadError> {
         let mut buffer = vec![0; READ_SIZE];
         let mut ready = Vec::new();
@@ -98,13 +98,13 @@ impl<'a> Loader<'a> {
         Ok(self.tallies)
     }
 
-    /// Sends what is due on a connection that waits for nothing; returns how long nothing is.
+    /// Sends the due requests of an idle connection; returns how long the thread may sleep.
     fn ask(&mut self, at: usize, now: Instant) -> Result<Duration, LoadError> {
         let count = self.shared.plan.pipeline.max(1);
         let link = &mut self.links[at];
         match self.pause {
             None => (0..count).for_each(|_| link.push(self.shared, &self.value, now)),
-            // Requests are due at their moments, whatever became of those before.
+            // The schedule does not shift when earlier requests were late.
             Some(pause) => {
                 while link.due <= now && link.sent.len() < count {
                     link.push(self.shared, &self.value, link.due);
@@ -120,7 +120,7 @@ impl<'a> Loader<'a> {
         Ok(LOOK_INTERVAL)
     }
 
-    /// Waits until connections are ready, and tells which.
+    /// Polls the connections, and appends the indexes of the ready ones.
     fn wait(&self, timeout: Duration, ready: &mut Vec<usize>) -> Result<(), LoadError> {
         let flags = |link: &Link| match link.connection.has_unsent() {
             true => PollFlags::IN | PollFlags::OUT,
@@ -145,7 +145,7 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Takes what has arrived on a connection.
+    /// Reads and records the replies of a connection.
     fn take(&mut self, at: usize, buffer: &mut [u8]) -> Result<(), LoadError> {
         let link = &mut self.links[at];
         link.connection.flush()?;

@@ -1,4 +1,4 @@
-//! What a load came to.
+//! The results of a run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,33 +8,33 @@ use serde::{Deserialize, Serialize};
 
 use crate::mix::Action;
 
-/// Longer latencies count as this one.
+/// Latencies are clamped to this.
 const LATENCY_MAX_NS: u64 = 60_000_000_000;
-/// The parts of requests whose latencies are told.
+/// The reported quantiles.
 const PARTS: [f64; 12] = [0.0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9999, 1.0];
 
-/// Latencies and refusals of one kind of request.
+/// Latencies and errors of one kind of request.
 pub(crate) struct Tally {
     latencies: Histogram<u64>,
     errors: u64,
-    /// What the first refusal said.
+    /// The first error reply.
     example: Option<String>,
 }
 
-/// Everything that a load came to, by kind of request.
+/// The tallies by kind of request.
 #[derive(Default)]
 pub(crate) struct Tallies(BTreeMap<Action, Tally>);
 
-/// A latency, and the part of all requests that took no longer.
+/// The latency at one quantile.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Point {
-    /// The part, 0 to 1.
+    /// The quantile, 0 to 1.
     pub part: f64,
     /// Microseconds.
     pub us: f64,
 }
 
-/// Figures of one kind of request, or of all.
+/// Statistics of one kind of request, or of all.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Figures {
     /// Which kind; `all` for all.
@@ -43,25 +43,25 @@ pub struct Figures {
     pub count: u64,
     /// How many of those with an error.
     pub errors: u64,
-    /// What the first error said.
+    /// The first error reply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub example: Option<String>,
-    /// Answered in a second.
+    /// Replies per second.
     pub per_second: f64,
     /// The mean latency in microseconds.
     pub mean_us: f64,
-    /// Latencies by part.
+    /// Latencies by quantile.
     pub latencies: Vec<Point>,
 }
 
-/// What a load came to.
+/// The results of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Measured {
-    /// What was asked for, in words.
+    /// A description of the plan.
     pub plan: String,
     /// Seconds that were measured.
     pub seconds: f64,
-    /// Microseconds of processor time that the servers used for each request, when they ran here.
+    /// Server CPU time per request in microseconds, if the servers run on this machine.
     pub server_cpu_us: Option<f64>,
     /// All requests, then each kind when there are several.
     pub figures: Vec<Figures>,
@@ -136,7 +136,7 @@ impl Tallies {
 }
 
 impl Figures {
-    /// Returns the latency in microseconds that so large a part of the requests did not exceed.
+    /// Returns the latency at a quantile, in microseconds.
     #[must_use]
     pub fn latency_us(&self, part: f64) -> f64 {
         let found = self.latencies.iter().find(|point| point.part >= part);

@@ -1,4 +1,4 @@
-//! What requests there are, and how often each.
+//! The kinds of request, and their weights in a workload.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,9 +14,9 @@ pub enum Action {
     Set,
     /// `SET` of a key that was not there.
     Insert,
-    /// `GET`, and `SET` when it is answered: both together are one request.
+    /// A read-modify-write: `GET`, then `SET`, measured as one request.
     Modify,
-    /// Some keys in order, from one on, out of an index that is a sorted set.
+    /// A range scan of an index, which is a sorted set.
     Scan,
     /// A new entry of that index.
     Index,
@@ -38,7 +38,7 @@ pub struct Mix {
     parts: Vec<(Action, u32)>,
 }
 
-/// Text that names no mix.
+/// An invalid mix.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "'{0}' is not a mix; mixes are ycsb-a to ycsb-f, one of get, set, insert, modify, scan, index, \
@@ -96,13 +96,13 @@ impl Mix {
         unreachable!("what is drawn is below the sum of all shares")
     }
 
-    /// Says whether some request reads the index.
+    /// Returns whether some request reads the index.
     #[must_use]
     pub fn needs_index(&self) -> bool {
         self.parts.iter().any(|(action, _)| *action == Action::Scan)
     }
 
-    /// Says whether some request reads or changes keys that have to be there.
+    /// Returns whether some request reads or changes keys that have to be there.
     #[must_use]
     pub fn needs_keys(&self) -> bool {
         self.parts.iter().any(|(action, _)| matches!(action, Action::Get | Action::Modify))

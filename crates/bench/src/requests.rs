@@ -1,18 +1,17 @@
-//! The commands of a load: what an action about a key is on the wire.
+//! Encodes actions as Redis commands.
 
 use crate::mix::Action;
 
-/// How many hashes, sets, sorted sets and lists there are: each grows to a size worth its name.
+/// The number of collections of each type. It is small, so that each grows large.
 const COLLECTIONS: u64 = 16;
 /// How many entries a scan asks for at most.
 const SCAN_MAX: u64 = 100;
 
-/// The name of a key.
 pub(crate) fn key_name(key: u64) -> String {
     format!("bench:{key:012}")
 }
 
-/// Adds the command of an action to what is sent.
+/// Appends the command for an action.
 pub(crate) fn encode(
     out: &mut Vec<u8>,
     (action, key): (Action, u64),

@@ -1,10 +1,10 @@
-//! What a load cost the servers: the processor time of their processes, when they run here.
+//! Measures the CPU time of server processes on this machine.
 
 use std::fs;
 
 use crate::connection::{Connection, LoadError};
 
-/// Ticks of processor time a second; the kernel tells all times in hundredths.
+/// Clock ticks per second in `/proc`.
 const TICKS: f64 = 100.0;
 
 /// The processes behind some connections, as far as they run on this machine.
@@ -13,7 +13,7 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// Asks for the process at the other end of each connection.
+    /// Gets the process id of each server from `INFO`.
     pub(crate) fn find(connections: &mut [Connection]) -> Result<Self, LoadError> {
         let mut processes = Vec::new();
         for connection in connections {
@@ -28,7 +28,7 @@ impl Servers {
         Ok(Self { processes })
     }
 
-    /// The seconds that they have used up; nothing when none is known here.
+    /// Their total CPU seconds; `None` if none runs on this machine.
     pub(crate) fn seconds(&self) -> Option<f64> {
         let used: Vec<f64> =
             self.processes.iter().filter_map(|process| seconds(*process)).collect();
