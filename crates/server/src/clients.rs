@@ -3,17 +3,20 @@
 //! Invariant: every open call is in one table, from the moment it is in the inbox until its
 //! outcome; a client that has left is no longer waited for.
 
-mod begun;
 mod connection;
+pub(crate) mod eviction;
 mod held_replies;
 mod info;
 mod invalidations;
 mod open_calls;
 mod parsing;
+mod peer_messages;
+mod progress;
 mod replies;
-mod rumours;
+mod signal;
 mod state;
 mod transactions;
+pub(crate) mod view;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -32,26 +35,26 @@ use tokio::sync::Notify;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
-use crate::caller::Answered;
+use crate::admin::peer_queries::Neighbours;
+use crate::admin::status::Describer;
 use crate::clock;
 use crate::config::Config;
-use crate::evictable::EvictableConnections;
-use crate::inbox::Inbox;
 use crate::log::Log;
-use crate::neighbours::Neighbours;
-use crate::records::Records;
-use crate::socket::Socket;
-use crate::status::Describer;
+use crate::metadata::Records;
+use crate::net::evictable::EvictableConnections;
+use crate::net::socket::Socket;
 use crate::tls::Tls;
-use begun::Followed;
+use crate::turns::caller::Answered;
+use crate::turns::inbox::Inbox;
 use connection::Client;
 use held_replies::HeldReplies;
 use open_calls::{OpenCall, OpenCalls, Work};
+use progress::Followed;
 use replies::Ticket;
 use transactions::TransactionQueue;
 
 pub(crate) use held_replies::Served;
-pub(crate) use rumours::{RUMOUR, Rumour};
+pub(crate) use peer_messages::{RUMOUR, Rumour};
 
 /// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -1,5 +1,7 @@
 //! The machine's clocks: the one place where they are read.
 
+pub(crate) mod stall;
+
 use std::future::pending;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -4,13 +4,15 @@
 //! only authorised requests are served: see `access`.
 
 mod access;
-mod answers;
+mod background_tasks;
 mod connection;
+mod dispatch;
+mod event_stream;
 mod health;
 pub(crate) mod history;
 mod key_pages;
 mod metrics;
-mod watching;
+mod repairs;
 
 use std::cell::Cell;
 use std::fmt;
@@ -23,14 +25,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::spawn_local;
 
-use crate::caller::Caller;
+use crate::admin::peer_queries::Neighbours;
+use crate::admin::status::Describer;
 use crate::config::Config;
-use crate::evictable::EvictableConnections;
 use crate::log::Log;
-use crate::neighbours::Neighbours;
-use crate::records::Records;
-use crate::status::Describer;
+use crate::metadata::Records;
+use crate::net::evictable::EvictableConnections;
 use crate::tls::Tls;
+use crate::turns::caller::Caller;
 use history::History;
 
 /// The bytes of requests that are being read, of all connections together.

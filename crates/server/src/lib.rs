@@ -9,42 +9,21 @@
 //! One thread does everything, and tasks queue events for the node in the inbox. All decisions
 //! about consistency are made by the node. ARCHITECTURE.md has a table of the modules.
 
-mod background_tasks;
-mod caller;
+mod admin;
 mod clients;
 mod clock;
 pub mod config;
-mod convergence;
-mod evictable;
-mod eviction;
+mod disk;
 mod http;
-mod identity;
-mod inbox;
-mod joining;
-mod kept_time;
 mod log;
-mod members;
-mod neighbours;
-mod open_files;
+mod metadata;
+mod net;
 mod peers;
-mod predicting;
-mod records;
-mod renewal;
-mod repairing;
 mod serve;
-mod signal;
-mod socket;
-mod space;
-mod stall;
-mod status;
-mod store;
 pub mod tls;
-mod tracing;
 mod turns;
-mod view;
-mod wait_converged;
 
-pub use identity::DirectoryError;
-pub use joining::{Join, JoinError, join_request};
+pub use disk::identity::DirectoryError;
 pub use log::{Format, Level, Logging};
+pub use serve::joining::{Join, JoinError, join_request};
 pub use serve::{ServeError, serve};

@@ -10,7 +10,7 @@ mod backoff;
 mod cuts;
 mod handshake;
 mod link;
-mod outgoing;
+mod send_queue;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,11 +29,11 @@ use tokio::time::{Instant, sleep, timeout};
 use wire::{Message, Reason};
 
 use crate::config::{Address, Config};
-use crate::evictable::EvictableConnections;
-use crate::inbox::Inbox;
 use crate::log::Log;
-use crate::socket::Socket;
+use crate::net::evictable::EvictableConnections;
+use crate::net::socket::Socket;
 use crate::tls::Tls;
+use crate::turns::inbox::Inbox;
 use backoff::Backoff;
 use handshake::{GreetError, Greeted, Introduction, Side};
 use link::Link;

@@ -1,5 +1,7 @@
 //! The lifecycle of a node: open, listen, serve, drain, save.
 
+pub(crate) mod joining;
+
 use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
@@ -16,24 +18,29 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use crate::caller::Caller;
+use crate::admin::peer_queries::Neighbours;
+use crate::admin::status::Describer;
 use crate::clients::Clients;
+use crate::clients::eviction;
+use crate::clients::view;
+use crate::clock;
 use crate::config::Config;
+use crate::disk::identity::{DirectoryError, Identity};
+use crate::disk::saved_time;
+use crate::disk::space;
+use crate::disk::space::Space;
+use crate::disk::store::{self, Body};
 use crate::http::Http;
-use crate::identity::{DirectoryError, Identity};
-use crate::inbox::Inbox;
-use crate::joining::{self, Join, JoinError};
 use crate::log::Log;
-use crate::neighbours::Neighbours;
-use crate::open_files::Connections;
+use crate::metadata::Records;
+use crate::net::open_files::Connections;
 use crate::peers::Peers;
-use crate::records::Records;
-use crate::space::Space;
-use crate::status::Describer;
-use crate::store::{self, Body};
+use crate::serve::joining::{Join, JoinError};
+use crate::tls::renewal;
 use crate::tls::{Tls, TlsError};
 use crate::turns::Turns;
-use crate::{clock, eviction, kept_time, renewal, space, view};
+use crate::turns::caller::Caller;
+use crate::turns::inbox::Inbox;
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
@@ -236,7 +243,7 @@ fn open(
 ) -> Result<Turns, ServeError> {
     let store = store::open(config)?;
     let now = clock::now();
-    let clocks = Clocks { now, wall: clock::wall(), kept: kept_time::read(&config.data) };
+    let clocks = Clocks { now, wall: clock::wall(), kept: saved_time::read(&config.data) };
     let node_config = node_config(config, &identity.borrow(), origin);
     let node = Node::open(node_config, store, clocks)?;
     let node = Rc::new(RefCell::new(node));

@@ -11,6 +11,7 @@
 
 mod client;
 mod files;
+pub(crate) mod renewal;
 mod subject;
 mod verifier;
 
@@ -26,7 +27,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
-use crate::socket::Socket;
+use crate::net::socket::Socket;
 pub use client::{ClientTls, TlsStream, in_words};
 use files::Identity;
 pub(crate) use subject::Subject;

@@ -10,7 +10,9 @@
 //! full disk stalls the node but does not stop it. No turn waits for a flush of the log: that runs
 //! on another thread, one at a time, and serves all turns before it.
 
+pub(crate) mod caller;
 mod held;
+pub(crate) mod inbox;
 mod profile;
 
 use std::cell::{Cell, RefCell};
@@ -28,19 +30,20 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 use wire::Message;
 
-use crate::caller::{Answered, Caller};
+use crate::admin::peer_queries::Neighbours;
+use crate::clients::view;
 use crate::clients::{Clients, Served};
-use crate::clock;
+use crate::clock::{self, stall};
 use crate::config::Config;
+use crate::disk::identity::Identity;
+use crate::disk::saved_time;
+use crate::disk::store::{Body, Upkeep};
 use crate::http::Http;
-use crate::identity::Identity;
-use crate::inbox::{Arrivals, Inbox};
 use crate::log::Log;
-use crate::neighbours::Neighbours;
 use crate::peers::Peers;
 use crate::serve::ServeError;
-use crate::store::{Body, Upkeep};
-use crate::{kept_time, stall, view};
+use crate::turns::caller::{Answered, Caller};
+use crate::turns::inbox::{Arrivals, Inbox};
 use held::Held;
 use profile::Part;
 pub(crate) use profile::Profile;
@@ -273,7 +276,7 @@ impl Turns {
             self.peers.introduce_as(incarnation);
         }
         if let Some(kept) = out.kept_time
-            && let Err(error) = kept_time::write(&self.config.data, kept)
+            && let Err(error) = saved_time::write(&self.config.data, kept)
         {
             self.log.debug(format_args!("cluster time was not kept for the next start: {error}"));
         }

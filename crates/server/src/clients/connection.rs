@@ -15,15 +15,17 @@ use tokio::task::spawn_local;
 use tokio::time::Instant;
 
 use super::Clients;
-use super::begun::Followed;
 use super::open_calls::Work;
 use super::parsing::Arrived;
+use super::progress::Followed;
 use super::replies::{Replies, Ticket};
 use super::state::{Left, State, Waiting};
-use crate::records::Answer;
-use crate::signal::Signal;
-use crate::socket::Socket;
-use crate::{clock, stall, tracing, wait_converged};
+use crate::admin::trace;
+use crate::admin::wait_converged;
+use crate::clients::signal::Signal;
+use crate::clock::{self, stall};
+use crate::metadata::Answer;
+use crate::net::socket::Socket;
 
 /// The delay before a blocked client first rechecks its keys. This catches writes that were in
 /// flight when it blocked.
@@ -354,7 +356,7 @@ impl Client {
         spawn_local(async move {
             let answer = match (question, neighbours) {
                 (Question::Trace { keyspace, key }, Some(neighbours)) => {
-                    let document = tracing::trace(&neighbours, keyspace, &key).await;
+                    let document = trace::trace(&neighbours, keyspace, &key).await;
                     let refused = || Answer::Refused("NOREPLICAS no owner answered".into());
                     document.map_or_else(refused, |document| Answer::Text(document.to_string()))
                 }

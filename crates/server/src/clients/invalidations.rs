@@ -13,7 +13,7 @@ use node::{KeyOf, Node};
 use redis::{ClientId, Origin};
 
 use super::{Clients, Rumour};
-use crate::store::Body;
+use crate::disk::store::Body;
 
 /// How often a subscription is renewed, and how long it lasts.
 const RENEWAL_MS: u64 = 500;

@@ -11,8 +11,8 @@ use resp::{Limits, Parsed, Parser};
 use smallvec::SmallVec;
 
 use super::Clients;
-use super::begun::Begun;
 use super::connection::Client;
+use super::progress::Begun;
 use super::state::{Left, PREFETCH_COUNT};
 use crate::clock;
 

@@ -11,10 +11,10 @@ use resp::{ProtocolError, Trust, Writer};
 use tokio::time::Instant;
 
 use super::Clients;
-use super::begun::Begun;
 use super::connection::Client;
+use super::progress::Begun;
 use super::replies::Replies;
-use crate::records::Answer;
+use crate::metadata::Answer;
 
 /// How many commands are prefetched.
 pub(super) const PREFETCH_COUNT: usize = 16;

@@ -11,9 +11,10 @@ use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
 use redis::{BUSY_FUNCTION, BUSY_SCRIPT, Classes, Execution, Fed, Now, Said, World};
 
 use super::{Clients, Rumour};
+use crate::admin::status;
+use crate::clock;
+use crate::disk::store::Body;
 use crate::log::Log;
-use crate::store::Body;
-use crate::{clock, status};
 
 /// How long a command runs before it yields.
 const SLICE_MICROS: u64 = 50_000;

@@ -12,7 +12,7 @@ use http::{Problem, Question, Request, Step};
 use redis::{User, Wish};
 
 use super::Http;
-use crate::records::Answer;
+use crate::metadata::Answer;
 
 /// What a connection reveals about its client.
 pub(super) struct ClientIdentity {

@@ -12,9 +12,9 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use super::access::ClientIdentity;
-use super::{Http, INPUT_SIZE_MAX, watching};
-use crate::socket::Socket;
-use crate::stall;
+use super::{Http, INPUT_SIZE_MAX, event_stream};
+use crate::clock::stall;
+use crate::net::socket::Socket;
 
 /// How long a connection may be idle.
 const IDLE_MAX: Duration = Duration::from_secs(75);
@@ -79,7 +79,7 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
         let ending = if keeps { Ending::Keep } else { Ending::Close };
         let shape = if request.method == Method::Head { Shape::Head } else { Shape::Whole };
         let Some(response) = http.respond(&request, &asker).await else {
-            return watching::stream(http, &socket, &request).await;
+            return event_stream::stream(http, &socket, &request).await;
         };
         let mut response = http::compress(&request, response);
         if keeps && !request.is_modern {

@@ -11,8 +11,8 @@ use node::Histogram;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::admin::status::{Describer, PeerReport};
 use crate::clock;
-use crate::status::{Describer, PeerReport};
 
 /// A quarter of an hour by seconds.
 const SECONDS_COUNT: usize = 900;

@@ -27,7 +27,7 @@ use wire::{
 };
 
 use crate::config::Config;
-use crate::socket::{Binding, Socket};
+use crate::net::socket::{Binding, Socket};
 
 /// The size limit of a frame before authentication.
 const GREETING_LIMIT: FrameLimit = FrameLimit(4096);

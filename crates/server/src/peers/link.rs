@@ -16,10 +16,10 @@ use tokio::time::{Instant, timeout};
 use wire::{Decoder, Encoder, FrameLimit, Message, RequestId, Scan, WireError, scan};
 
 use super::handshake::Greeted;
-use super::outgoing::{Outgoing, Readiness};
-use crate::inbox::Inbox;
-use crate::socket::Socket;
-use crate::{clock, stall};
+use super::send_queue::{Outgoing, Readiness};
+use crate::clock::{self, stall};
+use crate::net::socket::Socket;
+use crate::turns::inbox::Inbox;
 
 /// Buffer space reserved for one read.
 const READ_SIZE: usize = 64 * 1024;

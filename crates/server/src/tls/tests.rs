@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::clock;
-use crate::socket::Socket;
+use crate::net::socket::Socket;
 
 /// A CA, and the files of those it signs.
 struct Ca {

@@ -16,16 +16,16 @@ use serde_json::{Value, json};
 use storage::Usage;
 use tokio::time::sleep;
 
+use crate::admin::convergence;
 use crate::clients::Clients;
 use crate::clock;
 use crate::config::{Config, Member};
-use crate::convergence;
-use crate::inbox::Inbox;
+use crate::disk::space::Space;
+use crate::disk::store::Body;
+use crate::metadata::Records;
 use crate::peers::Peers;
-use crate::records::Records;
-use crate::space::Space;
-use crate::store::Body;
 use crate::turns::Profile;
+use crate::turns::inbox::Inbox;
 
 /// Where a node's description comes from.
 pub(crate) struct Describer {

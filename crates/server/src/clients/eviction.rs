@@ -14,9 +14,9 @@ use redis::{ClientHub, Eviction, KeyEvent};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use crate::caller::Caller;
 use crate::clients::Clients;
 use crate::clock;
+use crate::turns::caller::Caller;
 
 /// The polling interval; an expiry is reported no sooner.
 const INTERVAL: Duration = Duration::from_millis(100);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::neighbours::Neighbours;
-use crate::status::{Describer, PeerReport};
+use crate::admin::peer_queries::Neighbours;
+use crate::admin::status::{Describer, PeerReport};
 
 /// How long other nodes may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);

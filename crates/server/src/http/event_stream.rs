@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Http;
 use super::connection::write_all;
-use crate::socket::Socket;
+use crate::net::socket::Socket;
 
 /// How long writing an event may take.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use thiserror::Error;
 use wire::Roster;
 
+use crate::admin::members::{TRY_AGAIN, cluster_name, proof};
 use crate::config::Config;
 use crate::log::Log;
-use crate::members::{TRY_AGAIN, cluster_name, proof};
 use crate::tls::{ClientTls, ClientsTls, TlsError};
 
 /// How long connecting and the answer may take, each.

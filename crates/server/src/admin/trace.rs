@@ -12,9 +12,9 @@ use http::text;
 use node::TracedVersion;
 use serde_json::{Value, json};
 
+use crate::admin::peer_queries::Neighbours;
+use crate::admin::status::Describer;
 use crate::clock;
-use crate::neighbours::Neighbours;
-use crate::status::Describer;
 
 /// The timeout of each of the two requests.
 const TIMEOUT: Duration = Duration::from_millis(1500);
@@ -57,7 +57,7 @@ impl Describer {
 }
 
 /// Queries every owner of a key and merges the replies; `None` if no owner replies.
-pub(super) async fn trace(
+pub(crate) async fn trace(
     neighbours: &Neighbours,
     keyspace: Keyspace,
     key: &[u8],

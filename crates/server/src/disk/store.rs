@@ -14,7 +14,7 @@ use storage::{
 use tokio::time::Instant;
 
 use crate::config::{Config, Flush};
-use crate::identity;
+use crate::disk::identity;
 use crate::log::Log;
 use crate::serve::ServeError;
 

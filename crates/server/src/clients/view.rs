@@ -6,7 +6,7 @@ use placement::ShardCount;
 use redis::{ClusterNode, ClusterView, Liveness, SlotRange};
 
 use crate::config::{Address, Config};
-use crate::store::Body;
+use crate::disk::store::Body;
 
 /// Describes the members, and their slots.
 pub(crate) fn of(config: &Config, started: Instant, source: &Node<Body>) -> ClusterView {

@@ -12,7 +12,7 @@ use api::{Call, Outcome};
 use node::{Event, RequestId};
 use tokio::sync::oneshot;
 
-use crate::inbox::Inbox;
+use crate::turns::inbox::Inbox;
 
 /// Set in the request ids of these calls, and clear in those of Redis clients. The top bit is
 /// reserved for the node.

@@ -15,8 +15,11 @@ use tokio::time::Instant;
 use super::access::ClientIdentity;
 use super::key_pages::Walk;
 use super::{Http, health, metrics};
-use crate::caller::Answered;
-use crate::{background_tasks, predicting, repairing, tracing};
+use crate::admin::prediction;
+use crate::admin::trace;
+use crate::http::background_tasks;
+use crate::http::repairs;
+use crate::turns::caller::Answered;
 
 /// Adds the header that marks a sloppy quorum.
 fn marked(response: Response, is_sloppy: bool) -> Response {
@@ -116,7 +119,7 @@ impl Http {
             Question::Ready => health::ready(&self.describer, self.is_closing.get()),
             Question::Metrics(format) => self.metrics(format),
             Question::Trace { keyspace, key } => {
-                match tracing::trace(&self.neighbours, keyspace, &key).await {
+                match trace::trace(&self.neighbours, keyspace, &key).await {
                     Some(document) => Response::json(200, &document),
                     None => Problem::busy("no owner of the key answered").response(),
                 }
@@ -124,15 +127,15 @@ impl Http {
             Question::Predict => {
                 let seen = self.describer.introspect();
                 let members = self.describer.present_members();
-                Response::json(200, &predicting::describe(&self.describer.config, &members, &seen))
+                Response::json(200, &prediction::describe(&self.describer.config, &members, &seen))
             }
             Question::Keys { keyspace, level, from, limit } => {
                 self.walk(Walk { keyspace, level, from, limit }).await
             }
-            Question::AcceptLosses { shard } => repairing::accept(&self.describer, shard),
-            Question::BeginRepair { shards } => repairing::begin(&self.describer, shards.as_ref()),
-            Question::Repairs => repairing::list(&self.describer),
-            Question::Repair { id } => repairing::look(&self.describer, id),
+            Question::AcceptLosses { shard } => repairs::accept(&self.describer, shard),
+            Question::BeginRepair { shards } => repairs::begin(&self.describer, shards.as_ref()),
+            Question::Repairs => repairs::list(&self.describer),
+            Question::Repair { id } => repairs::look(&self.describer, id),
             Question::BackgroundTasks => background_tasks::list(&self.describer),
             Question::Conflicts => background_tasks::conflicts(&self.describer),
             Question::Cluster => Response::json(200, &self.cluster().await),

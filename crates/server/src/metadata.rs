@@ -1,8 +1,10 @@
 //! Metadata that the cluster stores in itself: users, and the default consistency of keyspaces.
 //!
-//! ```text keyspace 0, key `users`: a map of name -> rules           clients reach keyspaces from 1
-//! on keyspace 0, key `keyspaces`: a map of db0.read -> quorum  one field per setting DIR/users,
-//! DIR/keyspaces                                  local copies, for a start without peers ```
+//! ```text
+//! keyspace 0, key `users`: a map of name -> rules           clients reach keyspaces from 1 on
+//! keyspace 0, key `keyspaces`: a map of db0.read -> quorum  one field per setting
+//! DIR/users, DIR/keyspaces                                  local copies, to start without peers
+//! ```
 //!
 //! A change is written at LOCAL_QUORUM, applies here at once, and on other nodes when they reload:
 //! they are notified, and also poll every few seconds. Of two concurrent changes to one field the
@@ -27,10 +29,10 @@ use redis::Question;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::caller::Caller;
+use crate::admin::peer_queries::Neighbours;
 use crate::config::Config;
 use crate::log::Log;
-use crate::neighbours::Neighbours;
+use crate::turns::caller::Caller;
 pub(crate) use accounts::Accounts;
 use keyspaces::Keyspaces;
 

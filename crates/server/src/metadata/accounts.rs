@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 
 use super::{Answer, Record, passwords};
 use crate::config::Config;
-use crate::evictable::EvictableConnections;
+use crate::net::evictable::EvictableConnections;
 
 /// The most pending password checks; further ones are refused.
 const WAITING_COUNT_MAX: usize = 256;

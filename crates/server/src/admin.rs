@@ -1,0 +1,9 @@
+//! Status, diagnosis and membership changes for operators, shared by the Redis and HTTP ports.
+
+mod convergence;
+pub(crate) mod members;
+pub(crate) mod peer_queries;
+pub(crate) mod prediction;
+pub(crate) mod status;
+pub(crate) mod trace;
+pub(crate) mod wait_converged;
