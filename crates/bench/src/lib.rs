@@ -10,14 +10,14 @@ mod clock;
 mod connection;
 mod keys;
 mod load;
-mod loader;
-mod measured;
 mod mix;
 mod requests;
-mod servers;
+mod results;
+mod server_cpu;
+mod worker;
 
 pub use connection::LoadError;
 pub use keys::{Choice, Keys};
 pub use load::{Plan, run};
-pub use measured::{Figures, Measured, Point};
 pub use mix::{Action, Mix, MixError};
+pub use results::{Figures, Measured, Point};

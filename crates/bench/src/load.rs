@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use crate::clock;
 use crate::connection::{Connection, LoadError};
 use crate::keys::Keys;
-use crate::loader::Loader;
-use crate::measured::{Measured, Tallies};
 use crate::mix::{Action, Mix};
 use crate::requests::{encode_index, key_name};
-use crate::servers::Servers;
+use crate::results::{Measured, Tallies};
+use crate::server_cpu::Servers;
+use crate::worker::Loader;
 
 /// The keys per pipelined batch of the preload.
 const FILL_BATCH: u64 = 200;

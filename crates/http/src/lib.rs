@@ -10,8 +10,8 @@
 //! what exists is in one table of routes, from which requests are matched and the OpenAPI document
 //! is made. Nothing here knows a node, a peer, a socket or a clock.
 
+mod compression;
 mod credentials;
-mod encoding;
 mod exposition;
 mod openapi;
 mod origin;
@@ -31,8 +31,8 @@ use api::{Call, KeyspaceConsistency, Level, Outcome, Position, Token};
 use causality::Millis;
 use cells::Keyspace;
 
+pub use compression::compress;
 pub use credentials::credentials;
-pub use encoding::compress;
 pub use exposition::{Exposition, Family, Kind, TextFormat};
 pub use origin::Guard;
 pub use parser::{Limits, ParseError, Parsed, Parser};

@@ -3,11 +3,11 @@
 mod batch;
 mod body;
 mod collections;
+mod dashboard;
 pub(crate) mod data;
 pub(crate) mod keys;
 mod operations;
 mod ordered;
-mod page;
 mod repairs;
 
 use crate::route::Route;
@@ -21,5 +21,5 @@ pub(crate) const TABLES: &[&[Route]] = &[
     batch::ROUTES,
     operations::ROUTES,
     repairs::ROUTES,
-    page::ROUTES,
+    dashboard::ROUTES,
 ];

@@ -51,10 +51,10 @@ pub(crate) struct Bench {
     #[arg(long)]
     rate: Option<u64>,
     /// How long to measure
-    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = crate::span::parse)]
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = crate::duration::parse)]
     duration: u64,
     /// How long to load before measuring
-    #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = crate::span::parse)]
+    #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = crate::duration::parse)]
     warmup: u64,
     /// How many keys
     #[arg(long, default_value_t = 100_000)]

@@ -3,8 +3,8 @@
 
 mod faults;
 mod history;
-mod spread;
 mod verdicts;
+mod visibility;
 mod workload;
 
 use std::fs::File;
@@ -22,8 +22,8 @@ use crate::table::Table;
 use crate::up::{DATA_DEFAULT, Playground};
 use crate::{Ending, output, status};
 use history::Record;
-use spread::{Healing, Measured, Spread};
 use verdicts::Verdict;
+use visibility::{Healing, Measured, Spread};
 use workload::Plan;
 
 /// Test eventual consistency of a running cluster
@@ -48,13 +48,13 @@ pub(crate) struct Check {
     #[arg(long, value_name = "ADDRESSES", value_delimiter = ',')]
     against: Vec<String>,
     /// How long to write
-    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = crate::span::parse)]
+    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = crate::duration::parse)]
     duration: u64,
     /// Between two writes of a session
-    #[arg(long, value_name = "SPAN", default_value = "5ms", value_parser = crate::span::parse)]
+    #[arg(long, value_name = "SPAN", default_value = "5ms", value_parser = crate::duration::parse)]
     pause: u64,
     /// The limit for p99 of the time until a write is visible everywhere
-    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = crate::span::parse)]
+    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = crate::duration::parse)]
     within: u64,
     /// Meanwhile cut off, pause and kill nodes, one after another, of a cluster of `starling up`
     #[arg(long, conflicts_with_all = ["against", "history"])]
@@ -127,7 +127,7 @@ impl Check {
 
     fn report(&self, records: &[Record]) -> anyhow::Result<Ending> {
         let verdicts = verdicts::judge(records)?;
-        let Measured { spread, healings } = spread::measure(records);
+        let Measured { spread, healings } = visibility::measure(records);
         let is_in_time = spread.unseen == 0 && spread.p99_ms <= within_ms(self.within);
         let is_kept = verdicts.iter().all(|verdict| verdict.broken == 0);
         match self.json {

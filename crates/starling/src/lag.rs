@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::address::NodeAddress;
 use crate::table::Table;
-use crate::{Ending, output, web};
+use crate::{Ending, http_client, output};
 
 /// Show how far the nodes are apart
 ///
@@ -28,7 +28,7 @@ const FRESH_MS: u64 = 3500;
 
 impl Lag {
     pub(crate) fn run(&self) -> anyhow::Result<Ending> {
-        let cluster = web::get(&web::address_of(&self.address)?, "/v1/cluster")?;
+        let cluster = http_client::get(&http_client::address_of(&self.address)?, "/v1/cluster")?;
         match self.json {
             true => output::line(pairs(&cluster).to_string())?,
             false => output::line(table(&cluster).text())?,

@@ -11,6 +11,8 @@ mod client;
 mod completions;
 mod config;
 mod data;
+mod duration;
+mod http_client;
 mod keyspace;
 mod lag;
 mod node;
@@ -19,13 +21,11 @@ mod predict;
 mod repair;
 mod serve;
 mod sim;
-mod span;
 mod status;
 mod table;
 mod top;
 mod trace;
 mod up;
-mod web;
 
 use std::process::ExitCode;
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::address::NodeAddress;
 use crate::table::Table;
-use crate::{Ending, output, web};
+use crate::{Ending, http_client, output};
 
 /// Predict what each level would cost, and how fresh its reads would be
 ///
@@ -25,7 +25,7 @@ pub(crate) struct Predict {
 
 impl Predict {
     pub(crate) fn run(&self) -> anyhow::Result<Ending> {
-        let predicted = web::get(&web::address_of(&self.address)?, "/v1/predict")?;
+        let predicted = http_client::get(&http_client::address_of(&self.address)?, "/v1/predict")?;
         match self.json {
             true => output::line(predicted.to_string())?,
             false => output::line(show(&predicted))?,

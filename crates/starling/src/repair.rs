@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::address::{Endpoint, NodeAddress};
-use crate::{Ending, output, status, web};
+use crate::{Ending, http_client, output, status};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -63,13 +63,14 @@ impl Repair {
 
     /// Repairs one node, and shows its progress.
     fn repair(&self, node: &Endpoint) -> anyhow::Result<Value> {
-        let address = web::http_of(node)?;
+        let address = http_client::http_of(node)?;
         let query = self.shards.as_ref().map(|shards| format!("?shards={shards}"));
-        let begun = web::post(&address, &format!("/v1/repairs{}", query.unwrap_or_default()))?;
+        let begun =
+            http_client::post(&address, &format!("/v1/repairs{}", query.unwrap_or_default()))?;
         let id = begun["id"].as_u64().context("the node named no repair")?;
         let mut shown = 0;
         loop {
-            let repair = web::get(&address, &format!("/v1/repairs/{id}"))?;
+            let repair = http_client::get(&address, &format!("/v1/repairs/{id}"))?;
             if repair["state"] == "done" {
                 if !self.json {
                     output::line(ended(&repair))?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::table::Table;
-use crate::{Ending, lag, output, web};
+use crate::{Ending, http_client, lag, output};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Moves the cursor home and clears the screen.
@@ -32,12 +32,12 @@ pub(crate) struct Top {
 
 impl Top {
     pub(crate) fn run(&self) -> anyhow::Result<Ending> {
-        let address = web::address_of(&self.address)?;
+        let address = http_client::address_of(&self.address)?;
         if self.json {
-            return output::line(web::get(&address, "/v1/convergence")?.to_string());
+            return output::line(http_client::get(&address, "/v1/convergence")?.to_string());
         }
         if self.once || !std::io::stdout().is_terminal() {
-            return output::line(screen(&web::get(&address, "/v1/convergence")?));
+            return output::line(screen(&http_client::get(&address, "/v1/convergence")?));
         }
         loop {
             // Errors are displayed and retried, since the node may come back.
@@ -54,7 +54,7 @@ fn pause() {
 }
 
 fn look(address: &Endpoint) -> String {
-    match web::get(address, "/v1/convergence") {
+    match http_client::get(address, "/v1/convergence") {
         Ok(now) => screen(&now),
         Err(error) => format!("{error:#}\ntrying again"),
     }

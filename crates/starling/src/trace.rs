@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::address::NodeAddress;
 use crate::table::Table;
-use crate::{Ending, output, web};
+use crate::{Ending, http_client, output};
 
 /// Show where a key is
 ///
@@ -29,9 +29,9 @@ pub(crate) struct Trace {
 
 impl Trace {
     pub(crate) fn run(&self) -> anyhow::Result<Ending> {
-        let (keyspace, key) = (&self.keyspace, web::path_part(self.key.as_bytes()));
+        let (keyspace, key) = (&self.keyspace, http_client::path_part(self.key.as_bytes()));
         let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/trace");
-        let found = web::get(&web::address_of(&self.address)?, &path)?;
+        let found = http_client::get(&http_client::address_of(&self.address)?, &path)?;
         match self.json {
             true => output::line(found.to_string())?,
             false => output::line(show(&found))?,

@@ -2,7 +2,7 @@
 
 mod control;
 mod layout;
-mod playground;
+mod local_cluster;
 mod process;
 mod supervisor;
 
@@ -14,9 +14,9 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::table::Table;
-use crate::{Ending, output, span, status};
+use crate::{Ending, duration, output, status};
 use layout::Layout;
-pub(crate) use playground::Playground;
+pub(crate) use local_cluster::Playground;
 use supervisor::Supervisor;
 
 /// The largest simulated latency between datacenters.
@@ -240,7 +240,7 @@ fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
 }
 
 fn parse_latency(text: &str) -> Result<u64, String> {
-    let millis = span::parse(text)?;
+    let millis = duration::parse(text)?;
     if millis <= LATENCY_MS_MAX { Ok(millis) } else { Err("expected 0ms to 60s, like 80ms".into()) }
 }
 

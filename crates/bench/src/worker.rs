@@ -13,9 +13,9 @@ use rustix::io::Errno;
 use crate::clock;
 use crate::connection::{Connection, LoadError, TIMEOUT};
 use crate::load::Shared;
-use crate::measured::Tallies;
 use crate::mix::Action;
 use crate::requests::encode;
+use crate::results::Tallies;
 
 /// The size of one read.
 const READ_SIZE: usize = 64 * 1024;
