@@ -8,11 +8,18 @@ pub(crate) fn write(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
 }
 
 /// Reads the bytes back; nothing for a text that is not such digits.
-pub(crate) fn parse(text: &str) -> Option<Vec<u8>> {
+#[must_use]
+pub fn parse(text: &str) -> Option<Vec<u8>> {
     let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
     let digit = |digit: u8| char::from(digit).to_digit(16);
     let byte = |[high, low]: &[u8; 2]| u8::try_from((digit(*high)? << 4) | digit(*low)?).ok();
     pairs.iter().map(byte).collect()
+}
+
+/// Returns two digits for each byte.
+#[must_use]
+pub fn encode(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]
@@ -30,5 +37,12 @@ mod tests {
             assert!(text.parse::<Token>().is_err(), "{text}");
             assert!(text.parse::<SealedContext>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn hexadecimal_digits_come_in_pairs() {
+        assert_eq!(super::parse("00ff7f"), Some(vec![0, 255, 127]));
+        assert_eq!(super::parse("0g"), None);
+        assert_eq!(super::parse(""), Some(vec![]));
     }
 }

@@ -9,7 +9,7 @@ mod conditions;
 mod error;
 mod eviction;
 mod fields;
-mod hexadecimal;
+pub mod hexadecimal;
 mod keyspace;
 mod level;
 mod lists;

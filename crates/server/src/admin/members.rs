@@ -9,6 +9,7 @@
 //!
 //! Answers are JSON. Nothing is decided here: the node checks, forecasts and refuses.
 
+use api::hexadecimal;
 use causality::{ContextKey, Incarnation, Instant, NodeId};
 use node::{Admission, ChangeError, Forecast, Loss, MemberChange, MemberStatus, Progress};
 use serde::Deserialize;
@@ -118,8 +119,7 @@ impl Describer {
         self.inbox.push(node::Event::Woken);
         let mut answer = self.describe_forecast(&forecast);
         if matches!(change, MemberChange::Admit(_)) {
-            let bytes: Vec<String> = roster.encode().iter().map(|b| format!("{b:02x}")).collect();
-            answer["roster"] = json!(bytes.concat());
+            answer["roster"] = json!(hexadecimal::encode(&roster.encode()));
             answer["shards"] = json!(self.config.shard_count);
             answer["replication"] = json!(self.config.replication);
         }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api::hexadecimal;
 use causality::{Actor, Dot, Incarnation, NodeId};
 use cells::{Family, KeyAddress, Keyspace};
 use http::text;
@@ -32,7 +33,7 @@ impl Describer {
 
     fn versions_here(&self, question: &Value) -> Value {
         let keyspace = question["keyspace"].as_u64().and_then(|number| u32::try_from(number).ok());
-        let key = question["key"].as_str().and_then(from_hex);
+        let key = question["key"].as_str().and_then(hexadecimal::parse);
         let (Some(keyspace), Some(key)) = (keyspace, key) else { return Value::Null };
         let address = KeyAddress { keyspace: Keyspace(keyspace), key: &key };
         let now = clock::now();
@@ -63,7 +64,8 @@ pub(crate) async fn trace(
     key: &[u8],
 ) -> Option<Value> {
     let describer = neighbours.describer();
-    let question = json!({ "what": "trace", "keyspace": keyspace.0, "key": to_hex(key) });
+    let question =
+        json!({ "what": "trace", "keyspace": keyspace.0, "key": hexadecimal::encode(key) });
     let mut said = neighbours.ask(&question, TIMEOUT).await;
     let own = describer.describe_for(&question);
     let (shard, owners) = (own["shard"].clone(), ids(&own["owners"]));
@@ -171,30 +173,21 @@ pub(crate) fn place(column: &[u8]) -> String {
         Some(Family::Flag) => "flag",
         Some(Family::Sketch) => "sketch",
         Some(Family::StreamEntry | Family::StreamState | Family::StreamMark) => {
-            return cells::types::stream::name_cell(column).unwrap_or_else(|| to_hex(column));
+            return cells::types::stream::name_cell(column)
+                .unwrap_or_else(|| hexadecimal::encode(column));
         }
         Some(Family::Clear) | None => "other",
     };
     match (subkey.is_empty(), std::str::from_utf8(subkey)) {
         (true, _) => name.to_owned(),
         (false, Ok(text)) if !text.chars().any(char::is_control) => format!("{name} {text}"),
-        (false, _) => format!("{name} {}", to_hex(subkey)),
+        (false, _) => format!("{name} {}", hexadecimal::encode(subkey)),
     }
 }
 
 fn ids(value: &Value) -> Vec<NodeId> {
     let numbers = value.as_array().into_iter().flatten().filter_map(Value::as_u64);
     numbers.filter_map(|number| u32::try_from(number).ok()).map(NodeId).collect()
-}
-
-pub(crate) fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-    let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
-    pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect()
 }
 
 /// Reads a dot as [`text::dot`] writes it.
@@ -217,8 +210,11 @@ mod tests {
         for wrong in ["", "1:2", "1.2:0", "1.2:x", "a.b:1", "1.2:999999999999999"] {
             assert_eq!(parse_dot(wrong), None, "{wrong}");
         }
-        assert_eq!(from_hex(&to_hex(b"\0key\xff")).as_deref(), Some(&b"\0key\xff"[..]));
-        assert_eq!((from_hex("abc"), from_hex("zz")), (None, None));
+        assert_eq!(
+            hexadecimal::parse(&hexadecimal::encode(b"\0key\xff")).as_deref(),
+            Some(&b"\0key\xff"[..])
+        );
+        assert_eq!((hexadecimal::parse("abc"), hexadecimal::parse("zz")), (None, None));
     }
 
     #[test]

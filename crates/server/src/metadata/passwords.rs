@@ -7,6 +7,7 @@
 
 use std::num::NonZeroU32;
 
+use api::hexadecimal;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use ring::{digest, pbkdf2};
 
@@ -24,7 +25,7 @@ pub(crate) fn hash(password: &[u8]) -> String {
     let mut hash = [0; HASH_SIZE];
     let iterations = NonZeroU32::new(ITERATIONS).expect("a constant above zero");
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA512, iterations, &salt, password, &mut hash);
-    format!("{METHOD}:{ITERATIONS}:{}:{}", to_hex(&salt), to_hex(&hash))
+    format!("{METHOD}:{ITERATIONS}:{}:{}", hexadecimal::encode(&salt), hexadecimal::encode(&hash))
 }
 
 /// Returns whether a password matches a stored one; takes as long when none is stored.
@@ -44,12 +45,12 @@ fn is_same(kept: &str, password: &[u8]) -> Option<bool> {
         [METHOD, iterations, salt, hash] => {
             let iterations: u32 = iterations.parse().ok()?;
             let iterations = NonZeroU32::new(iterations.min(ITERATIONS_MAX))?;
-            let (salt, hash) = (from_hex(salt)?, from_hex(hash)?);
+            let (salt, hash) = (hexadecimal::parse(salt)?, hexadecimal::parse(hash)?);
             let algorithm = pbkdf2::PBKDF2_HMAC_SHA512;
             Some(pbkdf2::verify(algorithm, iterations, &salt, password, &hash).is_ok())
         }
         [sha] => {
-            let known = from_hex(sha)?;
+            let known = hexadecimal::parse(sha)?;
             let said = digest::digest(&digest::SHA256, password);
             let pairs = known.iter().zip(said.as_ref());
             // A constant-time comparison.
@@ -69,18 +70,9 @@ pub(crate) fn random<const SIZE: usize>() -> [u8; SIZE] {
 
 /// Returns `count` random hexadecimal digits, 1024 at most.
 pub(crate) fn random_digits(count: usize) -> String {
-    let mut digits = to_hex(&random::<512>());
+    let mut digits = hexadecimal::encode(&random::<512>());
     digits.truncate(count);
     digits
-}
-
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    text.as_bytes().chunks(2).map(byte).collect()
 }
 
 #[cfg(test)]

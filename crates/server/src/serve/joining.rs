@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
+use api::hexadecimal;
 use causality::Incarnation;
 use resp::{Replies, Reply, ReplyLimits};
 use serde_json::{Value, json};
@@ -126,7 +127,7 @@ pub(crate) fn ask(
             return Err(JoinError::Settings { key, theirs });
         }
     }
-    let roster = answer["roster"].as_str().and_then(from_hex);
+    let roster = answer["roster"].as_str().and_then(hexadecimal::parse);
     let roster = roster.and_then(|bytes| Roster::decode(&bytes).ok());
     roster.ok_or_else(unexpected)
 }
@@ -189,23 +190,5 @@ fn exchange(mut socket: impl Read + Write, args: &[&[u8]]) -> io::Result<Option<
             0 => return Ok(None),
             count => replies.receive(&buffer[..count]),
         }
-    }
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes().chunks(2);
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    digits.map(byte).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::from_hex;
-
-    #[test]
-    fn hexadecimal_digits_come_in_pairs() {
-        assert_eq!(from_hex("00ff7f"), Some(vec![0, 255, 127]));
-        assert_eq!(from_hex("0g"), None);
-        assert_eq!(from_hex(""), Some(vec![]));
     }
 }
