@@ -88,13 +88,14 @@ impl Describer {
                     Err(error) => writer.error_fmt(format_args!("ERR {error}")),
                 }
             }
+            // Slow requests run in a task of the connection, and are not passed here.
             Question::Login { .. }
             | Question::ChangeUsers(_)
             | Question::AwaitConverged(_)
             | Question::ChangeConsistency { .. }
             | Question::EndScript { .. }
             | Question::Password { .. }
-            | Question::Trace { .. } => unreachable!("the connection has these found out"),
+            | Question::Trace { .. } => writer.error("ERR this request cannot be answered here"),
         }
     }
 
