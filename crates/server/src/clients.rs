@@ -36,13 +36,13 @@ use tokio::task::spawn_local;
 use tokio::time::timeout;
 
 use crate::admin::peer_queries::Neighbours;
-use crate::admin::status::Describer;
 use crate::clock;
 use crate::config::Config;
 use crate::log::Log;
 use crate::metadata::Records;
 use crate::net::evictable::EvictableConnections;
 use crate::net::socket::Socket;
+use crate::shared::Describer;
 use crate::tls::Tls;
 use crate::turns::caller::Answered;
 use crate::turns::inbox::Inbox;

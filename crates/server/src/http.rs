@@ -26,11 +26,11 @@ use tokio::sync::Notify;
 use tokio::task::spawn_local;
 
 use crate::admin::peer_queries::Neighbours;
-use crate::admin::status::Describer;
 use crate::config::Config;
 use crate::log::Log;
 use crate::metadata::Records;
 use crate::net::evictable::EvictableConnections;
+use crate::shared::Describer;
 use crate::tls::Tls;
 use crate::turns::caller::Caller;
 use history::History;

@@ -20,6 +20,7 @@ mod metadata;
 mod net;
 mod peers;
 mod serve;
+mod shared;
 pub mod tls;
 mod turns;
 

@@ -19,7 +19,6 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use crate::admin::peer_queries::Neighbours;
-use crate::admin::status::Describer;
 use crate::clients::Clients;
 use crate::clients::eviction;
 use crate::clients::view;
@@ -36,6 +35,7 @@ use crate::metadata::Records;
 use crate::net::open_files::Connections;
 use crate::peers::Peers;
 use crate::serve::joining::{Join, JoinError};
+use crate::shared::Describer;
 use crate::tls::renewal;
 use crate::tls::{Tls, TlsError};
 use crate::turns::Turns;

@@ -15,9 +15,9 @@ use node::{Admission, ChangeError, Forecast, Loss, MemberChange, MemberStatus, P
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::admin::status::Describer;
 use crate::clock;
 use crate::config::Config;
+use crate::shared::Describer;
 
 /// The assumed transfer rate for estimates.
 const BYTES_PER_SECOND: u64 = 20_000_000;

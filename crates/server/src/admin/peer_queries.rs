@@ -18,10 +18,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::{Message, RequestId};
 
-use crate::admin::status::Describer;
 use crate::clients::RUMOUR;
 use crate::clock;
 use crate::metadata::Answer;
+use crate::shared::Describer;
 
 /// The most requests in flight; further ones get an empty answer.
 const OPEN_COUNT_MAX: usize = 256;

@@ -1,48 +1,19 @@
 //! A node's status as JSON: the reply to `STARLING STATUS`.
 
-use std::cell::RefCell;
-use std::rc::{Rc, Weak};
-use std::time::Duration;
-
 use api::SessionId;
-use causality::{Instant, Millis, NodeId};
+use causality::{Instant, NodeId};
 use node::{
-    ClockStatus, Coverage, Introspection, Kept, MemberStatus, Node, PeerStatus, Status,
+    ClockStatus, Coverage, Introspection, Kept, MemberStatus, PeerStatus, Status,
     VerificationStatus,
 };
-use redis::{Now, Question};
+use redis::Question;
 use resp::Writer;
 use serde_json::{Value, json};
-use storage::Usage;
-use tokio::time::sleep;
 
 use crate::admin::convergence;
-use crate::clients::Clients;
 use crate::clock;
-use crate::config::{Config, Member};
-use crate::disk::space::Space;
-use crate::disk::store::Body;
-use crate::metadata::Records;
-use crate::peers::Peers;
-use crate::turns::Profile;
-use crate::turns::inbox::Inbox;
-
-/// Where a node's description comes from.
-pub(crate) struct Describer {
-    pub(crate) config: Config,
-    pub(crate) node: Rc<RefCell<Node<Body>>>,
-    pub(crate) peers: Rc<Peers>,
-    /// The clients that the description is for; they hold the describer.
-    pub(crate) clients: Weak<Clients>,
-    /// Wakes the node when it was told something.
-    pub(crate) inbox: Rc<Inbox>,
-    /// What the cluster keeps for itself.
-    pub(crate) records: Rc<Records>,
-    /// How long the node's turns take.
-    pub(crate) profile: Rc<Profile>,
-    /// How much of the disk was free lately.
-    pub(crate) space: Space,
-}
+use crate::config::Member;
+use crate::shared::Describer;
 
 /// A peer's state, combined from the node and from its link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,12 +30,6 @@ pub(crate) struct PeerReport {
     pub(crate) writes_behind: u64,
     /// For how long it has lacked the oldest of them.
     pub(crate) behind_ms: Option<u64>,
-}
-
-/// The monotonic, cluster and calendar time for a command.
-pub(crate) fn now_of(node: &Node<Body>, instant: Instant) -> Now {
-    let time = node.time(instant);
-    Now { instant, time, date: Millis(time.0.saturating_add_signed(node.calendar_ahead_ms())) }
 }
 
 impl Describer {
@@ -97,10 +62,6 @@ impl Describer {
             | Question::Password { .. }
             | Question::Trace { .. } => writer.error("ERR this request cannot be answered here"),
         }
-    }
-
-    pub(crate) fn end_session(&self, session: SessionId) {
-        self.node.borrow_mut().end_session(session);
     }
 
     /// Answers a JSON query from a peer, or from this node.
@@ -196,21 +157,6 @@ impl Describer {
         })
     }
 
-    /// Returns the current time for a command.
-    pub(crate) fn now(&self) -> Now {
-        now_of(&self.node.borrow(), clock::now())
-    }
-
-    /// Waits until the node has finished starting, and returns whether it had to wait.
-    pub(crate) async fn wait_until_it_serves(&self) -> bool {
-        let mut has_waited = false;
-        while self.node.borrow().is_starting() {
-            sleep(STARTUP_INTERVAL).await;
-            has_waited = true;
-        }
-        has_waited
-    }
-
     pub(crate) fn clock(&self) -> ClockStatus {
         self.node.borrow().clock_status()
     }
@@ -237,11 +183,6 @@ impl Describer {
     /// Returns everything that the node has measured.
     pub(crate) fn introspect(&self) -> Introspection {
         self.node.borrow().introspect(clock::now())
-    }
-
-    /// Returns the store's use of disk and memory.
-    pub(crate) fn usage(&self) -> Usage {
-        self.node.borrow_mut().store_mut().usage()
     }
 
     /// Returns the members that have not left, this node too.
@@ -325,9 +266,6 @@ impl Describer {
         self.config.members.iter().find(|member| member.id() == id)
     }
 }
-
-/// How often a waiting request checks whether the node has finished starting.
-const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Hints and fallback replicas.
 fn describe_kept(kept: &Kept) -> Value {

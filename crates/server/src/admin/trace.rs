@@ -14,8 +14,8 @@ use node::TracedVersion;
 use serde_json::{Value, json};
 
 use crate::admin::peer_queries::Neighbours;
-use crate::admin::status::Describer;
 use crate::clock;
+use crate::shared::Describer;
 
 /// The timeout of each of the two requests.
 const TIMEOUT: Duration = Duration::from_millis(1500);

@@ -6,7 +6,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::admin::peer_queries::Neighbours;
-use crate::admin::status::{Describer, PeerReport};
+use crate::admin::status::PeerReport;
+use crate::shared::Describer;
 
 /// How long other nodes may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);

@@ -11,10 +11,10 @@ use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
 use redis::{BUSY_FUNCTION, BUSY_SCRIPT, Classes, Execution, Fed, Now, Said, World};
 
 use super::{Clients, Rumour};
-use crate::admin::status;
 use crate::clock;
 use crate::disk::store::Body;
 use crate::log::Log;
+use crate::shared;
 
 /// How long a command runs before it yields.
 const SLICE_MICROS: u64 = 50_000;
@@ -110,7 +110,7 @@ impl Clients {
         commands: Vec<AtomicCommand>,
         out: &mut Outbox,
     ) {
-        let at = status::now_of(node, now);
+        let at = shared::now_of(node, now);
         let guard = self.records.accounts.guard();
         for command in commands {
             match Execution::read(&command.command, (&self.hub, &guard), at) {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use causality::Instant;
 use tokio::time::sleep;
 
-use crate::admin::status::Describer;
 use crate::clock;
 use crate::log::Log;
+use crate::shared::Describer;
 
 /// How often free space is checked, and after how many checks a sample is kept.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -6,10 +6,10 @@ use node::{BackgroundTask, TaskKind};
 use replica::Conflict;
 use serde_json::{Value, json};
 
-use crate::admin::status::Describer;
 use crate::admin::trace::place;
 use crate::clock;
 use crate::http::repairs::rate;
+use crate::shared::Describer;
 
 /// Describes running and recently finished tasks, oldest first.
 pub(crate) fn list(describer: &Describer) -> Response {

@@ -6,8 +6,8 @@ use http::{Problem, Response};
 use node::{ClockStatus, Standing};
 use serde_json::{Value, json};
 
-use crate::admin::status::Describer;
 use crate::clock;
+use crate::shared::Describer;
 
 /// Passes whenever the node can respond.
 pub(super) fn live() -> Response {

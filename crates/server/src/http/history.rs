@@ -11,8 +11,9 @@ use node::Histogram;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::admin::status::{Describer, PeerReport};
+use crate::admin::status::PeerReport;
 use crate::clock;
+use crate::shared::Describer;
 
 /// A quarter of an hour by seconds.
 const SECONDS_COUNT: usize = 900;

@@ -6,8 +6,9 @@ use http::{Exposition, Family, Kind, TextFormat};
 use node::{ClockStatus, Histogram, VerificationStatus};
 use storage::Usage;
 
-use crate::admin::status::{Describer, PeerReport};
+use crate::admin::status::PeerReport;
 use crate::clock;
+use crate::shared::Describer;
 
 macro_rules! families {
     ($($constant:ident = $kind:ident $name:literal [$unit:literal] $help:literal;)*) => {

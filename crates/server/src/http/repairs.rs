@@ -7,8 +7,8 @@ use http::{Problem, Response};
 use node::{AcceptError, Repair, RepairError};
 use serde_json::{Value, json};
 
-use crate::admin::status::Describer;
 use crate::clock;
+use crate::shared::Describer;
 use crate::turns;
 
 /// Starts a repair, which the node's next turn continues.

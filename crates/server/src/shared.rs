@@ -1,0 +1,75 @@
+//! The handles through which tasks reach the node and the other components.
+//!
+//! All tasks run on one thread. A task may borrow the node between turns, but never across an
+//! `await`. Status reports and administration are built on these handles in [`crate::admin`].
+
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use api::SessionId;
+use causality::{Instant, Millis};
+use node::Node;
+use redis::Now;
+use storage::Usage;
+use tokio::time::sleep;
+
+use crate::clients::Clients;
+use crate::clock;
+use crate::config::Config;
+use crate::disk::space::Space;
+use crate::disk::store::Body;
+use crate::metadata::Records;
+use crate::peers::Peers;
+use crate::turns::Profile;
+use crate::turns::inbox::Inbox;
+
+/// How often a waiting request checks whether the node has finished starting.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The handles of one server.
+pub(crate) struct Describer {
+    pub(crate) config: Config,
+    pub(crate) node: Rc<RefCell<Node<Body>>>,
+    pub(crate) peers: Rc<Peers>,
+    /// Weak, because the clients hold this struct.
+    pub(crate) clients: Weak<Clients>,
+    pub(crate) inbox: Rc<Inbox>,
+    pub(crate) records: Rc<Records>,
+    /// Written only by the turns.
+    pub(crate) profile: Rc<Profile>,
+    /// Written only by [`crate::disk::space::watch`].
+    pub(crate) space: Space,
+}
+
+impl Describer {
+    pub(crate) fn end_session(&self, session: SessionId) {
+        self.node.borrow_mut().end_session(session);
+    }
+
+    /// Returns the current time for a command.
+    pub(crate) fn now(&self) -> Now {
+        now_of(&self.node.borrow(), clock::now())
+    }
+
+    /// Waits until the node has finished starting, and returns whether it had to wait.
+    pub(crate) async fn wait_until_it_serves(&self) -> bool {
+        let mut has_waited = false;
+        while self.node.borrow().is_starting() {
+            sleep(STARTUP_INTERVAL).await;
+            has_waited = true;
+        }
+        has_waited
+    }
+
+    /// Returns the store's use of disk and memory.
+    pub(crate) fn usage(&self) -> Usage {
+        self.node.borrow_mut().store_mut().usage()
+    }
+}
+
+/// The monotonic, cluster and calendar time for a command.
+pub(crate) fn now_of(node: &Node<Body>, instant: Instant) -> Now {
+    let time = node.time(instant);
+    Now { instant, time, date: Millis(time.0.saturating_add_signed(node.calendar_ahead_ms())) }
+}
