@@ -19,7 +19,6 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::KeyspaceConsistency;
 use http::Guard;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -54,7 +53,6 @@ pub(crate) struct Http {
     /// Connections that have no request under way.
     evictable: EvictableConnections,
     records: Rc<Records>,
-    usual_consistency: Rc<KeyspaceConsistency>,
     caller: Rc<Caller>,
     is_closing: Cell<bool>,
     /// Wakes every connection when the node is about to stop.
@@ -90,7 +88,6 @@ impl Http {
             connections_count: Cell::new(0),
             input_size: Cell::new(0),
             evictable: EvictableConnections::default(),
-            usual_consistency: records.usual_consistency(),
             records,
             caller,
             is_closing: Cell::new(false),

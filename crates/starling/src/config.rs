@@ -1,6 +1,6 @@
 //! `starling config`: prints the defaults or the effective settings, or checks a file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -46,12 +46,7 @@ impl Config {
     pub(crate) fn run(self) -> anyhow::Result<Ending> {
         match self.action {
             Action::Show(show) => {
-                let file = match &show.config {
-                    None => Settings::default(),
-                    Some(path) => {
-                        Settings::from_file(path).with_context(|| path.display().to_string())?
-                    }
-                };
+                let file = read_file(show.config.as_deref())?;
                 let settings = show.settings.over(file).over(Settings::defaults());
                 output::line(settings.show().trim_end())
             }
@@ -66,4 +61,10 @@ impl Config {
             }
         }
     }
+}
+
+/// Reads the settings of a configuration file; without one, nothing is set.
+pub(crate) fn read_file(path: Option<&Path>) -> anyhow::Result<Settings> {
+    let Some(path) = path else { return Ok(Settings::default()) };
+    Settings::from_file(path).with_context(|| path.display().to_string())
 }

@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 use server::Join;
-use server::config::{Config, Settings};
+use server::config::Config;
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
@@ -180,7 +180,7 @@ impl ChangeOptions {
 
 /// Shows what a new node would take over, and runs it with `--yes`.
 fn arrive(path: &Path, replaces: Option<u32>, options: &ChangeOptions) -> anyhow::Result<Ending> {
-    let settings = Settings::from_file(path).with_context(|| path.display().to_string())?;
+    let settings = crate::config::read_file(Some(path))?;
     let config: Config = settings.into_config()?;
     let [request, proof] = server::join_request(&config, replaces);
     let node = options.address.endpoint()?;

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use clap::Args;
 use server::Join;
 use server::config::Settings;
@@ -35,10 +34,7 @@ pub(crate) struct Serve {
 
 impl Serve {
     pub(crate) fn run(self) -> anyhow::Result<Ending> {
-        let file = match &self.config {
-            None => Settings::default(),
-            Some(path) => Settings::from_file(path).with_context(|| path.display().to_string())?,
-        };
+        let file = crate::config::read_file(self.config.as_deref())?;
         let config = self.settings.over(file).into_config()?;
         let join = self.join.map(|address| Join { address, replaces: self.replace });
         server::serve(&config, join, self.parent, |ready| {

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::collections::document;
 use crate::exposition::TextFormat;
 use crate::parameter::{self, KEY, KEYSPACE, Location, Parameter};
 use crate::problem::{BUSY, NO_SUCH_KEYSPACE, NOT_FOUND, NOT_READY, PROBLEMS, Problem};
@@ -10,18 +11,12 @@ use crate::response::Response;
 use crate::route::{Answer, Asked, Media, Route};
 use crate::{Question, Step};
 
-const JSON: &str = "application/json";
-
 const PROBLEM_NAME: Parameter = Parameter {
     name: "name",
     place: Location::Path,
     about: "The kind of problem",
     schema: || json!({ "enum": PROBLEMS.iter().map(|kind| kind.name).collect::<Vec<_>>() }),
 };
-
-const fn document(schema: &'static str) -> Media {
-    Media { name: JSON, schema: Some(schema) }
-}
 
 /// A route that only reads.
 const fn read(

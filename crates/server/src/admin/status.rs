@@ -81,7 +81,8 @@ impl Describer {
                     None => Value::Null,
                 }
             }
-            Some("trace" | "applied") => self.trace_here(question),
+            Some("trace") => self.versions_here(question),
+            Some("applied") => self.applied_here(question),
             Some("converged") => {
                 question["age_ms"].as_u64().is_some_and(|age_ms| self.has_converged(age_ms)).into()
             }

@@ -23,15 +23,7 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 const DOTS_COUNT_MAX: usize = 1024;
 
 impl Describer {
-    /// Answers a request about a key: its live versions here, or which of some it has applied.
-    pub(super) fn trace_here(&self, question: &Value) -> Value {
-        match question["what"].as_str() {
-            Some("trace") => self.versions_here(question),
-            _ => self.applied_here(question),
-        }
-    }
-
-    fn versions_here(&self, question: &Value) -> Value {
+    pub(super) fn versions_here(&self, question: &Value) -> Value {
         let keyspace = question["keyspace"].as_u64().and_then(|number| u32::try_from(number).ok());
         let key = question["key"].as_str().and_then(hexadecimal::parse);
         let (Some(keyspace), Some(key)) = (keyspace, key) else { return Value::Null };
@@ -48,7 +40,7 @@ impl Describer {
         })
     }
 
-    fn applied_here(&self, question: &Value) -> Value {
+    pub(super) fn applied_here(&self, question: &Value) -> Value {
         let shard = question["shard"].as_u64().and_then(|shard| u16::try_from(shard).ok());
         let dots = question["dots"].as_array().into_iter().flatten().take(DOTS_COUNT_MAX);
         let dots: Option<Vec<Dot>> = dots.map(|dot| parse_dot(dot.as_str()?)).collect();

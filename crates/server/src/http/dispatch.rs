@@ -41,7 +41,12 @@ impl Http {
         asker: &ClientIdentity,
     ) -> Option<Response> {
         let begin = || {
-            http::begin(request, &self.guard, self.describer.now().time, &self.usual_consistency)
+            http::begin(
+                request,
+                &self.guard,
+                self.describer.now().time,
+                &self.records.usual_consistency(),
+            )
         };
         let mut step = begin();
         if matches!(step, Step::Calls { .. }) && self.describer.wait_until_it_serves().await {
@@ -151,7 +156,7 @@ impl Http {
     fn keyspaces(&self) -> Value {
         let describe = |(keyspace, name): (Keyspace, String)| {
             let Consistency { read, write, staleness, order, streams } =
-                self.usual_consistency.of(keyspace);
+                self.records.usual_consistency().of(keyspace);
             let staleness = staleness.map(|Staleness(ms)| ms);
             json!({
                 "name": name,

@@ -11,6 +11,7 @@ use node::Histogram;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::metrics::float;
 use crate::admin::status::PeerReport;
 use crate::clock;
 use crate::shared::Describer;
@@ -200,12 +201,6 @@ fn push(ring: &mut VecDeque<Sample>, count_max: usize, sample: Sample) {
         ring.pop_front();
     }
     ring.push_back(sample);
-}
-
-/// Counts above 2^53 lose precision, which is harmless in a graph.
-#[expect(clippy::cast_precision_loss, reason = "said above")]
-const fn float(count: u64) -> f64 {
-    count as f64
 }
 
 #[cfg(test)]

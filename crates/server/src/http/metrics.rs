@@ -145,23 +145,23 @@ pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize
     let mut text = Exposition::new(format);
     let (status, reports) = (describer.status(), describer.reports());
     text.family(BUILD, [([("version", env!("CARGO_PKG_VERSION"))], 1.0)]);
-    text.family(SHARDS, alone(status.shard_count));
-    text.family(ELEMENTS, [(Labels::new(), float(status.element_count))]);
+    text.family(SHARDS, unlabelled(status.shard_count as u64));
+    text.family(ELEMENTS, unlabelled(status.element_count));
     let clients = [("redis", describer.clients_count()), ("http", connections)];
     text.family(CLIENTS, clients.map(|(name, count)| ([("protocol", name)], float(count as u64))));
     store(&mut text, &describer.usage());
     turns(&mut text, describer);
     coverage(&mut text, describer);
     clock(&mut text, describer.clock());
-    text.family(WAITING, alone(status.waiting_count));
+    text.family(WAITING, unlabelled(status.waiting_count as u64));
     let delivered = [
         ("write", status.delivered.by_write),
         ("hint", status.delivered.by_hint),
         ("exchange", status.delivered.by_exchange),
     ];
     text.family(DELIVERED, delivered.map(|(path, count)| ([("path", path)], float(count))));
-    text.family(HINTS, [(Labels::new(), float(status.kept.hint_count as u64))]);
-    text.family(HINT_BYTES, [(Labels::new(), float(status.kept.hint_bytes))]);
+    text.family(HINTS, unlabelled(status.kept.hint_count as u64));
+    text.family(HINT_BYTES, unlabelled(status.kept.hint_bytes));
     let hints = &status.kept.hints;
     let fates = [
         ("stored", hints.stored),
@@ -177,12 +177,12 @@ pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize
         ("moved", status.repairs.moved),
     ];
     text.family(REPAIRS, repairs.map(|(step, count)| ([("step", step)], float(count))));
-    text.family(LATE, [(Labels::new(), float(status.late_count))]);
-    text.family(INCARNATIONS, [(Labels::new(), float(status.incarnations_begun))]);
-    text.family(LEFTOVERS, [(Labels::new(), float(status.leftovers.removed))]);
+    text.family(LATE, unlabelled(status.late_count));
+    text.family(INCARNATIONS, unlabelled(status.incarnations_begun));
+    text.family(LEFTOVERS, unlabelled(status.leftovers.removed));
     let hedges = [("asked", status.hedges.asked), ("won", status.hedges.won)];
     text.family(HEDGES, hedges.map(|(step, count)| ([("step", step)], float(count))));
-    text.family(LED, alone(status.led_count));
+    text.family(LED, unlabelled(status.led_count as u64));
     let primaries = &status.primaries;
     let changes =
         [("won", primaries.won), ("lost", primaries.lost), ("handed_over", primaries.handed_over)];
@@ -191,7 +191,7 @@ pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize
     text.family(ORDERED, ordered.map(|(fate, count)| ([("fate", fate)], float(count))));
     let copies = [("saved", status.relays.saved), ("resent", status.relays.resent)];
     text.family(RELAYED, copies.map(|(fate, count)| ([("fate", fate)], float(count))));
-    text.family(SNAPSHOT_SYNCS, [(Labels::new(), float(status.delivered.snapshot_syncs))]);
+    text.family(SNAPSHOT_SYNCS, unlabelled(status.delivered.snapshot_syncs));
     verification(&mut text, &status.verification);
     let peers: Vec<(String, PeerReport)> =
         reports.into_iter().map(|report| (report.id.0.to_string(), report)).collect();
@@ -229,21 +229,20 @@ fn verification(text: &mut Exposition, status: &VerificationStatus) {
     text.family(VERIFIED, ends.map(|(end, count)| ([("result", end)], float(count))));
     let age = status.oldest.map(|since| clock::now().since(since));
     text.family(VERIFIED_AGE, age.map(|age| (Labels::new(), float(age) / 1000.0)));
-    let one = |count: u64| [(Labels::new(), float(count))];
-    text.family(VERIFIED_BYTES, one(counts.bytes));
-    text.family(MENDED, one(counts.mended));
-    text.family(GIVEN_BACK, one(counts.given));
-    text.family(DAMAGED, alone(status.damaged_count));
-    text.family(MENDING, alone(status.mending_count));
+    text.family(VERIFIED_BYTES, unlabelled(counts.bytes));
+    text.family(MENDED, unlabelled(counts.mended));
+    text.family(GIVEN_BACK, unlabelled(counts.given));
+    text.family(DAMAGED, unlabelled(status.damaged_count as u64));
+    text.family(MENDING, unlabelled(status.mending_count as u64));
 }
 
 /// The store's use of disk and memory.
 fn store(text: &mut Exposition, usage: &Usage) {
     let memory = usage.rows_bytes + usage.cache_bytes + usage.other_bytes;
-    text.family(DISK_LOW, alone(usize::from(usage.is_disk_low)));
-    text.family(DISK_FREE, [(Labels::new(), float(usage.disk_free_bytes))]);
-    text.family(DISK_USED, [(Labels::new(), float(usage.log_bytes + usage.table_bytes))]);
-    text.family(MEMORY, alone(memory));
+    text.family(DISK_LOW, unlabelled(u64::from(usage.is_disk_low)));
+    text.family(DISK_FREE, unlabelled(usage.disk_free_bytes));
+    text.family(DISK_USED, unlabelled(usage.log_bytes + usage.table_bytes));
+    text.family(MEMORY, unlabelled(memory as u64));
 }
 
 /// Shard availability, and the time until the disk is full.
@@ -254,7 +253,7 @@ fn coverage(text: &mut Exposition, describer: &Describer) {
         UNAVAILABLE,
         levels.map(|(level, count)| ([("level", level.name())], float(*count as u64))),
     );
-    text.family(SHORT, alone(coverage.short_of_copies()));
+    text.family(SHORT, unlabelled(coverage.short_of_copies() as u64));
     let lasts = describer.space.lasts_ms(describer.config.disk_free_min);
     text.family(DISK_LASTS, lasts.map(|lasts| (Labels::new(), float(lasts) / 1000.0)));
 }
@@ -273,9 +272,8 @@ fn turns(text: &mut Exposition, describer: &Describer) {
 fn convergence(text: &mut Exposition, describer: &Describer) {
     let seen = describer.introspect();
     let ledger = &seen.ledger;
-    let one = |count: u64| [(Labels::new(), float(count))];
-    text.family(MINTED, one(ledger.minted));
-    text.family(CONVERGED, one(ledger.converged));
+    text.family(MINTED, unlabelled(ledger.minted));
+    text.family(CONVERGED, unlabelled(ledger.converged));
     let bounds = BOUNDS_MICROS.map(|bound| float(bound) / 1e6);
     let times = |histogram: &Histogram| (in_buckets(histogram), float(histogram.sum()) / 1e6);
     let mut whole = |family, histogram| {
@@ -291,10 +289,10 @@ fn convergence(text: &mut Exposition, describer: &Describer) {
         ([("from", here), ("to", there.as_str())], counts, sum)
     });
     text.histograms(ARRIVAL, &bounds, arrivals);
-    text.family(CONFLICTS, one(seen.conflicts));
-    text.family(OVERWRITTEN, one(seen.losers_removed));
-    text.family(COMPARED, one(ledger.reads.compared));
-    text.family(STALE, one(ledger.reads.stale));
+    text.family(CONFLICTS, unlabelled(seen.conflicts));
+    text.family(OVERWRITTEN, unlabelled(seen.losers_removed));
+    text.family(COMPARED, unlabelled(ledger.reads.compared));
+    text.family(STALE, unlabelled(ledger.reads.stale));
 }
 
 /// The count of each bucket of `BOUNDS_MICROS`, followed by the overflow bucket.
@@ -306,13 +304,13 @@ fn in_buckets(histogram: &Histogram) -> Vec<u64> {
     counts
 }
 
-fn alone<'a>(count: usize) -> [(Labels<'a>, f64); 1] {
-    [(Labels::new(), float(count as u64))]
+fn unlabelled<'a>(count: u64) -> [(Labels<'a>, f64); 1] {
+    [(Labels::new(), float(count))]
 }
 
 /// Counts above 2^53 lose precision, which is harmless in a graph.
 #[expect(clippy::cast_precision_loss, reason = "said above")]
-const fn float(count: u64) -> f64 {
+pub(super) const fn float(count: u64) -> f64 {
     count as f64
 }
 
