@@ -8,6 +8,7 @@ mod bench;
 mod cert;
 mod check;
 mod client;
+mod clock;
 mod completions;
 mod config;
 mod data;

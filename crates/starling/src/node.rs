@@ -16,6 +16,7 @@ use server::config::Config;
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
+use crate::clock::sleep;
 use crate::{Ending, output};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -172,8 +173,7 @@ impl ChangeOptions {
                 }
                 return Ok(Ending::Done);
             }
-            #[expect(clippy::disallowed_methods, reason = "a command waits for a real cluster")]
-            std::thread::sleep(POLL_INTERVAL);
+            sleep(POLL_INTERVAL);
         }
     }
 }

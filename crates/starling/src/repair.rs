@@ -7,6 +7,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::address::{Endpoint, NodeAddress};
+use crate::clock::sleep;
 use crate::{Ending, http_client, output, status};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -82,8 +83,7 @@ impl Repair {
                 shown = done;
                 output::note(&progress(&repair));
             }
-            #[expect(clippy::disallowed_methods, reason = "a command waits for a real cluster")]
-            std::thread::sleep(POLL_INTERVAL);
+            sleep(POLL_INTERVAL);
         }
     }
 }

@@ -8,6 +8,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::address::{Endpoint, NodeAddress};
+use crate::clock::sleep;
 use crate::table::Table;
 use crate::{Ending, http_client, lag, output};
 
@@ -43,14 +44,9 @@ impl Top {
             // Errors are displayed and retried, since the node may come back.
             let text = look(&address);
             output::line(format!("{CLEAR}{text}"))?;
-            pause();
+            sleep(INTERVAL);
         }
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "a person watches real time")]
-fn pause() {
-    std::thread::sleep(INTERVAL);
 }
 
 fn look(address: &Endpoint) -> String {

@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use super::history::{Op, Outcome, Record};
-use super::workload::{micros_since, now, pause};
+use super::workload::micros_since;
 use crate::address::Endpoint;
+use crate::clock::{now, sleep};
 use crate::up::Playground;
 
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +56,7 @@ pub(super) fn run(
     duration: Duration,
 ) -> anyhow::Result<Vec<Record>> {
     let span = duration / (2 * FAULTS_COUNT + 1);
-    let until = |turn: u32| pause((begun + span * turn).saturating_duration_since(now()));
+    let until = |turn: u32| sleep((begun + span * turn).saturating_duration_since(now()));
     let nodes = (1..).zip(endpoints).cycle();
     let mut records = Vec::new();
     for (turn, (fault, (node, endpoint))) in (1..).step_by(2).zip(FAULTS.into_iter().zip(nodes)) {

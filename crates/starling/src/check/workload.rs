@@ -14,6 +14,7 @@ use resp::Reply;
 use super::history::{Op, Outcome, Record};
 use crate::address::Endpoint;
 use crate::client::Client;
+use crate::clock::{now, sleep};
 
 /// After this timeout, the outcome of an operation is unknown.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -84,16 +85,6 @@ pub(super) fn run(
     Ok(records)
 }
 
-#[expect(clippy::disallowed_methods, reason = "a check measures a real cluster")]
-pub(super) fn now() -> Instant {
-    Instant::now()
-}
-
-#[expect(clippy::disallowed_methods, reason = "a check measures a real cluster")]
-pub(super) fn pause(span: Duration) {
-    std::thread::sleep(span);
-}
-
 pub(super) fn micros_since(begun: Instant) -> u64 {
     u64::try_from(now().saturating_duration_since(begun).as_micros()).unwrap_or(u64::MAX)
 }
@@ -128,7 +119,7 @@ fn settle(plan: &Plan, begun: Instant, keys: &[String], done: &[Record]) -> Vec<
         if is_settled || now() >= deadline {
             return askers.into_iter().flat_map(|asker| asker.records).collect();
         }
-        pause(Duration::from_millis(20));
+        sleep(Duration::from_millis(20));
     }
 }
 
@@ -169,7 +160,7 @@ impl<'a> Asker<'a> {
             known.iter().for_each(|key| self.do_one(Op::Read, key, None));
             if self.generation != generation {
                 (own, value) = (self.own_key(), 0);
-                pause(REFUSED_PAUSE);
+                sleep(REFUSED_PAUSE);
             }
         }
         self.records

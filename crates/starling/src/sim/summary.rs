@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use sim::{Measures, Path, Plan, Report, Violation, percentile};
 
+use crate::clock::now;
 use crate::table::Table;
 
 /// The quantiles that are shown, in thousandths.
@@ -211,11 +212,6 @@ fn shares(sorted: &[u64]) -> Value {
     let mut shares: serde_json::Map<String, Value> = SHARES.into_iter().map(share).collect();
     shares.insert("count".into(), json!(sorted.len()));
     Value::Object(shares)
-}
-
-#[expect(clippy::disallowed_methods, reason = "how long it took is shown, and decides nothing")]
-fn now() -> std::time::Instant {
-    std::time::Instant::now()
 }
 
 #[cfg(test)]

@@ -3,13 +3,14 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 
 use super::layout::Layout;
 use super::process;
+use crate::clock::{now, sleep};
 use crate::status;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,8 +44,7 @@ pub(super) fn wait_until_answering(root: &Path, name: &str) -> anyhow::Result<()
             process::last_words(&layout, node)
         );
         ensure!(now() < deadline, "node {node} runs, but does not answer");
-        #[expect(clippy::disallowed_methods, reason = "a command line may wait")]
-        std::thread::sleep(process::LOOK_INTERVAL);
+        sleep(process::LOOK_INTERVAL);
     }
     Ok(())
 }
@@ -65,8 +65,7 @@ pub(super) fn wait_for_peers(
         status.is_object() && peers.all(|peer| is_settled(&status["node"], peer))
     };
     while !running.iter().all(is_node_settled) && now() < deadline {
-        #[expect(clippy::disallowed_methods, reason = "a command line may wait")]
-        std::thread::sleep(process::LOOK_INTERVAL);
+        sleep(process::LOOK_INTERVAL);
     }
     Ok(())
 }
@@ -80,9 +79,4 @@ fn running(root: &Path) -> anyhow::Result<Vec<u16>> {
     let nodes = status["nodes"].as_array().context("the cluster answered something odd")?;
     let running = nodes.iter().filter(|node| node["state"] == "running");
     Ok(running.filter_map(|node| node["node"].as_u64()?.try_into().ok()).collect())
-}
-
-fn now() -> Instant {
-    #[expect(clippy::disallowed_methods, reason = "a command line knows the time")]
-    Instant::now()
 }
