@@ -78,7 +78,7 @@ export function pathsTable(facts) {
   });
   return table("Operations of other nodes, by the path they came since each node started. " +
     "Exchange brings what the sender of a write could not.", ["node", "with the write",
-    "by hint", "by exchange", "shards taken over", "hints kept for others", "KiB of hints",
+    "by hint", "by exchange", "snapshot syncs", "hints kept for others", "KiB of hints",
     "calls waiting"], rows);
 }
 

@@ -39,7 +39,7 @@ families! {
         "What the store's log and tables take on the disk.";
     MEMORY = Gauge "starling_store_memory_bytes" ["bytes"] "What the store holds in memory.";
     TURNS = Histogram "starling_turn_seconds" ["seconds"]
-        "How long turns of the serving thread take: nobody is answered meanwhile.";
+        "How long turns of the serving thread take: no request is served meanwhile.";
     TURNS_LONG = Counter "starling_turns_long" [""]
         "Turns of more than two milliseconds, by what took longest.";
     CLOCK_AHEAD = Gauge "starling_clock_ahead_seconds" ["seconds"]
@@ -50,20 +50,20 @@ families! {
     DELIVERED = Counter "starling_delivered" [""]
         "Operations of others applied here, by the path they came.";
     HINTS = Gauge "starling_hints" [""] "Operations kept here for absent owners.";
-    HINT_BYTES = Gauge "starling_hint_bytes" ["bytes"] "What those operations weigh.";
+    HINT_BYTES = Gauge "starling_hint_bytes" ["bytes"] "The size of the hints kept here.";
     HINT_FATES = Counter "starling_hints_handled" [""] "Operations kept for others, by their fate.";
     REPAIRS = Counter "starling_read_repairs" [""]
         "What reads have found behind and mended, by step.";
     LATE = Counter "starling_late_requests" [""]
-        "Requests of peers left undone because nobody waited for them any more.";
+        "Requests of peers dropped because they had already timed out.";
     INCARNATIONS = Counter "starling_incarnations_begun" [""]
         "Incarnations begun since the start because peers knew more of the one before.";
     LEFTOVERS = Counter "starling_leftovers_removed" [""]
-        "Cells of ended keys and parts of reset counters that nothing could need any more.";
+        "Cells of deleted or expired keys and parts of reset counters that were removed.";
     HEDGES = Counter "starling_hedged_reads" [""]
         "Reads handed to a second owner because the first was slow, and those it answered first.";
     LED = Gauge "starling_shards_primary" [""]
-        "Shards on whose keys this node carries out the calls in its datacenter.";
+        "Shards on whose keys this node runs the calls in its datacenter.";
     PRIMARIES = Counter "starling_primary_changes" [""]
         "Shards of which this node became primary, or is primary no more, by how.";
     ORDERED = Counter "starling_calls_for_primary" [""]
@@ -71,7 +71,7 @@ families! {
     RELAYED = Counter "starling_relayed_copies" [""]
         "Copies of writes for remote owners: passed on by a relay, or sent after all.";
     SNAPSHOT_SYNCS = Counter "starling_snapshot_syncs" [""]
-        "Shards whose whole state was taken over from another owner.";
+        "Shards copied from another owner by snapshot sync.";
     VERIFIED = Counter "starling_verifications" [""]
         "Comparisons of a shard's rows with another owner's, by how they ended.";
     VERIFIED_AGE = Gauge "starling_verification_age_seconds" ["seconds"]
@@ -79,7 +79,7 @@ families! {
     VERIFIED_BYTES = Counter "starling_verification_bytes" ["bytes"]
         "Bytes of questions and answers of verification.";
     MENDED = Counter "starling_mended_versions" [""]
-        "Versions that were lost here and were given back by other owners.";
+        "Versions that were lost here and were restored from other owners.";
     GIVEN_BACK = Counter "starling_given_back_versions" [""]
         "Versions offered to owners that seemed to have lost them.";
     DAMAGED = Gauge "starling_damaged_shards" [""]
@@ -104,7 +104,7 @@ families! {
     ARRIVAL = Histogram "starling_arrival_seconds" ["seconds"]
         "From minting a write here to hearing that an owner in a datacenter has it.";
     CONFLICTS = Counter "starling_conflicts" [""]
-        "Values that met others here which their writers had not seen.";
+        "Values that were concurrent with another value here.";
     OVERWRITTEN = Counter "starling_overwritten" [""]
         "Values that lost to a concurrent one and were removed by a later write.";
     COMPARED = Counter "starling_reads_compared" [""] "Reads that asked other owners.";
