@@ -43,7 +43,7 @@ pub enum LoadError {
     NoServer,
 }
 
-/// A connection to one server. It is blocking until [`Self::free`].
+/// A connection to one server. It is blocking until [`Self::set_nonblocking`].
 pub(crate) struct Connection {
     address: String,
     stream: TcpStream,
@@ -51,20 +51,20 @@ pub(crate) struct Connection {
     unsent: Vec<u8>,
     /// The bytes at the front of `unsent` that are already sent.
     sent_size: usize,
-    is_free: bool,
+    is_nonblocking: bool,
 }
 
 impl Connection {
     pub(crate) fn open(address: &str) -> Result<Self, LoadError> {
-        let lost = |source| LoadError::Socket { address: address.into(), source };
+        let io_error = |source| LoadError::Socket { address: address.into(), source };
         let mut last = io::ErrorKind::NotFound.into();
-        for found in address.to_socket_addrs().map_err(lost)? {
+        for found in address.to_socket_addrs().map_err(io_error)? {
             match TcpStream::connect_timeout(&found, TIMEOUT) {
-                Ok(stream) => return Self::over(address, stream).map_err(lost),
+                Ok(stream) => return Self::over(address, stream).map_err(io_error),
                 Err(error) => last = error,
             }
         }
-        Err(lost(last))
+        Err(io_error(last))
     }
 
     fn over(address: &str, stream: TcpStream) -> io::Result<Self> {
@@ -77,13 +77,13 @@ impl Connection {
             replies: Replies::new(ReplyLimits::default()),
             unsent: Vec::new(),
             sent_size: 0,
-            is_free: false,
+            is_nonblocking: false,
         })
     }
 
-    pub(crate) fn free(&mut self) -> Result<(), LoadError> {
-        self.is_free = true;
-        self.stream.set_nonblocking(true).map_err(|source| self.lost(source))
+    pub(crate) fn set_nonblocking(&mut self) -> Result<(), LoadError> {
+        self.is_nonblocking = true;
+        self.stream.set_nonblocking(true).map_err(|source| self.io_error(source))
     }
 
     /// Sends a command and returns its reply; a refusal is an error.
@@ -115,10 +115,10 @@ impl Connection {
             match self.stream.write(&self.unsent[self.sent_size..]) {
                 Ok(count) => self.sent_size += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if self.is_free && error.kind() == io::ErrorKind::WouldBlock => {
+                Err(error) if self.is_nonblocking && error.kind() == io::ErrorKind::WouldBlock => {
                     return Ok(());
                 }
-                Err(source) => return Err(self.lost(source)),
+                Err(source) => return Err(self.io_error(source)),
             }
         }
         self.unsent.clear();
@@ -140,14 +140,16 @@ impl Connection {
     /// Reads once.
     pub(crate) fn receive(&mut self, buffer: &mut [u8]) -> Result<(), LoadError> {
         match self.stream.read(buffer) {
-            Ok(0) => Err(self.lost(io::ErrorKind::UnexpectedEof.into())),
+            Ok(0) => Err(self.io_error(io::ErrorKind::UnexpectedEof.into())),
             Ok(count) => {
                 self.replies.receive(&buffer[..count]);
                 Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
-            Err(error) if self.is_free && error.kind() == io::ErrorKind::WouldBlock => Ok(()),
-            Err(source) => Err(self.lost(source)),
+            Err(error) if self.is_nonblocking && error.kind() == io::ErrorKind::WouldBlock => {
+                Ok(())
+            }
+            Err(source) => Err(self.io_error(source)),
         }
     }
 
@@ -160,7 +162,7 @@ impl Connection {
     }
 
     /// Adds the server's address to an IO error.
-    pub(crate) fn lost(&self, source: io::Error) -> LoadError {
+    pub(crate) fn io_error(&self, source: io::Error) -> LoadError {
         LoadError::Socket { address: self.address.clone(), source }
     }
 }

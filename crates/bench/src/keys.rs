@@ -2,7 +2,7 @@
 
 /// How keys are drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Choice {
+pub enum Distribution {
     /// Each as often as any other.
     Uniform,
     /// A few very often, most seldom (Zipf's law with exponent 0.99), spread over all keys.
@@ -14,7 +14,7 @@ pub enum Choice {
 /// The key range of a run, which grows with inserts.
 #[derive(Clone, Debug)]
 pub struct Keys {
-    choice: Choice,
+    choice: Distribution,
     count: u64,
     zipf: Option<Zipf>,
 }
@@ -22,9 +22,9 @@ pub struct Keys {
 impl Keys {
     /// Draws from `count` keys, of which there is at least one.
     #[must_use]
-    pub fn new(choice: Choice, count: u64) -> Self {
+    pub fn new(choice: Distribution, count: u64) -> Self {
         let count = count.max(1);
-        let zipf = (choice != Choice::Uniform).then(|| Zipf::new(count));
+        let zipf = (choice != Distribution::Uniform).then(|| Zipf::new(count));
         Self { choice, count, zipf }
     }
 
@@ -40,7 +40,7 @@ impl Keys {
         let Some(zipf) = &self.zipf else { return rng.u64(..self.count + inserted) };
         let rank = zipf.draw(rng.f64());
         match self.choice {
-            Choice::Latest => (self.count + inserted - 1).saturating_sub(rank),
+            Distribution::Latest => (self.count + inserted - 1).saturating_sub(rank),
             // Scatter the popular keys over the key range.
             _ => spread(rank) % self.count,
         }
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     /// How often the most popular keys are drawn, of 100,000 times.
-    fn shares(choice: Choice, count: u64) -> Vec<u64> {
+    fn shares(choice: Distribution, count: u64) -> Vec<u64> {
         let keys = Keys::new(choice, count);
         let mut rng = fastrand::Rng::with_seed(7);
         let mut drawn = std::collections::BTreeMap::<u64, u64>::new();
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn zipfian_keys_follow_the_law() {
-        let shares = shares(Choice::Zipfian, 1000);
+        let shares = shares(Distribution::Zipfian, 1000);
         // The sum over a thousand ranks is 7.73: the first has an eighth, the second half of that.
         assert!((12_400..13_500).contains(&shares[0]), "{}", shares[0]);
         assert!((6_000..7_200).contains(&shares[1]), "{}", shares[1]);
@@ -123,14 +123,14 @@ mod tests {
 
     #[test]
     fn uniform_keys_are_alike() {
-        let shares = shares(Choice::Uniform, 100);
+        let shares = shares(Distribution::Uniform, 100);
         assert_eq!(shares.len(), 100);
         assert!(shares[0] < 1200 && shares[99] > 800, "{shares:?}");
     }
 
     #[test]
     fn the_latest_key_is_drawn_most_and_follows_insertions() {
-        let keys = Keys::new(Choice::Latest, 1000);
+        let keys = Keys::new(Distribution::Latest, 1000);
         let mut rng = fastrand::Rng::with_seed(1);
         let newest = (0..10_000).filter(|_| keys.draw(&mut rng, 500) == 1499).count();
         assert!((1_100..1_500).contains(&newest), "{newest}");
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn one_key_is_enough() {
-        for choice in [Choice::Uniform, Choice::Zipfian, Choice::Latest] {
+        for choice in [Distribution::Uniform, Distribution::Zipfian, Distribution::Latest] {
             assert_eq!(Keys::new(choice, 0).draw(&mut fastrand::Rng::with_seed(1), 0), 0);
         }
     }

@@ -17,7 +17,7 @@ mod server_cpu;
 mod worker;
 
 pub use connection::LoadError;
-pub use keys::{Choice, Keys};
+pub use keys::{Distribution, Keys};
 pub use load::{Plan, run};
 pub use mix::{Action, Mix, MixError};
-pub use results::{Figures, Measured, Point};
+pub use results::{Point, Results, Statistics};

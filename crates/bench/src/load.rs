@@ -8,9 +8,9 @@ use crate::connection::{Connection, LoadError};
 use crate::keys::Keys;
 use crate::mix::{Action, Mix};
 use crate::requests::{encode_index, key_name};
-use crate::results::{Measured, Tallies};
+use crate::results::{Results, Tallies};
 use crate::server_cpu::Servers;
-use crate::worker::Loader;
+use crate::worker::Worker;
 
 /// The keys per pipelined batch of the preload.
 const FILL_BATCH: u64 = 200;
@@ -21,7 +21,7 @@ pub struct Plan {
     /// The servers, as `host:port`; connections are spread over them.
     pub servers: Vec<String>,
     /// Setup commands for every connection, which must succeed.
-    pub greeting: Vec<Vec<String>>,
+    pub setup_commands: Vec<Vec<String>>,
     /// How many connections.
     pub connections: usize,
     /// How many threads serve them.
@@ -60,12 +60,12 @@ pub(crate) struct Shared<'a> {
 ///
 /// # Errors
 /// A server cannot be reached, disconnects, or refuses a setup command.
-pub fn run(plan: &Plan) -> Result<Measured, LoadError> {
+pub fn run(plan: &Plan) -> Result<Results, LoadError> {
     if plan.servers.is_empty() {
         return Err(LoadError::NoServer);
     }
     let mut connections = (0..plan.connections.max(1))
-        .map(|number| greet(plan, number))
+        .map(|number| connect(plan, number))
         .collect::<Result<Vec<_>, _>>()?;
     // The first connections lead to all servers, one to each.
     let one_each = plan.servers.len().min(connections.len());
@@ -74,7 +74,7 @@ pub fn run(plan: &Plan) -> Result<Measured, LoadError> {
         fill(plan, &mut connections[0])?;
     }
     for connection in &mut connections {
-        connection.free()?;
+        connection.set_nonblocking()?;
     }
     let threads = plan.threads.clamp(1, connections.len());
     let mut shares: Vec<Vec<(usize, Connection)>> = (0..threads).map(|_| Vec::new()).collect();
@@ -89,11 +89,11 @@ pub fn run(plan: &Plan) -> Result<Measured, LoadError> {
         is_over: AtomicBool::new(false),
     };
     std::thread::scope(|scope| {
-        let loaders: Vec<_> = shares
+        let workers: Vec<_> = shares
             .into_iter()
             .map(|share| {
-                let loader = Loader::new(&shared, share);
-                std::thread::Builder::new().spawn_scoped(scope, move || loader.run())
+                let worker = Worker::new(&shared, share);
+                std::thread::Builder::new().spawn_scoped(scope, move || worker.run())
             })
             .collect();
         clock::sleep_until(shared.start + plan.warmup);
@@ -103,23 +103,23 @@ pub fn run(plan: &Plan) -> Result<Measured, LoadError> {
         shared.is_over.store(true, Ordering::Relaxed);
         let (span, used_after) = (start.elapsed(), servers.seconds());
         let mut tallies = Tallies::default();
-        for loader in loaders {
-            let loader = loader.map_err(|source| LoadError::Socket {
+        for worker in workers {
+            let worker = worker.map_err(|source| LoadError::Socket {
                 address: "a thread of the load".into(),
                 source,
             })?;
-            tallies.take(&loader.join().expect("loaders do not panic")?);
+            tallies.take(&worker.join().expect("loaders do not panic")?);
         }
         let used = used.zip(used_after).map(|(before, after)| after - before);
         Ok(tallies.measured(plan.to_string(), span, used))
     })
 }
 
-fn greet(plan: &Plan, number: usize) -> Result<Connection, LoadError> {
+fn connect(plan: &Plan, number: usize) -> Result<Connection, LoadError> {
     let mut connection = Connection::open(&plan.servers[number % plan.servers.len()])?;
-    for command in &plan.greeting {
-        let words: Vec<&[u8]> = command.iter().map(String::as_bytes).collect();
-        connection.call(&words)?;
+    for command in &plan.setup_commands {
+        let args: Vec<&[u8]> = command.iter().map(String::as_bytes).collect();
+        connection.call(&args)?;
     }
     Ok(connection)
 }

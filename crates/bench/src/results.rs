@@ -11,7 +11,8 @@ use crate::mix::Action;
 /// Latencies are clamped to this.
 const LATENCY_MAX_NS: u64 = 60_000_000_000;
 /// The reported quantiles.
-const PARTS: [f64; 12] = [0.0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9999, 1.0];
+const QUANTILES: [f64; 12] =
+    [0.0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9999, 1.0];
 
 /// Latencies and errors of one kind of request.
 pub(crate) struct Tally {
@@ -36,7 +37,7 @@ pub struct Point {
 
 /// Statistics of one kind of request, or of all.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Figures {
+pub struct Statistics {
     /// Which kind; `all` for all.
     pub what: String,
     /// How many were answered.
@@ -56,7 +57,7 @@ pub struct Figures {
 
 /// The results of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Measured {
+pub struct Results {
     /// A description of the plan.
     pub plan: String,
     /// Seconds that were measured.
@@ -64,7 +65,7 @@ pub struct Measured {
     /// Server CPU time per request in microseconds, if the servers run on this machine.
     pub server_cpu_us: Option<f64>,
     /// All requests, then each kind when there are several.
-    pub figures: Vec<Figures>,
+    pub figures: Vec<Statistics>,
 }
 
 impl Tally {
@@ -80,19 +81,19 @@ impl Tally {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "rates and latencies, not their last digits")]
-    fn figures(&self, what: &str, seconds: f64) -> Figures {
+    fn figures(&self, what: &str, seconds: f64) -> Statistics {
         let point = |part| {
             let us = self.latencies.value_at_quantile(part) as f64 / 1000.0;
             Point { part, us: if part == 0.0 { self.latencies.min() as f64 / 1000.0 } else { us } }
         };
-        Figures {
+        Statistics {
             what: what.into(),
             count: self.latencies.len(),
             errors: self.errors,
             example: self.example.clone(),
             per_second: self.latencies.len() as f64 / seconds,
             mean_us: self.latencies.mean() / 1000.0,
-            latencies: PARTS.into_iter().map(point).collect(),
+            latencies: QUANTILES.into_iter().map(point).collect(),
         }
     }
 }
@@ -120,7 +121,7 @@ impl Tallies {
         plan: String,
         span: Duration,
         server_seconds: Option<f64>,
-    ) -> Measured {
+    ) -> Results {
         let seconds = span.as_secs_f64();
         let mut all = Tally::new();
         self.0.values().for_each(|tally| all.take(tally));
@@ -131,11 +132,11 @@ impl Tallies {
         }
         let count = figures[0].count.max(1) as f64;
         let server_cpu_us = server_seconds.map(|used| used * 1e6 / count);
-        Measured { plan, seconds, server_cpu_us, figures }
+        Results { plan, seconds, server_cpu_us, figures }
     }
 }
 
-impl Figures {
+impl Statistics {
     /// Returns the latency at a quantile, in microseconds.
     #[must_use]
     pub fn latency_us(&self, part: f64) -> f64 {

@@ -20,7 +20,7 @@ use crate::results::Tallies;
 /// The size of one read.
 const READ_SIZE: usize = 64 * 1024;
 /// The longest sleep before a thread checks whether the run is over.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A request in flight.
 struct Sent {
@@ -28,7 +28,7 @@ struct Sent {
     key: u64,
     due: Instant,
     /// It is the write of a read-modify-write.
-    is_rest: bool,
+    is_write_back: bool,
 }
 
 /// One connection under load.
@@ -42,7 +42,7 @@ struct Link {
 }
 
 /// Some connections under load.
-pub(crate) struct Loader<'a> {
+pub(crate) struct Worker<'a> {
     shared: &'a Shared<'a>,
     links: Vec<Link>,
     value: Vec<u8>,
@@ -51,7 +51,7 @@ pub(crate) struct Loader<'a> {
     tallies: Tallies,
 }
 
-impl<'a> Loader<'a> {
+impl<'a> Worker<'a> {
     /// Each connection comes with its index among all threads' connections.
     pub(crate) fn new(shared: &'a Shared<'a>, connections: Vec<(usize, Connection)>) -> Self {
         let plan = shared.plan;
@@ -84,7 +84,7 @@ impl<'a> Loader<'a> {
         let mut ready = Vec::new();
         while !self.shared.is_over() {
             let now = clock::now();
-            let mut wait = LOOK_INTERVAL;
+            let mut wait = POLL_INTERVAL;
             for at in 0..self.links.len() {
                 if self.links[at].sent.is_empty() {
                     wait = wait.min(self.ask(at, now)?);
@@ -117,7 +117,7 @@ impl<'a> Loader<'a> {
         }
         link.sent_at = now;
         link.connection.flush()?;
-        Ok(LOOK_INTERVAL)
+        Ok(POLL_INTERVAL)
     }
 
     /// Polls the connections, and appends the indexes of the ready ones.
@@ -131,7 +131,7 @@ impl<'a> Loader<'a> {
         let timeout = Timespec::try_from(timeout).expect("it is short");
         match poll(&mut all, Some(&timeout)) {
             Ok(_) | Err(Errno::INTR) => {}
-            Err(error) => return Err(self.links[0].connection.lost(error.into())),
+            Err(error) => return Err(self.links[0].connection.io_error(error.into())),
         }
         let is_ready = |(_, one): &(usize, &PollFd<'_>)| !one.revents().is_empty();
         ready.extend(all.iter().enumerate().filter(is_ready).map(|(at, _)| at));
@@ -140,7 +140,7 @@ impl<'a> Loader<'a> {
         }
         let late = |link: &&Link| !link.sent.is_empty() && link.sent_at.elapsed() > TIMEOUT;
         match self.links.iter().find(late) {
-            Some(link) => Err(link.connection.lost(io::ErrorKind::TimedOut.into())),
+            Some(link) => Err(link.connection.io_error(io::ErrorKind::TimedOut.into())),
             None => Ok(()),
         }
     }
@@ -152,13 +152,13 @@ impl<'a> Loader<'a> {
         link.connection.receive(buffer)?;
         let now = clock::now();
         while let Some(reply) = link.connection.arrived()? {
-            let Some(Sent { action, key, due, is_rest }) = link.sent.pop_front() else {
-                return Err(link.connection.lost(io::ErrorKind::InvalidData.into()));
+            let Some(Sent { action, key, due, is_write_back }) = link.sent.pop_front() else {
+                return Err(link.connection.io_error(io::ErrorKind::InvalidData.into()));
             };
-            if action == Action::Modify && !is_rest && !reply.is_error() {
+            if action == Action::Modify && !is_write_back && !reply.is_error() {
                 let out = link.connection.unsent();
                 encode(out, (Action::Set, key), &self.value, &mut link.rng);
-                link.sent.push_back(Sent { action, key, due, is_rest: true });
+                link.sent.push_back(Sent { action, key, due, is_write_back: true });
             } else if self.shared.is_measuring() {
                 let error = if reply.is_error() { reply.as_bytes() } else { None };
                 self.tallies.note(action, now.saturating_duration_since(due), error);
@@ -174,6 +174,6 @@ impl Link {
         let action = shared.plan.mix.draw(&mut self.rng);
         let key = shared.draw_key(action, &mut self.rng);
         encode(self.connection.unsent(), (action, key), value, &mut self.rng);
-        self.sent.push_back(Sent { action, key, due, is_rest: false });
+        self.sent.push_back(Sent { action, key, due, is_write_back: false });
     }
 }

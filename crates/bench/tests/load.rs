@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use bench::{Choice, Keys, Plan};
+use bench::{Distribution, Keys, Plan};
 use resp::{Limits, Parsed, Parser};
 
 const STALL: Duration = Duration::from_millis(400);
@@ -43,7 +43,7 @@ fn answer(mut stream: TcpStream, stalled_after: usize) {
 fn plan(address: String) -> Plan {
     Plan {
         servers: vec![address],
-        greeting: Vec::new(),
+        setup_commands: Vec::new(),
         connections: 4,
         threads: 2,
         pipeline: 64,
@@ -51,7 +51,7 @@ fn plan(address: String) -> Plan {
         warmup: Duration::ZERO,
         duration: Duration::from_secs(1),
         mix: "get:50,modify:50".parse().expect("it is a mix"),
-        keys: Keys::new(Choice::Uniform, 100),
+        keys: Keys::new(Distribution::Uniform, 100),
         value_size: 10,
         is_filled: false,
         seed: 1,

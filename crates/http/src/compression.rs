@@ -25,7 +25,7 @@ pub fn compress(request: &Request, response: Response) -> Response {
         return response;
     }
     let response = response.with("Vary", "Accept-Encoding");
-    if !takes_gzip(request.header("accept-encoding").unwrap_or_default()) {
+    if !accepts_gzip(request.header("accept-encoding").unwrap_or_default()) {
         return response;
     }
     let body = gzip(&response.body).expect("writing to memory does not fail");
@@ -48,9 +48,9 @@ fn is_text(response: &Response) -> bool {
 }
 
 /// Whether `Accept-Encoding` gives `gzip`, or else `*`, a weight above zero.
-fn takes_gzip(said: &str) -> bool {
+fn accepts_gzip(raw: &str) -> bool {
     let weight = |name: &str| {
-        said.split(',').find_map(|one| {
+        raw.split(',').find_map(|one| {
             let mut parts = one.split(';').map(str::trim);
             parts.next()?.eq_ignore_ascii_case(name).then_some(())?;
             let weight = parts.find_map(|part| part.strip_prefix("q=")).unwrap_or("1");
@@ -67,14 +67,14 @@ mod tests {
     use super::*;
     use crate::request::Method;
 
-    fn asked(codings: &str) -> Request {
+    fn routed(codings: &str) -> Request {
         let headers = vec![("accept-encoding".to_owned(), codings.as_bytes().to_vec())];
         Request::new((Method::Get, "/"), headers, Vec::new()).unwrap()
     }
 
     #[test]
     fn codings_are_taken_as_they_are_named() {
-        for (said, expected) in [
+        for (raw, expected) in [
             ("", false),
             ("gzip", true),
             ("GZIP", true),
@@ -86,7 +86,7 @@ mod tests {
             ("br", false),
             ("gzip;q=x", false),
         ] {
-            assert_eq!(takes_gzip(said), expected, "{said}");
+            assert_eq!(accepts_gzip(raw), expected, "{raw}");
         }
     }
 
@@ -94,13 +94,13 @@ mod tests {
     fn a_text_comes_back_as_it_was_and_names_what_it_depends_on() {
         let text = "so many words ".repeat(200);
         let plain = Response::new(200, "text/plain", text.clone().into_bytes());
-        let small = compress(&asked("gzip"), plain.clone());
+        let small = compress(&routed("gzip"), plain.clone());
         assert!(small.body.len() * 10 < text.len());
         assert!(small.headers.contains(&("Content-Encoding", "gzip".into())));
         let mut back = String::new();
         flate2::read::GzDecoder::new(&small.body[..]).read_to_string(&mut back).unwrap();
         assert_eq!(back, text);
-        let refused = compress(&asked("br"), plain);
+        let refused = compress(&routed("br"), plain);
         assert_eq!(refused.body.len(), text.len());
         assert!(refused.headers.contains(&("Vary", "Accept-Encoding".into())));
     }
@@ -114,7 +114,7 @@ mod tests {
             ("application/json", SIZE_MAX + 1),
         ] {
             let plain = Response::new(200, media, vec![b'a'; size]);
-            assert_eq!(compress(&asked("gzip"), plain.clone()), plain, "{media} {size}");
+            assert_eq!(compress(&routed("gzip"), plain.clone()), plain, "{media} {size}");
         }
     }
 }

@@ -2,14 +2,14 @@
 //!
 //! `Basic` follows RFC 7617. `Bearer` takes `user:password` unencoded, for token-only clients.
 
-use crate::text::unbase64;
+use crate::text::decode_base64;
 
 /// Reads a user and a password; `None` if the header holds something else.
 #[must_use]
 pub fn credentials(header: &str) -> Option<(String, Vec<u8>)> {
     let (scheme, rest) = header.trim().split_once(' ')?;
     let pair = match scheme.to_ascii_lowercase().as_str() {
-        "basic" => unbase64(rest.trim())?,
+        "basic" => decode_base64(rest.trim())?,
         "bearer" => rest.trim().as_bytes().to_vec(),
         _ => return None,
     };

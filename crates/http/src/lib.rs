@@ -34,12 +34,12 @@ use cells::Keyspace;
 pub use compression::compress;
 pub use credentials::credentials;
 pub use exposition::{Exposition, Family, Kind, TextFormat};
-pub use origin::Guard;
+pub use origin::OriginPolicy;
 pub use parser::{Limits, ParseError, Parsed, Parser};
 pub use problem::{PROBLEMS, Problem, ProblemKind};
 pub use request::{Method, Request};
-pub use response::{Ending, Response, Shape};
-use routes::data::{Answering, Part};
+pub use response::{Persistence, Response, Shape};
+use routes::data::{Part, ResponseFormat};
 pub use routes::keys::cursor;
 
 /// The next step for a request.
@@ -142,7 +142,7 @@ pub enum Question {
 #[derive(Debug)]
 #[must_use = "the client waits for its response"]
 pub struct Pending {
-    answering: Answering,
+    format: ResponseFormat,
 }
 
 impl Pending {
@@ -156,7 +156,7 @@ impl Pending {
         calls: &mut Vec<Call>,
         check: impl Fn(&Call) -> Result<(), Problem>,
     ) -> Result<(), Problem> {
-        let Answering::Together(parts) = &mut self.answering else {
+        let ResponseFormat::Batch(parts) = &mut self.format else {
             return calls.iter().try_for_each(check);
         };
         let mut all = std::mem::take(calls).into_iter();
@@ -175,20 +175,20 @@ impl Pending {
 /// Routes a request that arrived at `now`. Unset consistency options take the keyspace's defaults.
 pub fn begin(
     request: &Request,
-    guard: &Guard,
+    guard: &OriginPolicy,
     now: Millis,
-    usual_consistency: &KeyspaceConsistency,
+    default_consistency: &KeyspaceConsistency,
 ) -> Step {
     let begun = guard.admit(request).and_then(|()| route::find(request)).and_then(|matched| {
         let route::Matched { route, values } = &matched;
-        (route.run)(&route::Asked { route, request, values, now, usual_consistency })
+        (route.run)(&route::RoutedRequest { route, request, values, now, default_consistency })
     });
     begun.unwrap_or_else(|problem| Step::Reply(problem.response()))
 }
 
 /// Answers a request whose calls are done, with one outcome for each call.
 pub fn finish(pending: Pending, outcomes: Vec<Outcome>) -> Response {
-    pending.answering.finish(outcomes).unwrap_or_else(Problem::response)
+    pending.format.finish(outcomes).unwrap_or_else(Problem::response)
 }
 
 /// Returns the OpenAPI document.

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::parameter::{Location, Parameter};
 use crate::problem::ProblemKind;
-use crate::route::{self, Answer, Media, Route};
+use crate::route::{self, Media, ResponseSpec, Route};
 
 /// The schemas that routes name.
 const SCHEMAS: &str = include_str!("openapi/schemas.json");
@@ -94,15 +94,15 @@ fn operation(route: &Route) -> Value {
 }
 
 fn parameter(parameter: &Parameter) -> Value {
-    let place = match parameter.place {
+    let location = match parameter.location {
         Location::Path => "path",
         Location::Query => "query",
         Location::Header => "header",
     };
     json!({
         "name": parameter.name,
-        "in": place,
-        "required": parameter.place == Location::Path,
+        "in": location,
+        "required": parameter.location == Location::Path,
         "description": parameter.about,
         "schema": (parameter.schema)(),
     })
@@ -110,7 +110,7 @@ fn parameter(parameter: &Parameter) -> Value {
 
 fn responses(route: &Route) -> Value {
     let mut responses = Map::new();
-    for Answer { status, about, media } in route.answers {
+    for ResponseSpec { status, about, media } in route.answers {
         let mut response = json!({ "description": about });
         if !media.is_empty() {
             response["content"] = content(media);
@@ -199,7 +199,7 @@ mod tests {
         let mut ids = BTreeSet::new();
         for route in route::all() {
             assert!(ids.insert(route.id), "{} twice", route.id);
-            let in_path = route.parameters.iter().filter(|one| one.place == Location::Path);
+            let in_path = route.parameters.iter().filter(|one| one.location == Location::Path);
             let named: Vec<String> = in_path.map(|one| format!("{{{}}}", one.name)).collect();
             let braces = route.path.split('/').filter(|part| part.starts_with('{'));
             assert_eq!(braces.collect::<Vec<_>>(), named, "{}", route.id);

@@ -9,7 +9,7 @@ use crate::request::Request;
 
 /// The policy for the `Origin` and `Host` headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Guard {
+pub struct OriginPolicy {
     /// The node listens on loopback only, so `Host` must be an IP address or `localhost`.
     pub is_on_loopback: bool,
     /// Origins besides the node's own that an operator allows, like `https://app.example`. A proxy
@@ -17,7 +17,7 @@ pub struct Guard {
     pub origins: Vec<String>,
 }
 
-impl Guard {
+impl OriginPolicy {
     /// Checks a request's `Host` and `Origin`.
     pub(crate) fn admit(&self, request: &Request) -> Result<(), Problem> {
         let host = request.header("host").unwrap_or_default();
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
     use crate::request::Method;
 
-    fn admits(guard: &Guard, headers: &[(&str, &str)]) -> bool {
+    fn admits(guard: &OriginPolicy, headers: &[(&str, &str)]) -> bool {
         let header = |(name, value): &(&str, &str)| ((*name).into(), value.as_bytes().to_vec());
         let request = Request {
             method: Method::Post,
@@ -65,19 +65,19 @@ mod tests {
             query: Vec::new(),
             headers: headers.iter().map(header).collect(),
             body: Vec::new(),
-            is_modern: true,
+            is_http_1_1: true,
         };
         guard.admit(&request).is_ok()
     }
 
     #[test]
     fn pages_of_other_sites_are_kept_out() {
-        let local = &Guard { is_on_loopback: true, ..Guard::default() };
+        let local = &OriginPolicy { is_on_loopback: true, ..OriginPolicy::default() };
         for host in ["127.0.0.1:8001", "localhost:8001", "[::1]:8001", "LOCALHOST", ""] {
             assert!(admits(local, &[("host", host)]), "{host}");
         }
         assert!(!admits(local, &[("host", "rebound.example:8001")]));
-        assert!(admits(&Guard::default(), &[("host", "node1.example:8001")]));
+        assert!(admits(&OriginPolicy::default(), &[("host", "node1.example:8001")]));
 
         let origin = |origin| admits(local, &[("host", "127.0.0.1:8001"), ("origin", origin)]);
         assert!(origin("http://127.0.0.1:8001"));
@@ -85,7 +85,7 @@ mod tests {
             assert!(!origin(other), "{other}");
         }
         let origins = vec!["https://app.example".to_owned()];
-        let behind_proxy = &Guard { is_on_loopback: true, origins };
+        let behind_proxy = &OriginPolicy { is_on_loopback: true, origins };
         for host in ["127.0.0.1:8001", "app.example"] {
             let origin = |origin| admits(behind_proxy, &[("host", host), ("origin", origin)]);
             assert!(origin("https://app.example") && !origin("https://other.example"), "{host}");

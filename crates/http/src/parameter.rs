@@ -8,7 +8,7 @@ use cells::Keyspace;
 use serde_json::{Value, json};
 
 use crate::problem::{BAD_CONTEXT, BAD_PARAMETER, NO_PRECONDITIONS, NO_SUCH_KEYSPACE, Problem};
-use crate::route::Asked;
+use crate::route::RoutedRequest;
 use crate::{Method, Session};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(crate) enum Location {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Parameter {
     pub(crate) name: &'static str,
-    pub(crate) place: Location,
+    pub(crate) location: Location,
     pub(crate) about: &'static str,
     pub(crate) schema: fn() -> Value,
 }
@@ -32,28 +32,28 @@ const LIFETIME_MS_MAX: u64 = 1_000_000_000_000_000;
 
 pub(crate) const KEYSPACE: Parameter = Parameter {
     name: "keyspace",
-    place: Location::Path,
+    location: Location::Path,
     about: "The keyspace: db0 to db15",
     schema: || json!({ "type": "string", "pattern": "^db([0-9]|1[0-5])$", "example": "db0" }),
 };
 
 pub(crate) const KEY: Parameter = Parameter {
     name: "key",
-    place: Location::Path,
+    location: Location::Path,
     about: "The key: any bytes, percent-encoded",
     schema: || json!({ "type": "string", "minLength": 1, "example": "greeting" }),
 };
 
 pub(crate) const READ_LEVEL: Parameter = Parameter {
     name: "level",
-    place: Location::Query,
+    location: Location::Query,
     about: "How many owners take part in the read; without it, as is usual in the keyspace",
     schema: || json!({ "enum": level_names(|level| level != Level::Any) }),
 };
 
 pub(crate) const WRITE_LEVEL: Parameter = Parameter {
     name: "level",
-    place: Location::Query,
+    location: Location::Query,
     about: "How many owners must have applied the write before it is answered; without it, as is \
             usual in the keyspace",
     schema: || json!({ "enum": level_names(|_| true) }),
@@ -61,28 +61,28 @@ pub(crate) const WRITE_LEVEL: Parameter = Parameter {
 
 pub(crate) const TTL: Parameter = Parameter {
     name: "ttl",
-    place: Location::Query,
+    location: Location::Query,
     about: "How long the key lives, such as 90s, 1500ms, 15m, 12h or 30d; without it, for ever",
     schema: || json!({ "type": "string", "pattern": "^[0-9]{1,15}(ms|s|m|h|d)$" }),
 };
 
 pub(crate) const MAX_STALENESS: Parameter = Parameter {
     name: "max_staleness_ms",
-    place: Location::Query,
+    location: Location::Query,
     about: "The answer lacks no write older than so many milliseconds, by the nodes' clocks",
     schema: || json!({ "type": "integer", "minimum": 1, "maximum": STALENESS_MS_MAX }),
 };
 
 pub(crate) const SESSION: Parameter = Parameter {
     name: "Starling-Session",
-    place: Location::Header,
+    location: Location::Header,
     about: "The token of the last answer in this session, or `new`; the answer brings the next",
     schema: || json!({ "type": "string", "pattern": "^(new|([0-9a-fA-F]{2})+)$" }),
 };
 
 pub(crate) const CONTEXT: Parameter = Parameter {
     name: "Starling-Context",
-    place: Location::Header,
+    location: Location::Header,
     about: "The context of the document that was read: exactly its versions are superseded, and \
             what came since stays",
     schema: || json!({ "type": "string", "pattern": "^([0-9a-fA-F]{2})+$" }),
@@ -90,7 +90,7 @@ pub(crate) const CONTEXT: Parameter = Parameter {
 
 pub(crate) const IDEMPOTENCY_KEY: Parameter = Parameter {
     name: "Idempotency-Key",
-    place: Location::Header,
+    location: Location::Header,
     about: "Names the request: repeated within an hour, it is answered alike and not done again",
     schema: || json!({ "type": "string", "minLength": 1, "maxLength": IDEMPOTENCY_KEY_SIZE_MAX }),
 };
@@ -98,26 +98,26 @@ pub(crate) const IDEMPOTENCY_KEY: Parameter = Parameter {
 const IDEMPOTENCY_KEY_SIZE_MAX: usize = 255;
 
 /// Reads the `Idempotency-Key` of a POST. Other methods are idempotent without one.
-pub(crate) fn idempotency_key(asked: &Asked<'_>) -> Result<Option<Vec<u8>>, Problem> {
-    let said = asked.request.headers.iter().find(|(name, _)| name == "idempotency-key");
-    let Some((_, said)) = said.filter(|_| asked.request.method == Method::Post) else {
+pub(crate) fn idempotency_key(routed: &RoutedRequest<'_>) -> Result<Option<Vec<u8>>, Problem> {
+    let raw = routed.request.headers.iter().find(|(name, _)| name == "idempotency-key");
+    let Some((_, raw)) = raw.filter(|_| routed.request.method == Method::Post) else {
         return Ok(None);
     };
-    if !(1..=IDEMPOTENCY_KEY_SIZE_MAX).contains(&said.len()) {
-        return Err(wrong(&IDEMPOTENCY_KEY, said, "expected 1 to 255 bytes"));
+    if !(1..=IDEMPOTENCY_KEY_SIZE_MAX).contains(&raw.len()) {
+        return Err(wrong(&IDEMPOTENCY_KEY, raw, "expected 1 to 255 bytes"));
     }
-    Ok(Some(said.clone()))
+    Ok(Some(raw.clone()))
 }
 
 /// Reads the causal context of a write. Without one, it supersedes all visible versions.
-pub(crate) fn context(asked: &Asked<'_>) -> Result<Option<SealedContext>, Problem> {
+pub(crate) fn context(routed: &RoutedRequest<'_>) -> Result<Option<SealedContext>, Problem> {
     for name in ["if-match", "if-none-match", "if-unmodified-since"] {
-        if asked.request.header(name).is_some() {
+        if routed.request.header(name).is_some() {
             return Err(Problem::new(NO_PRECONDITIONS, format!("the request has `{name}`")));
         }
     }
-    let Some(said) = asked.request.header("starling-context") else { return Ok(None) };
-    let context = said.trim().parse();
+    let Some(raw) = routed.request.header("starling-context") else { return Ok(None) };
+    let context = raw.trim().parse();
     context.map(Some).map_err(|error| Problem::new(BAD_CONTEXT, format!("{error}")))
 }
 
@@ -126,25 +126,25 @@ const STALENESS_MS_MAX: u64 = 86_400_000;
 
 /// Reads how stale an answer may be.
 pub(crate) fn staleness(
-    asked: &Asked<'_>,
-    usual: Consistency,
+    routed: &RoutedRequest<'_>,
+    defaults: Consistency,
 ) -> Result<Option<Staleness>, Problem> {
-    let Some(said) = asked.request.query(MAX_STALENESS.name) else { return Ok(usual.staleness) };
-    let is_number = said.iter().all(u8::is_ascii_digit);
-    match parse(said).filter(|_| is_number) {
+    let Some(raw) = routed.request.query(MAX_STALENESS.name) else { return Ok(defaults.staleness) };
+    let is_number = raw.iter().all(u8::is_ascii_digit);
+    match parse(raw).filter(|_| is_number) {
         Some(number) if (1..=STALENESS_MS_MAX).contains(&number) => Ok(Some(Staleness(number))),
-        _ => Err(wrong(&MAX_STALENESS, said, "expected milliseconds from 1 to a day")),
+        _ => Err(wrong(&MAX_STALENESS, raw, "expected milliseconds from 1 to a day")),
     }
 }
 
 /// Reads the session that a request is made in.
-pub(crate) fn session(asked: &Asked<'_>) -> Result<Option<Session>, Problem> {
-    let Some(said) = asked.request.header("starling-session") else { return Ok(None) };
-    match said.trim() {
+pub(crate) fn session(routed: &RoutedRequest<'_>) -> Result<Option<Session>, Problem> {
+    let Some(raw) = routed.request.header("starling-session") else { return Ok(None) };
+    match raw.trim() {
         "new" => Ok(Some(Session::New)),
         "" => Err(wrong(&SESSION, b"", "expected a token or `new`")),
         token => {
-            let token = token.parse().map_err(|error| wrong(&SESSION, said.as_bytes(), error));
+            let token = token.parse().map_err(|error| wrong(&SESSION, raw.as_bytes(), error));
             Ok(Some(Session::Known(token?)))
         }
     }
@@ -154,76 +154,82 @@ fn level_names(is_wanted: fn(Level) -> bool) -> Vec<&'static str> {
     Level::all().filter(|level| is_wanted(*level)).map(Level::name).collect()
 }
 
-pub(crate) fn parse<T: FromStr>(said: &[u8]) -> Option<T> {
-    std::str::from_utf8(said).ok()?.parse().ok()
+pub(crate) fn parse<T: FromStr>(raw: &[u8]) -> Option<T> {
+    std::str::from_utf8(raw).ok()?.parse().ok()
 }
 
-pub(crate) fn wrong(parameter: &Parameter, said: &[u8], takes: impl std::fmt::Display) -> Problem {
-    let shown: String = String::from_utf8_lossy(said).chars().take(40).collect();
+pub(crate) fn wrong(parameter: &Parameter, raw: &[u8], takes: impl std::fmt::Display) -> Problem {
+    let shown: String = String::from_utf8_lossy(raw).chars().take(40).collect();
     Problem::new(BAD_PARAMETER, format!("`{}` is `{shown}`: {takes}", parameter.name))
         .with("parameter", parameter.name)
 }
 
 /// Reads the keyspace, which is the first path parameter.
-pub(crate) fn keyspace(asked: &Asked<'_>) -> Result<Keyspace, Problem> {
-    let keyspace = api::parse_keyspace(asked.value(0));
+pub(crate) fn keyspace(routed: &RoutedRequest<'_>) -> Result<Keyspace, Problem> {
+    let keyspace = api::parse_keyspace(routed.value(0));
     keyspace.ok_or_else(|| Problem::new(NO_SUCH_KEYSPACE, "the path names no keyspace"))
 }
 
 /// Reads the level of a read.
-pub(crate) fn read_level(asked: &Asked<'_>, usual: Consistency) -> Result<Level, Problem> {
-    match level(asked, &READ_LEVEL)?.unwrap_or(usual.read) {
+pub(crate) fn read_level(
+    routed: &RoutedRequest<'_>,
+    defaults: Consistency,
+) -> Result<Level, Problem> {
+    match level(routed, &READ_LEVEL)?.unwrap_or(defaults.read) {
         Level::Any => Err(wrong(&READ_LEVEL, b"any", "this level is for writes only")),
         level => Ok(level),
     }
 }
 
 /// Reads the level of a write.
-pub(crate) fn write_level(asked: &Asked<'_>, usual: Consistency) -> Result<Level, Problem> {
-    Ok(level(asked, &WRITE_LEVEL)?.unwrap_or(usual.write))
+pub(crate) fn write_level(
+    routed: &RoutedRequest<'_>,
+    defaults: Consistency,
+) -> Result<Level, Problem> {
+    Ok(level(routed, &WRITE_LEVEL)?.unwrap_or(defaults.write))
 }
 
-fn level(asked: &Asked<'_>, which: &Parameter) -> Result<Option<Level>, Problem> {
-    let Some(said) = asked.request.query(which.name) else { return Ok(None) };
-    let text = String::from_utf8_lossy(said);
-    text.parse().map(Some).map_err(|error| wrong(which, said, error))
+fn level(routed: &RoutedRequest<'_>, which: &Parameter) -> Result<Option<Level>, Problem> {
+    let Some(raw) = routed.request.query(which.name) else { return Ok(None) };
+    let text = String::from_utf8_lossy(raw);
+    text.parse().map(Some).map_err(|error| wrong(which, raw, error))
 }
 
 pub(crate) const START: Parameter = Parameter {
     name: "start",
-    place: Location::Query,
+    location: Location::Query,
     about: "The first index; negative ones count from the end",
     schema: || json!({ "type": "integer", "format": "int64", "default": 0 }),
 };
 
 pub(crate) const STOP: Parameter = Parameter {
     name: "stop",
-    place: Location::Query,
+    location: Location::Query,
     about: "The last index; negative ones count from the end",
     schema: || json!({ "type": "integer", "format": "int64", "default": -1 }),
 };
 
 /// Reads the first and the last index.
-pub(crate) fn indexes(asked: &Asked<'_>) -> Result<(i64, i64), Problem> {
+pub(crate) fn indexes(routed: &RoutedRequest<'_>) -> Result<(i64, i64), Problem> {
     let read = |which: &Parameter, otherwise| {
-        let Some(said) = asked.request.query(which.name) else { return Ok(otherwise) };
-        parse(said).ok_or_else(|| wrong(which, said, "expected a whole number"))
+        let Some(raw) = routed.request.query(which.name) else { return Ok(otherwise) };
+        parse(raw).ok_or_else(|| wrong(which, raw, "expected a whole number"))
     };
     Ok((read(&START, 0)?, read(&STOP, -1)?))
 }
 
 /// Reads a key's time to live.
-pub(crate) fn lifetime(asked: &Asked<'_>) -> Result<Lifetime, Problem> {
-    let Some(said) = asked.request.query(TTL.name) else { return Ok(Lifetime::Forever) };
-    let span = parse_span(said)
-        .ok_or_else(|| wrong(&TTL, said, "expected a number and ms, s, m, h or d"))?;
-    Ok(Lifetime::Until(Millis(asked.now.0.saturating_add(span))))
+pub(crate) fn lifetime(routed: &RoutedRequest<'_>) -> Result<Lifetime, Problem> {
+    let Some(raw) = routed.request.query(TTL.name) else { return Ok(Lifetime::Forever) };
+    let span = parse_span(raw)
+        .ok_or_else(|| wrong(&TTL, raw, "expected a number and ms, s, m, h or d"))?;
+    Ok(Lifetime::Until(Millis(routed.now.0.saturating_add(span))))
 }
 
 /// Reads a span like `90s`, in milliseconds.
-fn parse_span(said: &[u8]) -> Option<u64> {
-    let digits = said.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let factor = match &said[digits..] {
+fn parse_span(raw: &[u8]) -> Option<u64> {
+    let digits = raw.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    let factor = match &raw[digits..] {
         b"ms" => 1,
         b"s" => 1000,
         b"m" => 60_000,
@@ -231,7 +237,7 @@ fn parse_span(said: &[u8]) -> Option<u64> {
         b"d" => 86_400_000,
         _ => return None,
     };
-    let number: u64 = parse(&said[..digits])?;
+    let number: u64 = parse(&raw[..digits])?;
     let span = number.checked_mul(factor)?;
     (span > 0 && span <= LIFETIME_MS_MAX).then_some(span)
 }

@@ -146,10 +146,10 @@ impl Parser {
 
     /// Decides how the body is read.
     fn open(&self, head: Box<Request>) -> Result<State, ParseError> {
-        let is_waiting = head.is_modern
+        let is_waiting = head.is_http_1_1
             && head.header("expect").is_some_and(|it| it.eq_ignore_ascii_case("100-continue"));
         let count = |name: &str| head.headers.iter().filter(|(known, _)| known == name).count();
-        if head.is_modern && count("host") != 1 {
+        if head.is_http_1_1 && count("host") != 1 {
             return Err(ParseError::Malformed("exactly one Host header is needed"));
         }
         match (count("transfer-encoding"), count("content-length")) {
@@ -161,7 +161,7 @@ impl Parser {
                 }
                 Ok(State::Sized { head, size, is_waiting })
             }
-            (1, 0) if head.is_modern => {
+            (1, 0) if head.is_http_1_1 => {
                 let encoding = head.header("transfer-encoding").unwrap_or_default();
                 if !encoding.eq_ignore_ascii_case("chunked") {
                     return Err(ParseError::Encoding);
@@ -210,7 +210,7 @@ fn read_head(head: &httparse::Request<'_, '_>) -> Result<Box<Request>, ParseErro
         query,
         headers: head.headers.iter().map(header).collect(),
         body: Vec::new(),
-        is_modern: head.version == Some(1),
+        is_http_1_1: head.version == Some(1),
     }))
 }
 

@@ -33,7 +33,7 @@ pub struct Request {
     /// The body.
     pub body: Vec<u8>,
     /// Whether the client speaks HTTP/1.1 and not 1.0.
-    pub is_modern: bool,
+    pub is_http_1_1: bool,
 }
 
 impl Method {
@@ -72,7 +72,7 @@ impl Request {
         body: Vec<u8>,
     ) -> Option<Self> {
         let (path, query) = parse_target(target)?;
-        Some(Self { method, path, query, headers, body, is_modern: true })
+        Some(Self { method, path, query, headers, body, is_http_1_1: true })
     }
 
     /// Returns the first value of a header, if it is UTF-8.
@@ -100,9 +100,9 @@ impl Request {
     /// Returns whether the connection is to be kept after the response.
     #[must_use]
     pub fn keeps_alive(&self) -> bool {
-        let said = self.header("connection").unwrap_or_default().to_ascii_lowercase();
-        let mut words = said.split(',').map(str::trim);
-        if self.is_modern { !words.any(|word| word == "close") } else { said == "keep-alive" }
+        let raw = self.header("connection").unwrap_or_default().to_ascii_lowercase();
+        let mut words = raw.split(',').map(str::trim);
+        if self.is_http_1_1 { !words.any(|word| word == "close") } else { raw == "keep-alive" }
     }
 }
 

@@ -20,7 +20,7 @@ pub struct Response {
 
 /// Whether the connection stays open after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum Persistence {
     /// The next request may follow.
     Keep,
     /// It is closed.
@@ -84,7 +84,7 @@ impl Response {
     ///
     /// # Panics
     /// A header value contains a line break.
-    pub fn encode(&self, shape: Shape, ending: Ending, out: &mut Vec<u8>) {
+    pub fn encode(&self, shape: Shape, ending: Persistence, out: &mut Vec<u8>) {
         let status = format!("HTTP/1.1 {} {}\r\n", self.status, reason(self.status));
         out.extend_from_slice(status.as_bytes());
         for (name, value) in &self.headers {
@@ -105,7 +105,7 @@ impl Response {
             }
             Shape::Whole | Shape::Head | Shape::Endless => {}
         }
-        if ending == Ending::Close {
+        if ending == Persistence::Close {
             put_header(out, "Connection", "close");
         }
         out.extend_from_slice(b"\r\n");
@@ -164,7 +164,7 @@ const fn reason(status: u16) -> &'static str {
 mod tests {
     use super::*;
 
-    fn text(response: &Response, shape: Shape, ending: Ending) -> String {
+    fn text(response: &Response, shape: Shape, ending: Persistence) -> String {
         let mut out = Vec::new();
         response.encode(shape, ending, &mut out);
         String::from_utf8(out).unwrap()
@@ -173,24 +173,24 @@ mod tests {
     #[test]
     fn a_response_says_its_length_once_and_forbids_guessing() {
         let response = Response::new(200, "text/plain", b"hello".as_slice()).with("ETag", "\"1\"");
-        let whole = text(&response, Shape::Whole, Ending::Keep);
+        let whole = text(&response, Shape::Whole, Persistence::Keep);
         assert!(
             whole.starts_with("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nETag: \"1\"\r\n")
         );
         assert!(whole.ends_with("\r\nContent-Length: 5\r\n\r\nhello"), "{whole}");
         assert!(whole.contains("nosniff") && whole.contains("sandbox") && !whole.contains("close"));
-        let head = text(&response, Shape::Head, Ending::Close);
+        let head = text(&response, Shape::Head, Persistence::Close);
         assert!(head.ends_with("Content-Length: 5\r\nConnection: close\r\n\r\n"), "{head}");
-        let stream = text(&response, Shape::Stream, Ending::Keep);
+        let stream = text(&response, Shape::Stream, Persistence::Keep);
         assert!(stream.ends_with("Transfer-Encoding: chunked\r\n\r\n"), "{stream}");
-        let nothing = text(&Response::empty(204), Shape::Whole, Ending::Keep);
+        let nothing = text(&Response::empty(204), Shape::Whole, Persistence::Keep);
         assert!(!nothing.contains("Content-Length"), "{nothing}");
-        assert!(!text(&response.as_page(), Shape::Whole, Ending::Keep).contains("sandbox"));
+        assert!(!text(&response.as_page(), Shape::Whole, Persistence::Keep).contains("sandbox"));
     }
 
     #[test]
     #[should_panic(expected = "would end early")]
     fn a_header_cannot_smuggle_another() {
-        text(&Response::empty(200).with("ETag", "a\r\nb: c"), Shape::Whole, Ending::Keep);
+        text(&Response::empty(200).with("ETag", "a\r\nb: c"), Shape::Whole, Persistence::Keep);
     }
 }

@@ -26,15 +26,15 @@ pub(crate) struct Route {
     /// The request body.
     pub(crate) body: Option<Media>,
     /// The successful responses.
-    pub(crate) answers: &'static [Answer],
+    pub(crate) answers: &'static [ResponseSpec],
     /// The error responses.
     pub(crate) problems: &'static [&'static ProblemKind],
     /// The handler.
-    pub(crate) run: fn(&Asked<'_>) -> Result<Step, Problem>,
+    pub(crate) run: fn(&RoutedRequest<'_>) -> Result<Step, Problem>,
 }
 
 /// A successful response, for the OpenAPI document.
-pub(crate) struct Answer {
+pub(crate) struct ResponseSpec {
     pub(crate) status: u16,
     pub(crate) about: &'static str,
     pub(crate) media: &'static [Media],
@@ -49,13 +49,13 @@ pub(crate) struct Media {
 }
 
 /// The input of a handler.
-pub(crate) struct Asked<'a> {
+pub(crate) struct RoutedRequest<'a> {
     pub(crate) route: &'static Route,
     pub(crate) request: &'a Request,
     /// The path parameters, in order.
     pub(crate) values: &'a [Vec<u8>],
     pub(crate) now: Millis,
-    pub(crate) usual_consistency: &'a KeyspaceConsistency,
+    pub(crate) default_consistency: &'a KeyspaceConsistency,
 }
 
 /// A route and its path parameters.
@@ -75,7 +75,7 @@ impl Route {
     /// Refuses a parameter that would be ignored, since the client expects it to take effect.
     fn check_query(&self, request: &Request) -> Result<(), Problem> {
         let is_known = |name: &[u8]| {
-            let mut known = self.parameters.iter().filter(|one| one.place == Location::Query);
+            let mut known = self.parameters.iter().filter(|one| one.location == Location::Query);
             known.any(|one| one.name.as_bytes() == name)
         };
         let names = request.query.iter().map(|(name, _)| name);
@@ -94,7 +94,7 @@ impl Route {
     }
 }
 
-impl Asked<'_> {
+impl RoutedRequest<'_> {
     /// The path parameter at `index`.
     pub(crate) fn value(&self, index: usize) -> &[u8] {
         self.values.get(index).map_or(&[], Vec::as_slice)
@@ -111,7 +111,7 @@ pub(crate) fn find(request: &Request) -> Result<Matched, Problem> {
     let wanted = if request.method == Method::Head { Method::Get } else { request.method };
     let mut allowed = Vec::new();
     for route in all() {
-        let Some(values) = fit(route.path, &request.path) else { continue };
+        let Some(values) = match_path(route.path, &request.path) else { continue };
         if route.method == wanted {
             route.check_query(request)?;
             return Ok(Matched { route, values });
@@ -129,7 +129,7 @@ pub(crate) fn find(request: &Request) -> Result<Matched, Problem> {
 }
 
 /// Returns the path parameters if a path matches a template.
-fn fit(template: &str, path: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
+fn match_path(template: &str, path: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
     let parts = template.strip_prefix('/').unwrap_or(template);
     let parts: Vec<&str> = if parts.is_empty() { Vec::new() } else { parts.split('/').collect() };
     if parts.len() != path.len() {
@@ -155,10 +155,10 @@ mod tests {
         let path = |text: &str| -> Vec<Vec<u8>> {
             text.split('/').map(|part| part.as_bytes().to_vec()).collect()
         };
-        assert_eq!(fit("/", &[]), Some(vec![]));
-        assert_eq!(fit("/a/{b}", &path("a/x")), Some(vec![b"x".to_vec()]));
-        assert_eq!(fit("/a/{b}", &path("a/")), None);
-        assert_eq!(fit("/a/{b}", &path("a/x/y")), None);
-        assert_eq!(fit("/a/{b}", &path("b/x")), None);
+        assert_eq!(match_path("/", &[]), Some(vec![]));
+        assert_eq!(match_path("/a/{b}", &path("a/x")), Some(vec![b"x".to_vec()]));
+        assert_eq!(match_path("/a/{b}", &path("a/")), None);
+        assert_eq!(match_path("/a/{b}", &path("a/x/y")), None);
+        assert_eq!(match_path("/a/{b}", &path("b/x")), None);
     }
 }

@@ -46,13 +46,15 @@ pub(crate) fn read_score(value: &Value) -> Option<Score> {
 pub(crate) fn read(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),
-        Value::Object(members) if members.len() == 1 => unbase64(members.get("base64")?.as_str()?),
+        Value::Object(members) if members.len() == 1 => {
+            decode_base64(members.get("base64")?.as_str()?)
+        }
         _ => None,
     }
 }
 
 /// Decodes padded base64; `None` unless it is canonical.
-pub(crate) fn unbase64(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn decode_base64(text: &str) -> Option<Vec<u8>> {
     let (groups, []) = text.as_bytes().as_chunks::<4>() else { return None };
     let mut out = Vec::with_capacity(groups.len() * 3);
     for (index, group) in groups.iter().enumerate() {

@@ -35,31 +35,31 @@ use tokio::sync::Notify;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
-use crate::admin::peer_queries::Neighbours;
+use crate::admin::peer_queries::PeerQueries;
 use crate::clock;
 use crate::config::Config;
 use crate::log::Log;
-use crate::metadata::Records;
+use crate::metadata::Metadata;
 use crate::net::evictable::EvictableConnections;
 use crate::net::socket::Socket;
-use crate::shared::Describer;
+use crate::shared::Shared;
 use crate::tls::Tls;
 use crate::turns::caller::Answered;
 use crate::turns::inbox::Inbox;
 use connection::Client;
 use held_replies::HeldReplies;
-use open_calls::{OpenCall, OpenCalls, Work};
-use progress::Followed;
+use open_calls::{OpenCall, OpenCalls, Span};
+use progress::BlockingChange;
 use replies::Ticket;
 use transactions::TransactionQueue;
 
 pub(crate) use held_replies::Served;
-pub(crate) use peer_messages::{RUMOUR, Rumour};
+pub(crate) use peer_messages::{PEER_MESSAGE_TAG, PeerMessage};
 
 /// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The timeout of the TLS handshake.
-const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The clients of one node.
 pub(crate) struct Clients {
@@ -67,17 +67,17 @@ pub(crate) struct Clients {
     log: Log,
     clients_count_max: usize,
     request_size_max: usize,
-    describer: Rc<Describer>,
+    shared: Rc<Shared>,
     view: RefCell<Rc<ClusterView>>,
     /// What all connections share.
     hub: Rc<ClientHub>,
     connected: RefCell<BTreeMap<ClientId, Rc<Client>>>,
     last_id: Cell<u64>,
-    asked: RefCell<OpenCalls>,
+    open_calls: RefCell<OpenCalls>,
     left: Notify,
     /// Clients that have sent something since the last turn.
     queue: RefCell<Vec<Rc<Client>>>,
-    called: Notify,
+    input_arrived: Notify,
     transactions: RefCell<TransactionQueue>,
     /// The notifications of transactions that ran here and are not answered yet.
     notifications: RefCell<BTreeMap<RequestId, transactions::Notifications>>,
@@ -85,12 +85,12 @@ pub(crate) struct Clients {
     /// A pool of input buffers.
     inputs: RefCell<Vec<Vec<u8>>>,
     pub(crate) held_replies: HeldReplies,
-    records: Rc<Records>,
+    metadata: Rc<Metadata>,
     tls: Option<Rc<Tls>>,
     /// Connections that are in their TLS handshake.
     handshakes: EvictableConnections,
-    /// Set after construction, because it depends on the `Describer`.
-    neighbours: OnceCell<Weak<Neighbours>>,
+    /// Set after construction, because it depends on the `Shared`.
+    peer_queries: OnceCell<Weak<PeerQueries>>,
 }
 
 impl fmt::Debug for Clients {
@@ -104,11 +104,11 @@ impl Clients {
         config: &Config,
         inbox: Rc<Inbox>,
         view: ClusterView,
-        describer: Rc<Describer>,
-        records: Rc<Records>,
+        shared: Rc<Shared>,
+        metadata: Rc<Metadata>,
         (clients_count_max, tls): (usize, Option<Rc<Tls>>),
     ) -> Self {
-        let hub = ClientHub::new(records.usual_consistency());
+        let hub = ClientHub::new(metadata.default_consistency());
         for (name, value) in &config.redis_parameters {
             hub.set(name, value).expect("the configuration was checked");
         }
@@ -117,29 +117,29 @@ impl Clients {
             log: Log::new(config.log),
             clients_count_max,
             request_size_max: config.request_size_max,
-            describer,
+            shared,
             view: RefCell::new(Rc::new(view)),
             hub: Rc::new(hub),
             connected: RefCell::default(),
             last_id: Cell::new(0),
-            asked: RefCell::default(),
+            open_calls: RefCell::default(),
             left: Notify::new(),
             queue: RefCell::default(),
-            called: Notify::new(),
+            input_arrived: Notify::new(),
             transactions: RefCell::default(),
             notifications: RefCell::default(),
             subscriptions: RefCell::default(),
             inputs: RefCell::default(),
             held_replies: HeldReplies::default(),
-            records,
+            metadata,
             tls,
             handshakes: EvictableConnections::default(),
-            neighbours: OnceCell::new(),
+            peer_queries: OnceCell::new(),
         }
     }
 
-    fn neighbours(&self) -> Option<Rc<Neighbours>> {
-        self.neighbours.get().and_then(Weak::upgrade)
+    fn peer_queries(&self) -> Option<Rc<PeerQueries>> {
+        self.peer_queries.get().and_then(Weak::upgrade)
     }
 
     pub(crate) fn hub(&self) -> Rc<ClientHub> {
@@ -147,8 +147,8 @@ impl Clients {
     }
 
     /// Completes construction.
-    pub(crate) fn meet(&self, neighbours: &Rc<Neighbours>) {
-        self.neighbours.get_or_init(|| Rc::downgrade(neighbours));
+    pub(crate) fn set_peer_queries(&self, peer_queries: &Rc<PeerQueries>) {
+        self.peer_queries.get_or_init(|| Rc::downgrade(peer_queries));
     }
 
     /// Accepts clients for ever.
@@ -166,13 +166,13 @@ impl Clients {
 
     /// Records when the node starts a request, for latency statistics.
     pub(crate) fn note_begun(&self, request: RequestId, at: Micros) {
-        self.asked.borrow_mut().begin(request, at);
+        self.open_calls.borrow_mut().begin(request, at);
     }
 
     /// Records when requests got their outcomes.
     pub(crate) fn note_done(&self, requests: impl Iterator<Item = RequestId>, at: Micros) {
-        let mut asked = self.asked.borrow_mut();
-        requests.for_each(|request| asked.end(request, at));
+        let mut open_calls = self.open_calls.borrow_mut();
+        requests.for_each(|request| open_calls.end(request, at));
     }
 
     /// Sends the held replies and the outcomes of flushed turns, with one write per connection.
@@ -187,8 +187,8 @@ impl Clients {
             touched.extend(clients);
         }
         for Answered { request, outcome, is_sloppy } in outcomes {
-            let asker = self.asked.borrow_mut().take(request);
-            if let Some(OpenCall { client, ticket, call, fed, events, work }) = asker {
+            let open_call = self.open_calls.borrow_mut().take(request);
+            if let Some(OpenCall { client, ticket, call, fed, events, work }) = open_call {
                 if is_sloppy {
                     client.note_sloppy();
                 }
@@ -200,7 +200,7 @@ impl Clients {
                 if let Some((ticket, calls)) = client.answer(ticket, call, (outcome, work)) {
                     self.ask(&client, ticket, calls, clock::steady());
                 }
-                self.follow(&client);
+                self.track_blocking(&client);
                 // The outcomes of one client's commands mostly follow each other.
                 if touched.last().is_none_or(|last| last.id != client.id) {
                     touched.push(client);
@@ -268,7 +268,7 @@ impl Clients {
             ClientAction::Unblock(id, how) => {
                 let client = client(id)?;
                 client.unblock(how);
-                self.follow(&client);
+                self.track_blocking(&client);
                 Some(client)
             }
             ClientAction::Close(id) => {
@@ -288,11 +288,11 @@ impl Clients {
                 None
             }
             ClientAction::RetryAt(node, key) => {
-                self.tell(Some(node), &Rumour::Fed(key));
+                self.send_to_peers(Some(node), &PeerMessage::Fed(key));
                 None
             }
             ClientAction::Tell(said) => {
-                self.tell(None, &Rumour::Said(said));
+                self.send_to_peers(None, &PeerMessage::Said(said));
                 None
             }
         }
@@ -319,15 +319,15 @@ impl Clients {
     }
 
     /// Updates the hub when a client blocks or unblocks.
-    pub(crate) fn follow(&self, client: &Rc<Client>) {
-        match client.follow_waiting() {
-            Followed::Same => {}
-            Followed::Began(keys, since) => {
+    pub(crate) fn track_blocking(&self, client: &Rc<Client>) {
+        match client.update_blocking() {
+            BlockingChange::Same => {}
+            BlockingChange::Began(keys, since) => {
                 self.hub.wait(client.id, &keys, since);
                 self.announce(client);
             }
-            Followed::LooksAgain => self.hub.retry(client.id),
-            Followed::Ended => {
+            BlockingChange::Retry => self.hub.retry(client.id),
+            BlockingChange::Ended => {
                 self.hub.stop_waiting(client.id);
                 client.state.borrow_mut().end_wait(self);
             }
@@ -337,35 +337,37 @@ impl Clients {
     /// Announces to the other nodes which keys a client is blocked on.
     pub(crate) fn announce(&self, client: &Client) {
         for (key, since) in self.hub.awaited_by(client.id) {
-            self.tell(None, &Rumour::Awaited(key, since));
+            self.send_to_peers(None, &PeerMessage::Awaited(key, since));
         }
     }
 
     /// Sends a message to one node, or to all that are up.
-    fn tell(&self, to: Option<NodeId>, rumour: &Rumour) {
+    fn send_to_peers(&self, to: Option<NodeId>, peer_message: &PeerMessage) {
         let view = self.view();
         let is_meant = |id: NodeId| to.map_or(id != view.me, |to| to == id);
         let up = view.nodes.iter().filter(|node| node.liveness == Liveness::Up);
-        let messages: Vec<_> =
-            up.filter(|node| is_meant(node.id)).map(|node| (node.id, rumour.message())).collect();
-        self.describer.peers.send(messages);
+        let messages: Vec<_> = up
+            .filter(|node| is_meant(node.id))
+            .map(|node| (node.id, peer_message.message()))
+            .collect();
+        self.shared.peers.send(messages);
     }
 
     /// Handles a message from another node; a malformed one is ignored.
-    pub(crate) fn hear(&self, from: NodeId, bytes: &[u8]) {
-        match Rumour::decode(bytes) {
-            Some(Rumour::Said(said)) => {
+    pub(crate) fn on_peer_message(&self, from: NodeId, bytes: &[u8]) {
+        match PeerMessage::decode(bytes) {
+            Some(PeerMessage::Said(said)) => {
                 self.hub.hear(&said);
             }
-            Some(Rumour::Awaited(key, since)) => {
+            Some(PeerMessage::Awaited(key, since)) => {
                 self.hub.hear_awaited(from, key, since, clock::now());
             }
-            Some(Rumour::Fed(key)) => self.feed(&key),
-            Some(Rumour::Busy(script, took)) => {
+            Some(PeerMessage::Fed(key)) => self.feed(&key),
+            Some(PeerMessage::Busy(script, took)) => {
                 self.hub.set_busy((took.0 > 0).then_some(script), took, clock::now());
             }
-            Some(Rumour::Changed(notice)) => self.take_notice(from, &notice),
-            Some(Rumour::Subscribed { .. }) | None => {}
+            Some(PeerMessage::Changed(notice)) => self.on_invalidation(from, &notice),
+            Some(PeerMessage::Subscribed { .. }) | None => {}
         }
         self.deliver();
     }
@@ -383,8 +385,8 @@ impl Clients {
         Rc::clone(&self.view.borrow())
     }
 
-    pub(crate) fn describer(&self) -> Rc<Describer> {
-        Rc::clone(&self.describer)
+    pub(crate) fn shared(&self) -> Rc<Shared> {
+        Rc::clone(&self.shared)
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -405,27 +407,29 @@ impl Clients {
         let clients = Rc::clone(self);
         match self.tls.as_ref().and_then(|tls| tls.clients()) {
             None => clients.begin(socket.into()),
-            Some(config) => drop(spawn_local(async move { clients.greet(socket, config).await })),
+            Some(config) => {
+                drop(spawn_local(async move { clients.handshake(socket, config).await }));
+            }
         }
     }
 
     /// Closes the oldest unauthenticated connection; false if there is none.
     fn close_unauthenticated(&self) -> bool {
         let connected = self.connected.borrow();
-        let stranger = connected.values().find(|client| client.is_unauthenticated());
-        stranger.inspect(|client| client.close()).is_some()
+        let unauthenticated = connected.values().find(|client| client.is_unauthenticated());
+        unauthenticated.inspect(|client| client.close()).is_some()
     }
 
     /// Runs the TLS handshake, then serves the client.
-    async fn greet(self: Rc<Self>, socket: TcpStream, config: Arc<ServerConfig>) {
+    async fn handshake(self: Rc<Self>, socket: TcpStream, config: Arc<ServerConfig>) {
         let Ok(address) = socket.peer_addr() else { return };
         let registration = self.handshakes.enter(address.ip());
-        let greeted = tokio::select! {
-            greeted = timeout(GREETING_TIMEOUT, Socket::accept(socket, Some(config))) => greeted,
+        let established = tokio::select! {
+            result = timeout(HANDSHAKE_TIMEOUT, Socket::accept(socket, Some(config))) => result,
             () = registration.evicted() => return,
         };
         drop(registration);
-        match greeted {
+        match established {
             Ok(Ok(socket)) => self.begin(socket),
             Ok(Err(error)) => {
                 self.log.debug(format_args!("a client was turned away: {error}"));
@@ -438,7 +442,7 @@ impl Clients {
         let id = ClientId(self.last_id.get() + 1);
         self.last_id.set(id.0);
         // `Client::new` fails if the client has already disconnected.
-        let (hub, guard) = (Rc::clone(&self.hub), self.records.accounts.guard());
+        let (hub, guard) = (Rc::clone(&self.hub), self.metadata.accounts.guard());
         let certified = self.tls.as_ref().and_then(|tls| tls.user_of(&socket));
         let client = Client::new(id, socket, hub, (guard, certified), self.request_size_max);
         let Ok(client) = client.map(Rc::new) else { return };
@@ -452,7 +456,7 @@ impl Clients {
             clients.take_queued(&client);
             clients.connected.borrow_mut().remove(&id);
             clients.hub.leave(id);
-            clients.describer.end_session(client.session());
+            clients.shared.end_session(client.session());
             clients.left.notify_one();
         });
     }
@@ -460,14 +464,15 @@ impl Clients {
     /// Puts the calls of one command into the inbox.
     fn ask(&self, client: &Rc<Client>, ticket: Ticket, calls: Vec<Call>, arrived: Micros) {
         let is_awaited = self.hub.is_anything_awaited();
-        let is_told = self.hub.publishes_events();
-        let mut asked = self.asked.borrow_mut();
+        let publishes_events = self.hub.publishes_events();
+        let mut open_calls = self.open_calls.borrow_mut();
         for (index, call) in calls.into_iter().enumerate() {
             let fed = if is_awaited { redis::fed_by(&call) } else { Vec::new() };
-            let events = if is_told { redis::events_of(&call) } else { Vec::new() };
+            let events = if publishes_events { redis::events_of(&call) } else { Vec::new() };
             let client = Rc::clone(client);
-            let work = Work::default();
-            let request = asked.put(OpenCall { client, ticket, call: index, fed, events, work });
+            let work = Span::default();
+            let request =
+                open_calls.put(OpenCall { client, ticket, call: index, fed, events, work });
             self.inbox.push_at(arrived, Event::Called { request, call });
         }
     }

@@ -19,17 +19,17 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use http::Guard;
+use http::OriginPolicy;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::spawn_local;
 
-use crate::admin::peer_queries::Neighbours;
+use crate::admin::peer_queries::PeerQueries;
 use crate::config::Config;
 use crate::log::Log;
-use crate::metadata::Records;
+use crate::metadata::Metadata;
 use crate::net::evictable::EvictableConnections;
-use crate::shared::Describer;
+use crate::shared::Shared;
 use crate::tls::Tls;
 use crate::turns::caller::Caller;
 use history::History;
@@ -42,17 +42,17 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The HTTP server of one node.
 pub(crate) struct Http {
     log: Log,
-    describer: Rc<Describer>,
-    neighbours: Rc<Neighbours>,
+    shared: Rc<Shared>,
+    peer_queries: Rc<PeerQueries>,
     history: Rc<History>,
-    guard: Guard,
+    guard: OriginPolicy,
     request_size_max: usize,
     connections_count_max: usize,
     connections_count: Cell<usize>,
     input_size: Cell<usize>,
     /// Connections that have no request under way.
     evictable: EvictableConnections,
-    records: Rc<Records>,
+    metadata: Rc<Metadata>,
     caller: Rc<Caller>,
     is_closing: Cell<bool>,
     /// Wakes every connection when the node is about to stop.
@@ -71,24 +71,27 @@ impl Http {
     pub(crate) fn new(
         config: &Config,
         caller: Rc<Caller>,
-        neighbours: Rc<Neighbours>,
-        records: Rc<Records>,
+        peer_queries: Rc<PeerQueries>,
+        metadata: Rc<Metadata>,
         (connections_count_max, tls): (usize, Option<Rc<Tls>>),
     ) -> Self {
         let address = config.http_address();
         let is_exposed = address.is_some_and(|address| !address.ip().is_loopback());
         Self {
             log: Log::new(config.log),
-            describer: neighbours.describer(),
-            neighbours,
+            shared: peer_queries.shared(),
+            peer_queries,
             history: Rc::default(),
-            guard: Guard { is_on_loopback: !is_exposed, origins: config.http_origins.clone() },
+            guard: OriginPolicy {
+                is_on_loopback: !is_exposed,
+                origins: config.http_origins.clone(),
+            },
             request_size_max: config.request_size_max.min(INPUT_SIZE_MAX / 8),
             connections_count_max,
             connections_count: Cell::new(0),
             input_size: Cell::new(0),
             evictable: EvictableConnections::default(),
-            records,
+            metadata,
             caller,
             is_closing: Cell::new(false),
             closing: Notify::new(),
@@ -99,7 +102,7 @@ impl Http {
 
     /// Starts sampling the history, and accepts connections for ever.
     pub(crate) async fn listen(self: Rc<Self>, listener: TcpListener) {
-        spawn_local(Rc::clone(&self.history).run(Rc::clone(&self.describer)));
+        spawn_local(Rc::clone(&self.history).run(Rc::clone(&self.shared)));
         loop {
             match listener.accept().await {
                 Ok((socket, _)) => self.accept(socket),
@@ -129,7 +132,7 @@ impl Http {
     fn accept(self: &Rc<Self>, socket: TcpStream) {
         let is_full = self.connections_count.get() >= self.connections_count_max;
         if is_full && !self.evictable.evict_one() {
-            connection::turn_away(&socket);
+            connection::reject(&socket);
             return;
         }
         self.connections_count.set(self.connections_count.get() + 1);

@@ -99,7 +99,7 @@ impl Log {
 
     fn line(self, level: Level, what: &dyn fmt::Display) {
         if level <= self.0.level {
-            let line = self.0.write(Stamp(clock::wall()), level, what);
+            let line = self.0.write(Timestamp(clock::wall()), level, what);
             // A log that cannot be written is no reason to stop serving.
             let _ = std::io::stderr().lock().write_all(line.as_bytes());
         }
@@ -107,7 +107,7 @@ impl Log {
 }
 
 impl Logging {
-    fn write(&self, now: Stamp, level: Level, what: &dyn fmt::Display) -> String {
+    fn write(&self, now: Timestamp, level: Level, what: &dyn fmt::Display) -> String {
         match self.format {
             Format::Text => format!("{now} {level:<5} {what}\n"),
             Format::Json => {
@@ -126,9 +126,9 @@ impl Logging {
 
 /// A time, displayed as RFC 3339 in UTC.
 #[derive(Clone, Copy)]
-struct Stamp(Millis);
+struct Timestamp(Millis);
 
-impl fmt::Display for Stamp {
+impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Millis(total) = self.0;
         let (seconds, millis) = (total / 1000, total % 1000);
@@ -150,8 +150,8 @@ const fn date(days: u64) -> (u64, u64, u64) {
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
     let day = day - (153 * month + 2) / 5 + 1;
-    let (month, run_transactions) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (era * 400 + year + run_transactions, month, day)
+    let (month, carry) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
+    (era * 400 + year + carry, month, day)
 }
 
 #[cfg(test)]
@@ -168,14 +168,15 @@ mod tests {
             (4_107_542_399_001, "2100-02-28T23:59:59.001Z"),
             (4_107_542_400_000, "2100-03-01T00:00:00.000Z"),
         ] {
-            assert_eq!(Stamp(Millis(millis)).to_string(), expected);
+            assert_eq!(Timestamp(Millis(millis)).to_string(), expected);
         }
     }
 
     #[test]
     fn lines_are_for_people_or_for_programs() {
         let logging = |format| Logging { level: Level::Info, format, node: NodeId(3) };
-        let write = |format| logging(format).write(Stamp(Millis(0)), Level::Warn, &"a \"b\"\nc");
+        let write =
+            |format| logging(format).write(Timestamp(Millis(0)), Level::Warn, &"a \"b\"\nc");
         assert_eq!(write(Format::Text), "1970-01-01T00:00:00.000Z warn  a \"b\"\nc\n");
         let line = write(Format::Json);
         assert_eq!(line.lines().count(), 1, "{line}");

@@ -29,7 +29,7 @@ use redis::Question;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::admin::peer_queries::Neighbours;
+use crate::admin::peer_queries::PeerQueries;
 use crate::config::Config;
 use crate::log::Log;
 use crate::turns::caller::Caller;
@@ -40,7 +40,7 @@ use keyspaces::Keyspaces;
 const INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_FIRST: Duration = Duration::from_millis(200);
 /// The timeout for notifying peers of a change. They also poll.
-const TELL_TIMEOUT: Duration = Duration::from_secs(1);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of a request.
 pub(crate) enum Answer {
@@ -54,25 +54,25 @@ pub(crate) enum Answer {
 }
 
 /// All records, and their change notifications.
-pub(crate) struct Records {
+pub(crate) struct Metadata {
     pub(crate) accounts: Accounts,
     keyspaces: Keyspaces,
     /// Whether the records have been loaded from the cluster since startup.
-    are_known: Cell<bool>,
+    is_loaded: Cell<bool>,
     /// Signals that another node has changed a record.
     changed_elsewhere: Notify,
     /// Wakes the task that notifies peers: this node has changed something.
     changed_here: Rc<Notify>,
 }
 
-impl fmt::Debug for Records {
+impl fmt::Debug for Metadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Records").finish_non_exhaustive()
     }
 }
 
-impl Records {
-    /// Loads the local copies; [`Self::follow`] reloads them from the cluster.
+impl Metadata {
+    /// Loads the local copies; [`Self::keep_reloading`] reloads them from the cluster.
     pub(crate) fn new(config: &Config, caller: &Rc<Caller>) -> Self {
         let changed_here = Rc::new(Notify::new());
         let record =
@@ -80,19 +80,19 @@ impl Records {
         Self {
             accounts: Accounts::new(config, record("users")),
             keyspaces: Keyspaces::new(record("keyspaces")),
-            are_known: Cell::new(false),
+            is_loaded: Cell::new(false),
             changed_elsewhere: Notify::new(),
             changed_here,
         }
     }
 
-    pub(crate) const fn are_known(&self) -> bool {
-        self.are_known.get()
+    pub(crate) const fn is_loaded(&self) -> bool {
+        self.is_loaded.get()
     }
 
     /// The default consistency of each keyspace.
-    pub(crate) fn usual_consistency(&self) -> Rc<KeyspaceConsistency> {
-        self.keyspaces.usual_consistency()
+    pub(crate) fn default_consistency(&self) -> Rc<KeyspaceConsistency> {
+        self.keyspaces.default_consistency()
     }
 
     /// Runs a request about users or keyspace settings.
@@ -107,28 +107,28 @@ impl Records {
     }
 
     /// Reloads the records periodically and when notified, for ever.
-    pub(crate) async fn follow(self: Rc<Self>) {
+    pub(crate) async fn keep_reloading(self: Rc<Self>) {
         let mut interval = INTERVAL_FIRST;
         loop {
             // A failed reload is retried in the next round.
-            if self.accounts.look().await.and(self.keyspaces.look().await).is_ok() {
+            if self.accounts.reload().await.and(self.keyspaces.reload().await).is_ok() {
                 interval = INTERVAL;
-                self.are_known.set(true);
+                self.is_loaded.set(true);
             }
             let _ = timeout(interval, self.changed_elsewhere.notified()).await;
         }
     }
 
     /// Triggers a reload, because another node has changed a record.
-    pub(crate) fn look_soon(&self) {
+    pub(crate) fn request_reload(&self) {
         self.changed_elsewhere.notify_one();
     }
 
     /// Notifies the peers after each local change, for ever.
-    pub(crate) async fn tell(self: Rc<Self>, neighbours: Rc<Neighbours>) {
+    pub(crate) async fn notify_peers(self: Rc<Self>, peer_queries: Rc<PeerQueries>) {
         loop {
             self.changed_here.notified().await;
-            neighbours.ask(&serde_json::json!({ "what": "records" }), TELL_TIMEOUT).await;
+            peer_queries.ask(&serde_json::json!({ "what": "records" }), NOTIFY_TIMEOUT).await;
             // Coalesces a burst of changes.
             sleep(Duration::from_millis(10)).await;
         }
@@ -168,7 +168,7 @@ impl Record {
     }
 
     /// Reloads the map from the cluster, and returns whether it has changed.
-    async fn look(&self) -> Result<bool, String> {
+    async fn reload(&self) -> Result<bool, String> {
         let Outcome::Pairs(pairs) = self.call(Operation::MapAll).await? else { return Ok(false) };
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let mut pairs: Pairs =
@@ -177,7 +177,7 @@ impl Record {
         if *self.known.borrow() == pairs {
             return Ok(false);
         }
-        if let Err(error) = self.write_down(&pairs) {
+        if let Err(error) = self.save(&pairs) {
             self.log.warn(format_args!("{}: {error}", self.path.display()));
         }
         self.known.replace(pairs);
@@ -198,7 +198,7 @@ impl Record {
         Ok(outcome)
     }
 
-    fn write_down(&self, pairs: &[(String, String)]) -> std::io::Result<()> {
+    fn save(&self, pairs: &[(String, String)]) -> std::io::Result<()> {
         let lines: String = pairs.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
         let draft = self.path.with_extension("new");
         let mut options = fs::File::options();

@@ -35,28 +35,28 @@ use crate::net::socket::Socket;
 use crate::tls::Tls;
 use crate::turns::inbox::Inbox;
 use backoff::Backoff;
-use handshake::{GreetError, Greeted, Introduction, Side};
+use handshake::{Established, HandshakeError, Handshaker, Side};
 use link::Link;
 
 /// The timeout of connecting and the handshake together.
-const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most concurrent incoming handshakes.
-const GREETINGS_COUNT_MAX: usize = 256;
+const HANDSHAKES_COUNT_MAX: usize = 256;
 /// How long sent bytes may go unconfirmed before the link counts as dead.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How long a link may be down before the node with the higher id connects.
-const TURN_TIMEOUT: Duration = Duration::from_millis(400);
+const DIAL_BACK_DELAY: Duration = Duration::from_millis(400);
 /// The delay before each probe for a dead process after its link went down, and a probe's timeout.
-const GONE_WAITS: [Duration; 3] =
+const PROBE_DELAYS: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(5), Duration::from_millis(20)];
-const GONE_TIMEOUT: Duration = Duration::from_millis(50);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
 /// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The links of one node.
 #[derive(Debug)]
 pub(crate) struct Peers {
-    introduction: Introduction,
+    handshaker: Handshaker,
     me: NodeId,
     inbox: Rc<Inbox>,
     log: Log,
@@ -64,7 +64,7 @@ pub(crate) struct Peers {
     far_delay: Duration,
     datacenter: String,
     queue_size_max: usize,
-    known: RefCell<BTreeMap<NodeId, Known>>,
+    known: RefCell<BTreeMap<NodeId, Peer>>,
     /// Whether this node itself was removed.
     is_removed: Cell<bool>,
     /// Whether the configuration gives full access to any client that can reach this node.
@@ -82,7 +82,7 @@ pub(crate) struct Peers {
 
 /// A peer's link and dialling state.
 #[derive(Debug)]
-struct Known {
+struct Peer {
     link: Rc<Link>,
     /// Its addresses: the advertised one first, then the previous or configured one.
     addresses: Vec<Address>,
@@ -108,7 +108,7 @@ impl Peers {
     ) -> Self {
         let own = config.own();
         let peers = Self {
-            introduction: Introduction::new(config, incarnation),
+            handshaker: Handshaker::new(config, incarnation),
             me: config.me,
             inbox,
             log: Log::new(config.log),
@@ -125,15 +125,15 @@ impl Peers {
             last_refusal: RefCell::default(),
         };
         for member in config.members.iter().filter(|member| member.id() != config.me) {
-            let known = peers.meet(member.id(), &member.datacenter, vec![member.peers.clone()]);
+            let known = peers.new_peer(member.id(), &member.datacenter, vec![member.peers.clone()]);
             peers.known.borrow_mut().insert(member.id(), known);
         }
         peers
     }
 
     /// Sets the incarnation that later handshakes announce.
-    pub(crate) fn introduce_as(&self, incarnation: Incarnation) {
-        self.introduction.incarnation.set(incarnation);
+    pub(crate) fn set_incarnation(&self, incarnation: Incarnation) {
+        self.handshaker.incarnation.set(incarnation);
     }
 
     /// Spawns the tasks that dial and accept peers.
@@ -154,13 +154,13 @@ impl Peers {
                 self.is_removed.set(is_removed);
                 continue;
             }
-            let said = member.peers.parse().ok();
+            let advertised = member.peers.parse().ok();
             let mut known = self.known.borrow_mut();
             let known = known
                 .entry(member.id)
-                .or_insert_with(|| self.meet(member.id, &member.datacenter, Vec::new()));
+                .or_insert_with(|| self.new_peer(member.id, &member.datacenter, Vec::new()));
             known.is_removed = is_removed;
-            if let Some(address) = said {
+            if let Some(address) = advertised {
                 known.addresses.retain(|other| *other != address);
                 known.addresses.insert(0, address);
                 known.addresses.truncate(2);
@@ -169,11 +169,11 @@ impl Peers {
         self.dial_all();
     }
 
-    fn meet(&self, id: NodeId, datacenter: &str, addresses: Vec<Address>) -> Known {
+    fn new_peer(&self, id: NodeId, datacenter: &str, addresses: Vec<Address>) -> Peer {
         let is_far = datacenter != self.datacenter;
         let delay = if is_far { self.far_delay } else { Duration::ZERO };
         let link = Rc::new(Link::new(id, delay, self.queue_size_max));
-        Known { link, addresses, is_removed: false, is_dialled: false }
+        Peer { link, addresses, is_removed: false, is_dialled: false }
     }
 
     /// Starts a task for each peer that this node dials.
@@ -188,7 +188,7 @@ impl Peers {
     }
 
     /// A node that was removed connects to all members, until it has handed over what it holds.
-    fn connects_to(&self, known: &Known) -> bool {
+    fn connects_to(&self, known: &Peer) -> bool {
         !known.addresses.is_empty() && (self.is_removed.get() || !known.is_removed)
     }
 
@@ -199,7 +199,8 @@ impl Peers {
     /// Returns the link to a node, and creates it if the node is unknown.
     fn link_with(&self, id: NodeId) -> Rc<Link> {
         let mut known = self.known.borrow_mut();
-        let known = known.entry(id).or_insert_with(|| self.meet(id, &self.datacenter, Vec::new()));
+        let known =
+            known.entry(id).or_insert_with(|| self.new_peer(id, &self.datacenter, Vec::new()));
         Rc::clone(&known.link)
     }
 
@@ -212,7 +213,7 @@ impl Peers {
         let now = Instant::now();
         for (to, message) in messages {
             let known = self.known.borrow();
-            let Some(Known { link, .. }) = known.get(&to) else { continue };
+            let Some(Peer { link, .. }) = known.get(&to) else { continue };
             if let Err(error) = link.send(&message, now) {
                 self.log.error(format_args!("node {}: not sent: {error}", to.0));
             }
@@ -231,22 +232,22 @@ impl Peers {
     /// Keeps reconnecting to one peer for as long as [`Self::connects_to`] holds.
     async fn dial(&self, id: NodeId, link: &Link) {
         let mut backoff = Backoff::new(u64::from(self.me.0) << 32 | u64::from(id.0));
-        let mut told_reasons = BTreeSet::new();
+        let mut logged_reasons = BTreeSet::new();
         let mut attempt = 0;
         while let Some(address) = self.next_address(id, attempt) {
             if id < self.me {
-                sleep(if attempt == 0 { TURN_TIMEOUT / 4 } else { TURN_TIMEOUT }).await;
+                sleep(if attempt == 0 { DIAL_BACK_DELAY / 4 } else { DIAL_BACK_DELAY }).await;
             }
             while link.is_cut() {
-                link.mended.notified().await;
+                link.restored.notified().await;
             }
             let connected =
                 if link.is_up() { None } else { Some(self.connect(id, &address).await) };
             match connected {
-                Some(Ok(greeted)) => {
+                Some(Ok(established)) => {
                     backoff.reset();
-                    told_reasons.clear();
-                    self.use_link(link, greeted).await;
+                    logged_reasons.clear();
+                    self.use_link(link, established).await;
                 }
                 Some(Err(error)) if !link.is_up() => {
                     if error.is_refused_connection() {
@@ -255,15 +256,15 @@ impl Peers {
                     attempt += 1;
                     let reason = format!("{address}: {error}");
                     let is_in_use =
-                        matches!(error, GreetError::Refused { reason: Reason::InUse, .. });
-                    if told_reasons.insert(reason.clone()) {
+                        matches!(error, HandshakeError::Refused { reason: Reason::InUse, .. });
+                    if logged_reasons.insert(reason.clone()) {
                         self.log.info(format_args!("no link to node {} at {reason}", id.0));
                     } else if is_in_use {
                         self.displaced.notify_one();
                     }
                 }
                 // The peer has connected first.
-                None | Some(Err(_)) => told_reasons.clear(),
+                None | Some(Err(_)) => logged_reasons.clear(),
             }
             sleep(backoff.next()).await;
         }
@@ -280,18 +281,18 @@ impl Peers {
         None
     }
 
-    async fn connect(&self, id: NodeId, address: &Address) -> Result<Greeted, GreetError> {
+    async fn connect(&self, id: NodeId, address: &Address) -> Result<Established, HandshakeError> {
         let connect = async {
             let socket = TcpStream::connect((address.host(), address.port())).await?;
             prepare(&socket)?;
             let socket = Socket::connect(socket, self.tls.as_ref().map(|tls| tls.peers_out()));
             let expect = async |node| match node == id {
                 true => Ok(()),
-                false => Err(GreetError::Unexpected(node)),
+                false => Err(HandshakeError::Unexpected(node)),
             };
-            self.introduction.greet(socket.await?, Side::Connects, expect).await
+            self.handshaker.handshake(socket.await?, Side::Connects, expect).await
         };
-        timeout(GREETING_TIMEOUT, connect).await.unwrap_or_else(|_| Err(timed_out()))
+        timeout(HANDSHAKE_TIMEOUT, connect).await.unwrap_or_else(|_| Err(timed_out()))
     }
 
     /// Accepts peers, for ever.
@@ -299,7 +300,7 @@ impl Peers {
         loop {
             match listener.accept().await {
                 Ok((socket, address)) => {
-                    if self.evictable.count() >= GREETINGS_COUNT_MAX {
+                    if self.evictable.count() >= HANDSHAKES_COUNT_MAX {
                         self.evictable.evict_one();
                     }
                     let peers = Rc::clone(&self);
@@ -315,22 +316,22 @@ impl Peers {
 
     async fn admit(&self, socket: TcpStream, address: IpAddr) {
         let registration = self.evictable.enter(address);
-        let greeted = tokio::select! {
-            greeted = timeout(GREETING_TIMEOUT, self.accept(socket)) => greeted,
-            () = registration.evicted() => Ok(Err(GreetError::Crowded)),
+        let established = tokio::select! {
+            established = timeout(HANDSHAKE_TIMEOUT, self.accept(socket)) => established,
+            () = registration.evicted() => Ok(Err(HandshakeError::Crowded)),
         };
         drop(registration);
-        match greeted.unwrap_or_else(|_| Err(timed_out())) {
-            Ok(greeted) => {
-                let link = self.link_with(greeted.node);
-                self.use_link(&link, greeted).await;
+        match established.unwrap_or_else(|_| Err(timed_out())) {
+            Ok(established) => {
+                let link = self.link_with(established.node);
+                self.use_link(&link, established).await;
             }
             Err(error) => self.note_refusal(&error),
         }
     }
 
     /// Logs why a connection was refused, unless the reason repeats.
-    fn note_refusal(&self, error: &GreetError) {
+    fn note_refusal(&self, error: &HandshakeError) {
         let reason = error.to_string();
         let line = format!("a peer was turned away: {reason}");
         match self.last_refusal.replace(reason) == *self.last_refusal.borrow() {
@@ -339,33 +340,33 @@ impl Peers {
         }
     }
 
-    async fn accept(&self, socket: TcpStream) -> Result<Greeted, GreetError> {
+    async fn accept(&self, socket: TcpStream) -> Result<Established, HandshakeError> {
         prepare(&socket)?;
         let socket = Socket::accept(socket, self.tls.as_ref().map(|tls| tls.peers_in())).await?;
         let expect = async |node| self.expect(node).await;
-        self.introduction.greet(socket, Side::Accepts, expect).await
+        self.handshaker.handshake(socket, Side::Accepts, expect).await
     }
 
     /// Whether an unknown node may join. Without a secret any process can pose as one, so local
     /// clients must already have full access.
     pub(crate) fn lets_nodes_join(&self) -> bool {
         let is_open = || self.is_on_loopback && self.users.nobody().is_some();
-        self.introduction.has_secret() || is_open()
+        self.handshaker.has_secret() || is_open()
     }
 
     /// Checks whether a node may connect. An existing connection is replaced only if it fails a
     /// ping.
-    async fn expect(&self, node: NodeId) -> Result<(), GreetError> {
+    async fn expect(&self, node: NodeId) -> Result<(), HandshakeError> {
         let Some(link) = self.link(node) else {
             let may_join = node != self.me && self.lets_nodes_join();
-            return if may_join { Ok(()) } else { Err(GreetError::Unexpected(node)) };
+            return if may_join { Ok(()) } else { Err(HandshakeError::Unexpected(node)) };
         };
         if link.is_cut() {
-            Err(GreetError::Unexpected(node))
+            Err(HandshakeError::Unexpected(node))
         } else if link.is_new() {
-            Err(GreetError::Linked(node))
-        } else if link.is_up() && link.is_answered().await {
-            Err(GreetError::InUse(node))
+            Err(HandshakeError::Linked(node))
+        } else if link.is_up() && link.ping().await {
+            Err(HandshakeError::InUse(node))
         } else {
             Ok(())
         }
@@ -378,14 +379,14 @@ impl Peers {
 
     /// Probes a peer's port. A refused connection shows that the process is dead, not merely
     /// unreachable, so failover can start at once.
-    async fn look_for(&self, link: &Link) {
+    async fn probe(&self, link: &Link) {
         let address =
             self.known.borrow().get(&link.peer).and_then(|one| one.addresses.first().cloned());
         let Some(address) = address.filter(|_| !link.is_cut()) else { return };
-        for wait in GONE_WAITS {
+        for wait in PROBE_DELAYS {
             sleep(wait).await;
             let connect = TcpStream::connect((address.host(), address.port()));
-            match timeout(GONE_TIMEOUT, connect).await {
+            match timeout(PROBE_TIMEOUT, connect).await {
                 Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
                     self.inbox.push(Event::Gone(link.peer));
                     return;
@@ -397,16 +398,16 @@ impl Peers {
         }
     }
 
-    async fn use_link(&self, link: &Link, greeted: Greeted) {
+    async fn use_link(&self, link: &Link, established: Established) {
         let peer = link.peer.0;
         self.log.info(format_args!("link to node {peer} is up"));
-        let end = link.run(greeted, &self.inbox).await;
+        let end = link.run(established, &self.inbox).await;
         self.log.info(format_args!("link to node {peer} is down: {end}"));
-        self.look_for(link).await;
+        self.probe(link).await;
     }
 }
 
-fn timed_out() -> GreetError {
+fn timed_out() -> HandshakeError {
     std::io::Error::from(ErrorKind::TimedOut).into()
 }
 

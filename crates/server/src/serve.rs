@@ -18,7 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use crate::admin::peer_queries::Neighbours;
+use crate::admin::peer_queries::PeerQueries;
 use crate::clients::Clients;
 use crate::clients::eviction;
 use crate::clients::view;
@@ -27,15 +27,15 @@ use crate::config::Config;
 use crate::disk::identity::{DirectoryError, Identity};
 use crate::disk::saved_time;
 use crate::disk::space;
-use crate::disk::space::Space;
-use crate::disk::store::{self, Body};
+use crate::disk::space::FreeSpace;
+use crate::disk::store::{self, Store};
 use crate::http::Http;
 use crate::log::Log;
-use crate::metadata::Records;
+use crate::metadata::Metadata;
 use crate::net::open_files::Connections;
 use crate::peers::Peers;
 use crate::serve::joining::{Join, JoinError};
-use crate::shared::Describer;
+use crate::shared::Shared;
 use crate::tls::renewal;
 use crate::tls::{Tls, TlsError};
 use crate::turns::Turns;
@@ -48,9 +48,9 @@ const BACKLOG: u32 = 1024;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a stopping node waits for other primaries to replace it, and how often it checks.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
-const HAND_OVER_LOOK: Duration = Duration::from_millis(5);
+const HAND_OVER_POLL: Duration = Duration::from_millis(5);
 /// A grace period after the handover, to answer calls that peers had already forwarded.
-const HAND_OVER_REST: Duration = Duration::from_millis(100);
+const HAND_OVER_GRACE: Duration = Duration::from_millis(100);
 /// How often the node checks that its parent process is alive.
 const PARENT_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -134,8 +134,8 @@ pub fn serve(
     let origin = origin(config, &identity.borrow(), join)?;
     identity.borrow().begin()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let incarnation = live(config, &identity, (origin, ports), parent, ready);
-    let node = LocalSet::new().block_on(&runtime, incarnation)?;
+    let running = run_until_stopped(config, &identity, (origin, ports), parent, ready);
+    let node = LocalSet::new().block_on(&runtime, running)?;
     close(node)?;
     log.info("stopped");
     Ok(())
@@ -155,13 +155,13 @@ fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Or
 }
 
 /// Serves until a stop signal, then hands over as primary and drains the connections.
-async fn live(
+async fn run_until_stopped(
     config: &Config,
     identity: &Rc<RefCell<Identity>>,
     (origin, ports): (Origin, Ports),
     parent: Option<u32>,
     ready: impl FnOnce(&str),
-) -> Result<Rc<RefCell<Node<Body>>>, ServeError> {
+) -> Result<Rc<RefCell<Node<Store>>>, ServeError> {
     let (redis, peers) = (ports.redis.listen()?, ports.peers.listen()?);
     let http = ports.http.map(Port::listen).transpose()?;
     let tls = config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000));
@@ -171,14 +171,14 @@ async fn live(
         spawn_local(renewal::run(tls, Log::new(config.log)));
     }
     turns.peers.start(config, peers);
-    spawn_local(Rc::clone(&turns.neighbours).run());
+    spawn_local(Rc::clone(&turns.peer_queries).run());
     let mut accepting = vec![spawn_local(Rc::clone(&turns.clients).listen(redis))];
     accepting.extend(http.map(|http| spawn_local(Rc::clone(&turns.http).listen(http))));
     ready(&ready_line(config, &turns.node.borrow().members()));
     tokio::select! {
         error = turns.run() => return Err(error),
         () = turns.peers.displaced() => return Err(ServeError::InUse(config.me.0)),
-        stopped = told_to_stop(parent) => stopped?,
+        stopped = stop_requested(parent) => stopped?,
     }
     Log::new(config.log).info("stopping");
     turns.node.borrow_mut().resign();
@@ -201,9 +201,9 @@ async fn hand_over(turns: &Turns) {
     }
     let handed_over = async {
         while turns.node.borrow().is_awaited_as_primary() {
-            sleep(HAND_OVER_LOOK).await;
+            sleep(HAND_OVER_POLL).await;
         }
-        sleep(HAND_OVER_REST).await;
+        sleep(HAND_OVER_GRACE).await;
     };
     // After a timeout, peers must detect for themselves that this node is gone.
     let _ = timeout(HAND_OVER_TIMEOUT, handed_over).await;
@@ -215,7 +215,7 @@ async fn drain(turns: &Turns) {
 }
 
 /// Shuts the node down cleanly, so that the next start finds its store intact.
-fn close(node: Rc<RefCell<Node<Body>>>) -> Result<(), ServeError> {
+fn close(node: Rc<RefCell<Node<Store>>>) -> Result<(), ServeError> {
     let node = Rc::into_inner(node).expect("the tasks that shared the node ended with their set");
     let mut node = node.into_inner();
     node.save_states()?;
@@ -250,34 +250,34 @@ fn open(
     let inbox = Rc::new(Inbox::default());
     let incarnation = identity.borrow().incarnation();
     let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
-    let records = Rc::new(Records::new(config, &caller));
-    let security = (records.accounts.guard(), tls.clone());
+    let metadata = Rc::new(Metadata::new(config, &caller));
+    let security = (metadata.accounts.guard(), tls.clone());
     let peers = Rc::new(Peers::new(config, incarnation, Rc::clone(&inbox), security));
     let view = view::of(config, now, &node.borrow());
     let connections = Connections::claim(config);
     let clients = Rc::new_cyclic(|clients| {
-        let describer = Rc::new(Describer {
-            records: Rc::clone(&records),
+        let shared = Rc::new(Shared {
+            metadata: Rc::clone(&metadata),
             config: config.clone(),
             node: Rc::clone(&node),
             peers: Rc::clone(&peers),
             clients: Weak::clone(clients),
             inbox: Rc::clone(&inbox),
             profile: Rc::default(),
-            space: Space::default(),
+            space: FreeSpace::default(),
         });
         let listening = (connections.clients, tls.clone());
-        Clients::new(config, Rc::clone(&inbox), view, describer, Rc::clone(&records), listening)
+        Clients::new(config, Rc::clone(&inbox), view, shared, Rc::clone(&metadata), listening)
     });
-    let neighbours = Rc::new(Neighbours::new(clients.describer()));
-    clients.meet(&neighbours);
-    spawn_local(space::watch(clients.describer()));
-    spawn_local(Rc::clone(&records).follow());
-    spawn_local(Rc::clone(&records).tell(Rc::clone(&neighbours)));
+    let peer_queries = Rc::new(PeerQueries::new(clients.shared()));
+    clients.set_peer_queries(&peer_queries);
+    spawn_local(space::watch(clients.shared()));
+    spawn_local(Rc::clone(&metadata).keep_reloading());
+    spawn_local(Rc::clone(&metadata).notify_peers(Rc::clone(&peer_queries)));
     let listening = (connections.http, tls);
-    let http = Http::new(config, Rc::clone(&caller), Rc::clone(&neighbours), records, listening);
+    let http = Http::new(config, Rc::clone(&caller), Rc::clone(&peer_queries), metadata, listening);
     spawn_local(eviction::run(Rc::clone(&clients), Rc::clone(&caller)));
-    Ok(Turns::new(inbox, clients, Rc::new(http), caller, neighbours, Rc::clone(identity)))
+    Ok(Turns::new(inbox, clients, Rc::new(http), caller, peer_queries, Rc::clone(identity)))
 }
 
 fn node_config(config: &Config, identity: &Identity, origin: Origin) -> node::Config {
@@ -357,7 +357,7 @@ impl Port {
 }
 
 /// Waits for a signal to stop, or for the parent to be gone.
-async fn told_to_stop(parent: Option<u32>) -> io::Result<()> {
+async fn stop_requested(parent: Option<u32>) -> io::Result<()> {
     let mut interrupted = signal(SignalKind::interrupt())?;
     let mut terminated = signal(SignalKind::terminate())?;
     tokio::select! {

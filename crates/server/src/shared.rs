@@ -17,9 +17,9 @@ use tokio::time::sleep;
 use crate::clients::Clients;
 use crate::clock;
 use crate::config::Config;
-use crate::disk::space::Space;
-use crate::disk::store::Body;
-use crate::metadata::Records;
+use crate::disk::space::FreeSpace;
+use crate::disk::store::Store;
+use crate::metadata::Metadata;
 use crate::peers::Peers;
 use crate::turns::Profile;
 use crate::turns::inbox::Inbox;
@@ -28,21 +28,21 @@ use crate::turns::inbox::Inbox;
 const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The handles of one server.
-pub(crate) struct Describer {
+pub(crate) struct Shared {
     pub(crate) config: Config,
-    pub(crate) node: Rc<RefCell<Node<Body>>>,
+    pub(crate) node: Rc<RefCell<Node<Store>>>,
     pub(crate) peers: Rc<Peers>,
     /// Weak, because the clients hold this struct.
     pub(crate) clients: Weak<Clients>,
     pub(crate) inbox: Rc<Inbox>,
-    pub(crate) records: Rc<Records>,
+    pub(crate) metadata: Rc<Metadata>,
     /// Written only by the turns.
     pub(crate) profile: Rc<Profile>,
     /// Written only by [`crate::disk::space::watch`].
-    pub(crate) space: Space,
+    pub(crate) space: FreeSpace,
 }
 
-impl Describer {
+impl Shared {
     pub(crate) fn end_session(&self, session: SessionId) {
         self.node.borrow_mut().end_session(session);
     }
@@ -53,7 +53,7 @@ impl Describer {
     }
 
     /// Waits until the node has finished starting, and returns whether it had to wait.
-    pub(crate) async fn wait_until_it_serves(&self) -> bool {
+    pub(crate) async fn wait_until_started(&self) -> bool {
         let mut has_waited = false;
         while self.node.borrow().is_starting() {
             sleep(STARTUP_INTERVAL).await;
@@ -69,7 +69,7 @@ impl Describer {
 }
 
 /// The monotonic, cluster and calendar time for a command.
-pub(crate) fn now_of(node: &Node<Body>, instant: Instant) -> Now {
+pub(crate) fn now_of(node: &Node<Store>, instant: Instant) -> Now {
     let time = node.time(instant);
     Now { instant, time, date: Millis(time.0.saturating_add_signed(node.calendar_ahead_ms())) }
 }

@@ -28,7 +28,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
 use crate::net::socket::Socket;
-pub use client::{ClientTls, TlsStream, in_words};
+pub use client::{ClientTls, TlsStream, explain_io_error};
 use files::Identity;
 pub(crate) use subject::Subject;
 use verifier::AnyName;

@@ -30,14 +30,14 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 use wire::Message;
 
-use crate::admin::peer_queries::Neighbours;
+use crate::admin::peer_queries::PeerQueries;
 use crate::clients::view;
 use crate::clients::{Clients, Served};
 use crate::clock::{self, stall};
 use crate::config::Config;
 use crate::disk::identity::Identity;
 use crate::disk::saved_time;
-use crate::disk::store::{Body, Upkeep};
+use crate::disk::store::{Store, Upkeep};
 use crate::http::Http;
 use crate::log::Log;
 use crate::peers::Peers;
@@ -45,7 +45,7 @@ use crate::serve::ServeError;
 use crate::turns::caller::{Answered, Caller};
 use crate::turns::inbox::{Arrivals, Inbox};
 use held::Held;
-use profile::Part;
+use profile::Phase;
 pub(crate) use profile::Profile;
 
 /// Events of one turn: enough to share a write, few enough to answer soon.
@@ -71,13 +71,13 @@ struct Flushed {
 /// The event loop of a node.
 #[derive(Debug)]
 pub(crate) struct Turns {
-    pub(crate) node: Rc<RefCell<Node<Body>>>,
+    pub(crate) node: Rc<RefCell<Node<Store>>>,
     pub(crate) inbox: Rc<Inbox>,
     pub(crate) clients: Rc<Clients>,
     pub(crate) http: Rc<Http>,
     caller: Rc<Caller>,
     pub(crate) peers: Rc<Peers>,
-    pub(crate) neighbours: Rc<Neighbours>,
+    pub(crate) peer_queries: Rc<PeerQueries>,
     identity: Rc<RefCell<Identity>>,
     config: Config,
     profile: Rc<Profile>,
@@ -106,12 +106,12 @@ impl Turns {
         clients: Rc<Clients>,
         http: Rc<Http>,
         caller: Rc<Caller>,
-        neighbours: Rc<Neighbours>,
+        peer_queries: Rc<PeerQueries>,
         identity: Rc<RefCell<Identity>>,
     ) -> Self {
-        let describer = neighbours.describer();
-        let (node, peers) = (Rc::clone(&describer.node), Rc::clone(&describer.peers));
-        let (config, profile) = (describer.config.clone(), Rc::clone(&describer.profile));
+        let shared = peer_queries.shared();
+        let (node, peers) = (Rc::clone(&shared.node), Rc::clone(&shared.peers));
+        let (config, profile) = (shared.config.clone(), Rc::clone(&shared.profile));
         let log = Log::new(config.log);
         Self {
             node,
@@ -120,7 +120,7 @@ impl Turns {
             http,
             caller,
             peers,
-            neighbours,
+            peer_queries,
             identity,
             config,
             profile,
@@ -143,10 +143,10 @@ impl Turns {
             let (may_take, is_serving) = (self.may_take(), !self.node.borrow().is_starting());
             let deadline = self.node.borrow().next_deadline().filter(|_| may_take);
             let (mut flushed, mut is_idle) = (None, false);
-            stall::rest_until(deadline);
+            stall::sleep_begins(deadline);
             tokio::select! {
                 () = self.inbox.arrived(), if may_take => {}
-                () = self.clients.called(), if is_serving => {}
+                () = self.clients.input_arrived(), if is_serving => {}
                 () = self.clients.held_replies.used() => {}
                 one = self.flush_ended() => flushed = Some(one),
                 () = ready(()), if self.clients.has_running_transaction() => {}
@@ -154,18 +154,18 @@ impl Turns {
                 () = sleep(clock::until(deadline.unwrap_or_default())), if deadline.is_some() => {}
                 () = sleep(FULL_PAUSE), if self.is_disk_full.get() => {}
             }
-            stall::go_on();
+            stall::sleep_ended();
             self.profile.begin();
             if let Err(error) = self.turn(deadline, flushed) {
                 return error;
             }
-            self.keep_up(&mut self.node.borrow_mut(), is_idle);
-            self.profile.pass(Part::Upkeep);
+            self.maintain_store(&mut self.node.borrow_mut(), is_idle);
+            self.profile.end_phase(Phase::Upkeep);
             self.profile.end();
             // Yield to the socket tasks. Without pending work, the `select!` above yields anyway,
             // which saves a system call.
             if !self.inbox.is_empty()
-                || self.clients.is_called()
+                || self.clients.has_input()
                 || self.clients.has_running_transaction()
             {
                 tokio::task::yield_now().await;
@@ -210,7 +210,7 @@ impl Turns {
         if !self.node.borrow().is_starting() {
             self.clients.take_commands(Micros(clock::steady().0 + TURN_MICROS));
         }
-        self.profile.pass(Part::Commands);
+        self.profile.end_phase(Phase::Commands);
         let mut node = self.node.borrow_mut();
         if let Some(Flushed { ended, took }) = flushed {
             let mut pace = self.pace.get();
@@ -218,7 +218,7 @@ impl Turns {
             self.pace.set(pace);
             node.store_mut().end_flush(ended)?;
         }
-        self.clients.tell_changes(&mut node, now, None);
+        self.clients.send_invalidations(&mut node, now, None);
         let served = self.clients.held_replies.begin_turn();
         let ((mut arrivals, mut out), mut described) = (self.spare.take(), Vec::new());
         if self.may_take() {
@@ -234,46 +234,46 @@ impl Turns {
                     events.as_slice().iter().take(PREFETCH_COUNT).map(|(_, event)| event),
                 );
                 let next = events.by_ref().take(PREFETCH_COUNT);
-                described.extend(self.take_in(&mut node, (now, until), next, &mut out));
+                described.extend(self.handle_events(&mut node, (now, until), next, &mut out));
             }
             drop(events);
-            self.profile.pass(Part::Events);
+            self.profile.end_phase(Phase::Events);
             if deadline.is_some_and(|deadline| deadline <= now) {
                 node.set_wall_clock(now, clock::wall());
-                self.hand_in(&mut node, now, Event::Woken, &mut out);
-                self.profile.pass(Part::Rounds);
+                self.handle_event(&mut node, now, Event::Woken, &mut out);
+                self.profile.end_phase(Phase::Rounds);
             }
         }
         if self.clients.has_running_transaction() {
             self.clients.run_transactions(&mut node, now, Vec::new(), &mut out);
         }
-        self.clients.tell_changes(&mut node, now, None);
+        self.clients.send_invalidations(&mut node, now, None);
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().0 = arrivals;
-        self.keep_notes(&mut out)?;
+        self.persist_notes(&mut out)?;
         let notes_count = out.waits.len() + out.answered.len();
         let outputs_count =
             out.sends.len() + out.replies.len() + notes_count + served.replies_count();
         self.send_ahead(&node, now, &mut out);
         self.write(&mut node, now, outputs_count)?;
-        self.profile.pass(Part::Writing);
+        self.profile.end_phase(Phase::Writing);
         let flushed = self.hold(node.store_mut(), outputs_count, (out, served));
         self.clients.held_replies.end_turn(self.is_flushed(node.store_mut()), self.may_take());
         self.follow_members(&node);
         // The recipients may borrow the node.
         drop(node);
         self.send_outputs(flushed);
-        described.into_iter().for_each(|(from, message)| self.neighbours.take(from, message));
-        self.profile.pass(Part::Sending);
+        described.into_iter().for_each(|(from, message)| self.peer_queries.take(from, message));
+        self.profile.end_phase(Phase::Sending);
         Ok(())
     }
 
     /// Logs the node's notices, saves its incarnation and time, and records a due checkpoint.
-    fn keep_notes(&self, out: &mut Outbox) -> Result<(), ServeError> {
+    fn persist_notes(&self, out: &mut Outbox) -> Result<(), ServeError> {
         std::mem::take(&mut out.notices).into_iter().for_each(|notice| self.log.warn(notice));
         if let Some(incarnation) = out.incarnation {
-            self.identity.borrow_mut().live(incarnation)?;
-            self.peers.introduce_as(incarnation);
+            self.identity.borrow_mut().set_incarnation(incarnation)?;
+            self.peers.set_incarnation(incarnation);
         }
         if let Some(kept) = out.kept_time
             && let Err(error) = saved_time::write(&self.config.data, kept)
@@ -285,9 +285,9 @@ impl Turns {
     }
 
     /// Passes events to the node until the deadline; returns the messages for the driver.
-    fn take_in(
+    fn handle_events(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         (now, until): (Instant, Micros),
         mut events: impl Iterator<Item = (Micros, Event)>,
         out: &mut Outbox,
@@ -303,23 +303,23 @@ impl Turns {
                 self.clients.note_begun(*request, at);
             }
             if let Event::Received { from, message: Message::Describe { bytes, .. } } = &event {
-                self.clients.take_subscription(node, now, *from, bytes);
+                self.clients.on_subscription(node, now, *from, bytes);
             }
             match event {
                 Event::Received {
                     from,
                     message: message @ (Message::Describe { .. } | Message::Described { .. }),
                 } => described.push((from, message)),
-                event => at = self.hand_in(node, now, event, out),
+                event => at = self.handle_event(node, now, event, out),
             }
         }
         described
     }
 
     /// Passes an event to the node; returns the time of completion.
-    fn hand_in(
+    fn handle_event(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         now: Instant,
         event: Event,
         out: &mut Outbox,
@@ -338,7 +338,7 @@ impl Turns {
 
     /// Sends what a primary has written before it is logged. A process that is killed then leaves
     /// nothing on its disk that the next primary does not know, and all owners flush at once.
-    fn send_ahead(&self, node: &Node<Body>, now: Instant, out: &mut Outbox) {
+    fn send_ahead(&self, node: &Node<Store>, now: Instant, out: &mut Outbox) {
         if !out.sends.is_empty() && !self.owes_checkpoint.get() {
             self.peers
                 .send(out.sends.extract_if(.., |(_, one)| node.is_written_as_primary(now, one)));
@@ -349,7 +349,7 @@ impl Turns {
     /// on it. If the disk is full, input and output stop until a retry succeeds.
     fn write(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         now: Instant,
         outputs_count: usize,
     ) -> Result<(), ServeError> {
@@ -379,13 +379,13 @@ impl Turns {
     /// Queues a turn's output, and returns all output that may now be sent.
     fn hold(
         &self,
-        store: &Body,
+        store: &Store,
         outputs_count: usize,
-        words: (Outbox, Served),
+        output: (Outbox, Served),
     ) -> Vec<(Outbox, Served)> {
         let mut held = self.held.borrow_mut();
-        if let Some((out, _)) = held.hold(store.flush_ticket(), outputs_count, words) {
-            self.keep_memory(out);
+        if let Some((out, _)) = held.hold(store.flush_ticket(), outputs_count, output) {
+            self.recycle(out);
         }
         if self.owes_checkpoint.get() {
             return Vec::new();
@@ -394,13 +394,13 @@ impl Turns {
     }
 
     /// Keeps a sent outbox for reuse.
-    fn keep_memory(&self, mut out: Outbox) {
+    fn recycle(&self, mut out: Outbox) {
         out.clear(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().1 = out;
     }
 
     /// Whether all writes are as durable as the flush policy requires.
-    fn is_flushed(&self, store: &Body) -> bool {
+    fn is_flushed(&self, store: &Store) -> bool {
         !self.is_disk_full.get() && store.flush_ticket() <= store.flushed()
     }
 
@@ -420,11 +420,11 @@ impl Turns {
             replies.drain(..).map(answered)
         });
         self.clients.answer(served, replies.filter_map(|one| self.caller.take(one)));
-        turns.pop().into_iter().for_each(|out| self.keep_memory(out));
+        turns.pop().into_iter().for_each(|out| self.recycle(out));
     }
 
     /// Runs a slice of the store's background work.
-    fn keep_up(&self, node: &mut Node<Body>, is_idle: bool) {
+    fn maintain_store(&self, node: &mut Node<Store>, is_idle: bool) {
         let mut upkeep = self.upkeep.borrow_mut();
         if upkeep.is_checkpoint_due(node.store_mut()) {
             match node.save_states() {
@@ -433,11 +433,11 @@ impl Turns {
             }
         }
         upkeep.work(node.store_mut(), is_idle);
-        self.is_crowded.set(!upkeep.is_put_off() && node.store_mut().is_crowded());
+        self.is_crowded.set(!upkeep.is_paused() && node.store_mut().is_crowded());
     }
 
     /// Updates the links and the clients' view when members or primaries have changed.
-    fn follow_members(&self, node: &Node<Body>) {
+    fn follow_members(&self, node: &Node<Store>) {
         let version = (node.members_version(), node.primaries_version());
         if self.followed_versions.replace(version) != version {
             self.peers.follow(&node.members());
@@ -467,7 +467,7 @@ fn run(flush: PendingFlush, pause: Duration) -> Flushed {
 }
 
 /// Saves the shard states and writes a checkpoint synchronously.
-pub(crate) fn checkpoint(node: &mut Node<Body>) -> Result<(), ServeError> {
+pub(crate) fn checkpoint(node: &mut Node<Store>) -> Result<(), ServeError> {
     node.save_states()?;
     node.store_mut().checkpoint()?;
     node.note_kept();

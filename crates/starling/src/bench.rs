@@ -7,13 +7,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ::bench::{Choice, Keys, Measured, Mix, Plan};
+use ::bench::{Distribution, Keys, Mix, Plan, Results};
 use anyhow::{Context as _, bail, ensure};
 use api::Level;
 use clap::Args;
 
 use crate::address::{Credentials, NodeAddress};
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 /// Measure throughput and latency over the Redis protocol
 ///
@@ -61,7 +61,7 @@ pub(crate) struct Bench {
     keys: u64,
     /// How keys are drawn: uniform, zipfian or latest
     #[arg(long, default_value = "uniform", value_parser = parse_choice)]
-    choice: Choice,
+    choice: Distribution,
     /// Bytes of each value
     #[arg(long, value_name = "BYTES", default_value_t = 100)]
     value: usize,
@@ -92,9 +92,9 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         if let [before, after] = &self.compare[..] {
-            let (before, after) = (kept(before)?, kept(after)?);
+            let (before, after) = (read_results(before)?, read_results(after)?);
             self.write_page(&[("before", &before), ("after", &after)])?;
             let compared = report::compared(&before, &after);
             return output::line(if self.json { compared.json() } else { compared.text() });
@@ -108,7 +108,7 @@ impl Bench {
         output::line(if self.json { json } else { report::text(&measured) })
     }
 
-    fn write_page(&self, runs: &[(&str, &Measured)]) -> anyhow::Result<()> {
+    fn write_page(&self, runs: &[(&str, &Results)]) -> anyhow::Result<()> {
         self.html.as_ref().map_or(Ok(()), |path| write(path, &page::page(runs)))
     }
 
@@ -120,15 +120,15 @@ impl Bench {
         if node.access.tls.is_some() {
             bail!("bench loads servers over plain connections only");
         }
-        let mut greeting = Vec::new();
-        let mut greet = |words: &[&str]| {
-            greeting.push(words.iter().map(|word| (*word).to_owned()).collect());
+        let mut setup_commands = Vec::new();
+        let mut add_command = |args: &[&str]| {
+            setup_commands.push(args.iter().map(|word| (*word).to_owned()).collect());
         };
         if let Some(Credentials { user, password }) = &node.access.credentials {
-            greet(&["AUTH", user, password]);
+            add_command(&["AUTH", user, password]);
         }
         for (what, level) in [("READ", self.read), ("WRITE", self.write)] {
-            level.iter().for_each(|level| greet(&["STARLING", "LEVEL", what, level.name()]));
+            level.iter().for_each(|level| add_command(&["STARLING", "LEVEL", what, level.name()]));
         }
         let servers = match self.servers.is_empty() {
             true => vec![node.to_string()],
@@ -136,7 +136,7 @@ impl Bench {
         };
         Ok(Plan {
             servers,
-            greeting,
+            setup_commands,
             connections: self.connections,
             threads: self.threads.unwrap_or_else(half_of_the_processors),
             pipeline: self.pipeline,
@@ -160,16 +160,16 @@ fn write(path: &PathBuf, text: &str) -> anyhow::Result<()> {
     fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-fn kept(path: &PathBuf) -> anyhow::Result<Measured> {
+fn read_results(path: &PathBuf) -> anyhow::Result<Results> {
     let text = fs::read_to_string(path).with_context(|| format!("{}", path.display()))?;
     serde_json::from_str(&text).with_context(|| format!("{} holds no figures", path.display()))
 }
 
-fn parse_choice(text: &str) -> Result<Choice, String> {
+fn parse_choice(text: &str) -> Result<Distribution, String> {
     match text {
-        "uniform" => Ok(Choice::Uniform),
-        "zipfian" => Ok(Choice::Zipfian),
-        "latest" => Ok(Choice::Latest),
+        "uniform" => Ok(Distribution::Uniform),
+        "zipfian" => Ok(Distribution::Zipfian),
+        "latest" => Ok(Distribution::Latest),
         _ => Err("keys are drawn uniform, zipfian or latest".into()),
     }
 }

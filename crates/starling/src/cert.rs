@@ -20,7 +20,7 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose,
 };
 
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const CA_DAYS: u32 = 3650;
@@ -44,7 +44,7 @@ enum Action {
     /// Make the certificate authority of a cluster, once
     Ca {
         #[command(flatten)]
-        place: Place,
+        place: Directory,
     },
     /// Make a node's certificate
     Node {
@@ -56,7 +56,7 @@ enum Action {
         #[command(flatten)]
         validity: Validity,
         #[command(flatten)]
-        place: Place,
+        place: Directory,
     },
     /// Make a client certificate for a user
     User {
@@ -65,12 +65,12 @@ enum Action {
         #[command(flatten)]
         validity: Validity,
         #[command(flatten)]
-        place: Place,
+        place: Directory,
     },
 }
 
 #[derive(Args, Debug)]
-struct Place {
+struct Directory {
     /// Directory of the certificates
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
@@ -84,7 +84,7 @@ struct Validity {
 }
 
 impl Cert {
-    pub(crate) fn run(self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let (directory, name) = match &self.action {
             Action::Ca { place } => {
                 make_ca(&place.dir)?;

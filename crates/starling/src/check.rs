@@ -19,11 +19,11 @@ use serde_json::{Value, json};
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::table::Table;
-use crate::up::{DATA_DEFAULT, Playground};
-use crate::{Ending, output, status};
+use crate::up::{DATA_DEFAULT, LocalCluster};
+use crate::{Exit, output, status};
 use history::Record;
 use verdicts::Verdict;
-use visibility::{Healing, Measured, Spread};
+use visibility::{Recovery, Results, Spread};
 use workload::Plan;
 
 /// Test eventual consistency of a running cluster
@@ -74,7 +74,7 @@ pub(crate) struct Check {
 }
 
 impl Check {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let records = match &self.history {
             Some(path) => {
                 let file = File::open(path).with_context(|| format!("{}", path.display()))?;
@@ -103,7 +103,7 @@ impl Check {
     }
 
     fn test_under_faults(&self) -> anyhow::Result<Vec<Record>> {
-        let cluster = Playground::open(&self.data)?;
+        let cluster = LocalCluster::open(&self.data)?;
         let endpoints = cluster.endpoints()?;
         ensure!(endpoints.len() > 1, "one node alone cannot be cut off: start more");
         let plan = self.plan(endpoints);
@@ -125,9 +125,9 @@ impl Check {
         }
     }
 
-    fn report(&self, records: &[Record]) -> anyhow::Result<Ending> {
+    fn report(&self, records: &[Record]) -> anyhow::Result<Exit> {
         let verdicts = verdicts::judge(records)?;
-        let Measured { spread, healings } = visibility::measure(records);
+        let Results { spread, recoveries } = visibility::measure(records);
         let is_in_time = spread.unseen == 0 && spread.p99_ms <= within_ms(self.within);
         let is_kept = verdicts.iter().all(|verdict| verdict.broken == 0);
         match self.json {
@@ -137,14 +137,16 @@ impl Check {
                     "spread": spread,
                     "within_ms": self.within,
                     "is_in_time": is_in_time,
-                    "faults": healings,
+                    "faults": recoveries,
                     "guarantees": verdicts,
                 })
                 .to_string(),
             )?,
-            false => output::line(text(records.len(), &spread, self.within, &healings, &verdicts))?,
+            false => {
+                output::line(text(records.len(), &spread, self.within, &recoveries, &verdicts))?
+            }
         };
-        Ok(if is_kept && is_in_time { Ending::Done } else { Ending::Broken })
+        Ok(if is_kept && is_in_time { Exit::Done } else { Exit::Broken })
     }
 }
 
@@ -167,7 +169,7 @@ fn text(
     operations: usize,
     spread: &Spread,
     within_ms: u64,
-    healings: &[Healing],
+    recoveries: &[Recovery],
     verdicts: &[Verdict],
 ) -> String {
     let Spread { writes, unseen, p50_ms, p95_ms, p99_ms, max_ms, polling_ms } = spread;
@@ -176,9 +178,9 @@ fn text(
          p95 {p95_ms:.1} ms, p99 {p99_ms:.1} ms, at most {max_ms:.1} ms (wanted: p99 within \
          {within_ms} ms; polled every {polling_ms:.1} ms); {unseen} not seen everywhere\n",
     );
-    if !healings.is_empty() {
+    if !recoveries.is_empty() {
         text.push_str("what a fault held up is counted from its end\n");
-        text.push_str(&faults_table(healings));
+        text.push_str(&faults_table(recoveries));
         text.push('\n');
     }
     let mut table = Table::new(&["guarantee", "checked", "broken"]);
@@ -194,10 +196,10 @@ fn text(
     text
 }
 
-fn faults_table(healings: &[Healing]) -> String {
+fn faults_table(recoveries: &[Recovery]) -> String {
     let heads = ["fault", "node", "lasted", "refused elsewhere", "writes held up", "healed after"];
     let mut table = Table::new(&heads);
-    for one in healings {
+    for one in recoveries {
         let span = |millis: f64| json!(format!("{millis:.0} ms"));
         let cells = [
             json!(one.fault),

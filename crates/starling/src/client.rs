@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use resp::{Replies, Reply, ReplyLimits};
-use server::tls::in_words;
+use server::tls::explain_io_error;
 
 use crate::address::{Credentials, Endpoint};
 
@@ -86,7 +86,7 @@ impl Client {
             }
             let count = self.stream.read(&mut buffer).map_err(|error| match error.kind() {
                 ErrorKind::WouldBlock => ErrorKind::TimedOut.into(),
-                _ => in_words(error),
+                _ => explain_io_error(error),
             });
             match count.with_context(|| self.lost())? {
                 0 => bail!("{} closed the connection", self.address),

@@ -5,7 +5,7 @@ use std::io;
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
 
-use crate::{Cli, Ending};
+use crate::{Cli, Exit};
 
 /// Print completions for a shell
 #[derive(Args, Debug)]
@@ -17,8 +17,8 @@ pub(crate) struct Completions {
 }
 
 impl Completions {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         clap_complete::generate(self.shell, &mut Cli::command(), "starling", &mut io::stdout());
-        Ok(Ending::Done)
+        Ok(Exit::Done)
     }
 }

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use server::config::{DEFAULT_TOML, Settings, explain};
 
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 /// Print the default configuration, or check a file
 #[derive(Args, Debug)]
@@ -43,7 +43,7 @@ struct Show {
 }
 
 impl Config {
-    pub(crate) fn run(self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
         match self.action {
             Action::Show(show) => {
                 let file = read_file(show.config.as_deref())?;

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::address::NodeAddress;
 use crate::client::Client;
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 /// Longer than a coordinator waits for its owners.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ pub(crate) struct Get {
     /// The key
     key: String,
     #[command(flatten)]
-    how: How,
+    how: RequestOptions,
 }
 
 /// Write a string under a key
@@ -34,7 +34,7 @@ pub(crate) struct Set {
     /// The value
     value: String,
     #[command(flatten)]
-    how: How,
+    how: RequestOptions,
 }
 
 /// Remove a key
@@ -44,12 +44,12 @@ pub(crate) struct Del {
     /// The key
     key: String,
     #[command(flatten)]
-    how: How,
+    how: RequestOptions,
 }
 
 /// Where and how the request is made.
 #[derive(Args, Debug)]
-struct How {
+struct RequestOptions {
     #[command(flatten)]
     address: NodeAddress,
     /// How many owners take part: one, local_quorum, quorum, all, ...
@@ -61,7 +61,7 @@ struct How {
 }
 
 impl Get {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let mut client = self.how.client("READ")?;
         match client.call(&[b"GET", self.key.as_bytes()])? {
             Reply::Bulk(value) if self.how.json => {
@@ -74,7 +74,7 @@ impl Get {
                 if self.how.json {
                     output::line(json!({ "key": self.key, "value": null }).to_string())?;
                 }
-                Ok(Ending::NothingThere)
+                Ok(Exit::NotFound)
             }
             reply => bail!("the node answered something odd: {reply:?}"),
         }
@@ -82,29 +82,29 @@ impl Get {
 }
 
 impl Set {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let mut client = self.how.client("WRITE")?;
         client.call(&[b"SET", self.key.as_bytes(), self.value.as_bytes()])?;
         match self.how.json {
             true => output::line(json!({ "key": self.key, "written": true }).to_string()),
-            false => Ok(Ending::Done),
+            false => Ok(Exit::Done),
         }
     }
 }
 
 impl Del {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let mut client = self.how.client("WRITE")?;
         let reply = client.call(&[b"DEL", self.key.as_bytes()])?;
         let was_there = reply.as_integer() == Some(1);
         if self.how.json {
             output::line(json!({ "key": self.key, "removed": was_there }).to_string())?;
         }
-        Ok(if was_there { Ending::Done } else { Ending::NothingThere })
+        Ok(if was_there { Exit::Done } else { Exit::NotFound })
     }
 }
 
-impl How {
+impl RequestOptions {
     /// Connects, and sets the level of what follows; `kind` is `READ` or `WRITE`.
     fn client(&self, kind: &str) -> anyhow::Result<Client> {
         let mut client = Client::connect(&self.address.endpoint()?, TIMEOUT)?;

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::address::NodeAddress;
 use crate::client::Client;
 use crate::table::Table;
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 /// Longer than a coordinator waits for its owners.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,7 +43,7 @@ pub(crate) struct Keyspace {
 }
 
 impl Keyspace {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let mut client = Client::connect(&self.address.endpoint()?, TIMEOUT)?;
         let changes = self.changes();
         let name = self.name.as_deref().unwrap_or_default();

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::address::NodeAddress;
 use crate::table::Table;
-use crate::{Ending, http_client, output};
+use crate::{Exit, http_client, output};
 
 /// Show how far the nodes are apart
 ///
@@ -27,13 +27,13 @@ pub(crate) struct Lag {
 const FRESH_MS: u64 = 3500;
 
 impl Lag {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let cluster = http_client::get(&http_client::address_of(&self.address)?, "/v1/cluster")?;
         match self.json {
             true => output::line(pairs(&cluster).to_string())?,
             false => output::line(table(&cluster).text())?,
         };
-        Ok(if is_whole(&cluster) { Ending::Done } else { Ending::NotWhole })
+        Ok(if is_whole(&cluster) { Exit::Done } else { Exit::Degraded })
     }
 }
 

@@ -79,27 +79,27 @@ enum Command {
 
 /// The exit status of a command that returned no error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
+enum Exit {
     Done,
-    NothingThere,
-    NotWhole,
+    NotFound,
+    Degraded,
     Broken,
 }
 
 fn main() -> ExitCode {
     match run(Cli::parse().command) {
-        Ok(Ending::Done) => ExitCode::SUCCESS,
-        Ok(Ending::NothingThere) => ExitCode::from(3),
-        Ok(Ending::NotWhole) => ExitCode::from(4),
-        Ok(Ending::Broken) => ExitCode::from(5),
+        Ok(Exit::Done) => ExitCode::SUCCESS,
+        Ok(Exit::NotFound) => ExitCode::from(3),
+        Ok(Exit::Degraded) => ExitCode::from(4),
+        Ok(Exit::Broken) => ExitCode::from(5),
         Err(error) => {
-            output::complain(&error);
+            output::print_error(&error);
             ExitCode::FAILURE
         }
     }
 }
 
-fn run(command: Command) -> anyhow::Result<Ending> {
+fn run(command: Command) -> anyhow::Result<Exit> {
     match command {
         Command::Up(up) => up.run(),
         Command::Serve(serve) => serve.run(),

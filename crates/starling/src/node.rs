@@ -17,7 +17,7 @@ use server::config::Config;
 use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
 use crate::clock::sleep;
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -37,7 +37,7 @@ pub(crate) struct Node {
 #[derive(Debug, Subcommand)]
 enum Action {
     List(list::List),
-    Join(Arrival),
+    Join(JoinArgs),
     Leave(Leave),
     Remove(Remove),
     Replace(Replace),
@@ -60,7 +60,7 @@ struct ChangeOptions {
 #[derive(Args, Debug)]
 #[command(after_help = "With --yes this is `starling serve --config FILE --join ADDRESS`.\n\n\
                         Example:\n  starling node join --config new.toml --node 127.0.0.1:7001")]
-struct Arrival {
+struct JoinArgs {
     /// The configuration file of the new node
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
@@ -117,22 +117,24 @@ struct Replace {
 }
 
 impl Node {
-    pub(crate) fn run(self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
         match self.action {
             Action::List(list) => list.run(),
-            Action::Join(Arrival { config, options }) => arrive(&config, None, &options),
-            Action::Replace(Replace { id, config, options }) => arrive(&config, Some(id), &options),
+            Action::Join(JoinArgs { config, options }) => join_cluster(&config, None, &options),
+            Action::Replace(Replace { id, config, options }) => {
+                join_cluster(&config, Some(id), &options)
+            }
             Action::Leave(Leave { id, wait, options }) => {
-                let words = ["LEAVE", &id.to_string()];
-                let ending = options.order(&words, &format!("node {id} leaves"))?;
-                options.finish(wait, ending, id)
+                let arguments = ["LEAVE", &id.to_string()];
+                let exit = options.change(&arguments, &format!("node {id} leaves"))?;
+                options.finish(wait, exit, id)
             }
             Action::Remove(Remove { id, force, wait, options }) => {
                 let text = id.to_string();
-                let words: &[&str] =
+                let arguments: &[&str] =
                     if force { &["REMOVE", &text, "FORCE"] } else { &["REMOVE", &text] };
-                let ending = options.order(words, &format!("node {id} is removed"))?;
-                options.finish(wait, ending, id)
+                let exit = options.change(arguments, &format!("node {id} is removed"))?;
+                options.finish(wait, exit, id)
             }
         }
     }
@@ -140,17 +142,17 @@ impl Node {
 
 impl ChangeOptions {
     /// Shows the plan of a change, and starts it with `--yes`.
-    fn order(&self, words: &[&str], title: &str) -> anyhow::Result<Ending> {
+    fn change(&self, arguments: &[&str], title: &str) -> anyhow::Result<Exit> {
         let node = self.address.endpoint()?;
-        let plan: Vec<&str> = [&["PLAN"], words].concat();
-        let forecast = ask(&node, if self.yes { words } else { &plan })?;
+        let plan: Vec<&str> = [&["PLAN"], arguments].concat();
+        let forecast = ask(&node, if self.yes { arguments } else { &plan })?;
         plan::show(&forecast, title, self.yes, self.json)
     }
 
     /// With `--wait`, waits until the change is complete and the node has handed off all shards.
-    fn finish(&self, wait: bool, ending: Ending, id: u32) -> anyhow::Result<Ending> {
+    fn finish(&self, wait: bool, exit: Exit, id: u32) -> anyhow::Result<Exit> {
         if !wait || !self.yes {
-            return Ok(ending);
+            return Ok(exit);
         }
         let node = self.address.endpoint()?;
         loop {
@@ -171,7 +173,7 @@ impl ChangeOptions {
                 if !self.json {
                     output::line(format!("node {id} is out: it can be stopped and deleted"))?;
                 }
-                return Ok(Ending::Done);
+                return Ok(Exit::Done);
             }
             sleep(POLL_INTERVAL);
         }
@@ -179,7 +181,11 @@ impl ChangeOptions {
 }
 
 /// Shows what a new node would take over, and runs it with `--yes`.
-fn arrive(path: &Path, replaces: Option<u32>, options: &ChangeOptions) -> anyhow::Result<Ending> {
+fn join_cluster(
+    path: &Path,
+    replaces: Option<u32>,
+    options: &ChangeOptions,
+) -> anyhow::Result<Exit> {
     let settings = crate::config::read_file(Some(path))?;
     let config: Config = settings.into_config()?;
     let [request, proof] = server::join_request(&config, replaces);
@@ -189,7 +195,7 @@ fn arrive(path: &Path, replaces: Option<u32>, options: &ChangeOptions) -> anyhow
         Some(lost) => format!("node {} takes the place of node {lost}", config.me.0),
         None => format!("node {} joins", config.me.0),
     };
-    let ending = plan::show(&forecast, &title, options.yes, options.json)?;
+    let exit = plan::show(&forecast, &title, options.yes, options.json)?;
     if options.yes {
         let join = Join { address: node.to_string(), replaces };
         server::serve(&config, Some(join), None, |ready| {
@@ -197,13 +203,13 @@ fn arrive(path: &Path, replaces: Option<u32>, options: &ChangeOptions) -> anyhow
             let _ = output::line(ready);
         })?;
     }
-    Ok(ending)
+    Ok(exit)
 }
 
 /// Sends a subcommand of `STARLING NODE`.
-fn ask(node: &Endpoint, words: &[&str]) -> anyhow::Result<Value> {
-    let words = words.iter().map(|word| word.as_bytes());
-    let args: Vec<&[u8]> = [&b"STARLING"[..], b"NODE"].into_iter().chain(words).collect();
+fn ask(node: &Endpoint, arguments: &[&str]) -> anyhow::Result<Value> {
+    let arguments = arguments.iter().map(|word| word.as_bytes());
+    let args: Vec<&[u8]> = [&b"STARLING"[..], b"NODE"].into_iter().chain(arguments).collect();
     let reply = Client::connect(node, TIMEOUT)?.call(&args)?;
     let text = reply.as_bytes().context("the node's answer is no text")?;
     serde_json::from_slice(text).context("the node's answer is no JSON")

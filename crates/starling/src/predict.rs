@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::address::NodeAddress;
 use crate::table::Table;
-use crate::{Ending, http_client, output};
+use crate::{Exit, http_client, output};
 
 /// Predict what each level would cost, and how fresh its reads would be
 ///
@@ -24,14 +24,14 @@ pub(crate) struct Predict {
 }
 
 impl Predict {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let predicted = http_client::get(&http_client::address_of(&self.address)?, "/v1/predict")?;
         match self.json {
             true => output::line(predicted.to_string())?,
             false => output::line(show(&predicted))?,
         };
         let is_there = predicted["rows"].as_array().is_some_and(|rows| !rows.is_empty());
-        Ok(if is_there { Ending::Done } else { Ending::NothingThere })
+        Ok(if is_there { Exit::Done } else { Exit::NotFound })
     }
 }
 

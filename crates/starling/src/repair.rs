@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::clock::sleep;
-use crate::{Ending, http_client, output, status};
+use crate::{Exit, http_client, output, status};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -37,7 +37,7 @@ pub(crate) struct Repair {
 }
 
 impl Repair {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let first = self.address.endpoint()?;
         let mut nodes = vec![first.clone()];
         if !self.only {
@@ -59,7 +59,7 @@ impl Repair {
             output::line(json!({ "repairs": repairs }).to_string())?;
         }
         let is_clean = repairs.iter().all(|repair| repair["is_clean"] == true);
-        Ok(if is_clean && !failed { Ending::Done } else { Ending::NotWhole })
+        Ok(if is_clean && !failed { Exit::Done } else { Exit::Degraded })
     }
 
     /// Repairs one node, and shows its progress.

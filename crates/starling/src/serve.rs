@@ -6,7 +6,7 @@ use clap::Args;
 use server::Join;
 use server::config::Settings;
 
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 /// Run one node
 #[derive(Args, Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct Serve {
 }
 
 impl Serve {
-    pub(crate) fn run(self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let file = crate::config::read_file(self.config.as_deref())?;
         let config = self.settings.over(file).into_config()?;
         let join = self.join.map(|address| Join { address, replaces: self.replace });
@@ -41,6 +41,6 @@ impl Serve {
             // The node serves even if its output is closed.
             let _ = output::line(ready);
         })?;
-        Ok(Ending::Done)
+        Ok(Exit::Done)
     }
 }

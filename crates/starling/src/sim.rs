@@ -11,7 +11,7 @@ use api::Level;
 use clap::Args;
 use sim::{Delay, Noise, Outage, Plan, Profile, Report, Setup, Violation};
 
-use crate::{Ending, output};
+use crate::{Exit, output};
 use summary::Summary;
 
 /// Simulate a cluster: production nodes in virtual time, with checked promises
@@ -88,7 +88,7 @@ pub(crate) struct Sim {
 }
 
 impl Sim {
-    pub(crate) fn run(self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
         self.check()?;
         if let Some(seed) = self.replay {
             return self.replay(seed);
@@ -109,7 +109,7 @@ impl Sim {
         }
         output::line(if self.json { summary.json().to_string() } else { summary.text() })?;
         match summary.violations() {
-            [] => Ok(Ending::Done),
+            [] => Ok(Exit::Done),
             [(seed, violation)] => bail!("seed {seed} broke a promise: {violation}"),
             many => bail!("{} of {} seeds broke a promise", many.len(), self.runs),
         }
@@ -120,7 +120,7 @@ impl Sim {
     }
 
     /// Runs one seed. If it fails, shrinks it and runs the result.
-    fn replay(&self, seed: u64) -> anyhow::Result<Ending> {
+    fn replay(&self, seed: u64) -> anyhow::Result<Exit> {
         let plan = self.plan(seed);
         let Err(violation) = self.follow(&plan) else {
             return output::line(format!("seed {seed}: every promise was kept"));

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
 use crate::table::Table;
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 /// Warn about a disk that will be full within a day.
 const DISK_SOON_MS: u64 = 24 * 3_600 * 1_000;
@@ -31,7 +31,7 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let node = self.address.endpoint()?;
         let first = ask(&node)?;
         let others = first["peers"].as_array().into_iter().flatten().map(|peer| {
@@ -52,7 +52,7 @@ impl Status {
             }
         }
         let is_well = |node: &Value| is_answering(node) && links_down_count(node) == 0;
-        Ok(if nodes.iter().all(is_well) { Ending::Done } else { Ending::NotWhole })
+        Ok(if nodes.iter().all(is_well) { Exit::Done } else { Exit::Degraded })
     }
 }
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::address::{Endpoint, NodeAddress};
 use crate::clock::sleep;
 use crate::table::Table;
-use crate::{Ending, http_client, lag, output};
+use crate::{Exit, http_client, lag, output};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Moves the cursor home and clears the screen.
@@ -32,7 +32,7 @@ pub(crate) struct Top {
 }
 
 impl Top {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let address = http_client::address_of(&self.address)?;
         if self.json {
             return output::line(http_client::get(&address, "/v1/convergence")?.to_string());

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::address::NodeAddress;
 use crate::table::Table;
-use crate::{Ending, http_client, output};
+use crate::{Exit, http_client, output};
 
 /// Show where a key is
 ///
@@ -28,7 +28,7 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let (keyspace, key) = (&self.keyspace, http_client::path_part(self.key.as_bytes()));
         let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/trace");
         let found = http_client::get(&http_client::address_of(&self.address)?, &path)?;
@@ -37,7 +37,7 @@ impl Trace {
             false => output::line(show(&found))?,
         };
         let is_there = found["versions"].as_array().is_some_and(|all| !all.is_empty());
-        Ok(if is_there { Ending::Done } else { Ending::NothingThere })
+        Ok(if is_there { Exit::Done } else { Exit::NotFound })
     }
 }
 

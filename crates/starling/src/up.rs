@@ -14,9 +14,9 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::table::Table;
-use crate::{Ending, duration, output, status};
+use crate::{Exit, duration, output, status};
 use layout::Layout;
-pub(crate) use local_cluster::Playground;
+pub(crate) use local_cluster::LocalCluster;
 use supervisor::Supervisor;
 
 /// The largest simulated latency between datacenters.
@@ -49,11 +49,11 @@ pub(crate) struct Up {
     #[arg(long)]
     tls: bool,
     #[command(flatten)]
-    place: Place,
+    place: Directory,
 }
 
 #[derive(Args, Debug)]
-struct Place {
+struct Directory {
     /// Directory of the cluster
     #[arg(long, value_name = "DIR", default_value = DATA_DEFAULT)]
     data: PathBuf,
@@ -79,17 +79,17 @@ enum Action {
         /// The other node
         b: String,
         #[command(flatten)]
-        place: Place,
+        place: Directory,
     },
     /// Restore all links that were cut
     Heal {
         #[command(flatten)]
-        place: Place,
+        place: Directory,
     },
     /// Show the nodes
     Status {
         #[command(flatten)]
-        place: Place,
+        place: Directory,
     },
 }
 
@@ -98,11 +98,11 @@ struct OneNode {
     /// The node's number
     node: String,
     #[command(flatten)]
-    place: Place,
+    place: Directory,
 }
 
 impl Up {
-    pub(crate) fn run(self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
         match self.action {
             None => self.run_cluster(),
             Some(Action::Kill(one)) => one.request("kill"),
@@ -115,7 +115,7 @@ impl Up {
         }
     }
 
-    fn run_cluster(self) -> anyhow::Result<Ending> {
+    fn run_cluster(self) -> anyhow::Result<Exit> {
         let layout = Layout {
             root: absolute(&self.place.data)?,
             nodes_count: self.nodes,
@@ -131,16 +131,16 @@ impl Up {
         runtime.block_on(async {
             Supervisor::new(layout)?.run(|layout| announce(layout, is_json)).await
         })?;
-        Ok(Ending::Done)
+        Ok(Exit::Done)
     }
 }
 
 impl OneNode {
-    fn request(&self, verb: &str) -> anyhow::Result<Ending> {
+    fn request(&self, verb: &str) -> anyhow::Result<Exit> {
         self.place.request(&format!("{verb} {}", self.node))
     }
 
-    fn start(&self) -> anyhow::Result<Ending> {
+    fn start(&self) -> anyhow::Result<Exit> {
         let root = absolute(&self.place.data)?;
         let answer = control::request(&root, &format!("start {}", self.node))?;
         control::wait_until_answering(&root, &self.node)?;
@@ -148,14 +148,14 @@ impl OneNode {
     }
 }
 
-impl Place {
-    fn request(&self, text: &str) -> anyhow::Result<Ending> {
+impl Directory {
+    fn request(&self, text: &str) -> anyhow::Result<Exit> {
         let answer = control::request(&absolute(&self.data)?, text)?;
         self.print(&answer)
     }
 
     /// Returns when both nodes have noticed.
-    fn cut(&self, a: &str, b: &str) -> anyhow::Result<Ending> {
+    fn cut(&self, a: &str, b: &str) -> anyhow::Result<Exit> {
         let root = absolute(&self.data)?;
         let answer = control::request(&root, &format!("cut {a} {b}"))?;
         let ends = [a, b].map(|name| name.trim_start_matches('n').to_owned());
@@ -167,7 +167,7 @@ impl Place {
     }
 
     /// Returns when the nodes have converged, or after a timeout.
-    fn heal(&self) -> anyhow::Result<Ending> {
+    fn heal(&self) -> anyhow::Result<Exit> {
         let root = absolute(&self.data)?;
         let answer = control::request(&root, "heal")?;
         control::wait_for_peers(&root, |_, peer| {
@@ -176,14 +176,14 @@ impl Place {
         self.print(&answer)
     }
 
-    fn print(&self, answer: &Value) -> anyhow::Result<Ending> {
+    fn print(&self, answer: &Value) -> anyhow::Result<Exit> {
         match self.json {
             true => output::line(answer.to_string()),
-            false => Ok(Ending::Done),
+            false => Ok(Exit::Done),
         }
     }
 
-    fn status(&self) -> anyhow::Result<Ending> {
+    fn status(&self) -> anyhow::Result<Exit> {
         let root = absolute(&self.data)?;
         let layout = Layout::read(&root)?;
         let answer = control::request(&root, "status")?;

@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 
 use super::body::{body, wrong};
 use super::collections::document;
-use super::data::{Answering, Part};
+use super::data::{Part, ResponseFormat};
 use crate::parameter::{self, CONTEXT, SESSION, session};
 use crate::problem::{
     BAD_BODY, BAD_PARAMETER, BAD_REQUEST, BAD_SESSION, NOT_READY, Problem, TOO_LARGE,
 };
 use crate::request::{Method, Request};
 use crate::response::Response;
-use crate::route::{self, Answer, Asked, Route};
+use crate::route::{self, ResponseSpec, Route, RoutedRequest};
 use crate::{Pending, Step, text};
 
 /// The most requests in a batch.
@@ -28,7 +28,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     summary: "Make several requests for data in one, each as if it came alone, in order",
     parameters: &[SESSION],
     body: Some(document("Requests")),
-    answers: &[Answer {
+    answers: &[ResponseSpec {
         status: 200,
         about: "A response for each, whatever it is",
         media: &[document("Responses")],
@@ -37,11 +37,11 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     run: batch,
 }];
 
-fn batch(asked: &Asked<'_>) -> Result<Step, Problem> {
-    if parameter::idempotency_key(asked)?.is_some() {
+fn batch(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    if parameter::idempotency_key(routed)?.is_some() {
         return Err(wrong("a batch takes no Idempotency-Key: give each request `idempotency_key`"));
     }
-    let body = body(asked)?;
+    let body = body(routed)?;
     let expected = || {
         wrong(
             "`requests` is a list of objects with `method`, `path` and perhaps `body`, which is a \
@@ -56,23 +56,23 @@ fn batch(asked: &Asked<'_>) -> Result<Step, Problem> {
     let (mut calls, mut parts) = (Vec::new(), Vec::with_capacity(requests.len()));
     for request in requests {
         let begun = match request_of(request).ok_or_else(expected)? {
-            Some(request) => begin(&request, asked),
+            Some(request) => begin(&request, routed),
             None => Err(Problem::new(BAD_REQUEST, "the path is no path")),
         };
         parts.push(match begun {
-            Ok((more, answering)) => {
+            Ok((more, format)) => {
                 let count = more.len();
                 calls.extend(more);
-                Part::Calls(count, answering)
+                Part::Calls(count, format)
             }
             Err(problem) => Part::Answered(problem.response()),
         });
     }
-    let answering = Answering::Together(parts);
+    let format = ResponseFormat::Batch(parts);
     if calls.is_empty() {
-        return Ok(Step::Reply(answering.finish(Vec::new())?));
+        return Ok(Step::Reply(format.finish(Vec::new())?));
     }
-    Ok(Step::Calls { calls, pending: Pending { answering }, session: session(asked)? })
+    Ok(Step::Calls { calls, pending: Pending { format }, session: session(routed)? })
 }
 
 /// Parses one request of a batch: `None` if it is malformed, `Some(None)` if its path is invalid.
@@ -82,8 +82,8 @@ fn request_of(value: &Value) -> Option<Option<Request>> {
     let mut headers = vec![header("accept", "application/json")];
     for (member, name) in [("context", "starling-context"), ("idempotency_key", "idempotency-key")]
     {
-        if let Some(said) = value.get(member) {
-            headers.push(header(name, said.as_str()?));
+        if let Some(raw) = value.get(member) {
+            headers.push(header(name, raw.as_str()?));
         }
     }
     // The body of a PUT is bytes; other bodies are JSON objects.
@@ -96,14 +96,17 @@ fn request_of(value: &Value) -> Option<Option<Request>> {
 }
 
 /// Begins one of the requests.
-fn begin(request: &Request, asked: &Asked<'_>) -> Result<(Vec<api::Call>, Answering), Problem> {
+fn begin(
+    request: &Request,
+    routed: &RoutedRequest<'_>,
+) -> Result<(Vec<api::Call>, ResponseFormat), Problem> {
     let matched = route::find(request)?;
-    let one = Asked { route: matched.route, request, values: &matched.values, ..*asked };
+    let one = RoutedRequest { route: matched.route, request, values: &matched.values, ..*routed };
     match (matched.route.tag, (matched.route.run)(&one)?) {
-        ("Data", Step::Calls { calls, pending: Pending { answering }, .. })
-            if !matches!(answering, Answering::Together(_)) =>
+        ("Data", Step::Calls { calls, pending: Pending { format }, .. })
+            if !matches!(format, ResponseFormat::Batch(_)) =>
         {
-            Ok((calls, answering))
+            Ok((calls, format))
         }
         _ => Err(Problem::new(BAD_BODY, "only requests for data of one key come together")),
     }
@@ -115,9 +118,9 @@ pub(super) fn responses(parts: Vec<Part>, outcomes: Vec<Outcome>) -> Response {
     let responses = parts.into_iter().map(|part| {
         let response = match part {
             Part::Answered(response) => response,
-            Part::Calls(count, answering) => {
+            Part::Calls(count, format) => {
                 let outcomes = outcomes.by_ref().take(count).collect();
-                answering.finish(outcomes).unwrap_or_else(Problem::response)
+                format.finish(outcomes).unwrap_or_else(Problem::response)
             }
         };
         show(&response)

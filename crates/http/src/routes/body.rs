@@ -3,10 +3,10 @@
 use api::{Batch, Operation, Part};
 use serde_json::{Value, json};
 
-use super::data::{Answering, call};
+use super::data::{ResponseFormat, call};
 use crate::parameter::{self, session};
 use crate::problem::{BAD_BODY, Problem, TOO_LARGE};
-use crate::route::Asked;
+use crate::route::RoutedRequest;
 use crate::{Pending, Step, openapi, text};
 
 /// The longest member of a set or field of a map: half of the owners' limit, because some bytes are
@@ -15,7 +15,7 @@ const ELEMENT_SIZE_MAX: usize = 32_000;
 
 /// Builds one call that applies several changes to a key in order.
 pub(super) fn changes(
-    asked: &Asked<'_>,
+    routed: &RoutedRequest<'_>,
     changes: impl Iterator<Item = (&'static str, Operation)>,
 ) -> Result<Step, Problem> {
     let (names, operations): (Vec<_>, Vec<_>) = changes.unzip();
@@ -26,15 +26,15 @@ pub(super) fn changes(
         Ok([operation]) => operation,
         // One batch, so that no change is applied if one of them exceeds a limit.
         Err(operations) => {
-            let keyspace = parameter::keyspace(asked)?;
-            let part = |operation| Part { keyspace, key: asked.value(1).to_vec(), operation };
+            let keyspace = parameter::keyspace(routed)?;
+            let part = |operation| Part { keyspace, key: routed.value(1).to_vec(), operation };
             let parts = operations.into_iter().map(part).collect();
             Operation::Batch(Batch::of(parts))
         }
     };
-    let calls = vec![call(asked, operation)?];
-    let pending = Pending { answering: Answering::Numbers(names) };
-    Ok(Step::Calls { calls, pending, session: session(asked)? })
+    let calls = vec![call(routed, operation)?];
+    let pending = Pending { format: ResponseFormat::Numbers(names) };
+    Ok(Step::Calls { calls, pending, session: session(routed)? })
 }
 
 pub(super) fn wrong(detail: &str) -> Problem {
@@ -42,19 +42,19 @@ pub(super) fn wrong(detail: &str) -> Problem {
 }
 
 /// The body as an object; no body is an empty one.
-pub(super) fn body(asked: &Asked<'_>) -> Result<Value, Problem> {
-    if asked.request.body.is_empty() {
+pub(super) fn body(routed: &RoutedRequest<'_>) -> Result<Value, Problem> {
+    if routed.request.body.is_empty() {
         return Ok(json!({}));
     }
-    let body: Value = serde_json::from_slice(&asked.request.body)
+    let body: Value = serde_json::from_slice(&routed.request.body)
         .map_err(|error| wrong(&format!("it is no JSON: {error}")))?;
     if !body.is_object() {
         return Err(wrong("it is no JSON object"));
     }
-    if written_members_count(&asked.request.body) != members_count(&body) {
+    if written_members_count(&routed.request.body) != members_count(&body) {
         return Err(wrong("an object has a member twice"));
     }
-    let schema = asked.route.body.and_then(|media| media.schema);
+    let schema = routed.route.body.and_then(|media| media.schema);
     match schema.and_then(|schema| openapi::unknown_member(schema, &body)) {
         Some(name) => Err(wrong(&format!("nothing here has a member `{name}`"))),
         None => Ok(body),

@@ -4,7 +4,7 @@ use api::{Operation, Outcome};
 use serde_json::{Value, json};
 
 use super::body::{body, changes, check_size, elements, wrong};
-use super::data::{Answering, one};
+use super::data::{ResponseFormat, one};
 use crate::parameter::{
     IDEMPOTENCY_KEY, KEY, KEYSPACE, MAX_STALENESS, Parameter, READ_LEVEL, SESSION, WRITE_LEVEL,
 };
@@ -15,7 +15,7 @@ use crate::problem::{
 };
 use crate::request::Method;
 use crate::response::Response;
-use crate::route::{Answer, Asked, Media, Route};
+use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
 use crate::{Step, text};
 
 const READ: &[Parameter] = &[KEYSPACE, KEY, READ_LEVEL, MAX_STALENESS, SESSION];
@@ -45,16 +45,16 @@ pub(super) const fn document(schema: &'static str) -> Media {
     Media { name: "application/json", schema: Some(schema) }
 }
 
-pub(super) const fn answer(media: &'static [Media]) -> Answer {
-    Answer { status: 200, about: "What there is, or what was done", media }
+pub(super) const fn answer(media: &'static [Media]) -> ResponseSpec {
+    ResponseSpec { status: 200, about: "What there is, or what was done", media }
 }
 
 pub(super) const fn read(
     path: &'static str,
     id: &'static str,
     summary: &'static str,
-    answers: &'static [Answer],
-    run: fn(&Asked<'_>) -> Result<Step, Problem>,
+    answers: &'static [ResponseSpec],
+    run: fn(&RoutedRequest<'_>) -> Result<Step, Problem>,
 ) -> Route {
     Route {
         method: Method::Get,
@@ -73,7 +73,7 @@ pub(super) const fn read(
 const COUNTER: &str = "/v1/keyspaces/{keyspace}/keys/{key}/counter";
 const SET: &str = "/v1/keyspaces/{keyspace}/keys/{key}/set";
 const MAP: &str = "/v1/keyspaces/{keyspace}/keys/{key}/map";
-pub(super) const NUMBERS: &[Answer] = &[answer(&[document("Numbers")])];
+pub(super) const NUMBERS: &[ResponseSpec] = &[answer(&[document("Numbers")])];
 
 pub(crate) const ROUTES: &[Route] = &[
     Route {
@@ -88,8 +88,8 @@ pub(crate) const ROUTES: &[Route] = &[
             add,
         )
     },
-    read(SET, "getSet", "Read the members of a set", &[answer(&[document("Members")])], |asked| {
-        one(asked, Operation::SetMembers, Answering::Members)
+    read(SET, "getSet", "Read the members of a set", &[answer(&[document("Members")])], |routed| {
+        one(routed, Operation::SetMembers, ResponseFormat::Members)
     }),
     Route {
         method: Method::Post,
@@ -97,8 +97,8 @@ pub(crate) const ROUTES: &[Route] = &[
         parameters: WRITE,
         ..read(SET, "changeSet", "Remove members of a set, then add some", NUMBERS, change_set)
     },
-    read(MAP, "getMap", "Read the fields of a map", &[answer(&[document("Fields")])], |asked| {
-        one(asked, Operation::MapAll, Answering::Fields)
+    read(MAP, "getMap", "Read the fields of a map", &[answer(&[document("Fields")])], |routed| {
+        one(routed, Operation::MapAll, ResponseFormat::Fields)
     }),
     Route {
         method: Method::Post,
@@ -108,28 +108,28 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
-fn add(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let by = match body(asked)?.get("by") {
+fn add(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let by = match body(routed)?.get("by") {
         None => 1,
         Some(by) => by.as_i64().ok_or_else(|| wrong("`by` is a whole number of 64 bits"))?,
     };
-    one(asked, Operation::Increment { by }, Answering::Numbers(vec!["value"]))
+    one(routed, Operation::Increment { by }, ResponseFormat::Numbers(vec!["value"]))
 }
 
-fn change_set(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let body = body(asked)?;
+fn change_set(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let body = body(routed)?;
     let (remove, add) = (elements(&body, "remove")?, elements(&body, "add")?);
     let remove = remove.map(|members| ("removed", Operation::SetRemove { members }));
     let add = add.map(|members| ("added", Operation::SetAdd { members }));
-    changes(asked, remove.into_iter().chain(add))
+    changes(routed, remove.into_iter().chain(add))
 }
 
-fn change_map(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let body = body(asked)?;
+fn change_map(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let body = body(routed)?;
     let remove = elements(&body, "remove")?;
     let remove = remove.map(|fields| ("removed", Operation::MapRemove { fields }));
     let write = fields_of(&body)?.map(|fields| ("added", Operation::MapSet { fields }));
-    changes(asked, remove.into_iter().chain(write))
+    changes(routed, remove.into_iter().chain(write))
 }
 
 /// Fields and their values.

@@ -5,7 +5,7 @@ use crate::parameter::{Location, Parameter};
 use crate::problem::{NOT_FOUND, Problem};
 use crate::request::Method;
 use crate::response::Response;
-use crate::route::{Answer, Asked, Media, Route};
+use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
 
 struct File {
     name: &'static str,
@@ -38,7 +38,7 @@ const FILES: &[File] = files! {
 
 const NAME: Parameter = Parameter {
     name: "name",
-    place: Location::Path,
+    location: Location::Path,
     about: "The file's name",
     schema: || {
         let names: Vec<&str> = FILES.iter().map(|file| file.name).collect();
@@ -54,7 +54,7 @@ const PAGE: Route = Route {
     summary: "The dashboard",
     parameters: &[],
     body: None,
-    answers: &[Answer {
+    answers: &[ResponseSpec {
         status: 200,
         about: "A page for browsers",
         media: &[Media { name: "text/html", schema: Some("Text") }],
@@ -70,7 +70,7 @@ pub(crate) const ROUTES: &[Route] = &[
         id: "asset",
         summary: "A file of the dashboard",
         parameters: &[NAME],
-        answers: &[Answer {
+        answers: &[ResponseSpec {
             status: 200,
             about: "The file",
             media: &[
@@ -84,8 +84,8 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
-fn asset(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let found = FILES.iter().find(|file| file.name.as_bytes() == asked.value(0));
+fn asset(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let found = FILES.iter().find(|file| file.name.as_bytes() == routed.value(0));
     let file = found.ok_or_else(|| Problem::new(NOT_FOUND, "the page has no such file"))?;
     Ok(Step::Reply(serve(file)))
 }

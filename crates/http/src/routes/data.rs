@@ -17,7 +17,7 @@ use crate::problem::{
 };
 use crate::request::Method;
 use crate::response::Response;
-use crate::route::{Answer, Asked, Media, Route};
+use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
 use crate::{Pending, Step, text};
 
 const BYTES: Media = Media { name: "application/octet-stream", schema: None };
@@ -33,7 +33,7 @@ const GET_VALUE: Route = Route {
     summary: "Read the bytes of a string; with `Accept: application/json`, its versions",
     parameters: &[KEYSPACE, KEY, READ_LEVEL, MAX_STALENESS, SESSION],
     body: None,
-    answers: &[Answer { status: 200, about: "The value", media: &[BYTES] }],
+    answers: &[ResponseSpec { status: 200, about: "The value", media: &[BYTES] }],
     problems: &[
         NO_SUCH_KEY,
         WRONG_TYPE,
@@ -56,7 +56,11 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/keyspaces/{keyspace}/keys/{key}/versions",
         id: "getVersions",
         summary: "Read a string with every live version, and the context that names them",
-        answers: &[Answer { status: 200, about: "The value and its versions", media: &[DOCUMENT] }],
+        answers: &[ResponseSpec {
+            status: 200,
+            about: "The value and its versions",
+            media: &[DOCUMENT],
+        }],
         run: versions,
         ..GET_VALUE
     },
@@ -69,7 +73,7 @@ pub(crate) const ROUTES: &[Route] = &[
                   the versions that a context names",
         parameters: &[KEYSPACE, KEY, WRITE_LEVEL, TTL, CONTEXT, SESSION],
         body: Some(BYTES),
-        answers: &[Answer {
+        answers: &[ResponseSpec {
             status: 204,
             about: "Written; a write with a context is told the next one in Starling-Context",
             media: &[],
@@ -100,7 +104,7 @@ pub(crate) const ROUTES: &[Route] = &[
         summary: "Remove a key, whatever its type; writes that were not seen survive",
         parameters: &[KEYSPACE, KEY, WRITE_LEVEL, CONTEXT, SESSION],
         body: None,
-        answers: &[Answer { status: 204, about: "Removed, or not there", media: &[] }],
+        answers: &[ResponseSpec { status: 204, about: "Removed, or not there", media: &[] }],
         problems: &[
             BAD_PARAMETER,
             BAD_CONTEXT,
@@ -121,7 +125,7 @@ pub(crate) const ROUTES: &[Route] = &[
 
 /// How a request's outcomes become a response.
 #[derive(Debug)]
-pub(crate) enum Answering {
+pub(crate) enum ResponseFormat {
     /// The bytes of the one value.
     Bytes,
     /// The value, its versions and its expiry.
@@ -142,7 +146,7 @@ pub(crate) enum Answering {
     /// The elements of a list.
     Elements,
     /// A batch of requests.
-    Together(Vec<Part>),
+    Batch(Vec<Part>),
 }
 
 /// One request of a batch.
@@ -151,39 +155,39 @@ pub(crate) enum Part {
     /// It is answered.
     Answered(Response),
     /// The number of its calls, and the format of its response.
-    Calls(usize, Answering),
+    Calls(usize, ResponseFormat),
 }
 
-fn get(asked: &Asked<'_>) -> Result<Step, Problem> {
-    if !asked.request.prefers("application/json") {
-        return one(asked, Operation::Get, Answering::Bytes);
+fn get(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    if !routed.request.prefers("application/json") {
+        return one(routed, Operation::Get, ResponseFormat::Bytes);
     }
-    versions(asked)
+    versions(routed)
 }
 
-fn versions(asked: &Asked<'_>) -> Result<Step, Problem> {
-    one(asked, Operation::Siblings, Answering::Document { key: asked.value(1).to_vec() })
+fn versions(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    one(routed, Operation::Siblings, ResponseFormat::Document { key: routed.value(1).to_vec() })
 }
 
-fn put(asked: &Asked<'_>) -> Result<Step, Problem> {
-    if asked.request.header("content-range").is_some() {
+fn put(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    if routed.request.header("content-range").is_some() {
         return Err(Problem::new(BAD_REQUEST, "a value is written as a whole, not by ranges"));
     }
-    let value = asked.request.body.clone();
-    let lifetime = parameter::lifetime(asked)?;
-    let operation = match parameter::context(asked)? {
+    let value = routed.request.body.clone();
+    let lifetime = parameter::lifetime(routed)?;
+    let operation = match parameter::context(routed)? {
         Some(context) => resolve(Some(value), lifetime, context),
         None => Operation::Set { value, lifetime, condition: SetCondition::Always },
     };
-    one(asked, operation, Answering::Done)
+    one(routed, operation, ResponseFormat::Done)
 }
 
-fn delete(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let operation = match parameter::context(asked)? {
+fn delete(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let operation = match parameter::context(routed)? {
         Some(context) => resolve(None, Lifetime::Forever, context),
         None => Operation::Delete,
     };
-    one(asked, operation, Answering::Done)
+    one(routed, operation, ResponseFormat::Done)
 }
 
 fn resolve(value: Option<Vec<u8>>, lifetime: Lifetime, context: SealedContext) -> Operation {
@@ -192,25 +196,25 @@ fn resolve(value: Option<Vec<u8>>, lifetime: Lifetime, context: SealedContext) -
 
 /// The step for a request with a single call.
 pub(crate) fn one(
-    asked: &Asked<'_>,
+    routed: &RoutedRequest<'_>,
     operation: Operation,
-    answering: Answering,
+    format: ResponseFormat,
 ) -> Result<Step, Problem> {
-    let (calls, pending) = (vec![call(asked, operation)?], Pending { answering });
-    Ok(Step::Calls { calls, pending, session: session(asked)? })
+    let (calls, pending) = (vec![call(routed, operation)?], Pending { format });
+    Ok(Step::Calls { calls, pending, session: session(routed)? })
 }
 
 /// A call on the key that the path names.
-pub(crate) fn call(asked: &Asked<'_>, operation: Operation) -> Result<Call, Problem> {
-    let keyspace = parameter::keyspace(asked)?;
-    let usual = asked.usual_consistency.of(keyspace);
+pub(crate) fn call(routed: &RoutedRequest<'_>, operation: Operation) -> Result<Call, Problem> {
+    let keyspace = parameter::keyspace(routed)?;
+    let defaults = routed.default_consistency.of(keyspace);
     let (read, write) = match operation.is_write() {
         // A write reads only its coordinator's replica.
-        true => (api::Level::LocalOne, parameter::write_level(asked, usual)?),
-        false => (parameter::read_level(asked, usual)?, api::Level::One),
+        true => (api::Level::LocalOne, parameter::write_level(routed, defaults)?),
+        false => (parameter::read_level(routed, defaults)?, api::Level::One),
     };
-    let key = asked.value(1).to_vec();
-    let operation = match (parameter::idempotency_key(asked)?, operation) {
+    let key = routed.value(1).to_vec();
+    let operation = match (parameter::idempotency_key(routed)?, operation) {
         (None, operation) => operation,
         (idempotency_key, Operation::Batch(batch)) => {
             Operation::Batch(Batch { idempotency_key, ..batch })
@@ -226,13 +230,13 @@ pub(crate) fn call(asked: &Asked<'_>, operation: Operation) -> Result<Call, Prob
         read,
         write,
         session: None,
-        staleness: parameter::staleness(asked, usual)?,
-        order: usual.order,
+        staleness: parameter::staleness(routed, defaults)?,
+        order: defaults.order,
         operation,
     })
 }
 
-impl Answering {
+impl ResponseFormat {
     /// Builds the response from the outcomes.
     pub(crate) fn finish(self, outcomes: Vec<Outcome>) -> Result<Response, Problem> {
         // Several changes of one key were sent as one batch call.
@@ -241,7 +245,7 @@ impl Answering {
             _ => outcomes,
         };
         // In a batch, each request fails separately.
-        let is_alone = !matches!(self, Self::Together(_));
+        let is_alone = !matches!(self, Self::Batch(_));
         if is_alone && let Some(error) = outcomes.iter().find_map(failure) {
             return Err(error.clone().into());
         }
@@ -264,7 +268,7 @@ impl Answering {
             Self::Fields => Ok(collections::fields(&outcomes)),
             Self::Scored => Ok(ordered::scored(&outcomes)),
             Self::Elements => Ok(ordered::shown_elements(&outcomes)),
-            Self::Together(parts) => Ok(batch::responses(parts, outcomes)),
+            Self::Batch(parts) => Ok(batch::responses(parts, outcomes)),
         }
     }
 }

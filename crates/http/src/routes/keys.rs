@@ -10,7 +10,7 @@ use crate::problem::{
     TOO_STALE, UNANSWERED,
 };
 use crate::request::Method;
-use crate::route::{Answer, Asked, Route};
+use crate::route::{ResponseSpec, Route, RoutedRequest};
 use crate::{Question, Step};
 
 /// The most keys of one page.
@@ -19,14 +19,14 @@ const LIMIT: u32 = 1_000;
 
 const CURSOR: Parameter = Parameter {
     name: "cursor",
-    place: Location::Query,
+    location: Location::Query,
     about: "Where to go on: `next` of the page before; without it, at the beginning",
     schema: || json!({ "type": "string", "pattern": "^[0-9a-f]{1,4}-[0-9a-f]{1,12}$" }),
 };
 
 const PAGE_LIMIT: Parameter = Parameter {
     name: "limit",
-    place: Location::Query,
+    location: Location::Query,
     about: "How many keys at most, give or take those that share the last one's place",
     schema: || json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT }),
 };
@@ -39,7 +39,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     summary: "Walk over the keys of a keyspace, in an order of their own that never changes",
     parameters: &[KEYSPACE, CURSOR, PAGE_LIMIT, READ_LEVEL],
     body: None,
-    answers: &[Answer { status: 200, about: "A page of keys", media: &[document("Keys")] }],
+    answers: &[ResponseSpec { status: 200, about: "A page of keys", media: &[document("Keys")] }],
     problems: &[
         BAD_PARAMETER,
         NO_SUCH_KEYSPACE,
@@ -50,20 +50,20 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         TOO_STALE,
         UNANSWERED,
     ],
-    run: walk,
+    run: scan,
 }];
 
-fn walk(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let keyspace = parameter::keyspace(asked)?;
-    let level = parameter::read_level(asked, asked.usual_consistency.of(keyspace))?;
-    let from = match asked.request.query(CURSOR.name) {
-        Some(said) => place(said).ok_or_else(|| wrong(&CURSOR, said, "it is of no page"))?,
+fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let keyspace = parameter::keyspace(routed)?;
+    let level = parameter::read_level(routed, routed.default_consistency.of(keyspace))?;
+    let from = match routed.request.query(CURSOR.name) {
+        Some(raw) => parse_cursor(raw).ok_or_else(|| wrong(&CURSOR, raw, "it is of no page"))?,
         None => (0, Position::START),
     };
-    let limit = match asked.request.query(PAGE_LIMIT.name) {
-        Some(said) => {
-            let number = parse(said).filter(|number| (1..=LIMIT_MAX).contains(number));
-            number.ok_or_else(|| wrong(&PAGE_LIMIT, said, "expected a number from 1 to 10000"))?
+    let limit = match routed.request.query(PAGE_LIMIT.name) {
+        Some(raw) => {
+            let number = parse(raw).filter(|number| (1..=LIMIT_MAX).contains(number));
+            number.ok_or_else(|| wrong(&PAGE_LIMIT, raw, "expected a number from 1 to 10000"))?
         }
         None => LIMIT,
     };
@@ -77,8 +77,8 @@ pub fn cursor((shard, position): (u16, Position)) -> String {
 }
 
 /// Reads what [`cursor`] wrote.
-fn place(said: &[u8]) -> Option<(u16, Position)> {
-    let (shard, position) = std::str::from_utf8(said).ok()?.split_once('-')?;
+fn parse_cursor(raw: &[u8]) -> Option<(u16, Position)> {
+    let (shard, position) = std::str::from_utf8(raw).ok()?.split_once('-')?;
     let number = u64::from_str_radix(position, 16).ok()?;
     Some((u16::from_str_radix(shard, 16).ok()?, Position::new(number)?))
 }
@@ -91,10 +91,10 @@ mod tests {
     fn cursors_come_back_and_others_do_not() {
         for place_of in [(0, 0), (16_383, 1), (9, (1 << 48) - 1)] {
             let at = (place_of.0, Position::new(place_of.1).unwrap());
-            assert_eq!(place(cursor(at).as_bytes()), Some(at));
+            assert_eq!(parse_cursor(cursor(at).as_bytes()), Some(at));
         }
         for wrong in ["", "-", "0", "1-", "g-0", "10000-0", "0-1000000000000", "0-0-0"] {
-            assert_eq!(place(wrong.as_bytes()), None, "{wrong}");
+            assert_eq!(parse_cursor(wrong.as_bytes()), None, "{wrong}");
         }
     }
 }

@@ -8,12 +8,12 @@ use crate::parameter::{self, KEY, KEYSPACE, Location, Parameter};
 use crate::problem::{BUSY, NO_SUCH_KEYSPACE, NOT_FOUND, NOT_READY, PROBLEMS, Problem};
 use crate::request::Method;
 use crate::response::Response;
-use crate::route::{Answer, Asked, Media, Route};
+use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
 use crate::{Question, Step};
 
 const PROBLEM_NAME: Parameter = Parameter {
     name: "name",
-    place: Location::Path,
+    location: Location::Path,
     about: "The kind of problem",
     schema: || json!({ "enum": PROBLEMS.iter().map(|kind| kind.name).collect::<Vec<_>>() }),
 };
@@ -23,8 +23,8 @@ const fn read(
     path: &'static str,
     id: &'static str,
     summary: &'static str,
-    answers: &'static [Answer],
-    run: fn(&Asked<'_>) -> Result<Step, Problem>,
+    answers: &'static [ResponseSpec],
+    run: fn(&RoutedRequest<'_>) -> Result<Step, Problem>,
 ) -> Route {
     Route {
         method: Method::Get,
@@ -40,8 +40,8 @@ const fn read(
     }
 }
 
-const HEALTH: &[Answer] =
-    &[Answer { status: 200, about: "It is well", media: &[document("Health")] }];
+const HEALTH: &[ResponseSpec] =
+    &[ResponseSpec { status: 200, about: "It is well", media: &[document("Health")] }];
 
 pub(crate) const ROUTES: &[Route] = &[
     read("/health/live", "live", "Does the node run at all?", HEALTH, |_| {
@@ -57,7 +57,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "/metrics",
         "metrics",
         "What has been counted and measured, for Prometheus",
-        &[Answer {
+        &[ResponseSpec {
             status: 200,
             about: "OpenMetrics when it is asked for, else the older text",
             media: &[
@@ -71,7 +71,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "/v1/node",
         "node",
         "How this node is, and how it sees its peers",
-        &[Answer { status: 200, about: "The node", media: &[document("Node")] }],
+        &[ResponseSpec { status: 200, about: "The node", media: &[document("Node")] }],
         |_| Ok(Step::Ask(Question::Node)),
     ),
     Route {
@@ -81,7 +81,7 @@ pub(crate) const ROUTES: &[Route] = &[
             "/v1/keyspaces/{keyspace}/keys/{key}/trace",
             "trace",
             "Where a key is: every live version, who wrote it, and which owners have it",
-            &[Answer { status: 200, about: "The versions", media: &[document("Trace")] }],
+            &[ResponseSpec { status: 200, about: "The versions", media: &[document("Trace")] }],
             trace,
         )
     },
@@ -89,42 +89,42 @@ pub(crate) const ROUTES: &[Route] = &[
         "/v1/keyspaces",
         "keyspaces",
         "How calls on each keyspace are made by clients that do not say",
-        &[Answer { status: 200, about: "The keyspaces", media: &[document("Keyspaces")] }],
+        &[ResponseSpec { status: 200, about: "The keyspaces", media: &[document("Keyspaces")] }],
         |_| Ok(Step::Ask(Question::Keyspaces)),
     ),
     read(
         "/v1/predict",
         "predict",
         "What each level would cost and how fresh its reads would be, beside what was measured",
-        &[Answer { status: 200, about: "The prediction", media: &[document("Prediction")] }],
+        &[ResponseSpec { status: 200, about: "The prediction", media: &[document("Prediction")] }],
         |_| Ok(Step::Ask(Question::Predict)),
     ),
     read(
         "/v1/works",
         "works",
         "What this node has under way or has ended lately: how far it is, and when it will end",
-        &[Answer { status: 200, about: "The works", media: &[document("Works")] }],
+        &[ResponseSpec { status: 200, about: "The works", media: &[document("Works")] }],
         |_| Ok(Step::Ask(Question::BackgroundTasks)),
     ),
     read(
         "/v1/conflicts",
         "conflicts",
         "Where values met others here that their writers had not seen, latest first",
-        &[Answer { status: 200, about: "The meetings", media: &[document("Conflicts")] }],
+        &[ResponseSpec { status: 200, about: "The meetings", media: &[document("Conflicts")] }],
         |_| Ok(Step::Ask(Question::Conflicts)),
     ),
     read(
         "/v1/cluster",
         "cluster",
         "How every node is; each is asked by the one that answers",
-        &[Answer { status: 200, about: "The cluster", media: &[document("Cluster")] }],
+        &[ResponseSpec { status: 200, about: "The cluster", media: &[document("Cluster")] }],
         |_| Ok(Step::Ask(Question::Cluster)),
     ),
     read(
         "/v1/convergence",
         "convergence",
         "How far the nodes are apart, now and over the last day; as events, once a second",
-        &[Answer {
+        &[ResponseSpec {
             status: 200,
             about: "The cluster and this node's history; or events `history` and `cluster`",
             media: &[
@@ -138,7 +138,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "/openapi.json",
         "openapi",
         "This interface, as an OpenAPI document",
-        &[Answer { status: 200, about: "The document", media: &[document("Object")] }],
+        &[ResponseSpec { status: 200, about: "The document", media: &[document("Object")] }],
         |_| Ok(Step::Reply(Response::json(200, &crate::openapi::document()))),
     ),
     Route {
@@ -148,33 +148,33 @@ pub(crate) const ROUTES: &[Route] = &[
             "/problems/{name}",
             "problem",
             "What a kind of problem means and what to do",
-            &[Answer { status: 200, about: "The kind", media: &[document("ProblemKind")] }],
+            &[ResponseSpec { status: 200, about: "The kind", media: &[document("ProblemKind")] }],
             problem,
         )
     },
 ];
 
-fn convergence(asked: &Asked<'_>) -> Result<Step, Problem> {
+fn convergence(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let is_stream =
-        asked.request.method == Method::Get && asked.request.prefers("text/event-stream");
+        routed.request.method == Method::Get && routed.request.prefers("text/event-stream");
     Ok(Step::Ask(if is_stream { Question::Watch } else { Question::Convergence }))
 }
 
-fn trace(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let keyspace = parameter::keyspace(asked)?;
-    Ok(Step::Ask(Question::Trace { keyspace, key: asked.value(1).to_vec() }))
+fn trace(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let keyspace = parameter::keyspace(routed)?;
+    Ok(Step::Ask(Question::Trace { keyspace, key: routed.value(1).to_vec() }))
 }
 
-fn metrics(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let format = match asked.request.prefers("application/openmetrics-text") {
+fn metrics(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let format = match routed.request.prefers("application/openmetrics-text") {
         true => TextFormat::OpenMetrics,
         false => TextFormat::Prometheus,
     };
     Ok(Step::Ask(Question::Metrics(format)))
 }
 
-fn problem(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let found = PROBLEMS.iter().find(|kind| kind.name.as_bytes() == asked.value(0));
+fn problem(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let found = PROBLEMS.iter().find(|kind| kind.name.as_bytes() == routed.value(0));
     let kind = found.ok_or_else(|| Problem::new(NOT_FOUND, "no problem has this name"))?;
     let document = json!({
         "type": format!("/problems/{}", kind.name),

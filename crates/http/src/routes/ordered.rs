@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use super::body::{body, changes, check_size, elements, number, strings, wrong};
 use super::collections::{NUMBERS, WRITE, answer, document, read};
-use super::data::{Answering, one};
+use super::data::{ResponseFormat, one};
 use crate::parameter::{
     KEY, KEYSPACE, MAX_STALENESS, Parameter, READ_LEVEL, SESSION, START, STOP, indexes,
 };
 use crate::problem::Problem;
 use crate::request::Method;
 use crate::response::Response;
-use crate::route::{Asked, Route};
+use crate::route::{Route, RoutedRequest};
 use crate::{Step, text};
 
 const ZSET: &str = "/v1/keyspaces/{keyspace}/keys/{key}/zset";
@@ -83,16 +83,16 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
-fn read_zset(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let (start, stop) = indexes(asked)?;
+fn read_zset(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let (start, stop) = indexes(routed)?;
     let range = ZsetRange::Rank { start, stop };
     let (order, skip, limit) = (Order::Rising, 0, u64::MAX);
     let operation = ZsetOperation::Range { range, order, skip, limit };
-    one(asked, Operation::Zset(operation), Answering::Scored)
+    one(routed, Operation::Zset(operation), ResponseFormat::Scored)
 }
 
-fn change_zset(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let body = body(asked)?;
+fn change_zset(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let body = body(routed)?;
     let rule = ScoreRule::default();
     let mut operations = Vec::new();
     if let Some(members) = elements(&body, "remove")? {
@@ -108,7 +108,7 @@ fn change_zset(asked: &Asked<'_>) -> Result<Step, Problem> {
         check_size("increment", &member)?;
         operations.push(("score", ZsetOperation::Increment { member, by, rule }));
     }
-    changes(asked, operations.into_iter().map(|(name, one)| (name, Operation::Zset(one))))
+    changes(routed, operations.into_iter().map(|(name, one)| (name, Operation::Zset(one))))
 }
 
 /// Members and their scores, as an operation takes them.
@@ -130,31 +130,31 @@ fn scored_member(entry: &Value, name: &str) -> Option<(Vec<u8>, Score)> {
     Some((text::read(&entry["member"])?, text::read_score(&entry[name])?))
 }
 
-fn read_list(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let (start, stop) = indexes(asked)?;
-    one(asked, Operation::List(ListOperation::Range { start, stop }), Answering::Elements)
+fn read_list(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let (start, stop) = indexes(routed)?;
+    one(routed, Operation::List(ListOperation::Range { start, stop }), ResponseFormat::Elements)
 }
 
-fn change_list(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let body = body(asked)?;
+fn change_list(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let body = body(routed)?;
     let push = |name, end| {
         let push = |values| ListOperation::Push { end, values, rule: PushRule::Always };
         strings(&body, name).map(|values| Some(("length", Operation::List(push(values?)))))
     };
     let front = push("push_front", ListEnd::Front)?;
     let back = push("push_back", ListEnd::Back)?;
-    changes(asked, front.into_iter().chain(back))
+    changes(routed, front.into_iter().chain(back))
 }
 
-fn pop_list(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let body = body(asked)?;
+fn pop_list(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let body = body(routed)?;
     let end = match body.get("end").map(Value::as_str) {
         Some(Some("front")) => ListEnd::Front,
         Some(Some("back")) => ListEnd::Back,
         _ => return Err(wrong("`end` is `front` or `back`")),
     };
     let limit = number(&body, "limit")?.unwrap_or(1);
-    one(asked, Operation::List(ListOperation::Pop { end, limit }), Answering::Elements)
+    one(routed, Operation::List(ListOperation::Pop { end, limit }), ResponseFormat::Elements)
 }
 
 /// The members of a sorted set; empty for a missing key.

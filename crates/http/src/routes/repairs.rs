@@ -9,7 +9,7 @@ use crate::problem::{
     BAD_PARAMETER, NO_SUCH_REPAIR, NOT_DAMAGED, NOT_OWNED, Problem, REPAIR_UNDER_WAY,
 };
 use crate::request::Method;
-use crate::route::{Answer, Asked, Media, Route};
+use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
 use crate::{Question, Step};
 
 const REPAIR: Media = Media { name: "application/json", schema: Some("Repair") };
@@ -19,21 +19,21 @@ const ACCEPTED: Media = Media { name: "application/json", schema: None };
 
 const SHARDS: Parameter = Parameter {
     name: "shards",
-    place: Location::Query,
+    location: Location::Query,
     about: "Which shards, such as 0-15,20; without it, all that the node owns",
     schema: || json!({ "type": "string", "pattern": "^[0-9,-]+$", "example": "0-15,20" }),
 };
 
 const SHARD: Parameter = Parameter {
     name: "shard",
-    place: Location::Path,
+    location: Location::Path,
     about: "The number of the shard",
     schema: || json!({ "type": "integer", "minimum": 0, "maximum": 65535, "example": "7" }),
 };
 
 const ID: Parameter = Parameter {
     name: "id",
-    place: Location::Path,
+    location: Location::Path,
     about: "The number of the repair",
     schema: || json!({ "type": "integer", "minimum": 1, "example": "1" }),
 };
@@ -47,7 +47,7 @@ pub(crate) const ROUTES: &[Route] = &[
         summary: "Reads every row of this node again, and compares each shard with every owner",
         parameters: &[SHARDS],
         body: None,
-        answers: &[Answer { status: 202, about: "It has begun", media: &[REPAIR] }],
+        answers: &[ResponseSpec { status: 202, about: "It has begun", media: &[REPAIR] }],
         problems: &[BAD_PARAMETER, NOT_OWNED, REPAIR_UNDER_WAY],
         run: begin,
     },
@@ -59,7 +59,7 @@ pub(crate) const ROUTES: &[Route] = &[
         summary: "The last repairs of this node, oldest first",
         parameters: &[],
         body: None,
-        answers: &[Answer { status: 200, about: "The repairs", media: &[REPAIRS] }],
+        answers: &[ResponseSpec { status: 200, about: "The repairs", media: &[REPAIRS] }],
         problems: &[],
         run: |_| Ok(Step::Ask(Question::Repairs)),
     },
@@ -71,9 +71,9 @@ pub(crate) const ROUTES: &[Route] = &[
         summary: "How far a repair is, what it has found, and when it will have ended",
         parameters: &[ID],
         body: None,
-        answers: &[Answer { status: 200, about: "The repair", media: &[REPAIR] }],
+        answers: &[ResponseSpec { status: 200, about: "The repair", media: &[REPAIR] }],
         problems: &[NO_SUCH_REPAIR],
-        run: look,
+        run: get,
     },
     Route {
         method: Method::Post,
@@ -83,26 +83,26 @@ pub(crate) const ROUTES: &[Route] = &[
         summary: "Takes what is left here of a damaged shard for the truth; what is lost stays so",
         parameters: &[SHARD],
         body: None,
-        answers: &[Answer { status: 200, about: "What is left", media: &[ACCEPTED] }],
+        answers: &[ResponseSpec { status: 200, about: "What is left", media: &[ACCEPTED] }],
         problems: &[BAD_PARAMETER, NOT_OWNED, NOT_DAMAGED],
         run: accept,
     },
 ];
 
-fn begin(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let said = asked.request.query(SHARDS.name);
-    let shards = said.map(|said| {
-        let text = std::str::from_utf8(said).ok();
+fn begin(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let raw = routed.request.query(SHARDS.name);
+    let shards = raw.map(|raw| {
+        let text = std::str::from_utf8(raw).ok();
         let shards = text.and_then(ranges);
-        shards.ok_or_else(|| wrong(&SHARDS, said, "expected shards such as 0-15,20"))
+        shards.ok_or_else(|| wrong(&SHARDS, raw, "expected shards such as 0-15,20"))
     });
     Ok(Step::Ask(Question::BeginRepair { shards: shards.transpose()? }))
 }
 
-fn accept(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let said = asked.value(0);
-    let shard = std::str::from_utf8(said).ok().and_then(|text| text.parse().ok());
-    let shard = shard.ok_or_else(|| wrong(&SHARD, said, "expected the number of a shard"))?;
+fn accept(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let raw = routed.value(0);
+    let shard = std::str::from_utf8(raw).ok().and_then(|text| text.parse().ok());
+    let shard = shard.ok_or_else(|| wrong(&SHARD, raw, "expected the number of a shard"))?;
     Ok(Step::Ask(Question::AcceptLosses { shard }))
 }
 
@@ -117,8 +117,8 @@ fn ranges(text: &str) -> Option<BTreeSet<u16>> {
     (!shards.is_empty()).then_some(shards)
 }
 
-fn look(asked: &Asked<'_>) -> Result<Step, Problem> {
-    let text = std::str::from_utf8(asked.value(0)).ok();
+fn get(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
+    let text = std::str::from_utf8(routed.value(0)).ok();
     let id = text.and_then(|text| text.parse().ok());
     let id = id.ok_or_else(|| Problem::no_such_repair("the path names no repair"))?;
     Ok(Step::Ask(Question::Repair { id }))

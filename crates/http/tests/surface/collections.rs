@@ -11,20 +11,20 @@ const KEY: &str = "/v1/keyspaces/db0/keys/k";
 #[test]
 fn a_counter_takes_additions() {
     let line = format!("POST {KEY}/counter?level=one");
-    let (asked, answer) = done(&line, r#"{"by":-5}"#, vec![Outcome::Integer(37)]);
-    assert_eq!((asked, answer), (vec![Operation::Increment { by: -5 }], json!({ "value": 37 })));
-    let (asked, _) = done(&line, "", vec![Outcome::Integer(1)]);
-    assert_eq!(asked, [Operation::Increment { by: 1 }]);
+    let (routed, answer) = done(&line, r#"{"by":-5}"#, vec![Outcome::Integer(37)]);
+    assert_eq!((routed, answer), (vec![Operation::Increment { by: -5 }], json!({ "value": 37 })));
+    let (routed, _) = done(&line, "", vec![Outcome::Integer(1)]);
+    assert_eq!(routed, [Operation::Increment { by: 1 }]);
 }
 
 #[test]
 fn a_set_and_a_map_take_changes_in_one_request() {
     let body = r#"{"add":["a",{"base64":"/w=="}],"remove":["b"]}"#;
     let outcomes = vec![Outcome::Integer(0), Outcome::Integer(2)];
-    let (asked, answer) = done(&format!("POST {KEY}/set"), body, outcomes);
+    let (routed, answer) = done(&format!("POST {KEY}/set"), body, outcomes);
     let members = vec![b"a".to_vec(), b"\xff".to_vec()];
     assert_eq!(
-        asked,
+        routed,
         [Operation::SetRemove { members: vec![b"b".to_vec()] }, Operation::SetAdd { members },]
     );
     assert_eq!(answer, json!({ "removed": 0, "added": 2 }));
@@ -33,8 +33,8 @@ fn a_set_and_a_map_take_changes_in_one_request() {
     assert_eq!(answer, json!({ "members": ["a", { "base64": "/w==" }] }));
 
     let body = r#"{"set":[{"field":"f","value":"v"}]}"#;
-    let (asked, _) = done(&format!("POST {KEY}/map"), body, vec![Outcome::Integer(1)]);
-    assert_eq!(asked, [Operation::MapSet { fields: vec![(b"f".to_vec(), b"v".to_vec())] }]);
+    let (routed, _) = done(&format!("POST {KEY}/map"), body, vec![Outcome::Integer(1)]);
+    assert_eq!(routed, [Operation::MapSet { fields: vec![(b"f".to_vec(), b"v".to_vec())] }]);
     let pairs = Outcome::Pairs(vec![(b"f".to_vec(), b"v".to_vec())]);
     let (_, answer) = done(&format!("GET {KEY}/map"), "", vec![pairs]);
     assert_eq!(answer, json!({ "fields": [{ "field": "f", "value": "v" }] }));

@@ -34,10 +34,10 @@ fn answer(line: &str, outcome: Outcome) -> Response {
 
 #[test]
 fn a_read_names_keyspace_key_and_level() {
-    let (asked, pending) = calls("GET /v1/keyspaces/db3/keys/a%2Fb?level=QUORUM", &[], b"");
-    assert_eq!(asked.len(), 1);
-    assert_eq!((asked[0].keyspace, &asked[0].key[..]), (Keyspace(4), &b"a/b"[..]));
-    assert_eq!((asked[0].read, &asked[0].operation), (Level::Quorum, &Operation::Get));
+    let (routed, pending) = calls("GET /v1/keyspaces/db3/keys/a%2Fb?level=QUORUM", &[], b"");
+    assert_eq!(routed.len(), 1);
+    assert_eq!((routed[0].keyspace, &routed[0].key[..]), (Keyspace(4), &b"a/b"[..]));
+    assert_eq!((routed[0].read, &routed[0].operation), (Level::Quorum, &Operation::Get));
     let response = finish(pending, vec![Outcome::Value(b"\0raw".to_vec())]);
     assert_eq!((response.status, &response.body[..]), (200, &b"\0raw"[..]));
     assert_eq!(header(&response, "Content-Type"), Some("application/octet-stream"));
@@ -54,8 +54,8 @@ const AS_JSON: [&str; 1] = ["Accept: application/json"];
 
 #[test]
 fn a_document_shows_every_version_and_the_context_that_names_them() {
-    let (asked, pending) = calls(&format!("GET {KEY}"), &AS_JSON, b"");
-    assert_eq!((asked.len(), &asked[0].operation), (1, &Operation::Siblings));
+    let (routed, pending) = calls(&format!("GET {KEY}"), &AS_JSON, b"");
+    assert_eq!((routed.len(), &routed[0].operation), (1, &Operation::Siblings));
     let version = |node, value: &[u8]| Sibling {
         dot: Dot::new(Actor::new(NodeId(node), Incarnation(1)), 7),
         time: HybridTime::at(Millis(5)),
@@ -93,11 +93,11 @@ fn a_context_says_what_a_write_supersedes() {
         (format!("PUT {KEY}"), &b"v"[..], Some(b"v".to_vec())),
         (format!("DELETE {KEY}"), b"", None),
     ] {
-        let (asked, pending) = calls(&line, &context, body);
+        let (routed, pending) = calls(&line, &context, body);
         let lifetime = Lifetime::Forever;
         let resolve =
             StringOperation::Resolve { value, lifetime, context: SealedContext(vec![0, 255]) };
-        assert_eq!(asked[0].operation, Operation::String(resolve), "{line}");
+        assert_eq!(routed[0].operation, Operation::String(resolve), "{line}");
         assert_eq!(finish(pending, vec![Outcome::Done]).status, 204);
         let (_, pending) = calls(&line, &context, body);
         let refused = finish(pending, vec![Outcome::Failed(CallError::BadContext)]);
@@ -116,15 +116,15 @@ fn a_context_says_what_a_write_supersedes() {
 
 #[test]
 fn writes_take_the_body_as_it_is() {
-    let (asked, pending) = calls("PUT /v1/keyspaces/db0/keys/k?level=all&ttl=2s", &[], b"\r\n\0");
+    let (routed, pending) = calls("PUT /v1/keyspaces/db0/keys/k?level=all&ttl=2s", &[], b"\r\n\0");
     let lifetime = Lifetime::Until(NOW.plus(2000));
     let value = b"\r\n\0".to_vec();
     let set = Operation::Set { value, lifetime, condition: SetCondition::Always };
-    assert_eq!((asked[0].write, &asked[0].operation), (Level::All, &set));
+    assert_eq!((routed[0].write, &routed[0].operation), (Level::All, &set));
     assert_eq!(finish(pending, vec![Outcome::Done]).status, 204);
 
-    let (asked, pending) = calls("DELETE /v1/keyspaces/db0/keys/k", &[], b"");
-    assert_eq!((asked[0].write, &asked[0].operation), (Level::LocalQuorum, &Operation::Delete));
+    let (routed, pending) = calls("DELETE /v1/keyspaces/db0/keys/k", &[], b"");
+    assert_eq!((routed[0].write, &routed[0].operation), (Level::LocalQuorum, &Operation::Delete));
     assert_eq!(finish(pending, vec![Outcome::Integer(0)]).status, 204);
 }
 

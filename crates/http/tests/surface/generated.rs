@@ -2,7 +2,7 @@
 
 use api::{KeyspaceConsistency, Outcome};
 use fastrand::Rng;
-use http::{Guard, Step};
+use http::{OriginPolicy, Step};
 use serde_json::Value;
 
 use super::{NOW, request};
@@ -46,7 +46,7 @@ fn no_request_that_can_be_written_fails_the_node() {
         let body: Vec<u8> = (0..rng.usize(..20)).map(|_| rng.u8(..)).collect();
         let response = match http::begin(
             &request(&line, &[], &body),
-            &Guard { is_on_loopback: true, ..Guard::default() },
+            &OriginPolicy { is_on_loopback: true, ..OriginPolicy::default() },
             NOW,
             &KeyspaceConsistency::default(),
         ) {

@@ -11,7 +11,7 @@ mod together;
 
 use api::{KeyspaceConsistency, Operation, Outcome};
 use causality::Millis;
-use http::{Guard, Limits, Parsed, Parser, Request, Response, Step, finish};
+use http::{Limits, OriginPolicy, Parsed, Parser, Request, Response, Step, finish};
 use serde_json::Value;
 
 const NOW: Millis = Millis(1_000_000);
@@ -34,7 +34,7 @@ fn request(line: &str, headers: &[&str], body: &[u8]) -> Request {
 fn begin(line: &str, headers: &[&str], body: &[u8]) -> Step {
     http::begin(
         &request(line, headers, body),
-        &Guard { is_on_loopback: true, ..Guard::default() },
+        &OriginPolicy { is_on_loopback: true, ..OriginPolicy::default() },
         NOW,
         &KeyspaceConsistency::default(),
     )

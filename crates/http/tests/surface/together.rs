@@ -29,12 +29,12 @@ fn each_request_is_answered_as_if_it_came_alone() {
         Outcome::Done,
         Outcome::Failed(CallError::WrongType),
     ];
-    let (asked, answer) = done("POST /v1/batch", &body.to_string(), outcomes);
-    assert_eq!(asked[1], Operation::SetMembers);
+    let (routed, answer) = done("POST /v1/batch", &body.to_string(), outcomes);
+    assert_eq!(routed[1], Operation::SetMembers);
     let (value, context) = (Some(b"2".to_vec()), SealedContext(vec![10]));
     let lifetime = Lifetime::Forever;
     let resolve = StringOperation::Resolve { value, lifetime, context };
-    assert_eq!(asked[3], Operation::String(resolve));
+    assert_eq!(routed[3], Operation::String(resolve));
     let statuses: Vec<_> =
         answer["responses"].as_array().unwrap().iter().map(|one| one["status"].clone()).collect();
     assert_eq!(statuses, [204, 200, 200, 204, 404, 409, 400, 400]);
@@ -68,17 +68,17 @@ fn what_is_no_list_of_requests_is_refused() {
 #[test]
 fn keys_come_in_pages() {
     let path = "GET /v1/keyspaces/db2/keys";
-    let asked = |query: &str| match begin(&format!("{path}{query}"), &[], b"") {
+    let routed = |query: &str| match begin(&format!("{path}{query}"), &[], b"") {
         Step::Ask(question) => Ok(question),
         Step::Reply(response) => Err(document(&response)["type"].clone()),
         Step::Calls { .. } => panic!("{query}"),
     };
     let keys = |level, from, limit| Question::Keys { keyspace: Keyspace(3), level, from, limit };
-    assert_eq!(asked(""), Ok(keys(Level::LocalOne, (0, Position::START), 1_000)));
+    assert_eq!(routed(""), Ok(keys(Level::LocalOne, (0, Position::START), 1_000)));
     let from = (700, Position::new(99).unwrap());
     let query = format!("?cursor={}&limit=7&level=quorum", cursor(from));
-    assert_eq!(asked(&query), Ok(keys(Level::Quorum, from, 7)));
+    assert_eq!(routed(&query), Ok(keys(Level::Quorum, from, 7)));
     for wrong in ["?cursor=5", "?limit=0", "?limit=10001", "?limit=x", "?level=any"] {
-        assert_eq!(asked(wrong), Err("/problems/bad-parameter".into()), "{wrong}");
+        assert_eq!(routed(wrong), Err("/problems/bad-parameter".into()), "{wrong}");
     }
 }

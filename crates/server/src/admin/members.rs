@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::clock;
 use crate::config::Config;
-use crate::shared::Describer;
+use crate::shared::Shared;
 
 /// The assumed transfer rate for estimates.
 const BYTES_PER_SECOND: u64 = 20_000_000;
@@ -55,21 +55,21 @@ pub(crate) fn proof(key: &ContextKey, request: &str) -> String {
     format!("{:016x}", key.mac("admit", request.as_bytes()))
 }
 
-impl Describer {
+impl Shared {
     /// Runs a subcommand of `STARLING NODE`. An error starts with its code.
-    pub(crate) fn members(&self, words: &[String]) -> Result<Value, String> {
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let (verb, rest) = words.split_first().ok_or("ERR say what: LIST, PLAN, LEAVE, REMOVE")?;
+    pub(crate) fn members(&self, args: &[String]) -> Result<Value, String> {
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        let (verb, rest) = args.split_first().ok_or("ERR say what: LIST, PLAN, LEAVE, REMOVE")?;
         match verb.to_ascii_uppercase().as_str() {
             "LIST" if rest.is_empty() => Ok(self.list()),
             "PLAN" => self.plan(&self.change(rest)?),
-            _ => self.begin(&self.change(&words)?),
+            _ => self.begin(&self.change(&args)?),
         }
     }
 
-    fn change(&self, words: &[&str]) -> Result<MemberChange, String> {
-        let verb = words.first().map(|verb| verb.to_ascii_uppercase()).unwrap_or_default();
-        match (verb.as_str(), &words[1.min(words.len())..]) {
+    fn change(&self, args: &[&str]) -> Result<MemberChange, String> {
+        let verb = args.first().map(|verb| verb.to_ascii_uppercase()).unwrap_or_default();
+        match (verb.as_str(), &args[1.min(args.len())..]) {
             ("LEAVE", [id]) => Ok(MemberChange::Leave(node_id(id)?)),
             ("REMOVE", [id]) => Ok(MemberChange::Remove(node_id(id)?, Loss::Refused)),
             ("REMOVE", [id, force]) if force.eq_ignore_ascii_case("force") => {
@@ -80,12 +80,12 @@ impl Describer {
         }
     }
 
-    fn admission(&self, text: &str, said: &str) -> Result<MemberChange, String> {
+    fn admission(&self, text: &str, given: &str) -> Result<MemberChange, String> {
         if !self.peers.lets_nodes_join() {
             let text = "ERR set `cluster_secret` at every node before another one joins";
             return Err(text.into());
         }
-        if proof(&self.config.context_key(), text) != said {
+        if proof(&self.config.context_key(), text) != given {
             return Err("ERR its cluster secret is another one".into());
         }
         let request: Request =

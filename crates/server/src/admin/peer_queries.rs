@@ -18,10 +18,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::{Message, RequestId};
 
-use crate::clients::RUMOUR;
+use crate::clients::PEER_MESSAGE_TAG;
 use crate::clock;
 use crate::metadata::Answer;
-use crate::shared::Describer;
+use crate::shared::Shared;
 
 /// The most requests in flight; further ones get an empty answer.
 const OPEN_COUNT_MAX: usize = 256;
@@ -35,11 +35,11 @@ const TRIPS_COUNT: usize = 64;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The queries in flight, and the latest report of each peer.
-pub(crate) struct Neighbours {
-    describer: Rc<Describer>,
-    open: RefCell<BTreeMap<RequestId, Open>>,
+pub(crate) struct PeerQueries {
+    shared: Rc<Shared>,
+    open: RefCell<BTreeMap<RequestId, OpenQuery>>,
     last_request: Cell<u64>,
-    heard: RefCell<BTreeMap<NodeId, Heard>>,
+    last_reports: RefCell<BTreeMap<NodeId, LastReport>>,
     trips: RefCell<BTreeMap<NodeId, VecDeque<Duration>>>,
     watchers_count: Cell<usize>,
     watched: Notify,
@@ -48,7 +48,7 @@ pub(crate) struct Neighbours {
 }
 
 /// A request in flight.
-struct Open {
+struct OpenQuery {
     asked: Instant,
     missing: BTreeSet<NodeId>,
     answers: BTreeMap<NodeId, Value>,
@@ -56,29 +56,29 @@ struct Open {
 }
 
 /// A peer's latest report, and when it arrived.
-struct Heard {
+struct LastReport {
     at: Instant,
     report: Value,
 }
 
 /// Counts as a watching client until dropped.
 pub(crate) struct Watcher {
-    neighbours: Rc<Neighbours>,
+    peer_queries: Rc<PeerQueries>,
 }
 
-impl fmt::Debug for Neighbours {
+impl fmt::Debug for PeerQueries {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Neighbours").field("heard", &self.heard.borrow().len()).finish()
+        f.debug_struct("Neighbours").field("heard", &self.last_reports.borrow().len()).finish()
     }
 }
 
-impl Neighbours {
-    pub(crate) fn new(describer: Rc<Describer>) -> Self {
+impl PeerQueries {
+    pub(crate) fn new(shared: Rc<Shared>) -> Self {
         Self {
-            describer,
+            shared,
             open: RefCell::default(),
             last_request: Cell::new(0),
-            heard: RefCell::default(),
+            last_reports: RefCell::default(),
             trips: RefCell::default(),
             watchers_count: Cell::new(0),
             watched: Notify::new(),
@@ -86,30 +86,30 @@ impl Neighbours {
         }
     }
 
-    pub(crate) fn describer(&self) -> Rc<Describer> {
-        Rc::clone(&self.describer)
+    pub(crate) fn shared(&self) -> Rc<Shared> {
+        Rc::clone(&self.shared)
     }
 
     /// Handles a peer's request or reply.
     pub(crate) fn take(&self, from: NodeId, message: Message) {
         match message {
-            Message::Describe { bytes, .. } if bytes.first() == Some(&RUMOUR) => {
-                if let Some(clients) = self.describer.clients.upgrade() {
-                    clients.hear(from, &bytes);
+            Message::Describe { bytes, .. } if bytes.first() == Some(&PEER_MESSAGE_TAG) => {
+                if let Some(clients) = self.shared.clients.upgrade() {
+                    clients.on_peer_message(from, &bytes);
                 }
             }
             Message::Describe { request, bytes } => {
-                let Ok(question) = serde_json::from_slice(&bytes) else { return };
-                self.describer.peers.send([self.answer(from, request, &question)]);
+                let Ok(query) = serde_json::from_slice(&bytes) else { return };
+                self.shared.peers.send([self.answer(from, request, &query)]);
             }
             Message::Described { request, bytes } if bytes.len() <= ANSWER_SIZE_MAX => {
                 let Ok(answer) = serde_json::from_slice::<Value>(&bytes) else { return };
                 let (from, answer) = match (node_of(&answer["for"]), node_of(&answer["of"])) {
-                    (Some(to), Some(of)) if to == self.describer.config.me => {
+                    (Some(to), Some(of)) if to == self.shared.config.me => {
                         (of, answer["answer"].clone())
                     }
                     (Some(to), Some(_)) => {
-                        self.describer.peers.send([(to, Message::Described { request, bytes })]);
+                        self.shared.peers.send([(to, Message::Described { request, bytes })]);
                         return;
                     }
                     _ => (from, answer),
@@ -127,27 +127,27 @@ impl Neighbours {
     }
 
     /// Answers a request, or forwards it to a node that the requester has no link to.
-    fn answer(&self, from: NodeId, request: RequestId, question: &Value) -> (NodeId, Message) {
-        let me = self.describer.config.me;
-        if let Some(to) = node_of(&question["to"]).filter(|to| *to != me) {
-            return (to, Message::Describe { request, bytes: to_bytes(question) });
+    fn answer(&self, from: NodeId, request: RequestId, query: &Value) -> (NodeId, Message) {
+        let me = self.shared.config.me;
+        if let Some(to) = node_of(&query["to"]).filter(|to| *to != me) {
+            return (to, Message::Describe { request, bytes: to_bytes(query) });
         }
-        let mut answer = self.describer.describe_for(question);
-        if question["to"].is_number() {
-            answer = json!({ "for": question["for"], "of": me.0, "answer": answer });
+        let mut answer = self.shared.answer_query(query);
+        if query["to"].is_number() {
+            answer = json!({ "for": query["for"], "of": me.0, "answer": answer });
         }
         (from, Message::Described { request, bytes: to_bytes(&answer) })
     }
 
     /// Kills the running script, on whichever node it runs.
     pub(crate) async fn end_script(&self, is_function: bool) -> Answer {
-        let question = json!({ "what": "end_script", "function": is_function });
-        let here = self.describer.describe_for(&question);
+        let query = json!({ "what": "end_script", "function": is_function });
+        let here = self.shared.answer_query(&query);
         let mut answers = vec![here];
         if answers[0].is_null() {
             let is_ended =
                 |answers: &BTreeMap<_, Value>| answers.values().any(|one| !one.is_null());
-            answers.extend(self.ask_until(&question, REPORT_TIMEOUT, is_ended).await.into_values());
+            answers.extend(self.ask_until(&query, REPORT_TIMEOUT, is_ended).await.into_values());
         }
         match answers.iter().find(|answer| !answer.is_null()) {
             Some(Value::String(problem)) => Answer::Refused(problem.clone()),
@@ -157,23 +157,23 @@ impl Neighbours {
     }
 
     /// Queries every reachable peer, and returns the replies that arrive in time.
-    pub(crate) async fn ask(&self, question: &Value, limit: Duration) -> BTreeMap<NodeId, Value> {
-        self.ask_until(question, limit, |_| false).await
+    pub(crate) async fn ask(&self, query: &Value, limit: Duration) -> BTreeMap<NodeId, Value> {
+        self.ask_until(query, limit, |_| false).await
     }
 
     /// Like [`Self::ask`], but returns as soon as `is_enough` holds.
     pub(crate) async fn ask_until(
         &self,
-        question: &Value,
+        query: &Value,
         limit: Duration,
         is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
     ) -> BTreeMap<NodeId, Value> {
-        let reports = self.describer.reports();
+        let reports = self.shared.reports();
         let linked = reports.iter().filter(|peer| peer.link == "up").map(|peer| peer.id);
         let linked: BTreeSet<NodeId> = linked.collect();
         // Live nodes without a direct link are queried through a linked peer.
         let others = reports.iter().filter(|peer| peer.link != "up").map(|peer| peer.id);
-        let others = others.filter(|id| self.describer.seems_alive(*id));
+        let others = others.filter(|id| self.shared.seems_alive(*id));
         let by = others.zip(linked.iter().cycle());
         let by: BTreeMap<NodeId, NodeId> = by.map(|(node, by)| (node, *by)).collect();
         let missing: BTreeSet<NodeId> = linked.iter().chain(by.keys()).copied().collect();
@@ -182,21 +182,22 @@ impl Neighbours {
         }
         let request = RequestId(self.last_request.get() + 1);
         self.last_request.set(request.0);
-        let plain = to_bytes(question);
+        let plain = to_bytes(query);
         let message = |to: &NodeId| {
             let Some(by) = by.get(to) else {
                 return (*to, Message::Describe { request, bytes: plain.clone() });
             };
-            let mut passed = question.clone();
-            (passed["to"], passed["for"]) = (json!(to.0), json!(self.describer.config.me.0));
+            let mut passed = query.clone();
+            (passed["to"], passed["for"]) = (json!(to.0), json!(self.shared.config.me.0));
             (*by, Message::Describe { request, bytes: to_bytes(&passed) })
         };
         let messages: Vec<_> = missing.iter().map(message).collect();
         let changed = Rc::new(Notify::new());
         let asked = Instant::now();
-        let open = Open { asked, missing, answers: BTreeMap::new(), changed: Rc::clone(&changed) };
+        let open =
+            OpenQuery { asked, missing, answers: BTreeMap::new(), changed: Rc::clone(&changed) };
         self.open.borrow_mut().insert(request, open);
-        self.describer.peers.send(messages);
+        self.shared.peers.send(messages);
         let is_waiting = || {
             let open = self.open.borrow();
             let open = open.get(&request).filter(|open| !open.missing.is_empty());
@@ -230,8 +231,9 @@ impl Neighbours {
     pub(crate) async fn gather(&self) {
         let answers = self.ask(&json!({ "what": "report" }), REPORT_TIMEOUT).await;
         let at = Instant::now();
-        let mut heard = self.heard.borrow_mut();
-        heard.extend(answers.into_iter().map(|(id, report)| (id, Heard { at, report })));
+        let mut last_reports = self.last_reports.borrow_mut();
+        last_reports
+            .extend(answers.into_iter().map(|(id, report)| (id, LastReport { at, report })));
     }
 
     fn note_trip(&self, peer: NodeId, trip: Duration) {
@@ -261,20 +263,20 @@ impl Neighbours {
     pub(crate) fn watch(self: &Rc<Self>) -> Watcher {
         self.watchers_count.set(self.watchers_count.get() + 1);
         self.watched.notify_one();
-        Watcher { neighbours: Rc::clone(self) }
+        Watcher { peer_queries: Rc::clone(self) }
     }
 
     /// Every member with its latest report and the age of that report.
     pub(crate) fn snapshot(&self) -> Value {
-        let (now, heard) = (Instant::now(), self.heard.borrow());
-        let me = self.describer.config.me;
+        let (now, last_reports) = (Instant::now(), self.last_reports.borrow());
+        let me = self.shared.config.me;
         let node = |member: &MemberStatus| {
             let (age_ms, report) = if member.id == me {
-                let mut report = self.describer.report();
+                let mut report = self.shared.report();
                 report["trips"] = self.trips();
                 (Some(0), report)
             } else {
-                let last = heard.get(&member.id);
+                let last = last_reports.get(&member.id);
                 let age = last.map(|last| now.saturating_duration_since(last.at).as_millis());
                 (age, last.map_or(Value::Null, |last| last.report.clone()))
             };
@@ -288,8 +290,8 @@ impl Neighbours {
                 "report": report,
             })
         };
-        let nodes: Vec<Value> = self.describer.present_members().iter().map(node).collect();
-        let config = &self.describer.config;
+        let nodes: Vec<Value> = self.shared.active_members().iter().map(node).collect();
+        let config = &self.shared.config;
         json!({
             "now_ms": clock::wall().0,
             "node": me.0,
@@ -311,12 +313,12 @@ fn node_of(value: &Value) -> Option<NodeId> {
 impl Watcher {
     /// Waits for new reports.
     pub(crate) async fn changed(&self) {
-        self.neighbours.gathered.notified().await;
+        self.peer_queries.gathered.notified().await;
     }
 }
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        self.neighbours.watchers_count.set(self.neighbours.watchers_count.get() - 1);
+        self.peer_queries.watchers_count.set(self.peer_queries.watchers_count.get() - 1);
     }
 }

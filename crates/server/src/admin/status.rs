@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::admin::convergence;
 use crate::clock;
 use crate::config::Member;
-use crate::shared::Describer;
+use crate::shared::Shared;
 
 /// A peer's state, combined from the node and from its link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(crate) struct PeerReport {
     pub(crate) behind_ms: Option<u64>,
 }
 
-impl Describer {
+impl Shared {
     /// Answers a query that needs only the local node.
     pub(crate) fn answer(&self, session: SessionId, question: &Question, writer: &mut Writer<'_>) {
         match question {
@@ -65,11 +65,11 @@ impl Describer {
     }
 
     /// Answers a JSON query from a peer, or from this node.
-    pub(crate) fn describe_for(&self, question: &Value) -> Value {
+    pub(crate) fn answer_query(&self, question: &Value) -> Value {
         match question["what"].as_str() {
             Some("report") => self.report(),
             Some("records") => {
-                self.records.look_soon();
+                self.metadata.request_reload();
                 Value::Bool(true)
             }
             Some("end_script") => {
@@ -173,7 +173,7 @@ impl Describer {
             "free_bytes": usage.disk_free_bytes,
             "used_bytes": usage.log_bytes + usage.table_bytes,
             "is_low": usage.is_disk_low,
-            "lasts_ms": self.space.lasts_ms(self.config.disk_free_min),
+            "lasts_ms": self.space.full_in_ms(self.config.disk_free_min),
         })
     }
 
@@ -187,7 +187,7 @@ impl Describer {
     }
 
     /// Returns the members that have not left, this node too.
-    pub(crate) fn present_members(&self) -> Vec<MemberStatus> {
+    pub(crate) fn active_members(&self) -> Vec<MemberStatus> {
         let mut members = self.node.borrow().members();
         members.retain(|member| !member.state.is_out());
         for member in members.iter_mut().filter(|member| member.redis.is_empty()) {
@@ -259,7 +259,7 @@ impl Describer {
 
     /// A node's advertised Redis address, or else its configured one.
     fn redis_of(&self, id: NodeId) -> Option<String> {
-        let member = self.present_members().into_iter().find(|member| member.id == id);
+        let member = self.active_members().into_iter().find(|member| member.id == id);
         member.map(|member| member.redis).filter(|address| !address.is_empty())
     }
 

@@ -13,19 +13,19 @@ use http::text;
 use node::TracedVersion;
 use serde_json::{Value, json};
 
-use crate::admin::peer_queries::Neighbours;
+use crate::admin::peer_queries::PeerQueries;
 use crate::clock;
-use crate::shared::Describer;
+use crate::shared::Shared;
 
 /// The timeout of each of the two requests.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 /// The most dots that are asked about at once.
 const DOTS_COUNT_MAX: usize = 1024;
 
-impl Describer {
-    pub(super) fn versions_here(&self, question: &Value) -> Value {
-        let keyspace = question["keyspace"].as_u64().and_then(|number| u32::try_from(number).ok());
-        let key = question["key"].as_str().and_then(hexadecimal::parse);
+impl Shared {
+    pub(super) fn versions_here(&self, query: &Value) -> Value {
+        let keyspace = query["keyspace"].as_u64().and_then(|number| u32::try_from(number).ok());
+        let key = query["key"].as_str().and_then(hexadecimal::parse);
         let (Some(keyspace), Some(key)) = (keyspace, key) else { return Value::Null };
         let address = KeyAddress { keyspace: Keyspace(keyspace), key: &key };
         let now = clock::now();
@@ -40,9 +40,9 @@ impl Describer {
         })
     }
 
-    pub(super) fn applied_here(&self, question: &Value) -> Value {
-        let shard = question["shard"].as_u64().and_then(|shard| u16::try_from(shard).ok());
-        let dots = question["dots"].as_array().into_iter().flatten().take(DOTS_COUNT_MAX);
+    pub(super) fn applied_here(&self, query: &Value) -> Value {
+        let shard = query["shard"].as_u64().and_then(|shard| u16::try_from(shard).ok());
+        let dots = query["dots"].as_array().into_iter().flatten().take(DOTS_COUNT_MAX);
         let dots: Option<Vec<Dot>> = dots.map(|dot| parse_dot(dot.as_str()?)).collect();
         let (Some(shard), Some(dots)) = (shard, dots) else { return Value::Null };
         json!(self.node.borrow().applied(shard, &dots))
@@ -51,33 +51,32 @@ impl Describer {
 
 /// Queries every owner of a key and merges the replies; `None` if no owner replies.
 pub(crate) async fn trace(
-    neighbours: &Neighbours,
+    peer_queries: &PeerQueries,
     keyspace: Keyspace,
     key: &[u8],
 ) -> Option<Value> {
-    let describer = neighbours.describer();
-    let question =
-        json!({ "what": "trace", "keyspace": keyspace.0, "key": hexadecimal::encode(key) });
-    let mut said = neighbours.ask(&question, TIMEOUT).await;
-    let own = describer.describe_for(&question);
+    let shared = peer_queries.shared();
+    let query = json!({ "what": "trace", "keyspace": keyspace.0, "key": hexadecimal::encode(key) });
+    let mut replies = peer_queries.ask(&query, TIMEOUT).await;
+    let own = shared.answer_query(&query);
     let (shard, owners) = (own["shard"].clone(), ids(&own["owners"]));
-    said.insert(describer.config.me, own);
-    said.retain(|node, answer| owners.contains(node) && answer["versions"].is_array());
-    if said.is_empty() {
+    replies.insert(shared.config.me, own);
+    replies.retain(|node, answer| owners.contains(node) && answer["versions"].is_array());
+    if replies.is_empty() {
         return None;
     }
-    let versions = all_versions(&said);
+    let versions = all_versions(&replies);
     let dots: Vec<&str> = versions.values().filter_map(|one| one["dot"].as_str()).collect();
-    let question = json!({ "what": "applied", "shard": shard, "dots": dots });
-    let mut applied = neighbours.ask(&question, TIMEOUT).await;
-    applied.insert(describer.config.me, describer.describe_for(&question));
-    let told: Vec<Value> = versions
+    let query = json!({ "what": "applied", "shard": shard, "dots": dots });
+    let mut applied = peer_queries.ask(&query, TIMEOUT).await;
+    applied.insert(shared.config.me, shared.answer_query(&query));
+    let traced: Vec<Value> = versions
         .values()
         .enumerate()
         .map(|(index, version)| {
             let mut version = version.clone();
             let at = owners.iter().map(|owner| {
-                let state = state(said.get(owner), &version, applied.get(owner), index);
+                let state = state(replies.get(owner), &version, applied.get(owner), index);
                 json!({ "node": owner.0, "state": state })
             });
             let at: Vec<Value> = at.collect();
@@ -85,13 +84,13 @@ pub(crate) async fn trace(
             version
         })
         .collect();
-    let is_cut_off = said.values().any(|answer| answer["is_cut_off"] == true);
-    let members = describer.present_members();
+    let is_cut_off = replies.values().any(|answer| answer["is_cut_off"] == true);
+    let members = shared.active_members();
     let owner = |id: &NodeId| {
         let member = members.iter().find(|member| member.id == *id);
         let datacenter = member.map(|member| member.datacenter.as_str());
-        let answered = said.contains_key(id);
-        let is_primary = said.get(id).is_some_and(|answer| answer["is_primary"] == true);
+        let answered = replies.contains_key(id);
+        let is_primary = replies.get(id).is_some_and(|answer| answer["is_primary"] == true);
         json!({
             "node": id.0,
             "datacenter": datacenter,
@@ -103,15 +102,15 @@ pub(crate) async fn trace(
         "key": text::show(key),
         "shard": shard,
         "owners": owners.iter().map(owner).collect::<Vec<_>>(),
-        "versions": told,
+        "versions": traced,
         "is_cut_off": is_cut_off,
     }))
 }
 
 /// The versions that are live at any owner, by cell and dot.
-fn all_versions(said: &BTreeMap<NodeId, Value>) -> BTreeMap<(String, String), Value> {
+fn all_versions(replies: &BTreeMap<NodeId, Value>) -> BTreeMap<(String, String), Value> {
     let mut all = BTreeMap::new();
-    for version in said.values().filter_map(|answer| answer["versions"].as_array()).flatten() {
+    for version in replies.values().filter_map(|answer| answer["versions"].as_array()).flatten() {
         let part = |name: &str| version[name].as_str().unwrap_or_default().to_owned();
         all.insert((part("place"), part("dot")), version.clone());
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::admin::peer_queries::Neighbours;
+use crate::admin::peer_queries::PeerQueries;
 use crate::admin::status::PeerReport;
-use crate::shared::Describer;
+use crate::shared::Shared;
 
 /// How long other nodes may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
@@ -15,12 +15,12 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Waits until all writes acknowledged so far have converged; false on timeout.
-pub(crate) async fn converged(neighbours: &Neighbours, timeout: Duration) -> bool {
-    let (began, own) = (Instant::now(), neighbours.describer());
+pub(crate) async fn converged(peer_queries: &PeerQueries, timeout: Duration) -> bool {
+    let (began, own) = (Instant::now(), peer_queries.shared());
     loop {
         let age_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let request = json!({ "what": "converged", "age_ms": age_ms });
-        let answers = neighbours.ask(&request, ANSWER_TIMEOUT).await;
+        let answers = peer_queries.ask(&request, ANSWER_TIMEOUT).await;
         // A node that does not answer may have writes that no other node has.
         let converged_count = answers.values().filter(|answer| **answer == true).count();
         if converged_count == own.reports().len() && own.has_converged(age_ms) {
@@ -33,7 +33,7 @@ pub(crate) async fn converged(neighbours: &Neighbours, timeout: Duration) -> boo
     }
 }
 
-impl Describer {
+impl Shared {
     /// Whether all owners have every write of this node that is at least `age_ms` old.
     pub(crate) fn has_converged(&self, age_ms: u64) -> bool {
         self.reports().iter().all(|peer| peer.has_all_older_than(age_ms))

@@ -15,9 +15,9 @@ use tokio::task::spawn_local;
 use tokio::time::Instant;
 
 use super::Clients;
-use super::open_calls::Work;
-use super::parsing::Arrived;
-use super::progress::Followed;
+use super::open_calls::Span;
+use super::parsing::Input;
+use super::progress::BlockingChange;
 use super::replies::{Replies, Ticket};
 use super::state::{Left, State, Waiting};
 use crate::admin::trace;
@@ -29,9 +29,9 @@ use crate::net::socket::Socket;
 
 /// The delay before a blocked client first rechecks its keys. This catches writes that were in
 /// flight when it blocked.
-const LOOK_FIRST: Duration = Duration::from_millis(20);
+const RETRY_FIRST: Duration = Duration::from_millis(20);
 /// The interval of later rechecks.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How much is read from a blocked client, so that a disconnect is noticed.
 const READ_AHEAD_SIZE_MAX: usize = 64 * 1024;
 
@@ -45,7 +45,7 @@ pub(crate) struct Client {
     address: IpAddr,
     socket: Socket,
     pub(super) state: RefCell<State>,
-    pub(super) arrived: RefCell<Arrived>,
+    pub(super) arrived: RefCell<Input>,
     /// The client is in the queue whose commands run in the next turn.
     pub(super) is_queued: Cell<bool>,
     /// Wakes the task: there is more to send, or reading may go on.
@@ -80,10 +80,10 @@ impl Client {
             is_cut_off: false,
             waiting: None,
             wait: None,
-            is_consulting: false,
-            is_served_at_once: false,
+            has_slow_request: false,
+            used_fast_path: false,
             is_listening: false,
-            held_until: None,
+            paused_until: None,
             left: Left::Nothing,
         };
         Ok(Self {
@@ -91,7 +91,7 @@ impl Client {
             address: address.ip(),
             socket,
             state: RefCell::new(state),
-            arrived: RefCell::new(Arrived::new(request_size_max)),
+            arrived: RefCell::new(Input::new(request_size_max)),
             is_queued: Cell::new(false),
             changed: Signal::default(),
         })
@@ -103,7 +103,7 @@ impl Client {
             if self.state.borrow().may_go_on() {
                 clients.queue(self);
             }
-            let look_at = self.look_at();
+            let retry_at = self.retry_at();
             let may_go_on = tokio::select! {
                 ready = self.socket.readable(), if wants.reading.is_some() => {
                     ready?;
@@ -118,9 +118,9 @@ impl Client {
                     self.send()?;
                     self.has_unread()
                 }
-                () = self.changed.given() => self.has_unread() || self.has_ended(),
-                () = clock::reach(look_at) => {
-                    self.look(clients);
+                () = self.changed.notified() => self.has_unread() || self.has_ended(),
+                () = clock::reach(retry_at) => {
+                    self.retry_or_time_out(clients);
                     clients.deliver();
                     self.has_unread()
                 }
@@ -128,7 +128,7 @@ impl Client {
             if may_go_on {
                 clients.inbox.room().await;
                 self.take_commands(clients);
-                clients.follow(self);
+                clients.track_blocking(self);
                 clients.deliver();
                 self.send()?;
             }
@@ -141,7 +141,7 @@ impl Client {
         &self,
         ticket: Ticket,
         call: usize,
-        outcome: (Outcome, Work),
+        outcome: (Outcome, Span),
     ) -> Option<(Ticket, Vec<Call>)> {
         let state = &mut *self.state.borrow_mut();
         let next = state.replies.close(ticket, call, outcome);
@@ -163,18 +163,18 @@ impl Client {
     pub(crate) fn flush(&self) {
         // The task handles a broken connection.
         let is_broken = self.send().is_err();
-        if is_broken || !self.listens_on() {
-            self.changed.give();
+        if is_broken || !self.only_awaits_input() {
+            self.changed.notify();
         }
     }
 
     /// Whether the task only waits for input, so that it need not be woken.
-    fn listens_on(&self) -> bool {
+    fn only_awaits_input(&self) -> bool {
         let state = self.state.borrow();
         let is_sent = state.replies.output().is_empty() && !self.socket.has_unsent();
         let is_held = state.left != Left::Nothing;
-        let is_at_ease = state.may_take() && state.waiting.is_none() && !state.is_cut_off;
-        state.is_listening && is_sent && is_at_ease && !is_held && !state.has_ended
+        let is_ready = state.may_take() && state.waiting.is_none() && !state.is_cut_off;
+        state.is_listening && is_sent && is_ready && !is_held && !state.has_ended
     }
 
     /// Returns the id of its session in the node.
@@ -184,7 +184,7 @@ impl Client {
 
     /// Wakes the task after `CLIENT PAUSE` has ended.
     pub(crate) fn resume(&self) {
-        self.changed.give();
+        self.changed.notify();
     }
 
     /// Whether it still has to authenticate.
@@ -196,7 +196,7 @@ impl Client {
     /// Takes no more commands; the connection ends when all are answered.
     pub(crate) fn close(&self) {
         self.state.borrow_mut().close();
-        self.changed.give();
+        self.changed.notify();
     }
 
     /// Queues a push message; [`Self::flush`] sends it. Closes the connection instead if the user
@@ -217,13 +217,13 @@ impl Client {
         let state = &mut *self.state.borrow_mut();
         if state.replies.blocked().is_some_and(|blocked| !state.session.may_go_on(blocked)) {
             state.close();
-            self.changed.give();
+            self.changed.notify();
             return None;
         }
         let waiting = state.waiting.as_mut()?;
         // If a retry is in flight and finds nothing, another one must follow.
-        waiting.looks_again = state.replies.blocked().is_none();
-        waiting.look_at = Instant::now() + LOOK_INTERVAL;
+        waiting.needs_retry = state.replies.blocked().is_none();
+        waiting.retry_at = Instant::now() + RETRY_INTERVAL;
         state.replies.retry()
     }
 
@@ -232,44 +232,48 @@ impl Client {
     }
 
     /// Updates the blocking state, and returns how it has changed.
-    pub(super) fn follow_waiting(&self) -> Followed {
+    pub(super) fn update_blocking(&self) -> BlockingChange {
         let state = &mut *self.state.borrow_mut();
         let is_looking = state.replies.is_in_rounds();
         let Some(blocked) = state.replies.blocked() else {
             if is_looking {
-                return Followed::Same;
+                return BlockingChange::Same;
             }
-            return if state.waiting.take().is_some() { Followed::Ended } else { Followed::Same };
+            return if state.waiting.take().is_some() {
+                BlockingChange::Ended
+            } else {
+                BlockingChange::Same
+            };
         };
-        let began = Followed::Began(blocked.keys().to_vec(), blocked.since());
+        let began = BlockingChange::Began(blocked.keys().to_vec(), blocked.since());
         match &mut state.waiting {
-            Some(Waiting { looks_again, .. }) if *looks_again => {
-                *looks_again = false;
-                Followed::LooksAgain
+            Some(Waiting { needs_retry, .. }) if *needs_retry => {
+                *needs_retry = false;
+                BlockingChange::Retry
             }
-            Some(_) => Followed::Same,
+            Some(_) => BlockingChange::Same,
             None => {
-                let look_at = Instant::now() + LOOK_FIRST;
-                state.waiting = Some(Waiting { look_at, looks_again: false });
+                let retry_at = Instant::now() + RETRY_FIRST;
+                state.waiting = Some(Waiting { retry_at, needs_retry: false });
                 began
             }
         }
     }
 
     /// When a blocked or paused client next retries or times out.
-    fn look_at(&self) -> Option<Instant> {
+    fn retry_at(&self) -> Option<Instant> {
         let state = self.state.borrow();
-        if let Some(until) = state.held_until {
+        if let Some(until) = state.paused_until {
             return Some(Instant::now() + clock::until(until));
         }
         let (waiting, blocked) = (state.waiting?, state.replies.blocked()?);
         let until = blocked.until().map(|until| Instant::now() + clock::until(until));
-        let look_at = (!blocked.keys().is_empty()).then_some(waiting.look_at);
-        until.into_iter().chain(look_at).min()
+        let retry_at = (!blocked.keys().is_empty()).then_some(waiting.retry_at);
+        until.into_iter().chain(retry_at).min()
     }
 
     /// Retries a blocked command, or times it out.
-    fn look(self: &Rc<Self>, clients: &Clients) {
+    fn retry_or_time_out(self: &Rc<Self>, clients: &Clients) {
         let until = self.state.borrow().replies.blocked().and_then(redis::Blocked::until);
         if until.is_some_and(|until| until <= clock::now()) {
             self.unblock(Unblocking::Timeout);
@@ -277,13 +281,13 @@ impl Client {
             && let Some(waiting) = &mut self.state.borrow_mut().waiting
         {
             // A retry could overtake clients that have waited longer.
-            waiting.look_at = Instant::now() + LOOK_INTERVAL;
+            waiting.retry_at = Instant::now() + RETRY_INTERVAL;
             clients.announce(self);
         } else if let Some((ticket, calls)) = self.retry() {
             clients.announce(self);
             clients.ask(self, ticket, calls, clock::steady());
         }
-        clients.follow(self);
+        clients.track_blocking(self);
         self.flush();
     }
 
@@ -303,9 +307,9 @@ impl Client {
         let is_waiting = state.replies.blocked().is_some();
         // A blocked command must not pop an element for a client that has disconnected.
         let is_gone = state.is_cut_off || is_waiting && state.has_ended;
-        let is_answered = state.replies.is_empty() && !state.is_consulting;
+        let is_answered = state.replies.is_empty() && !state.has_slow_request;
         let is_done = state.is_closing && is_answered && !has_unsent || is_gone;
-        let is_held = is_waiting || state.held_until.is_some();
+        let is_held = is_waiting || state.paused_until.is_some();
         let may_read = if is_held { unread < READ_AHEAD_SIZE_MAX } else { state.may_take() };
         let is_reading = may_read && !state.has_ended;
         let is_writing = has_unsent || !state.replies.output().is_empty();
@@ -350,29 +354,29 @@ impl Client {
     }
 
     /// Runs a slow request in its own task, and writes the reply when it completes.
-    pub(super) fn consult(self: &Rc<Self>, clients: &Clients, question: Question) {
-        let (client, records) = (Rc::clone(self), Rc::clone(&clients.records));
-        let (neighbours, describer) = (clients.neighbours(), Rc::clone(&clients.describer));
+    pub(super) fn spawn_slow_request(self: &Rc<Self>, clients: &Clients, question: Question) {
+        let (client, metadata) = (Rc::clone(self), Rc::clone(&clients.metadata));
+        let (peer_queries, shared) = (clients.peer_queries(), Rc::clone(&clients.shared));
         spawn_local(async move {
-            let answer = match (question, neighbours) {
-                (Question::Trace { keyspace, key }, Some(neighbours)) => {
-                    let document = trace::trace(&neighbours, keyspace, &key).await;
+            let answer = match (question, peer_queries) {
+                (Question::Trace { keyspace, key }, Some(peer_queries)) => {
+                    let document = trace::trace(&peer_queries, keyspace, &key).await;
                     let refused = || Answer::Refused("NOREPLICAS no owner answered".into());
                     document.map_or_else(refused, |document| Answer::Text(document.to_string()))
                 }
-                (Question::AwaitConverged(ms), Some(neighbours)) => {
+                (Question::AwaitConverged(ms), Some(peer_queries)) => {
                     let timeout = Duration::from_millis(ms);
-                    Answer::Count(wait_converged::converged(&neighbours, timeout).await.into())
+                    Answer::Count(wait_converged::converged(&peer_queries, timeout).await.into())
                 }
-                (Question::EndScript { is_function }, Some(neighbours)) => {
-                    neighbours.end_script(is_function).await
+                (Question::EndScript { is_function }, Some(peer_queries)) => {
+                    peer_queries.end_script(is_function).await
                 }
                 (Question::Login { user, password }, _) => {
-                    records.accounts.log_in(client.address, &user, password.bytes()).await
+                    metadata.accounts.log_in(client.address, &user, password.bytes()).await
                 }
-                (question, _) => records.answer(question).await,
+                (question, _) => metadata.answer(question).await,
             };
-            client.state.borrow_mut().take_answer(&answer, describer.now());
+            client.state.borrow_mut().take_answer(&answer, shared.now());
             client.flush();
         });
     }

@@ -26,16 +26,16 @@ const BATCH_MAX: u128 = 256;
 /// Polls for expired keys and memory pressure, for ever.
 pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
     let hub = clients.hub();
-    let node = Rc::clone(&clients.describer().node);
-    let mut from = clients.describer().now().time;
+    let node = Rc::clone(&clients.shared().node);
+    let mut from = clients.shared().now().time;
     loop {
         sleep(INTERVAL).await;
-        let until = clients.describer().now().time;
+        let until = clients.shared().now().time;
         if hub.publishes_expiries() {
             let ended = node.borrow_mut().ended(from, until);
             ended.into_iter().for_each(|key| hub.publish_event(&KeyEvent::expired(key)));
         }
-        clients.keep_subscriptions(&mut node.borrow_mut(), clock::now(), (from, until));
+        clients.maintain_subscriptions(&mut node.borrow_mut(), clock::now(), (from, until));
         from = until.max(from);
         hub.set_held(
             |keyspace| node.borrow().key_count_of(keyspace),
@@ -53,8 +53,8 @@ pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
 
 /// Chooses about enough keys to get below the memory limit.
 fn choose(clients: &Clients, eviction: Eviction) -> BTreeSet<KeyOf> {
-    let describer = clients.describer();
-    let mut node = describer.node.borrow_mut();
+    let shared = clients.shared();
+    let mut node = shared.node.borrow_mut();
     let holding = node.holding();
     let excess = u128::from(holding.bytes.saturating_sub(eviction.bytes_max));
     let count = (excess * u128::from(holding.key_count)).div_ceil(u128::from(holding.bytes.max(1)));

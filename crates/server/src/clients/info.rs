@@ -19,7 +19,7 @@ impl Clients {
     }
 
     fn sample(&self, keyspace: Keyspace, now: Millis) -> ExpirySample {
-        let (mut node, mut sample) = (self.describer.node.borrow_mut(), ExpirySample::default());
+        let (mut node, mut sample) = (self.shared.node.borrow_mut(), ExpirySample::default());
         if node.key_count_of(keyspace) == 0 {
             return sample;
         }

@@ -12,8 +12,8 @@ use codec::coded_struct;
 use node::{KeyOf, Node};
 use redis::{ClientId, Origin};
 
-use super::{Clients, Rumour};
-use crate::disk::store::Body;
+use super::{Clients, PeerMessage};
+use crate::disk::store::Store;
 
 /// How often a subscription is renewed, and how long it lasts.
 const RENEWAL_MS: u64 = 500;
@@ -21,14 +21,14 @@ const LEASE_MS: u64 = 5_000;
 
 /// An invalidation message for a subscribed node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Notice {
+pub(crate) struct Invalidation {
     number: u64,
     /// The subscriber's client that caused the changes, if known.
     client: Option<ClientId>,
     read: Vec<Vec<u8>>,
     changed: Vec<KeyOf>,
 }
-coded_struct!(Notice { number, client, read, changed });
+coded_struct!(Invalidation { number, client, read, changed });
 
 /// Both sides of the subscriptions of one node.
 #[derive(Debug, Default)]
@@ -37,40 +37,41 @@ pub(super) struct Subscriptions {
     leases: BTreeMap<NodeId, Instant>,
     /// The numbers of the last notices to each node, and from each.
     sent: BTreeMap<NodeId, u64>,
-    heard: BTreeMap<NodeId, u64>,
+    received: BTreeMap<NodeId, u64>,
     renewed: Instant,
     /// Whether the replicas record which keys change.
-    is_noting: bool,
+    is_recording: bool,
 }
 
 impl Clients {
     /// Subscribes at the other nodes, ahead of the first read that a client may cache.
     pub(super) fn subscribe(&self) {
-        self.tell(None, &Rumour::Subscribed { is_renewal: false });
+        self.send_to_peers(None, &PeerMessage::Subscribed { is_renewal: false });
     }
 
     /// Takes a subscription at once, before the reads that follow it on its link.
-    pub(crate) fn take_subscription(
+    pub(crate) fn on_subscription(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         now: Instant,
         from: NodeId,
         bytes: &[u8],
     ) {
-        let Some(is_renewal) = Rumour::subscription(bytes).filter(|_| node.is_near(from)) else {
+        let Some(is_renewal) = PeerMessage::subscription(bytes).filter(|_| node.is_near(from))
+        else {
             return;
         };
         let had_lapsed =
             self.subscriptions.borrow_mut().leases.insert(from, now.plus(LEASE_MS)).is_none();
-        self.tell_changes(node, now, None);
+        self.send_invalidations(node, now, None);
         let missed = (had_lapsed && is_renewal).then(KeyOf::default);
         self.notify(from, None, Vec::from_iter(missed));
     }
 
     /// Renews and expires subscriptions, and invalidates the keys that expired in the interval.
-    pub(crate) fn keep_subscriptions(
+    pub(crate) fn maintain_subscriptions(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         now: Instant,
         (from, until): (Millis, Millis),
     ) {
@@ -78,31 +79,31 @@ impl Clients {
         all.leases.retain(|_, end| now < *end);
         if self.hub.is_tracking() && now.since(all.renewed) >= RENEWAL_MS {
             all.renewed = now;
-            self.tell(None, &Rumour::Subscribed { is_renewal: true });
+            self.send_to_peers(None, &PeerMessage::Subscribed { is_renewal: true });
         }
-        if all.is_noting {
+        if all.is_recording {
             drop(all);
             node.note_expired(from, until);
-            self.tell_changes(node, now, None);
+            self.send_invalidations(node, now, None);
         }
     }
 
     /// Sends invalidations for the keys changed since the last call. `by` is the client that made
     /// all these changes, with the keys that it has read meanwhile.
-    pub(crate) fn tell_changes(
+    pub(crate) fn send_invalidations(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         now: Instant,
         by: Option<&(Origin, BTreeSet<Vec<u8>>)>,
     ) {
         let mut all = self.subscriptions.borrow_mut();
         if !self.hub.is_tracking() && all.leases.is_empty() {
-            if std::mem::take(&mut all.is_noting) {
+            if std::mem::take(&mut all.is_recording) {
                 node.ignore_changes();
             }
             return;
         }
-        all.is_noting = true;
+        all.is_recording = true;
         let nodes: Vec<NodeId> = all.leases.keys().copied().chain([self.view().me]).collect();
         drop(all);
         let changed = node.take_changes(now);
@@ -123,20 +124,24 @@ impl Clients {
             .and_modify(|last| *last += 1)
             .or_default();
         let (client, read) = by.unzip();
-        let notice =
-            Notice { number, client, read: read.into_iter().flatten().cloned().collect(), changed };
+        let notice = Invalidation {
+            number,
+            client,
+            read: read.into_iter().flatten().cloned().collect(),
+            changed,
+        };
         match to == self.view().me {
-            true => self.take_notice(to, &notice),
-            false => self.tell(Some(to), &Rumour::Changed(notice)),
+            true => self.on_invalidation(to, &notice),
+            false => self.send_to_peers(Some(to), &PeerMessage::Changed(notice)),
         }
     }
 
-    pub(super) fn take_notice(
+    pub(super) fn on_invalidation(
         &self,
         from: NodeId,
-        Notice { number, client, read, changed }: &Notice,
+        Invalidation { number, client, read, changed }: &Invalidation,
     ) {
-        let last = self.subscriptions.borrow_mut().heard.insert(from, *number);
+        let last = self.subscriptions.borrow_mut().received.insert(from, *number);
         if last.is_some_and(|last| last.wrapping_add(1) != *number) {
             self.hub.invalidate_all();
         }

@@ -12,9 +12,9 @@ use super::connection::Client;
 use super::replies::Ticket;
 
 /// A request id is a slot index in its low bits, and the slot's generation above them.
-const PLACE_BITS: u32 = 24;
-const USE_BITS: u32 = 36;
-const PLACES_COUNT_MAX: usize = 1 << PLACE_BITS;
+const SLOT_BITS: u32 = 24;
+const GENERATION_BITS: u32 = 36;
+const SLOTS_COUNT_MAX: usize = 1 << SLOT_BITS;
 
 /// The client waiting for the outcome of a call.
 #[derive(Debug)]
@@ -27,14 +27,14 @@ pub(super) struct OpenCall {
     /// Its keyspace events, if any are to be published.
     pub(super) events: Vec<KeyEvent>,
     /// The time that the call spent in the node, including waits for other owners.
-    pub(super) work: Work,
+    pub(super) work: Span,
 }
 
 /// A start and an end time; `None` before the start.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Work(Option<(Micros, Micros)>);
+pub(crate) struct Span(Option<(Micros, Micros)>);
 
-impl Work {
+impl Span {
     fn begin(&mut self, at: Micros) {
         self.0 = Some((at, at));
     }
@@ -58,55 +58,55 @@ impl Work {
 /// A slab of open calls.
 #[derive(Debug, Default)]
 pub(super) struct OpenCalls {
-    places: Vec<Slot>,
+    slots: Vec<Slot>,
     free: Vec<usize>,
 }
 
 #[derive(Debug, Default)]
 struct Slot {
-    uses: u64,
-    asker: Option<OpenCall>,
+    generation: u64,
+    open_call: Option<OpenCall>,
 }
 
 impl OpenCalls {
     /// Stores the caller and returns a request id.
-    pub(super) fn put(&mut self, asker: OpenCall) -> RequestId {
-        let at = self.free.pop().unwrap_or(self.places.len());
-        assert!(at < PLACES_COUNT_MAX, "every connection has a bound of open calls");
-        if at == self.places.len() {
-            self.places.push(Slot::default());
+    pub(super) fn put(&mut self, open_call: OpenCall) -> RequestId {
+        let at = self.free.pop().unwrap_or(self.slots.len());
+        assert!(at < SLOTS_COUNT_MAX, "every connection has a bound of open calls");
+        if at == self.slots.len() {
+            self.slots.push(Slot::default());
         }
-        let place = &mut self.places[at];
-        place.uses = (place.uses + 1) % (1 << USE_BITS);
-        place.asker = Some(asker);
-        RequestId(place.uses << PLACE_BITS | at as u64)
+        let slot = &mut self.slots[at];
+        slot.generation = (slot.generation + 1) % (1 << GENERATION_BITS);
+        slot.open_call = Some(open_call);
+        RequestId(slot.generation << SLOT_BITS | at as u64)
     }
 
     /// Records when the node starts a request.
     pub(super) fn begin(&mut self, request: RequestId, at: Micros) {
-        if let Some(asker) = self.asker(request) {
-            asker.work.begin(at);
+        if let Some(open_call) = self.open_call(request) {
+            open_call.work.begin(at);
         }
     }
 
     /// Records when a request got its outcome.
     pub(super) fn end(&mut self, request: RequestId, at: Micros) {
-        if let Some(asker) = self.asker(request) {
-            asker.work.end(at);
+        if let Some(open_call) = self.open_call(request) {
+            open_call.work.end(at);
         }
     }
 
-    fn asker(&mut self, request: RequestId) -> Option<&mut OpenCall> {
-        let place = self.places.get_mut(usize::try_from(request.0).ok()? % PLACES_COUNT_MAX)?;
-        place.asker.as_mut().filter(|_| place.uses == request.0 >> PLACE_BITS)
+    fn open_call(&mut self, request: RequestId) -> Option<&mut OpenCall> {
+        let slot = self.slots.get_mut(usize::try_from(request.0).ok()? % SLOTS_COUNT_MAX)?;
+        slot.open_call.as_mut().filter(|_| slot.generation == request.0 >> SLOT_BITS)
     }
 
     /// Removes and returns the caller.
     pub(super) fn take(&mut self, request: RequestId) -> Option<OpenCall> {
-        let at = usize::try_from(request.0).ok()? % PLACES_COUNT_MAX;
-        let place = self.places.get_mut(at)?;
-        let asker = place.asker.take_if(|_| place.uses == request.0 >> PLACE_BITS)?;
+        let at = usize::try_from(request.0).ok()? % SLOTS_COUNT_MAX;
+        let slot = self.slots.get_mut(at)?;
+        let open_call = slot.open_call.take_if(|_| slot.generation == request.0 >> SLOT_BITS)?;
         self.free.push(at);
-        Some(asker)
+        Some(open_call)
     }
 }

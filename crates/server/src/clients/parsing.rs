@@ -22,12 +22,12 @@ const INPUT_SIZE_MAX: usize = 64 * 1024;
 
 /// Client input that has not been consumed yet.
 #[derive(Debug)]
-pub(super) struct Arrived {
+pub(super) struct Input {
     parser: Parser,
     pub(super) input: Vec<u8>,
 }
 
-impl Arrived {
+impl Input {
     pub(super) fn new(request_size_max: usize) -> Self {
         let limits = Limits {
             bulk_size_max: request_size_max,
@@ -46,19 +46,19 @@ impl Clients {
         }
         let mut queue = self.queue.borrow_mut();
         if queue.is_empty() {
-            self.called.notify_one();
+            self.input_arrived.notify_one();
         }
         queue.push(Rc::clone(client));
     }
 
-    pub(crate) fn is_called(&self) -> bool {
+    pub(crate) fn has_input(&self) -> bool {
         !self.queue.borrow().is_empty()
     }
 
     /// Waits until a client has sent something.
-    pub(crate) async fn called(&self) {
-        while !self.is_called() {
-            self.called.notified().await;
+    pub(crate) async fn input_arrived(&self) {
+        while !self.has_input() {
+            self.input_arrived.notified().await;
         }
     }
 
@@ -84,7 +84,7 @@ impl Clients {
             let mut queue = self.queue.borrow_mut();
             later.append(&mut queue);
             *queue = later;
-            self.called.notify_one();
+            self.input_arrived.notify_one();
         }
     }
 
@@ -92,7 +92,7 @@ impl Clients {
     pub(super) fn take_queued(&self, client: &Rc<Client>) {
         if client.is_queued.replace(false) {
             client.take_commands(self);
-            self.follow(client);
+            self.track_blocking(client);
         }
     }
 
@@ -126,22 +126,22 @@ impl Clients {
         let items = arrived.iter().filter_map(|(keyspace, arrived)| {
             Some(redis::item_ahead((*keyspace)?, resp::commands_ahead(&arrived.input).next()?))
         });
-        self.describer.node.borrow().prefetch_items(items);
+        self.shared.node.borrow().prefetch_items(items);
     }
 }
 
 impl Client {
     /// Begins every complete command that has arrived, as far as the bounds allow.
     pub(super) fn take_commands(self: &Rc<Self>, clients: &Clients) {
-        let Arrived { parser, input } = &mut *self.arrived.borrow_mut();
+        let Input { parser, input } = &mut *self.arrived.borrow_mut();
         let state = &mut *self.state.borrow_mut();
         if state.replies.blocked().is_none() {
             state.end_wait(clients);
         }
-        let (now, mut arrived) = (clients.describer.now(), clock::steady());
+        let (now, mut arrived) = (clients.shared.now(), clock::steady());
         parser.set_trust(state.trust());
         let mut position = 0;
-        let was_held = state.held_until.take().is_some();
+        let was_held = state.paused_until.take().is_some();
         state.left = Left::NoRoom;
         let mut count = 0_usize;
         while state.may_take() {
@@ -158,13 +158,13 @@ impl Client {
                         // A command without calls is answered after the commands before it.
                         Begun::Calls(_, calls) if calls.is_empty() => {}
                         Begun::Calls(ticket, calls) => clients.ask(self, ticket, calls, arrived),
-                        Begun::Consults(question) => self.consult(clients, question),
+                        Begun::SlowRequest(question) => self.spawn_slow_request(clients, question),
                         Begun::Later => {
                             state.left = Left::Others;
                             break;
                         }
-                        Begun::HeldUp(until) => {
-                            state.held_until = Some(until);
+                        Begun::Paused(until) => {
+                            state.paused_until = Some(until);
                             state.left = Left::Others;
                             break;
                         }
@@ -185,7 +185,7 @@ impl Client {
         input.drain(..position);
         clients.inbox.note_read(position);
         clients.return_input(input);
-        match (was_held, state.held_until.is_some()) {
+        match (was_held, state.paused_until.is_some()) {
             (false, true) => clients.hub.wait(self.id, &[], now.time),
             (true, false) => clients.hub.stop_waiting(self.id),
             _ => {}

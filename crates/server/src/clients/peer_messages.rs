@@ -14,15 +14,15 @@ use codec::Coded;
 use redis::{Awaited, BusyScript, Fed, Kind, Said, Wakes};
 use wire::{Message, RequestId};
 
-use super::invalidations::Notice;
+use super::invalidations::Invalidation;
 
 /// The first byte of these messages; requests that expect a reply are JSON and never begin with it.
-pub(crate) const RUMOUR: u8 = 1;
+pub(crate) const PEER_MESSAGE_TAG: u8 = 1;
 
 const SUBSCRIBED: u8 = 6;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Rumour {
+pub(crate) enum PeerMessage {
     /// A Pub/Sub message.
     Said(Said),
     /// A client of the sender has been blocked on a key since the given time.
@@ -35,10 +35,10 @@ pub(crate) enum Rumour {
     /// Clients of the sender cache keys.
     Subscribed { is_renewal: bool },
     /// Keys have changed at the sender.
-    Changed(Notice),
+    Changed(Invalidation),
 }
 
-impl Rumour {
+impl PeerMessage {
     /// Wraps it in a peer message.
     pub(crate) fn message(&self) -> Message {
         let bytes = self.encode().into_boxed_slice();
@@ -68,7 +68,7 @@ impl Rumour {
             }
         };
         let size = u32::try_from(name.len()).expect("names are bounded by requests");
-        let mut out = vec![RUMOUR, kind];
+        let mut out = vec![PEER_MESSAGE_TAG, kind];
         out.extend_from_slice(&keyspace.to_le_bytes());
         out.extend_from_slice(&moment.to_le_bytes());
         out.extend_from_slice(&size.to_le_bytes());
@@ -79,12 +79,13 @@ impl Rumour {
 
     /// Returns whether a subscription is a renewal; `None` for any other message.
     pub(crate) fn subscription(bytes: &[u8]) -> Option<bool> {
-        let read = bytes.starts_with(&[RUMOUR, SUBSCRIBED]).then(|| Self::decode(bytes))??;
+        let read =
+            bytes.starts_with(&[PEER_MESSAGE_TAG, SUBSCRIBED]).then(|| Self::decode(bytes))??;
         Some(read == Self::Subscribed { is_renewal: true })
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (&[RUMOUR, kind], rest) = bytes.split_first_chunk()? else { return None };
+        let (&[PEER_MESSAGE_TAG, kind], rest) = bytes.split_first_chunk()? else { return None };
         let (keyspace, rest) = rest.split_first_chunk()?;
         let (moment, rest) = rest.split_first_chunk()?;
         let (size, rest) = rest.split_first_chunk()?;
@@ -104,7 +105,7 @@ impl Rumour {
                 Some(Self::Busy(script, Millis(u64::from_le_bytes(*moment))))
             }
             SUBSCRIBED => Some(Self::Subscribed { is_renewal: u64::from_le_bytes(*moment) > 0 }),
-            7 => Notice::from_bytes(&name).ok().map(Self::Changed),
+            7 => Invalidation::from_bytes(&name).ok().map(Self::Changed),
             _ => None,
         }
     }
@@ -119,25 +120,44 @@ mod tests {
         let (channel, payload) = (b"news".to_vec(), b"\r\n\0".to_vec());
         let key = (Keyspace(3), b"jobs".to_vec());
         let all = [
-            Rumour::Said(Said { kind: Kind::Channel, channel: channel.clone(), payload }),
-            Rumour::Said(Said { kind: Kind::Shard, channel, payload: Vec::new() }),
-            Rumour::Awaited(key.clone(), Millis(7)),
-            Rumour::Fed((key.clone(), Wakes::First)),
-            Rumour::Fed((key, Wakes::AllHere)),
-            Rumour::Busy(
+            PeerMessage::Said(Said { kind: Kind::Channel, channel: channel.clone(), payload }),
+            PeerMessage::Said(Said { kind: Kind::Shard, channel, payload: Vec::new() }),
+            PeerMessage::Awaited(key.clone(), Millis(7)),
+            PeerMessage::Fed((key.clone(), Wakes::First)),
+            PeerMessage::Fed((key, Wakes::AllHere)),
+            PeerMessage::Busy(
                 BusyScript { name: b"f".to_vec(), command: b"fcall f".to_vec(), is_function: true },
                 Millis(8),
             ),
         ];
-        for rumour in all {
-            let bytes = rumour.encode();
-            assert_eq!(Rumour::decode(&bytes), Some(rumour));
+        for peer_message in all {
+            let bytes = peer_message.encode();
+            assert_eq!(PeerMessage::decode(&bytes), Some(peer_message));
             for size in 0..18 {
-                assert_eq!(Rumour::decode(&bytes[..size]), None);
+                assert_eq!(PeerMessage::decode(&bytes[..size]), None);
             }
         }
         assert_eq!(
-            Rumour::decode(&[RUMOUR, 9, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]),
+            PeerMessage::decode(&[
+                PEER_MESSAGE_TAG,
+                9,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0,
+                0
+            ]),
             None
         );
     }

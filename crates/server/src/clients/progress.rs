@@ -8,12 +8,12 @@ use super::replies::Ticket;
 
 /// A change in whether a client is blocked.
 #[derive(Debug)]
-pub(super) enum Followed {
+pub(super) enum BlockingChange {
     Same,
     /// The client has blocked on these keys at this time.
     Began(Vec<Awaited>, Millis),
     /// A wake-up came while its keys were checked, so they must be checked again.
-    LooksAgain,
+    Retry,
     /// The client is no longer blocked.
     Ended,
 }
@@ -25,9 +25,9 @@ pub(super) enum Begun {
     /// It needs these calls.
     Calls(Ticket, Vec<Call>),
     /// It waits for a slow request, such as a login.
-    Consults(Question),
+    SlowRequest(Question),
     /// It must be started again once all earlier commands are answered.
     Later,
     /// It must be started again at this time, because of `CLIENT PAUSE`.
-    HeldUp(Instant),
+    Paused(Instant),
 }

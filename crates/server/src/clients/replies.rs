@@ -15,7 +15,7 @@ use redis::{Blocked, Meter, Named, Notes, Pending, Push, Step, Unblocking};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
-use super::open_calls::Work;
+use super::open_calls::Span;
 use crate::clock;
 
 /// The output capacity that an idle connection keeps, in bytes.
@@ -44,7 +44,7 @@ pub(crate) struct Replies {
     output: Vec<u8>,
     /// For each unreleased turn, its number and the offset of its output.
     held: VecDeque<(u64, usize)>,
-    asked: VecDeque<Asked>,
+    asked: VecDeque<OpenCommand>,
     /// Bytes that are ready but wait for replies before them.
     behind_size: usize,
     /// The estimated size of the reply to one call, from recent replies.
@@ -62,15 +62,15 @@ pub(crate) struct Replies {
 
 /// The time that a command has taken so far, and the size of its entry in `notes`.
 #[derive(Clone, Copy, Debug, Default)]
-struct Taken {
-    work: Work,
+struct Timing {
+    work: Span,
     note_size: usize,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct OpenCommand {
     pending: Pending,
-    taken: Taken,
+    timing: Timing,
     outcomes: Outcomes,
     /// Replies of the commands behind this one that needed no calls.
     behind: Vec<u8>,
@@ -82,7 +82,7 @@ struct Outcomes {
     /// In the order of the calls; `Nothing` stands where an outcome is missing.
     all: SmallVec<[Outcome; 1]>,
     /// Which outcomes have arrived. Empty in the common case of a single call.
-    came: Vec<bool>,
+    arrived: Vec<bool>,
     missing: usize,
     /// How much memory they take together.
     size: usize,
@@ -91,17 +91,17 @@ struct Outcomes {
 impl Outcomes {
     fn new(count: usize) -> Self {
         let all = std::iter::repeat_with(|| Outcome::Nothing).take(count).collect();
-        let came = if count > 1 { vec![false; count] } else { Vec::new() };
-        Self { all, came, missing: count, size: 0 }
+        let arrived = if count > 1 { vec![false; count] } else { Vec::new() };
+        Self { all, arrived, missing: count, size: 0 }
     }
 
     /// Stores an outcome; false if it is a duplicate.
     fn take(&mut self, call: usize, outcome: Outcome) -> bool {
         let Some(place) = self.all.get_mut(call) else { return false };
-        let has_come = self.missing == 0 || self.came.get(call) == Some(&true);
+        let has_come = self.missing == 0 || self.arrived.get(call) == Some(&true);
         if !has_come {
             // Bounds the reply when a client names one large key a million times.
-            if !self.came.is_empty() {
+            if !self.arrived.is_empty() {
                 self.size += outcome.size();
             }
             *place = match self.size > ANSWER_SIZE_MAX {
@@ -109,7 +109,7 @@ impl Outcomes {
                 false => outcome,
             };
             self.missing -= 1;
-            self.came.get_mut(call).into_iter().for_each(|came| *came = true);
+            self.arrived.get_mut(call).into_iter().for_each(|arrived| *arrived = true);
         }
         !has_come
     }
@@ -198,12 +198,12 @@ impl Replies {
     /// Opens a command of `count` calls; one without any is answered by [`Self::settle`].
     pub(crate) fn open(&mut self, pending: Pending, count: usize, args: &[&[u8]]) -> Ticket {
         let note_size = if self.meter.is_some() { self.notes.put(args) } else { 0 };
-        self.open_again(pending, count, Taken { work: Work::default(), note_size })
+        self.open_again(pending, count, Timing { work: Span::default(), note_size })
     }
 
-    fn open_again(&mut self, pending: Pending, count: usize, taken: Taken) -> Ticket {
+    fn open_again(&mut self, pending: Pending, count: usize, timing: Timing) -> Ticket {
         let (outcomes, behind) = (Outcomes::new(count), Vec::new());
-        self.asked.push_back(Asked { pending, taken, outcomes, behind });
+        self.asked.push_back(OpenCommand { pending, timing, outcomes, behind });
         self.open_calls_count += count;
         Ticket(self.front + self.asked.len() as u64 - 1)
     }
@@ -227,7 +227,7 @@ impl Replies {
         match self.blocked.take()?.retry() {
             Step::Calls { calls, pending } => {
                 // Time spent blocked is not measured.
-                Some((self.open_again(pending, calls.len(), Taken::default()), calls))
+                Some((self.open_again(pending, calls.len(), Timing::default()), calls))
             }
             Step::Wait(blocked) => {
                 self.blocked = Some(blocked);
@@ -264,14 +264,14 @@ impl Replies {
         &mut self,
         ticket: Ticket,
         call: usize,
-        (outcome, work): (Outcome, Work),
+        (outcome, work): (Outcome, Span),
     ) -> Option<(Ticket, Vec<Call>)> {
         let index = ticket.0.checked_sub(self.front).and_then(|index| usize::try_from(index).ok());
         let asked = index.and_then(|index| self.asked.get_mut(index))?;
         if !asked.outcomes.take(call, outcome) {
             return None;
         }
-        asked.taken.work = asked.taken.work.with(work);
+        asked.timing.work = asked.timing.work.with(work);
         self.open_calls_count -= 1;
         self.settle()
     }
@@ -318,7 +318,7 @@ impl Replies {
     /// Moves complete replies from the front to the output. Stops at a command that needs another
     /// round, and returns its calls.
     pub(crate) fn settle(&mut self) -> Option<(Ticket, Vec<Call>)> {
-        while let Some(Asked { pending, taken, outcomes, behind, .. }) =
+        while let Some(OpenCommand { pending, timing, outcomes, behind, .. }) =
             self.asked.pop_front_if(|asked| asked.outcomes.missing == 0)
         {
             let command = pending.command();
@@ -334,20 +334,20 @@ impl Replies {
             match step {
                 Step::Calls { calls, pending } => {
                     assert!(self.asked.is_empty(), "nothing began behind it");
-                    let ticket = self.open_again(pending, calls.len(), taken);
+                    let ticket = self.open_again(pending, calls.len(), timing);
                     self.keep_behind(behind);
                     return Some((ticket, calls));
                 }
                 Step::Wait(blocked) => {
-                    self.notes.drop_first(taken.note_size);
+                    self.notes.drop_first(timing.note_size);
                     self.block(blocked);
                     self.behind_size -= behind.len();
                     self.output.extend_from_slice(&behind);
                     return None;
                 }
-                Step::Reply | Step::Ask(_) | Step::Close => self.measure(command, taken, before),
+                Step::Reply | Step::Ask(_) | Step::Close => self.measure(command, timing, before),
             }
-            self.expect_like((self.output.len() - before) / outcomes.all.len().max(1));
+            self.update_estimate((self.output.len() - before) / outcomes.all.len().max(1));
             self.behind_size -= behind.len();
             self.output.extend_from_slice(&behind);
         }
@@ -355,10 +355,10 @@ impl Replies {
     }
 
     /// Records the statistics of a command whose reply starts at offset `reply`.
-    fn measure(&mut self, command: Named, taken: Taken, reply: usize) {
+    fn measure(&mut self, command: Named, timing: Timing, reply: usize) {
         if let Some(meter) = &self.meter {
-            let note = (&mut self.notes, taken.note_size);
-            let took = (taken.work.micros(), clock::wall);
+            let note = (&mut self.notes, timing.note_size);
+            let took = (timing.work.micros(), clock::wall);
             meter.answered_later(command, took, note, &self.output[reply..]);
         }
     }
@@ -371,7 +371,7 @@ impl Replies {
     }
 
     /// Updates the estimated reply size: it rises at once and decays slowly.
-    fn expect_like(&mut self, size: usize) {
+    fn update_estimate(&mut self, size: usize) {
         let shorter = self.reply_size - self.reply_size / 8;
         self.reply_size = size.max(shorter).max(REPLY_SIZE_MIN);
     }

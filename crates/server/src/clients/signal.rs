@@ -8,28 +8,28 @@ use std::task::{Poll, Waker};
 /// Wakes the waiting task, or makes its next wait return at once.
 #[derive(Default)]
 pub(crate) struct Signal {
-    is_given: Cell<bool>,
+    is_set: Cell<bool>,
     waiting: Cell<Option<Waker>>,
 }
 
 impl std::fmt::Debug for Signal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Signal").field("is_given", &self.is_given.get()).finish_non_exhaustive()
+        f.debug_struct("Signal").field("is_given", &self.is_set.get()).finish_non_exhaustive()
     }
 }
 
 impl Signal {
-    pub(crate) fn give(&self) {
-        self.is_given.set(true);
+    pub(crate) fn notify(&self) {
+        self.is_set.set(true);
         if let Some(waker) = self.waiting.take() {
             waker.wake();
         }
     }
 
     /// Waits for the signal. Only one task may wait at a time.
-    pub(crate) async fn given(&self) {
+    pub(crate) async fn notified(&self) {
         poll_fn(|context| {
-            if self.is_given.take() {
+            if self.is_set.take() {
                 return Poll::Ready(());
             }
             let known = self.waiting.take().filter(|known| known.will_wake(context.waker()));
@@ -52,13 +52,13 @@ mod tests {
     fn a_signal_is_taken_once_whether_it_comes_before_or_while_somebody_waits() {
         let signal = Signal::default();
         let context = &mut Context::from_waker(Waker::noop());
-        signal.give();
-        signal.give();
-        assert_eq!(pin!(signal.given()).poll(context), Poll::Ready(()));
-        let mut waiting = pin!(signal.given());
+        signal.notify();
+        signal.notify();
+        assert_eq!(pin!(signal.notified()).poll(context), Poll::Ready(()));
+        let mut waiting = pin!(signal.notified());
         assert_eq!(waiting.as_mut().poll(context), Poll::Pending);
-        signal.give();
+        signal.notify();
         assert_eq!(waiting.poll(context), Poll::Ready(()));
-        assert_eq!(pin!(signal.given()).poll(context), Poll::Pending);
+        assert_eq!(pin!(signal.notified()).poll(context), Poll::Pending);
     }
 }

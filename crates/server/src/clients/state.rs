@@ -34,13 +34,13 @@ pub(super) struct State {
     /// The id under which the node counts replicas for its `WAIT`.
     pub(super) wait: Option<u64>,
     /// A slow request, such as a login, is pending, and no later command may begin.
-    pub(super) is_consulting: bool,
+    pub(super) has_slow_request: bool,
     /// Its last command ran on the fast path.
-    pub(super) is_served_at_once: bool,
+    pub(super) used_fast_path: bool,
     /// Its task waits for the next command and for nothing else.
     pub(super) is_listening: bool,
     /// Its next command waits until then, because of `CLIENT PAUSE`.
-    pub(super) held_until: Option<causality::Instant>,
+    pub(super) paused_until: Option<causality::Instant>,
     /// Input that is not processed yet.
     pub(super) left: Left,
 }
@@ -59,9 +59,9 @@ pub(super) enum Left {
 /// A blocked client, from the first check of its keys to its reply.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiting {
-    pub(super) look_at: Instant,
+    pub(super) retry_at: Instant,
     /// A wake-up came during a check, so it checks again.
-    pub(super) looks_again: bool,
+    pub(super) needs_retry: bool,
 }
 
 impl State {
@@ -85,7 +85,7 @@ impl State {
     /// Stops counting replicas for a `WAIT` that is answered.
     pub(super) fn end_wait(&mut self, clients: &Clients) {
         if self.wait.take().is_some() {
-            clients.describer.node.borrow_mut().end_wait(self.session.at_node());
+            clients.shared.node.borrow_mut().end_wait(self.session.at_node());
         }
     }
 
@@ -98,12 +98,12 @@ impl State {
         self.replies.has_room()
             && !self.replies.is_in_rounds()
             && !self.is_closing
-            && !self.is_consulting
+            && !self.has_slow_request
     }
 
     /// Writes the reply to a slow request.
     pub(super) fn take_answer(&mut self, answer: &Answer, now: Now) {
-        self.is_consulting = false;
+        self.has_slow_request = false;
         let protocol = self.session.protocol();
         let session = &mut self.session;
         self.replies.write(|writer| {
@@ -122,7 +122,7 @@ impl State {
 
     /// The keyspace of the next commands, if they are likely to take the fast path.
     pub(super) fn prefetched_in(&self) -> Option<Keyspace> {
-        self.is_served_at_once.then(|| self.session.keyspace())
+        self.used_fast_path.then(|| self.session.keyspace())
     }
 
     /// Prefetches for the next [`PREFETCH_COUNT`] commands, if they are likely to take the fast
@@ -136,7 +136,7 @@ impl State {
             && first != second
         {
             let items = [first, second].into_iter().chain(items);
-            clients.describer.node.borrow().prefetch_items(items);
+            clients.shared.node.borrow().prefetch_items(items);
         }
     }
 
@@ -162,7 +162,7 @@ impl State {
                 session.answer_point_command(point, done, now.instant, writer)
             });
         };
-        clients.describer.node.borrow_mut().run_point(now.instant, &point.call, answer).is_some()
+        clients.shared.node.borrow_mut().run_point(now.instant, &point.call, answer).is_some()
     }
 
     /// Runs a command that involves no other node; returns it if it needs ordinary calls.
@@ -180,7 +180,7 @@ impl State {
             && !clients.hub.is_anything_awaited()
             && !clients.hub.publishes_events();
         let ([call], true) = (&calls[..], is_alone) else { return Some((pending, calls)) };
-        let Some(outcome) = clients.describer.node.borrow_mut().run_unreplicated(now.instant, call)
+        let Some(outcome) = clients.shared.node.borrow_mut().run_unreplicated(now.instant, call)
         else {
             return Some((pending, calls));
         };
@@ -205,10 +205,10 @@ impl State {
         (now, at): (Now, &mut Micros),
     ) -> Begun {
         let point = self.session.point_command(args);
-        self.is_served_at_once = point.as_ref().is_some_and(|point| {
+        self.used_fast_path = point.as_ref().is_some_and(|point| {
             self.serve_point_command(clients, client, point, (args, has_more), (now, at))
         });
-        if self.is_served_at_once {
+        if self.used_fast_path {
             Begun::Now
         } else {
             self.begin(clients, client, point.as_ref(), args, (now, at))
@@ -225,7 +225,7 @@ impl State {
         (now, at): (Now, &mut Micros),
     ) -> Begun {
         if let Some(until) = self.session.held_up(args, now.instant) {
-            return Begun::HeldUp(until);
+            return Begun::Paused(until);
         }
         let (session, view, read) = (&mut self.session, clients.view(), (args, *at));
         if args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"info"))
@@ -256,7 +256,7 @@ impl State {
             Step::Wait(_) | Step::Ask(_) if !self.replies.is_settled() => Begun::Later,
             Step::Wait(blocked) => {
                 if let Some(SpreadWanted { count, is_durable, .. }) = blocked.spread() {
-                    let mut node = clients.describer.node.borrow_mut();
+                    let mut node = clients.shared.node.borrow_mut();
                     self.wait = Some(node.begin_wait(self.session.at_node(), *count, *is_durable));
                     clients.inbox.push_at(*at, Event::Woken);
                 }
@@ -286,14 +286,14 @@ impl State {
             | Question::EndScript { .. }
             | Question::Trace { .. }
             | Question::Password { .. } => {
-                self.is_consulting = true;
-                Begun::Consults(question)
+                self.has_slow_request = true;
+                Begun::SlowRequest(question)
             }
             _ => {
                 let protocol = self.session.protocol();
                 self.replies.write(|writer| {
                     writer.set_protocol(protocol);
-                    clients.describer.answer(self.session.at_node(), &question, writer);
+                    clients.shared.answer(self.session.at_node(), &question, writer);
                 });
                 Begun::Now
             }

@@ -10,9 +10,9 @@ use causality::Millis;
 use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
 use redis::{BUSY_FUNCTION, BUSY_SCRIPT, Classes, Execution, Fed, Now, Said, World};
 
-use super::{Clients, Rumour};
+use super::{Clients, PeerMessage};
 use crate::clock;
-use crate::disk::store::Body;
+use crate::disk::store::Store;
 use crate::log::Log;
 use crate::shared;
 
@@ -20,7 +20,7 @@ use crate::shared;
 const SLICE_MICROS: u64 = 50_000;
 
 /// How often peers are notified of a busy script.
-const TELL_MICROS: u64 = 200_000;
+const ANNOUNCE_MICROS: u64 = 200_000;
 
 /// A script is killed after this multiple of `busy-reply-threshold`, but not before `LIMIT_MS_MIN`.
 /// `SCRIPT KILL` refuses one that has written, so it could block its datacenter for ever.
@@ -35,7 +35,7 @@ pub(super) struct Running {
     /// When it began to run, once it has needed another turn.
     since: Option<Micros>,
     /// When peers were last notified that it is busy.
-    told_at: Option<Micros>,
+    announced_at: Option<Micros>,
 }
 
 /// The keyspace events and wake-ups that are deferred until a transaction is answered.
@@ -50,16 +50,16 @@ pub(super) struct Notifications {
 pub(super) type TransactionQueue = VecDeque<Running>;
 
 /// The interface through which a transaction calls the node.
-struct Here<'a> {
+struct NodeWorld<'a> {
     clients: &'a Clients,
-    node: &'a mut Node<Body>,
+    node: &'a mut Node<Store>,
     now: causality::Instant,
     until: Micros,
     id: RequestId,
     event_classes: Classes,
 }
 
-impl World for Here<'_> {
+impl World for NodeWorld<'_> {
     fn call(&mut self, call: Call) -> Outcome {
         let outcome = self.node.run_in_transaction(self.now, &call);
         if !matches!(outcome, Outcome::Failed(_)) {
@@ -105,13 +105,13 @@ impl Clients {
     /// Queues transactions behind the existing ones, and runs the queue.
     pub(crate) fn run_transactions(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         now: causality::Instant,
         commands: Vec<AtomicCommand>,
         out: &mut Outbox,
     ) {
         let at = shared::now_of(node, now);
-        let guard = self.records.accounts.guard();
+        let guard = self.metadata.accounts.guard();
         for command in commands {
             match Execution::read(&command.command, (&self.hub, &guard), at) {
                 Some(run) => {
@@ -120,7 +120,7 @@ impl Clients {
                         command,
                         run,
                         since,
-                        told_at: None,
+                        announced_at: None,
                     });
                 }
                 None => {
@@ -135,7 +135,7 @@ impl Clients {
     /// Runs the queued transactions until all are done, or one yields.
     fn resume_transactions(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         (now, at): (causality::Instant, Now),
         out: &mut Outbox,
     ) {
@@ -143,18 +143,18 @@ impl Clients {
         let until = Micros(begun.0 + SLICE_MICROS);
         while let Some(mut running) = self.next_transaction() {
             if running.run.is_caching() {
-                self.tell_changes(node, now, None);
+                self.send_invalidations(node, now, None);
             }
             let (id, event_classes) = (running.command.id(), running.run.event_classes());
-            let mut here = Here { clients: self, node, now, until, id, event_classes };
+            let mut here = NodeWorld { clients: self, node, now, until, id, event_classes };
             let reply = running.run.go_on(at, &view, &mut here);
             if running.run.is_caching() {
-                self.tell_changes(node, now, running.run.take_reads().as_ref());
+                self.send_invalidations(node, now, running.run.take_reads().as_ref());
             }
             match reply {
                 Some(reply) => {
-                    if running.told_at.is_some() {
-                        self.tell_busy(&running.run, Millis(0));
+                    if running.announced_at.is_some() {
+                        self.announce_busy(&running.run, Millis(0));
                     }
                     node.finish_transaction(now, running.command, reply, out);
                 }
@@ -171,10 +171,10 @@ impl Clients {
                         if is_too_long { RunTime::TooLong } else { RunTime::Long },
                         out,
                     );
-                    let told_at = running.told_at.map_or(0, |at| at.0);
-                    if is_too_long && steady.0.saturating_sub(told_at) >= TELL_MICROS {
-                        running.told_at = Some(steady);
-                        self.tell_busy(&running.run, Millis(took_ms.max(1)));
+                    let announced_at = running.announced_at.map_or(0, |at| at.0);
+                    if is_too_long && steady.0.saturating_sub(announced_at) >= ANNOUNCE_MICROS {
+                        running.announced_at = Some(steady);
+                        self.announce_busy(&running.run, Millis(took_ms.max(1)));
                     }
                     self.transactions.borrow_mut().push_front(running);
                     return;
@@ -195,10 +195,10 @@ impl Clients {
 
     /// Announces a busy script, so that every node refuses the commands that it blocks; a `took` of
     /// 0 announces its end.
-    fn tell_busy(&self, run: &Execution, took: Millis) {
+    fn announce_busy(&self, run: &Execution, took: Millis) {
         let script = run.busy_script();
         self.hub.set_busy((took.0 > 0).then(|| script.clone()), took, clock::now());
-        self.tell(None, &Rumour::Busy(script, took));
+        self.send_to_peers(None, &PeerMessage::Busy(script, took));
     }
 
     fn next_transaction(&self) -> Option<Running> {

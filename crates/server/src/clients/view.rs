@@ -6,10 +6,10 @@ use placement::ShardCount;
 use redis::{ClusterNode, ClusterView, Liveness, SlotRange};
 
 use crate::config::{Address, Config};
-use crate::disk::store::Body;
+use crate::disk::store::Store;
 
 /// Describes the members, and their slots.
-pub(crate) fn of(config: &Config, started: Instant, source: &Node<Body>) -> ClusterView {
+pub(crate) fn of(config: &Config, started: Instant, source: &Node<Store>) -> ClusterView {
     let view = of_members(config, started, &source.members(), &source.owners_for_clients());
     ClusterView { has_one_primary: source.has_one_primary(), ..view }
 }

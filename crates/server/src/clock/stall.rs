@@ -25,13 +25,13 @@ thread_local! {
 }
 
 /// Records that the thread sleeps until `due` at the latest.
-pub(crate) fn rest_until(due: Option<Instant>) {
+pub(crate) fn sleep_begins(due: Option<Instant>) {
     let now = clock::now();
     DUE.set(due.map(|due| due.max(now)));
 }
 
 /// Records that the thread has woken, and detects a stall.
-pub(crate) fn go_on() {
+pub(crate) fn sleep_ended() {
     let now = clock::now();
     if let Some(due) = DUE.take().filter(|due| now.since(*due) > LATE_MS_MAX) {
         LAST.set(Some((due, now)));
@@ -58,16 +58,16 @@ mod tests {
     #[test]
     fn a_turn_that_is_late_tells_of_a_standstill() {
         let now = clock::now();
-        rest_until(Some(now.plus(50)));
+        sleep_begins(Some(now.plus(50)));
         assert_eq!(since(), None);
-        go_on();
+        sleep_ended();
         assert_eq!(since(), None);
-        rest_until(Some(now.minus(5_000)));
+        sleep_begins(Some(now.minus(5_000)));
         assert_eq!(since(), None, "what is overdue is done now");
         let long_ago = now.minus(5_000);
         DUE.set(Some(long_ago));
         assert_eq!(since(), Some(long_ago), "the thread has not gone on yet");
-        go_on();
+        sleep_ended();
         assert_eq!(since(), Some(long_ago), "what is read first has waited too");
         assert!(arrived() <= Micros::from_millis(long_ago));
     }

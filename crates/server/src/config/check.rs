@@ -92,34 +92,34 @@ fn required<T>(value: Option<T>, key: &'static str) -> Result<T, ConfigError> {
 }
 
 /// Splits parameters from their values, and checks them as Redis does.
-fn redis_parameters(said: Vec<String>) -> Result<Vec<(String, String)>, ConfigError> {
+fn redis_parameters(given: Vec<String>) -> Result<Vec<(String, String)>, ConfigError> {
     let expected = "parameters of Redis, each with a value that it takes";
     let taken = |text: String| {
         let split = text.split_once(' ').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let sound = split.filter(|(name, value)| ClientHub::default().set(name, value).is_ok());
         sound.ok_or_else(|| invalid("redis_parameters", text, expected))
     };
-    said.into_iter().map(taken).collect()
+    given.into_iter().map(taken).collect()
 }
 
 /// Checks that origins are written as browsers send them.
-fn http_origins(said: Vec<String>) -> Result<Vec<String>, ConfigError> {
+fn http_origins(given: Vec<String>) -> Result<Vec<String>, ConfigError> {
     let is_origin = |text: &String| {
         let host = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
         host.is_some_and(|host| !host.is_empty() && !host.contains('/'))
     };
     let expected = "origins like \"https://app.example\", without a path";
-    match said.iter().find(|text| !is_origin(text)) {
+    match given.iter().find(|text| !is_origin(text)) {
         Some(odd) => Err(invalid("http_origins", odd, expected)),
-        None => Ok(said),
+        None => Ok(given),
     }
 }
 
 /// Returns the cluster secret, which is set either directly or in a file.
 fn secret(settings: &Settings) -> Result<String, ConfigError> {
-    let said = required(settings.cluster_secret.as_deref(), "cluster_secret")?;
-    let Some(path) = &settings.cluster_secret_file else { return Ok(said.into()) };
-    if !said.is_empty() {
+    let given = required(settings.cluster_secret.as_deref(), "cluster_secret")?;
+    let Some(path) = &settings.cluster_secret_file else { return Ok(given.into()) };
+    if !given.is_empty() {
         return Err(ConfigError::TwoSecrets);
     }
     secret_in("cluster_secret_file", path)
@@ -312,7 +312,7 @@ fn http_address(text: &str) -> Result<Option<SocketAddr>, ConfigError> {
 /// Returns the listen addresses, which default to the advertised ones. A default must be an IP
 /// address, since a host name does not identify an interface.
 fn listen(settings: &Settings, own: &mut Member) -> Result<Listen, ConfigError> {
-    let one = |key: &'static str, said: Option<&String>, reached: &Address| match said {
+    let one = |key: &'static str, given: Option<&String>, reached: &Address| match given {
         Some(text) => address(key, text),
         None => reached.socket().ok_or_else(|| ConfigError::Nowhere { key, name: reached.clone() }),
     };
@@ -330,10 +330,10 @@ fn listen(settings: &Settings, own: &mut Member) -> Result<Listen, ConfigError> 
     })
 }
 
-fn agree(key: &str, said: Option<&String>, listed: &str) -> Result<(), ConfigError> {
-    match said {
-        Some(said) if said != listed => Err(ConfigError::Members(format!(
-            "`{key}` is `{said}`, but the members' list says `{listed}`: say it once"
+fn agree(key: &str, given: Option<&String>, listed: &str) -> Result<(), ConfigError> {
+    match given {
+        Some(given) if given != listed => Err(ConfigError::Members(format!(
+            "`{key}` is `{given}`, but the members' list says `{listed}`: say it once"
         ))),
         _ => Ok(()),
     }

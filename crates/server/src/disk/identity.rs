@@ -105,7 +105,7 @@ impl Identity {
         make_private(directory).map_err(unusable(directory))?;
         let path = directory.join("identity.toml");
         let known = read(&path)?;
-        if known.is_none() && !is_ours_to_take(directory)? {
+        if known.is_none() && !is_unused(directory)? {
             return Err(DirectoryError::Unknown(directory.clone()));
         }
         let lock = lock(directory)?;
@@ -129,7 +129,10 @@ impl Identity {
     }
 
     /// Persists an incarnation that the running node has started.
-    pub(crate) fn live(&mut self, incarnation: Incarnation) -> Result<(), DirectoryError> {
+    pub(crate) fn set_incarnation(
+        &mut self,
+        incarnation: Incarnation,
+    ) -> Result<(), DirectoryError> {
         let Record { cluster, node, .. } = &self.record;
         self.record = Record::new(cluster.clone(), *node, incarnation.0);
         self.write()
@@ -162,7 +165,7 @@ impl Identity {
         };
         let is_full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
         match write() {
-            Err(error) if is_full(&error) && give_back_spare(&self.path) => write(),
+            Err(error) if is_full(&error) && release_reserve(&self.path) => write(),
             outcome => outcome,
         }
         .map_err(unusable(&self.path))
@@ -180,7 +183,7 @@ fn make_private(directory: &Path) -> io::Result<()> {
 }
 
 /// Frees the space that the store next to `path` has reserved for a full disk.
-fn give_back_spare(path: &Path) -> bool {
+fn release_reserve(path: &Path) -> bool {
     let store = path.with_file_name("store");
     store.is_dir() && RealDisk::open(store).is_ok_and(|mut disk| storage::give_back(&mut disk))
 }
@@ -206,7 +209,7 @@ fn read(path: &Path) -> Result<Option<Record>, DirectoryError> {
 }
 
 /// Whether the directory is empty, except for the files of an interrupted first start.
-fn is_ours_to_take(directory: &Path) -> Result<bool, DirectoryError> {
+fn is_unused(directory: &Path) -> Result<bool, DirectoryError> {
     for entry in fs::read_dir(directory).map_err(unusable(directory))? {
         let name = entry.map_err(unusable(directory))?.file_name();
         if name != "lock" && name != "identity.toml.new" {

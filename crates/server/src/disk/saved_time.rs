@@ -28,12 +28,12 @@ pub(crate) fn read(directory: &Path) -> Option<KeptTime> {
     let text = fs::read_to_string(directory.join(NAME)).ok()?;
     let record: Record = toml::from_str(&text).ok()?;
     let Record { machine_start, ahead_ms, is_certain } = record;
-    (machine_start == this_start()?).then_some(KeptTime { ahead_ms, is_certain })
+    (machine_start == boot_id()?).then_some(KeptTime { ahead_ms, is_certain })
 }
 
 /// Saves the offset. It needs no fsync, since a reboot invalidates it.
 pub(crate) fn write(directory: &Path, kept: KeptTime) -> io::Result<()> {
-    let Some(machine_start) = this_start() else { return Ok(()) };
+    let Some(machine_start) = boot_id() else { return Ok(()) };
     let KeptTime { ahead_ms, is_certain } = kept;
     let text = format!(
         "machine_start = \"{machine_start}\"\nahead_ms = {ahead_ms}\nis_certain = {is_certain}\n"
@@ -44,7 +44,7 @@ pub(crate) fn write(directory: &Path, kept: KeptTime) -> io::Result<()> {
 }
 
 /// The kernel's boot id, if available.
-fn this_start() -> Option<String> {
+fn boot_id() -> Option<String> {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     Some(id.trim().to_owned())
 }
@@ -61,7 +61,7 @@ mod tests {
         assert_eq!(read(directory.path()), None);
         let kept = KeptTime { ahead_ms: -7, is_certain: true };
         write(directory.path(), kept).unwrap();
-        let is_named = this_start().is_some();
+        let is_named = boot_id().is_some();
         assert_eq!(read(directory.path()), Some(kept).filter(|_| is_named));
         let text = "machine_start = \"another\"\nahead_ms = -7\nis_certain = true\n";
         fs::write(directory.path().join(NAME), text).unwrap();

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::clock;
 use crate::log::Log;
-use crate::shared::Describer;
+use crate::shared::Shared;
 
 /// How often free space is checked, and after how many checks a sample is kept.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -24,11 +24,11 @@ const SOON_MS: u64 = 24 * 3_600 * 1_000;
 
 /// Free space of the last hour.
 #[derive(Debug, Default)]
-pub(crate) struct Space {
+pub(crate) struct FreeSpace {
     samples: RefCell<VecDeque<(Instant, u64)>>,
 }
 
-impl Space {
+impl FreeSpace {
     fn note(&self, now: Instant, free: u64) {
         let mut samples = self.samples.borrow_mut();
         if samples.len() == SAMPLES_COUNT {
@@ -39,7 +39,7 @@ impl Space {
 
     /// Estimates the milliseconds until only `free_min` bytes are free; `None` if free space is not
     /// shrinking or was sampled too briefly.
-    pub(crate) fn lasts_ms(&self, free_min: u64) -> Option<u64> {
+    pub(crate) fn full_in_ms(&self, free_min: u64) -> Option<u64> {
         let samples = self.samples.borrow();
         let ((start, before), (end, free)) = (samples.front()?, samples.back()?);
         let span = end.since(*start);
@@ -50,11 +50,11 @@ impl Space {
 }
 
 /// Samples free space for ever, and warns when it is low or soon will be.
-pub(crate) async fn watch(describer: Rc<Describer>) {
-    let (space, log) = (&describer.space, Log::new(describer.config.log));
+pub(crate) async fn watch(shared: Rc<Shared>) {
+    let (space, log) = (&shared.space, Log::new(shared.config.log));
     let (mut was_low, mut was_soon) = (false, false);
     for check in 0_usize.. {
-        let (usage, least) = (describer.usage(), describer.config.disk_free_min);
+        let (usage, least) = (shared.usage(), shared.config.disk_free_min);
         let free = usage.disk_free_bytes;
         if check.is_multiple_of(CHECKS_PER_SAMPLE) {
             space.note(clock::now(), free);
@@ -69,7 +69,7 @@ pub(crate) async fn watch(describer: Rc<Describer>) {
                 log.info("the disk has room again: writes go on");
             }
         }
-        let lasts = space.lasts_ms(least).filter(|lasts| *lasts < SOON_MS && !usage.is_disk_low);
+        let lasts = space.full_in_ms(least).filter(|lasts| *lasts < SOON_MS && !usage.is_disk_low);
         if lasts.is_some() != std::mem::replace(&mut was_soon, lasts.is_some())
             && let Some(lasts) = lasts
         {
@@ -88,16 +88,16 @@ mod tests {
 
     #[test]
     fn what_has_gone_lately_says_how_long_the_rest_lasts() {
-        let space = Space::default();
+        let space = FreeSpace::default();
         let minute = 60_000;
         space.note(Instant(0), 1_000);
         space.note(Instant(minute), 900);
-        assert_eq!(space.lasts_ms(0), None, "too short a time");
+        assert_eq!(space.full_in_ms(0), None, "too short a time");
         space.note(Instant(10 * minute), 800);
-        assert_eq!(space.lasts_ms(600), Some(10 * minute));
-        assert_eq!(space.lasts_ms(900), Some(0), "it is over already");
+        assert_eq!(space.full_in_ms(600), Some(10 * minute));
+        assert_eq!(space.full_in_ms(900), Some(0), "it is over already");
         space.note(Instant(11 * minute), 1_000);
-        assert_eq!(space.lasts_ms(600), None);
+        assert_eq!(space.full_in_ms(600), None);
         (0..1_000).for_each(|at| space.note(Instant(at), 5));
         assert_eq!(space.samples.borrow().len(), SAMPLES_COUNT);
     }

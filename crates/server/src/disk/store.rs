@@ -18,7 +18,7 @@ use crate::disk::identity;
 use crate::log::Log;
 use crate::serve::ServeError;
 
-pub(crate) type Body = DurableStore;
+pub(crate) type Store = DurableStore;
 
 /// The background work of an idle turn, in bytes: about a millisecond.
 const WORK_SIZE: usize = 256 * 1024;
@@ -28,7 +28,7 @@ const WORK_PAUSE: Duration = Duration::from_secs(1);
 const PERIOD: Millis = Millis(1000);
 
 /// Opens the store of a node.
-pub(crate) fn open(config: &Config) -> Result<Body, ServeError> {
+pub(crate) fn open(config: &Config) -> Result<Store, ServeError> {
     let path = config.data.join("store");
     let helper = start_helper();
     let opened = || RealDisk::open(&path).map_err(identity::unusable(&path));
@@ -99,24 +99,24 @@ impl Upkeep {
     }
 
     /// Whether work is paused after a failure.
-    pub(crate) fn is_put_off(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.paused_until.is_some_and(|until| Instant::now() < until)
     }
 
     /// Whether the node should save its states, so that a checkpoint can begin.
-    pub(crate) fn is_checkpoint_due(&self, store: &Body) -> bool {
-        !self.is_put_off() && store.is_checkpoint_due()
+    pub(crate) fn is_checkpoint_due(&self, store: &Store) -> bool {
+        !self.is_paused() && store.is_checkpoint_due()
     }
 
     /// Starts a checkpoint. The shard states must have been saved.
-    pub(crate) fn begin_checkpoint(&mut self, store: &mut Body) {
+    pub(crate) fn begin_checkpoint(&mut self, store: &mut Store) {
         store.begin_checkpoint();
         self.is_more = true;
     }
 
     /// Does the due work, or more if idle. A failure loses no data; it is logged and retried later.
-    pub(crate) fn work(&mut self, store: &mut Body, is_idle: bool) {
-        if self.is_put_off() {
+    pub(crate) fn work(&mut self, store: &mut Store, is_idle: bool) {
+        if self.is_paused() {
             return;
         }
         self.paused_until = None;

@@ -27,13 +27,13 @@ impl Http {
         &self,
         request: &Request,
         step: &mut Step,
-        asker: &ClientIdentity,
+        client: &ClientIdentity,
     ) -> Result<(), Problem> {
         if matches!(step, Step::Reply(_) | Step::Ask(Question::Live | Question::Ready)) {
             return Ok(());
         }
-        let name = self.user_of(request, asker).await?;
-        let user = self.records.accounts.guard().active(&name);
+        let name = self.user_of(request, client).await?;
+        let user = self.metadata.accounts.guard().active(&name);
         let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
         let check = |user: &User, wish: Wish<'_>| {
             let checked = user.check_wish(wish);
@@ -71,18 +71,18 @@ impl Http {
     }
 
     /// The request's user: from its header, else its certificate, else the default user.
-    async fn user_of(&self, request: &Request, asker: &ClientIdentity) -> Result<String, Problem> {
+    async fn user_of(&self, request: &Request, client: &ClientIdentity) -> Result<String, Problem> {
         if let Some(header) = request.header("authorization") {
             let wrong = || Problem::unauthorized("the credentials are wrong");
             let (name, password) = http::credentials(header).ok_or_else(wrong)?;
-            return match self.records.accounts.log_in(asker.address, &name, &password).await {
+            return match self.metadata.accounts.log_in(client.address, &name, &password).await {
                 Answer::Login(true) => Ok(name),
                 Answer::Refused(_) => Err(Problem::busy("too many passwords wait for comparison")),
                 _ => Err(wrong()),
             };
         }
-        let guard = self.records.accounts.guard();
-        let certified = asker.certified.clone().filter(|name| guard.active(name).is_some());
+        let guard = self.metadata.accounts.guard();
+        let certified = client.certified.clone().filter(|name| guard.active(name).is_some());
         let name = certified.or_else(|| guard.nobody());
         name.ok_or_else(|| Problem::unauthorized("say who asks: a user and a password"))
     }

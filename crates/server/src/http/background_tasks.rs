@@ -9,21 +9,21 @@ use serde_json::{Value, json};
 use crate::admin::trace::place;
 use crate::clock;
 use crate::http::repairs::rate;
-use crate::shared::Describer;
+use crate::shared::Shared;
 
 /// Describes running and recently finished tasks, oldest first.
-pub(crate) fn list(describer: &Describer) -> Response {
-    let (node, now) = (describer.node.borrow(), clock::now());
+pub(crate) fn list(shared: &Shared) -> Response {
+    let (node, now) = (shared.node.borrow(), clock::now());
     let tasks: Vec<Value> = node.tasks().map(|task| describe(&task, now)).collect();
-    Response::json(200, &json!({ "node": describer.config.me.0, "works": tasks }))
+    Response::json(200, &json!({ "node": shared.config.me.0, "works": tasks }))
 }
 
 /// Describes the recent conflicts of concurrent writes, latest first.
-pub(crate) fn conflicts(describer: &Describer) -> Response {
-    let seen = describer.introspect();
-    let last = describer.node.borrow().last_conflicts();
+pub(crate) fn conflicts(shared: &Shared) -> Response {
+    let seen = shared.introspect();
+    let last = shared.node.borrow().last_conflicts();
     let document = json!({
-        "node": describer.config.me.0,
+        "node": shared.config.me.0,
         "met": seen.conflicts,
         "losers_removed": seen.losers_removed,
         "last": last.iter().map(conflict).collect::<Vec<_>>(),

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
-use http::{Ending, Limits, Method, Parsed, Parser, Problem, Request, Response, Shape};
+use http::{Limits, Method, Parsed, Parser, Persistence, Problem, Request, Response, Shape};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
@@ -56,12 +56,12 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
     let socket =
         timeout_at(Instant::now() + HEAD_TIMEOUT, Socket::accept(socket, config)).await??;
     let certified = http.tls.as_ref().and_then(|tls| tls.user_of(&socket));
-    let asker = ClientIdentity { certified, address: socket.peer_addr()?.ip() };
+    let client = ClientIdentity { certified, address: socket.peer_addr()?.ip() };
     let limits = Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: http.request_size_max };
     let mut parser = Parser::new(limits);
     let mut input = Input { bytes: Vec::new(), counted: 0, total: &http.input_size };
     loop {
-        let registration = http.evictable.enter(asker.address);
+        let registration = http.evictable.enter(client.address);
         let next = tokio::select! {
             next = next(http, &socket, &mut parser, &mut input) => next?,
             () = registration.evicted() => Next::End,
@@ -71,33 +71,33 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
             Next::Request(request) => request,
             Next::End => return Ok(()),
             Next::Refusal(problem) => {
-                write(&socket, &problem.response(), Shape::Whole, Ending::Close).await?;
+                write(&socket, &problem.response(), Shape::Whole, Persistence::Close).await?;
                 return linger(socket, &mut input).await;
             }
         };
         let keeps = request.keeps_alive() && !http.is_closing.get();
-        let ending = if keeps { Ending::Keep } else { Ending::Close };
+        let ending = if keeps { Persistence::Keep } else { Persistence::Close };
         let shape = if request.method == Method::Head { Shape::Head } else { Shape::Whole };
-        let Some(response) = http.respond(&request, &asker).await else {
+        let Some(response) = http.respond(&request, &client).await else {
             return event_stream::stream(http, &socket, &request).await;
         };
         let mut response = http::compress(&request, response);
-        if keeps && !request.is_modern {
+        if keeps && !request.is_http_1_1 {
             // An HTTP/1.0 client waits for the end of the connection otherwise.
             response = response.with("Connection", "keep-alive");
         }
         write(&socket, &response, shape, ending).await?;
-        if ending == Ending::Close {
+        if ending == Persistence::Close {
             return Ok(());
         }
     }
 }
 
 /// Sends 503 to a connection over the limit, if that does not block.
-pub(super) fn turn_away(socket: &TcpStream) {
+pub(super) fn reject(socket: &TcpStream) {
     let mut out = Vec::new();
     let problem = Problem::busy("too many connections are open");
-    problem.response().encode(Shape::Whole, Ending::Close, &mut out);
+    problem.response().encode(Shape::Whole, Persistence::Close, &mut out);
     // It may have left already.
     let _ = socket.try_write(&out);
 }
@@ -177,7 +177,7 @@ async fn write(
     socket: &Socket,
     response: &Response,
     shape: Shape,
-    ending: Ending,
+    ending: Persistence,
 ) -> io::Result<()> {
     let mut out = Vec::new();
     response.encode(shape, ending, &mut out);

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::access::ClientIdentity;
-use super::key_pages::Walk;
+use super::key_pages::KeyScan;
 use super::{Http, health, metrics};
 use crate::admin::prediction;
 use crate::admin::trace;
@@ -38,21 +38,21 @@ impl Http {
     pub(super) async fn respond(
         &self,
         request: &Request,
-        asker: &ClientIdentity,
+        client: &ClientIdentity,
     ) -> Option<Response> {
         let begin = || {
             http::begin(
                 request,
                 &self.guard,
-                self.describer.now().time,
-                &self.records.usual_consistency(),
+                self.shared.now().time,
+                &self.metadata.default_consistency(),
             )
         };
         let mut step = begin();
-        if matches!(step, Step::Calls { .. }) && self.describer.wait_until_it_serves().await {
+        if matches!(step, Step::Calls { .. }) && self.shared.wait_until_started().await {
             step = begin();
         }
-        if let Err(problem) = self.admit(request, &mut step, asker).await {
+        if let Err(problem) = self.admit(request, &mut step, client).await {
             return Some(problem.response());
         }
         Some(match step {
@@ -79,7 +79,7 @@ impl Http {
         pending: Pending,
     ) -> Response {
         let id = SessionId(self.caller.new_id());
-        let node = &self.describer.node;
+        let node = &self.shared.node;
         if let Session::Known(token) = session
             && let Err(error) = node.borrow_mut().adopt_token(id, &token)
         {
@@ -121,33 +121,33 @@ impl Http {
     async fn answer(&self, question: Question) -> Response {
         match question {
             Question::Live => health::live(),
-            Question::Ready => health::ready(&self.describer, self.is_closing.get()),
+            Question::Ready => health::ready(&self.shared, self.is_closing.get()),
             Question::Metrics(format) => self.metrics(format),
             Question::Trace { keyspace, key } => {
-                match trace::trace(&self.neighbours, keyspace, &key).await {
+                match trace::trace(&self.peer_queries, keyspace, &key).await {
                     Some(document) => Response::json(200, &document),
                     None => Problem::busy("no owner of the key answered").response(),
                 }
             }
             Question::Predict => {
-                let seen = self.describer.introspect();
-                let members = self.describer.present_members();
-                Response::json(200, &prediction::describe(&self.describer.config, &members, &seen))
+                let seen = self.shared.introspect();
+                let members = self.shared.active_members();
+                Response::json(200, &prediction::describe(&self.shared.config, &members, &seen))
             }
             Question::Keys { keyspace, level, from, limit } => {
-                self.walk(Walk { keyspace, level, from, limit }).await
+                self.scan(KeyScan { keyspace, level, from, limit }).await
             }
-            Question::AcceptLosses { shard } => repairs::accept(&self.describer, shard),
-            Question::BeginRepair { shards } => repairs::begin(&self.describer, shards.as_ref()),
-            Question::Repairs => repairs::list(&self.describer),
-            Question::Repair { id } => repairs::look(&self.describer, id),
-            Question::BackgroundTasks => background_tasks::list(&self.describer),
-            Question::Conflicts => background_tasks::conflicts(&self.describer),
+            Question::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
+            Question::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),
+            Question::Repairs => repairs::list(&self.shared),
+            Question::Repair { id } => repairs::get(&self.shared, id),
+            Question::BackgroundTasks => background_tasks::list(&self.shared),
+            Question::Conflicts => background_tasks::conflicts(&self.shared),
             Question::Cluster => Response::json(200, &self.cluster().await),
             Question::Convergence | Question::Watch => {
                 Response::json(200, &self.convergence().await)
             }
-            Question::Node => Response::json(200, &self.describer.describe()),
+            Question::Node => Response::json(200, &self.shared.describe()),
             Question::Keyspaces => Response::json(200, &self.keyspaces()),
         }
     }
@@ -156,7 +156,7 @@ impl Http {
     fn keyspaces(&self) -> Value {
         let describe = |(keyspace, name): (Keyspace, String)| {
             let Consistency { read, write, staleness, order, streams } =
-                self.records.usual_consistency().of(keyspace);
+                self.metadata.default_consistency().of(keyspace);
             let staleness = staleness.map(|Staleness(ms)| ms);
             json!({
                 "name": name,
@@ -171,7 +171,7 @@ impl Http {
     }
 
     fn metrics(&self, format: TextFormat) -> Response {
-        let text = metrics::text(format, &self.describer, self.connections_count.get());
+        let text = metrics::text(format, &self.shared, self.connections_count.get());
         Response::new(200, format.media(), text.into_bytes())
     }
 }

@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use http::{Ending, Request, Response, Shape};
+use http::{Persistence, Request, Response, Shape};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -19,10 +19,14 @@ const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Streams to one watcher until it leaves or the node stops.
 pub(super) async fn stream(http: &Http, socket: &Socket, request: &Request) -> io::Result<()> {
-    let is_chunked = request.is_modern;
+    let is_chunked = request.is_http_1_1;
     let shape = if is_chunked { Shape::Stream } else { Shape::Endless };
     let mut head = Vec::new();
-    Response::new(200, "text/event-stream", Vec::new()).encode(shape, Ending::Close, &mut head);
+    Response::new(200, "text/event-stream", Vec::new()).encode(
+        shape,
+        Persistence::Close,
+        &mut head,
+    );
     write_all(socket, &head, Instant::now() + EVENT_TIMEOUT).await?;
     let send = async |name: &str, data: &Value| {
         let event = format!("event: {name}\ndata: {data}\n\n");
@@ -32,8 +36,8 @@ pub(super) async fn stream(http: &Http, socket: &Socket, request: &Request) -> i
         };
         write_all(socket, bytes.as_bytes(), Instant::now() + EVENT_TIMEOUT).await
     };
-    let watcher = http.neighbours.watch();
-    send("history", &http.history.tell()).await?;
+    let watcher = http.peer_queries.watch();
+    send("history", &http.history.to_json()).await?;
     send("cluster", &http.now()).await?;
     loop {
         let closing = http.closing.notified();
@@ -66,22 +70,22 @@ async fn is_gone(socket: &Socket) -> io::Result<()> {
 impl Http {
     /// The cluster now, with the last second of this node's history.
     fn now(&self) -> Value {
-        let mut now = self.neighbours.snapshot();
+        let mut now = self.peer_queries.snapshot();
         now["last"] = self.history.last();
         now
     }
 
     /// The cluster after asking all nodes, with all of this node's history.
     pub(super) async fn convergence(&self) -> Value {
-        self.neighbours.gather().await;
-        let mut now = self.neighbours.snapshot();
-        now["history"] = self.history.tell();
+        self.peer_queries.gather().await;
+        let mut now = self.peer_queries.snapshot();
+        now["history"] = self.history.to_json();
         now
     }
 
     /// The cluster after asking all nodes.
     pub(super) async fn cluster(&self) -> Value {
-        self.neighbours.gather().await;
-        self.neighbours.snapshot()
+        self.peer_queries.gather().await;
+        self.peer_queries.snapshot()
     }
 }

@@ -7,7 +7,7 @@ use node::{ClockStatus, Standing};
 use serde_json::{Value, json};
 
 use crate::clock;
-use crate::shared::Describer;
+use crate::shared::Shared;
 
 /// Passes whenever the node can respond.
 pub(super) fn live() -> Response {
@@ -17,25 +17,25 @@ pub(super) fn live() -> Response {
 /// Passes when the node has caught up, so that another one may be taken down. Unreachable peers and
 /// a nearly full disk are only warnings: the node still serves, and the affected calls fail
 /// individually.
-pub(super) fn ready(describer: &Describer, is_closing: bool) -> Response {
+pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
     if is_closing {
         return Problem::not_ready("the node is about to stop").response();
     }
-    let lag_max_ms = describer.config.ready_lag_max_ms;
-    let behind = match describer.node.borrow().check_ready(clock::now(), lag_max_ms) {
+    let lag_max_ms = shared.config.ready_lag_max_ms;
+    let behind = match shared.node.borrow().check_ready(clock::now(), lag_max_ms) {
         Ok(behind) => behind,
         Err(error) => return Problem::not_ready(&error.to_string()).response(),
     };
-    if !describer.records.are_known() {
+    if !shared.metadata.is_loaded() {
         return Problem::not_ready("the node asks the others for users and settings").response();
     }
-    let description = describer.describe();
+    let description = shared.describe();
     let peers = description["peers"].as_array();
     let all = peers.map_or(0, Vec::len);
     let up = peers.map_or(0, |peers| peers.iter().filter(|peer| peer["link"] == "up").count());
     let links = if up == all { "pass" } else { "warn" };
-    let (disk, space) = disk(describer);
-    let (time, clocks) = time(describer.clock());
+    let (disk, space) = disk(shared);
+    let (time, clocks) = time(shared.clock());
     let status = if [links, disk, time] == ["pass"; 3] { "pass" } else { "warn" };
     let check = |name: &str, status: &str, detail: String| -> Value {
         json!({ "name": name, "status": status, "detail": detail })
@@ -72,8 +72,8 @@ fn time(status: ClockStatus) -> (&'static str, String) {
 }
 
 /// Whether there is space for ordinary writes.
-fn disk(describer: &Describer) -> (&'static str, String) {
-    let (free, least) = (describer.usage().disk_free_bytes, describer.config.disk_free_min);
+fn disk(shared: &Shared) -> (&'static str, String) {
+    let (free, least) = (shared.usage().disk_free_bytes, shared.config.disk_free_min);
     if free < least {
         return ("warn", format!("{free} bytes are free, fewer than {least}: writes are refused"));
     }

@@ -14,7 +14,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::metrics::float;
 use crate::admin::status::PeerReport;
 use crate::clock;
-use crate::shared::Describer;
+use crate::shared::Shared;
 
 /// A quarter of an hour by seconds.
 const SECONDS_COUNT: usize = 900;
@@ -78,7 +78,7 @@ struct Recent(BTreeMap<u64, u64>);
 
 impl Window {
     /// Adds a snapshot, and returns the values recorded within the window.
-    fn move_on(&mut self, all: &Histogram) -> Recent {
+    fn advance(&mut self, all: &Histogram) -> Recent {
         let now: BTreeMap<u64, u64> = all.buckets().collect();
         let before = self.seconds.front();
         let added = now.iter().map(|(end, count)| {
@@ -108,17 +108,17 @@ impl Recent {
 
 impl History {
     /// Takes a sample every second, for ever.
-    pub(crate) async fn run(self: Rc<Self>, describer: Rc<Describer>) {
+    pub(crate) async fn run(self: Rc<Self>, shared: Rc<Shared>) {
         let mut ticks = interval(Duration::from_secs(1));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;
-            self.rings.borrow_mut().look(&describer);
+            self.rings.borrow_mut().sample(&shared);
         }
     }
 
     /// Returns all samples.
-    pub(crate) fn tell(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let rings = self.rings.borrow();
         let rows = |samples: &VecDeque<Sample>| -> Vec<Value> { samples.iter().map(row).collect() };
         json!({
@@ -142,15 +142,15 @@ fn row(sample: &Sample) -> Value {
 }
 
 impl Rings {
-    fn look(&mut self, describer: &Describer) {
-        let (seen, reports) = (describer.introspect(), describer.reports());
+    fn sample(&mut self, shared: &Shared) {
+        let (seen, reports) = (shared.introspect(), shared.reports());
         let sum = |number: fn(&PeerReport) -> u64| float(reports.iter().map(number).sum());
         let delivered = seen.status.delivered;
         let delivered = delivered.by_write + delivered.by_hint + delivered.by_exchange;
         let totals = [seen.ledger.minted, delivered];
         let before = self.totals.replace(totals).unwrap_or(totals);
         let rate = |index: usize| Some(float(totals[index].saturating_sub(before[index])));
-        let recent = self.window.move_on(&seen.ledger.everywhere);
+        let recent = self.window.advance(&seen.ledger.everywhere);
         let behind = reports.iter().filter_map(|peer| peer.behind_ms).max();
         let millis = |part: f64| recent.quantile(part).map(|micros| float(micros) / 1000.0);
         self.push(Sample {
@@ -224,15 +224,15 @@ mod tests {
     #[test]
     fn convergence_is_that_of_the_last_seconds() {
         let (mut window, mut all) = (Window::default(), Histogram::new());
-        assert_eq!(window.move_on(&all).quantile(0.5), None);
+        assert_eq!(window.advance(&all).quantile(0.5), None);
         all.record_many(100, 99);
         all.record(5000);
-        let recent = window.move_on(&all);
+        let recent = window.advance(&all);
         assert_eq!((recent.quantile(0.5), recent.quantile(0.99)), (Some(103), Some(103)));
         assert_eq!(recent.quantile(1.0), Some(5119));
         for _ in 0..WINDOW_COUNT {
-            window.move_on(&all);
+            window.advance(&all);
         }
-        assert_eq!(window.move_on(&all).quantile(0.5), None, "it is long ago");
+        assert_eq!(window.advance(&all).quantile(0.5), None, "it is long ago");
     }
 }

@@ -11,7 +11,7 @@ use super::Http;
 const SHARDS_COUNT_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Walk {
+pub(super) struct KeyScan {
     pub(super) keyspace: Keyspace,
     pub(super) level: Level,
     pub(super) from: (u16, Position),
@@ -20,16 +20,16 @@ pub(super) struct Walk {
 
 impl Http {
     /// Returns a page of keys and the cursor of the next page.
-    pub(super) async fn walk(&self, walk: Walk) -> Response {
-        let is_shard = |at: &(u16, Position)| at.0 < self.describer.config.shard_count;
-        let (mut found, mut next) = (Vec::new(), Some(walk.from).filter(is_shard));
+    pub(super) async fn scan(&self, scan: KeyScan) -> Response {
+        let is_shard = |at: &(u16, Position)| at.0 < self.shared.config.shard_count;
+        let (mut found, mut next) = (Vec::new(), Some(scan.from).filter(is_shard));
         let mut asked_count = 0;
         while let Some((shard, from)) = next
             && asked_count < SHARDS_COUNT_MAX
-            && found.len() < walk.limit as usize
+            && found.len() < scan.limit as usize
         {
-            let count_max = walk.limit - u32::try_from(found.len()).unwrap_or(walk.limit);
-            match self.keys_of(&walk, shard, ShardOperation::Keys { from, count_max }).await {
+            let count_max = scan.limit - u32::try_from(found.len()).unwrap_or(scan.limit);
+            match self.keys_of(&scan, shard, ShardOperation::Keys { from, count_max }).await {
                 Outcome::Keys { keys, next: rest } => {
                     found.extend(keys);
                     let behind = (shard + 1, Position::START);
@@ -45,11 +45,11 @@ impl Http {
         Response::json(200, &page)
     }
 
-    async fn keys_of(&self, walk: &Walk, shard: u16, operation: ShardOperation) -> Outcome {
+    async fn keys_of(&self, scan: &KeyScan, shard: u16, operation: ShardOperation) -> Outcome {
         let call = Call {
-            keyspace: walk.keyspace,
+            keyspace: scan.keyspace,
             key: Vec::new(),
-            read: walk.level,
+            read: scan.level,
             write: Level::One,
             session: None,
             staleness: None,

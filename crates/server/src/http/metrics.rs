@@ -8,7 +8,7 @@ use storage::Usage;
 
 use crate::admin::status::PeerReport;
 use crate::clock;
-use crate::shared::Describer;
+use crate::shared::Shared;
 
 macro_rules! families {
     ($($constant:ident = $kind:ident $name:literal [$unit:literal] $help:literal;)*) => {
@@ -141,18 +141,18 @@ const BOUNDS_MICROS: [u64; 17] = [
 type Labels<'a> = Vec<(&'a str, &'a str)>;
 
 /// Writes all metrics.
-pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize) -> String {
+pub(super) fn text(format: TextFormat, shared: &Shared, connections: usize) -> String {
     let mut text = Exposition::new(format);
-    let (status, reports) = (describer.status(), describer.reports());
+    let (status, reports) = (shared.status(), shared.reports());
     text.family(BUILD, [([("version", env!("CARGO_PKG_VERSION"))], 1.0)]);
     text.family(SHARDS, unlabelled(status.shard_count as u64));
     text.family(ELEMENTS, unlabelled(status.element_count));
-    let clients = [("redis", describer.clients_count()), ("http", connections)];
+    let clients = [("redis", shared.clients_count()), ("http", connections)];
     text.family(CLIENTS, clients.map(|(name, count)| ([("protocol", name)], float(count as u64))));
-    store(&mut text, &describer.usage());
-    turns(&mut text, describer);
-    coverage(&mut text, describer);
-    clock(&mut text, describer.clock());
+    store(&mut text, &shared.usage());
+    turns(&mut text, shared);
+    coverage(&mut text, shared);
+    clock(&mut text, shared.clock());
     text.family(WAITING, unlabelled(status.waiting_count as u64));
     let delivered = [
         ("write", status.delivered.by_write),
@@ -207,7 +207,7 @@ pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize
     by_peer(LAG, &|report| Some(float(report.behind_ms.unwrap_or_default()) / 1000.0));
     by_peer(LAG_WRITES, &|report| Some(float(report.writes_behind)));
     by_peer(DIFFERING, &|report| Some(float(report.shards_differing as u64)));
-    convergence(&mut text, describer);
+    convergence(&mut text, shared);
     text.finish()
 }
 
@@ -246,31 +246,31 @@ fn store(text: &mut Exposition, usage: &Usage) {
 }
 
 /// Shard availability, and the time until the disk is full.
-fn coverage(text: &mut Exposition, describer: &Describer) {
-    let coverage = describer.coverage();
+fn coverage(text: &mut Exposition, shared: &Shared) {
+    let coverage = shared.coverage();
     let levels = coverage.unavailable.iter();
     text.family(
         UNAVAILABLE,
         levels.map(|(level, count)| ([("level", level.name())], float(*count as u64))),
     );
     text.family(SHORT, unlabelled(coverage.short_of_copies() as u64));
-    let lasts = describer.space.lasts_ms(describer.config.disk_free_min);
+    let lasts = shared.space.full_in_ms(shared.config.disk_free_min);
     text.family(DISK_LASTS, lasts.map(|lasts| (Labels::new(), float(lasts) / 1000.0)));
 }
 
 /// The duration of turns, and the causes of long ones.
-fn turns(text: &mut Exposition, describer: &Describer) {
-    let turns = describer.profile.turns();
+fn turns(text: &mut Exposition, shared: &Shared) {
+    let turns = shared.profile.turns();
     let bounds = BOUNDS_MICROS.map(|bound| float(bound) / 1e6);
     let sum = float(turns.sum()) / 1e6;
     text.histograms(TURNS, &bounds, [(Labels::new(), in_buckets(&turns), sum)]);
-    let long = describer.profile.long();
+    let long = shared.profile.long();
     text.family(TURNS_LONG, long.map(|(by, count)| ([("by", by)], float(count))));
 }
 
 /// What the ledger has measured.
-fn convergence(text: &mut Exposition, describer: &Describer) {
-    let seen = describer.introspect();
+fn convergence(text: &mut Exposition, shared: &Shared) {
+    let seen = shared.introspect();
     let ledger = &seen.ledger;
     text.family(MINTED, unlabelled(ledger.minted));
     text.family(CONVERGED, unlabelled(ledger.converged));
@@ -283,7 +283,7 @@ fn convergence(text: &mut Exposition, describer: &Describer) {
     whole(CONVERGENCE, &ledger.everywhere);
     whole(ANSWER, &ledger.answered);
     whole(STALE_AGE, &ledger.reads.age);
-    let here = describer.config.own().datacenter.as_str();
+    let here = shared.config.own().datacenter.as_str();
     let arrivals = ledger.arrivals.iter().map(|(there, arrivals)| {
         let (counts, sum) = times(&arrivals.heard);
         ([("from", here), ("to", there.as_str())], counts, sum)

@@ -8,18 +8,18 @@ use node::{AcceptError, Repair, RepairError};
 use serde_json::{Value, json};
 
 use crate::clock;
-use crate::shared::Describer;
+use crate::shared::Shared;
 use crate::turns;
 
 /// Starts a repair, which the node's next turn continues.
-pub(crate) fn begin(describer: &Describer, shards: Option<&BTreeSet<u16>>) -> Response {
+pub(crate) fn begin(shared: &Shared, shards: Option<&BTreeSet<u16>>) -> Response {
     let now = clock::now();
-    let begun = describer.node.borrow_mut().begin_repair(now, shards);
+    let begun = shared.node.borrow_mut().begin_repair(now, shards);
     match begun {
         Ok(repair) => {
-            describer.inbox.push(node::Event::Woken);
+            shared.inbox.push(node::Event::Woken);
             let at = format!("/v1/repairs/{}", repair.id);
-            Response::json(202, &describe(describer, &repair, now)).with("Location", at)
+            Response::json(202, &describe(shared, &repair, now)).with("Location", at)
         }
         Err(RepairError::UnderWay(id)) => Problem::repair_under_way(id).response(),
         Err(RepairError::NotOwned(shard)) => Problem::not_owned(shard).response(),
@@ -27,15 +27,15 @@ pub(crate) fn begin(describer: &Describer, shards: Option<&BTreeSet<u16>>) -> Re
 }
 
 /// Accepts the remaining rows of a damaged shard as correct, and persists that before responding.
-pub(crate) fn accept(describer: &Describer, shard: u16) -> Response {
-    let mut node = describer.node.borrow_mut();
+pub(crate) fn accept(shared: &Shared, shard: u16) -> Response {
+    let mut node = shared.node.borrow_mut();
     match node.accept_rows(clock::now(), shard) {
         Ok(left) => {
             // The change is not in the log, so only a checkpoint makes it durable.
             if let Err(error) = turns::checkpoint(&mut node) {
                 return Problem::not_damaged(shard, error).response();
             }
-            describer.inbox.push(node::Event::Woken);
+            shared.inbox.push(node::Event::Woken);
             Response::json(200, &json!({ "shard": shard, "versions_left": left }))
         }
         Err(AcceptError::NotOwned(shard)) => Problem::not_owned(shard).response(),
@@ -44,28 +44,27 @@ pub(crate) fn accept(describer: &Describer, shard: u16) -> Response {
 }
 
 /// Describes one repair.
-pub(crate) fn look(describer: &Describer, id: u64) -> Response {
-    let found = describer.node.borrow().repairs().find(|repair| repair.id == id);
+pub(crate) fn get(shared: &Shared, id: u64) -> Response {
+    let found = shared.node.borrow().repairs().find(|repair| repair.id == id);
     match found {
-        Some(repair) => Response::json(200, &describe(describer, &repair, clock::now())),
+        Some(repair) => Response::json(200, &describe(shared, &repair, clock::now())),
         None => Problem::no_such_repair("this node knows no repair of this number").response(),
     }
 }
 
 /// Describes the last repairs.
-pub(crate) fn list(describer: &Describer) -> Response {
-    let (node, now) = (describer.node.borrow(), clock::now());
-    let repairs: Vec<Value> =
-        node.repairs().map(|repair| describe(describer, &repair, now)).collect();
+pub(crate) fn list(shared: &Shared) -> Response {
+    let (node, now) = (shared.node.borrow(), clock::now());
+    let repairs: Vec<Value> = node.repairs().map(|repair| describe(shared, &repair, now)).collect();
     Response::json(200, &json!({ "repairs": repairs }))
 }
 
-fn describe(describer: &Describer, repair: &Repair, now: Instant) -> Value {
+fn describe(shared: &Shared, repair: &Repair, now: Instant) -> Value {
     let until = repair.ended.unwrap_or(now);
     let took_ms = until.since(repair.began).max(1);
     json!({
         "id": repair.id,
-        "node": describer.config.me.0,
+        "node": shared.config.me.0,
         "state": if repair.ended.is_some() { "done" } else { "running" },
         "is_clean": repair.is_clean(),
         "began_ms": clock::date(repair.began).0,

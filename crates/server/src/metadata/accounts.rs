@@ -92,8 +92,8 @@ impl Accounts {
         if found.as_ref().is_some_and(|found| found.needs_no_password()) {
             return Answer::Login(true);
         }
-        let kept = found.map_or_else(Vec::new, |found| found.passwords().to_vec());
-        let tag = self.tag(user, &kept, password);
+        let hashes = found.map_or_else(Vec::new, |found| found.passwords().to_vec());
+        let tag = self.tag(user, &hashes, password);
         if self.known.borrow().contains(&tag) {
             return Answer::Login(true);
         }
@@ -101,7 +101,7 @@ impl Accounts {
             return Answer::Refused("ERR too many passwords wait for comparison, try again".into());
         }
         let waiting = self.waiting.enter(from);
-        let is_right = self.compare(kept, password.to_vec()).await;
+        let is_right = self.compare(hashes, password.to_vec()).await;
         drop(waiting);
         if is_right {
             let mut known = self.known.borrow_mut();
@@ -118,16 +118,16 @@ impl Accounts {
             && self.waiting.count_from(from) < WAITING_OF_ONE_COUNT_MAX
     }
 
-    async fn compare(&self, kept: Vec<String>, password: Vec<u8>) -> bool {
+    async fn compare(&self, hashes: Vec<String>, password: Vec<u8>) -> bool {
         let Ok(_one_at_a_time) = self.comparing.acquire().await else { return false };
-        let compared = spawn_blocking(move || passwords::is_among(&kept, &password)).await;
+        let compared = spawn_blocking(move || passwords::matches_any(&hashes, &password)).await;
         compared.unwrap_or(false)
     }
 
     /// A tag of a user, its stored passwords and a password, meaningful only in this process.
-    fn tag(&self, user: &str, kept: &[String], password: &[u8]) -> Vec<u8> {
+    fn tag(&self, user: &str, hashes: &[String], password: &[u8]) -> Vec<u8> {
         let mut context = hmac::Context::with_key(&self.key);
-        let parts = kept.iter().map(String::as_bytes).chain([user.as_bytes(), password]);
+        let parts = hashes.iter().map(String::as_bytes).chain([user.as_bytes(), password]);
         for part in parts {
             context.update(&part.len().to_le_bytes());
             context.update(part);
@@ -137,7 +137,7 @@ impl Accounts {
 
     /// Applies the rules of `ACL SETUSER`, and creates the user if needed.
     async fn set(&self, name: &str, words: Vec<String>) -> Result<(), String> {
-        self.look().await?;
+        self.reload().await?;
         let known = self.guard.users().get(name).map(|user| User::clone(user));
         let mut user = known.unwrap_or_default();
         for word in words {
@@ -148,7 +148,7 @@ impl Accounts {
                 .map_err(|error| format!("ERR Error in ACL SETUSER modifier '{shown}': {error}"))?;
         }
         self.record.set([(name.to_owned(), user.rules())]).await?;
-        self.look().await
+        self.reload().await
     }
 
     /// Converts an ACL rule with a cleartext password to its hashed form; `None` for other rules.
@@ -159,10 +159,10 @@ impl Accounts {
             return Some(format!("#{stored}"));
         }
         let password = word.strip_prefix('<')?;
-        let (kept, password) = (user.passwords().to_vec(), password.as_bytes().to_vec());
+        let (hashes, password) = (user.passwords().to_vec(), password.as_bytes().to_vec());
         let find = move || {
-            let mut kept = kept.into_iter();
-            kept.find(|one| passwords::is_among(std::slice::from_ref(one), &password))
+            let mut hashes = hashes.into_iter();
+            hashes.find(|one| passwords::matches_any(std::slice::from_ref(one), &password))
         };
         let found = spawn_blocking(find).await.ok()?;
         Some(format!("!{}", found.unwrap_or_default()))
@@ -171,13 +171,13 @@ impl Accounts {
     async fn remove(&self, names: &[String]) -> Result<i64, String> {
         let fields = names.iter().map(|name| name.as_bytes().to_vec()).collect();
         let outcome = self.record.write(Operation::MapRemove { fields }).await?;
-        self.look().await?;
+        self.reload().await?;
         Ok(if let Outcome::Integer(count) = outcome { count } else { 0 })
     }
 
     /// Loads the users.
-    pub(super) async fn look(&self) -> Result<(), String> {
-        if self.record.look().await? {
+    pub(super) async fn reload(&self) -> Result<(), String> {
+        if self.record.reload().await? {
             self.guard.set(self.users());
         }
         Ok(())

@@ -9,23 +9,23 @@ use super::Record;
 
 pub(super) struct Keyspaces {
     record: Record,
-    usual_consistency: Rc<KeyspaceConsistency>,
+    default_consistency: Rc<KeyspaceConsistency>,
 }
 
 impl Keyspaces {
     pub(super) fn new(record: Record) -> Self {
-        let keyspaces = Self { record, usual_consistency: Rc::default() };
-        keyspaces.follow_known();
+        let keyspaces = Self { record, default_consistency: Rc::default() };
+        keyspaces.apply_record();
         keyspaces
     }
 
-    pub(super) fn usual_consistency(&self) -> Rc<KeyspaceConsistency> {
-        Rc::clone(&self.usual_consistency)
+    pub(super) fn default_consistency(&self) -> Rc<KeyspaceConsistency> {
+        Rc::clone(&self.default_consistency)
     }
 
-    pub(super) async fn look(&self) -> Result<(), String> {
-        if self.record.look().await? {
-            self.follow_known();
+    pub(super) async fn reload(&self) -> Result<(), String> {
+        if self.record.reload().await? {
+            self.apply_record();
         }
         Ok(())
     }
@@ -40,19 +40,20 @@ impl Keyspaces {
         let name = name.ok_or("ERR no such keyspace")?;
         let fields = changes.iter().map(|(what, value)| (format!("{name}.{what}"), value.clone()));
         self.record.set(fields).await?;
-        self.look().await
+        self.reload().await
     }
 
     /// Applies the record. Invalid fields are skipped, since a later release may have written them.
-    fn follow_known(&self) {
-        keyspaces()
-            .for_each(|(keyspace, _)| self.usual_consistency.set(keyspace, Consistency::default()));
+    fn apply_record(&self) {
+        keyspaces().for_each(|(keyspace, _)| {
+            self.default_consistency.set(keyspace, Consistency::default());
+        });
         for (field, value) in self.record.known() {
             let Some((name, what)) = field.split_once('.') else { continue };
             let Some(keyspace) = parse_keyspace(name.as_bytes()) else { continue };
-            let mut consistency = self.usual_consistency.of(keyspace);
+            let mut consistency = self.default_consistency.of(keyspace);
             match consistency.set(what, &value) {
-                Ok(()) => self.usual_consistency.set(keyspace, consistency),
+                Ok(()) => self.default_consistency.set(keyspace, consistency),
                 Err(error) => self.record.log.warn(format_args!("{field} is {value}: {error}")),
             }
         }

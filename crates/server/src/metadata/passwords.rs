@@ -29,18 +29,18 @@ pub(crate) fn hash(password: &[u8]) -> String {
 }
 
 /// Returns whether a password matches a stored one; takes as long when none is stored.
-pub(crate) fn is_among(kept: &[String], password: &[u8]) -> bool {
-    if kept.is_empty() {
+pub(crate) fn matches_any(hashes: &[String], password: &[u8]) -> bool {
+    if hashes.is_empty() {
         // Only the time spent matters.
-        let _ = is_same(&format!("{METHOD}:{ITERATIONS}:00:00"), password);
+        let _ = verify(&format!("{METHOD}:{ITERATIONS}:00:00"), password);
         return false;
     }
-    kept.iter().any(|kept| is_same(kept, password) == Some(true))
+    hashes.iter().any(|hashes| verify(hashes, password) == Some(true))
 }
 
 /// `None` if the stored hash is malformed.
-fn is_same(kept: &str, password: &[u8]) -> Option<bool> {
-    let parts: Vec<&str> = kept.split(':').collect();
+fn verify(hashes: &str, password: &[u8]) -> Option<bool> {
+    let parts: Vec<&str> = hashes.split(':').collect();
     match parts[..] {
         [METHOD, iterations, salt, hash] => {
             let iterations: u32 = iterations.parse().ok()?;
@@ -51,11 +51,11 @@ fn is_same(kept: &str, password: &[u8]) -> Option<bool> {
         }
         [sha] => {
             let known = hexadecimal::parse(sha)?;
-            let said = digest::digest(&digest::SHA256, password);
-            let pairs = known.iter().zip(said.as_ref());
+            let given = digest::digest(&digest::SHA256, password);
+            let pairs = known.iter().zip(given.as_ref());
             // A constant-time comparison.
-            let differences = pairs.fold(0, |all, (known, said)| all | (known ^ said));
-            Some(known.len() == said.as_ref().len() && differences == 0)
+            let differences = pairs.fold(0, |all, (known, given)| all | (known ^ given));
+            Some(known.len() == given.as_ref().len() && differences == 0)
         }
         _ => None,
     }
@@ -81,24 +81,24 @@ mod tests {
 
     #[test]
     fn a_password_is_recognised_and_others_are_not() {
-        let kept = vec![hash(b"correct horse")];
-        assert!(is_among(&kept, b"correct horse"));
+        let hashes = vec![hash(b"correct horse")];
+        assert!(matches_any(&hashes, b"correct horse"));
         for wrong in [&b""[..], b"correct hors", b"correct horse "] {
-            assert!(!is_among(&kept, wrong));
+            assert!(!matches_any(&hashes, wrong));
         }
-        assert!(!is_among(&[], b""));
-        assert_ne!(kept[0], hash(b"correct horse"), "salted");
-        assert!(!kept[0].contains("correct"));
+        assert!(!matches_any(&[], b""));
+        assert_ne!(hashes[0], hash(b"correct horse"), "salted");
+        assert!(!hashes[0].contains("correct"));
     }
 
     #[test]
     fn what_redis_keeps_is_understood() {
         // printf foobared | sha256sum
-        let kept = "1b58ee375b42e41f0e48ef2ff27d10a5b1f6924a9acdcdba7cae868e7adce6bf";
-        assert!(is_among(&[kept.into()], b"foobared"));
-        assert!(!is_among(&[kept.into()], b"foobare"));
+        let hashes = "1b58ee375b42e41f0e48ef2ff27d10a5b1f6924a9acdcdba7cae868e7adce6bf";
+        assert!(matches_any(&[hashes.into()], b"foobared"));
+        assert!(!matches_any(&[hashes.into()], b"foobare"));
         for odd in ["", "zz", "pbkdf2-sha512:0:00:00", "pbkdf2-sha512:x:y:z", "other:1:00:00"] {
-            assert!(!is_among(&[odd.into()], b""), "{odd}");
+            assert!(!matches_any(&[odd.into()], b""), "{odd}");
         }
     }
 

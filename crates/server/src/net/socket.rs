@@ -74,11 +74,11 @@ impl Socket {
     async fn begin(tcp: TcpStream, connection: Connection) -> io::Result<Self> {
         let tls = Some(Box::new(RefCell::new(connection)));
         let socket = Self { tcp, tls, is_ready: Cell::new(false) };
-        while socket.is_greeting() {
+        while socket.is_handshaking() {
             socket.flush()?;
             if socket.has_unsent() {
                 socket.tcp.writable().await?;
-            } else if socket.is_greeting() {
+            } else if socket.is_handshaking() {
                 socket.tcp.readable().await?;
                 match socket.receive() {
                     Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
@@ -92,7 +92,7 @@ impl Socket {
         Ok(socket)
     }
 
-    fn is_greeting(&self) -> bool {
+    fn is_handshaking(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.borrow().is_handshaking())
     }
 
@@ -216,7 +216,7 @@ impl Socket {
 
     /// Shuts down the sending side.
     pub(crate) fn shut_down(&self) -> io::Result<()> {
-        self.say_goodbye();
+        self.send_close_notify();
         SockRef::from(&self.tcp).shutdown(Shutdown::Write)
     }
 
@@ -258,7 +258,7 @@ impl Socket {
         Ok(count)
     }
 
-    fn say_goodbye(&self) {
+    fn send_close_notify(&self) {
         if let Some(tls) = &self.tls {
             tls.borrow_mut().send_close_notify();
             // A failure is harmless: the other end has stopped reading.
@@ -269,7 +269,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        self.say_goodbye();
+        self.send_close_notify();
     }
 }
 

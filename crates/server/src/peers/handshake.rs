@@ -30,11 +30,11 @@ use crate::config::Config;
 use crate::net::socket::{Binding, Socket};
 
 /// The size limit of a frame before authentication.
-const GREETING_LIMIT: FrameLimit = FrameLimit(4096);
+const HANDSHAKE_LIMIT: FrameLimit = FrameLimit(4096);
 
 /// This node's identity and secret for handshakes.
 #[derive(Clone, Debug)]
-pub(super) struct Introduction {
+pub(super) struct Handshaker {
     me: NodeId,
     pub(super) incarnation: Cell<Incarnation>,
     cluster: ClusterId,
@@ -43,7 +43,7 @@ pub(super) struct Introduction {
 
 /// An authenticated peer, and the two ends of the link to it.
 #[derive(Debug)]
-pub(super) struct Greeted {
+pub(super) struct Established {
     pub(super) node: NodeId,
     pub(super) socket: Socket,
     pub(super) encoder: Encoder,
@@ -61,7 +61,7 @@ pub(super) enum Side {
 
 /// Why a handshake failed.
 #[derive(Debug, Error)]
-pub(super) enum GreetError {
+pub(super) enum HandshakeError {
     #[error("{0}")]
     Socket(#[from] io::Error),
     #[error("it does not speak our protocol: {0}")]
@@ -86,14 +86,14 @@ pub(super) enum GreetError {
     Refused { reason: Reason, text: String },
 }
 
-impl GreetError {
+impl HandshakeError {
     /// Whether the host refused the connection.
     pub(super) fn is_refused_connection(&self) -> bool {
         matches!(self, Self::Socket(error) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
 }
 
-impl Introduction {
+impl Handshaker {
     pub(super) fn new(config: &Config, incarnation: Incarnation) -> Self {
         Self {
             me: config.me,
@@ -108,33 +108,33 @@ impl Introduction {
     }
 
     /// Runs the handshake; `expect` checks the peer's id.
-    pub(super) async fn greet(
+    pub(super) async fn handshake(
         &self,
         socket: Socket,
         side: Side,
-        expect: impl AsyncFnOnce(NodeId) -> Result<(), GreetError>,
-    ) -> Result<Greeted, GreetError> {
-        let mut talk = Talk::new(socket);
-        let greeted = self.exchange(&mut talk, side, expect).await;
-        if let Err(error) = &greeted
+        expect: impl AsyncFnOnce(NodeId) -> Result<(), HandshakeError>,
+    ) -> Result<Established, HandshakeError> {
+        let mut framed = Framed::new(socket);
+        let established = self.exchange(&mut framed, side, expect).await;
+        if let Err(error) = &established
             && let Some(reason) = error.reason()
         {
             let text = error.to_string();
             let request = RequestId::default();
             // Best effort: the peer may have disconnected.
-            let _ = talk.say(&Message::Refused { request, reason, text }).await;
+            let _ = framed.send(&Message::Refused { request, reason, text }).await;
         }
-        let node = greeted?;
-        let Talk { socket, encoder, decoder, input } = talk;
-        Ok(Greeted { node, socket, encoder, decoder, input })
+        let node = established?;
+        let Framed { socket, encoder, decoder, input } = framed;
+        Ok(Established { node, socket, encoder, decoder, input })
     }
 
     async fn exchange(
         &self,
-        talk: &mut Talk,
+        framed: &mut Framed,
         side: Side,
-        expect: impl AsyncFnOnce(NodeId) -> Result<(), GreetError>,
-    ) -> Result<NodeId, GreetError> {
+        expect: impl AsyncFnOnce(NodeId) -> Result<(), HandshakeError>,
+    ) -> Result<NodeId, HandshakeError> {
         let ours = Hello {
             versions: ProtocolRange::SUPPORTED,
             cluster: self.cluster,
@@ -143,27 +143,27 @@ impl Introduction {
             challenge: challenge(),
             proof: Proof::default(),
         };
-        talk.say(&Message::Hello(ours)).await?;
-        let theirs = talk.hear().await?;
+        framed.send(&Message::Hello(ours)).await?;
+        let theirs = framed.receive_hello().await?;
         if theirs.cluster != self.cluster {
-            return Err(GreetError::Cluster);
+            return Err(HandshakeError::Cluster);
         }
         expect(theirs.node).await?;
         let version = ours.versions.agree(theirs.versions)?;
-        let binding = talk.socket.binding();
+        let binding = framed.socket.binding();
         let proof = self.prove(theirs.challenge, self.me, theirs.node, binding);
         let proven = Message::Hello(Hello { proof, ..ours });
         if side == Side::Connects {
-            talk.say(&proven).await?;
+            framed.send(&proven).await?;
         }
         let expected = self.prove(ours.challenge, theirs.node, self.me, binding);
-        if talk.hear().await?.proof != expected {
-            return Err(GreetError::Secret);
+        if framed.receive_hello().await?.proof != expected {
+            return Err(HandshakeError::Secret);
         }
         if side == Side::Accepts {
-            talk.say(&proven).await?;
+            framed.send(&proven).await?;
         }
-        talk.encoder.speak(version);
+        framed.encoder.speak(version);
         Ok(theirs.node)
     }
 
@@ -187,7 +187,7 @@ impl Introduction {
     }
 }
 
-impl GreetError {
+impl HandshakeError {
     /// The reason to send to the peer; `None` if no refusal is sent.
     const fn reason(&self) -> Option<Reason> {
         match self {
@@ -202,36 +202,36 @@ impl GreetError {
 }
 
 /// A connection during its handshake.
-struct Talk {
+struct Framed {
     socket: Socket,
     encoder: Encoder,
     decoder: Decoder,
     input: Vec<u8>,
 }
 
-impl Talk {
+impl Framed {
     fn new(socket: Socket) -> Self {
         let encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
         Self { socket, encoder, decoder: Decoder::new(), input: Vec::new() }
     }
 
-    async fn say(&mut self, message: &Message) -> Result<(), GreetError> {
+    async fn send(&mut self, message: &Message) -> Result<(), HandshakeError> {
         let mut out = Vec::new();
         self.encoder.message(message, &mut out).expect("greetings are far below the limit");
         Ok(self.socket.write_all(&out).await?)
     }
 
-    async fn hear(&mut self) -> Result<Hello, GreetError> {
+    async fn receive_hello(&mut self) -> Result<Hello, HandshakeError> {
         loop {
-            if let Scan::Complete { frame, size } = scan(&self.input, GREETING_LIMIT)? {
+            if let Scan::Complete { frame, size } = scan(&self.input, HANDSHAKE_LIMIT)? {
                 let message = self.decoder.message(&frame)?;
                 self.input.drain(..size);
                 return match message {
                     Message::Hello(hello) => Ok(hello),
                     Message::Refused { reason, text, .. } => {
-                        Err(GreetError::Refused { reason, text })
+                        Err(HandshakeError::Refused { reason, text })
                     }
-                    _ => Err(GreetError::NoHello),
+                    _ => Err(HandshakeError::NoHello),
                 };
             }
             if self.socket.read_buf(&mut self.input).await? == 0 {

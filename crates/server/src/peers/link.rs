@@ -15,8 +15,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use wire::{Decoder, Encoder, FrameLimit, Message, RequestId, Scan, WireError, scan};
 
-use super::handshake::Greeted;
-use super::send_queue::{Outgoing, Readiness};
+use super::handshake::Established;
+use super::send_queue::{Readiness, SendQueue};
 use crate::clock::{self, stall};
 use crate::net::socket::Socket;
 use crate::turns::inbox::Inbox;
@@ -28,9 +28,9 @@ const READ_SIZE: usize = 64 * 1024;
 const NEW: Duration = Duration::from_secs(1);
 
 /// The request id of a liveness ping; the link itself consumes the reply.
-const IS_THERE: RequestId = RequestId(0);
+const PING: RequestId = RequestId(0);
 /// The number and the length of the waits for the reply to a ping.
-const IS_THERE_WAITS: (u32, Duration) = (50, Duration::from_millis(10));
+const PING_WAITS: (u32, Duration) = (50, Duration::from_millis(10));
 
 #[derive(Debug)]
 pub(super) struct Link {
@@ -47,14 +47,14 @@ pub(super) struct Link {
     /// Wakes the task of the connection: it is replaced, cut, or has more to send.
     changed: Notify,
     /// Wakes the task waiting for the link to be restored.
-    pub(super) mended: Notify,
+    pub(super) restored: Notify,
 }
 
 #[derive(Debug)]
 struct Connection {
     socket: Rc<Socket>,
     encoder: Encoder,
-    outgoing: Outgoing,
+    send_queue: SendQueue,
 }
 
 /// Why a connection ended.
@@ -82,27 +82,27 @@ impl Link {
             dropped_count: Cell::new(0),
             answered: Rc::default(),
             changed: Notify::new(),
-            mended: Notify::new(),
+            restored: Notify::new(),
         }
     }
 
     /// Serves a connection until it fails, is replaced or is cut.
-    pub(super) async fn run(&self, greeted: Greeted, inbox: &Inbox) -> LinkEnd {
-        let socket = Rc::new(greeted.socket);
-        let outgoing = Outgoing::new(self.delay, self.queue_size_max);
+    pub(super) async fn run(&self, established: Established, inbox: &Inbox) -> LinkEnd {
+        let socket = Rc::new(established.socket);
+        let send_queue = SendQueue::new(self.delay, self.queue_size_max);
         let connection =
-            Connection { socket: Rc::clone(&socket), encoder: greeted.encoder, outgoing };
+            Connection { socket: Rc::clone(&socket), encoder: established.encoder, send_queue };
         if self.connection.borrow_mut().replace(connection).is_some() {
             inbox.push(Event::LinkDown(self.peer));
             self.changed.notify_waiters();
         }
         self.since.set(Some(Instant::now()));
         inbox.push(Event::LinkUp(self.peer));
-        let Greeted { decoder, input, .. } = greeted;
+        let Established { decoder, input, .. } = established;
         let answered = Rc::clone(&self.answered);
         let mut receiver = Receiver { peer: self.peer, decoder, input, answered };
         let ended = match receiver.decode(inbox) {
-            Ok(()) => self.run_transactions(&socket, &mut receiver, inbox).await,
+            Ok(()) => self.run_io(&socket, &mut receiver, inbox).await,
             Err(error) => Err(error.into()),
         };
         let Err(end) = ended;
@@ -119,12 +119,12 @@ impl Link {
     }
 
     /// Pings the peer; false if it does not reply in time.
-    pub(super) async fn is_answered(&self) -> bool {
-        let question = Message::Describe { request: IS_THERE, bytes: Box::from(*b"{}") };
+    pub(super) async fn ping(&self) -> bool {
+        let question = Message::Describe { request: PING, bytes: Box::from(*b"{}") };
         let now = Instant::now();
         let is_asked = self.send(&question, now).is_ok();
         self.flush(now);
-        let (count, wait) = IS_THERE_WAITS;
+        let (count, wait) = PING_WAITS;
         for _ in 0..count {
             if !is_asked || !self.is_up() {
                 return false;
@@ -139,8 +139,8 @@ impl Link {
     /// Queues a message, or drops it when there is no connection or no room.
     pub(super) fn send(&self, message: &Message, now: Instant) -> Result<(), wire::TooLong> {
         let mut connection = self.connection.borrow_mut();
-        let Some(Connection { encoder, outgoing, .. }) = &mut *connection else { return Ok(()) };
-        match outgoing.append(now, |out| encoder.message(message, out)) {
+        let Some(Connection { encoder, send_queue, .. }) = &mut *connection else { return Ok(()) };
+        match send_queue.append(now, |out| encoder.message(message, out)) {
             Some(Ok(())) => Ok(()),
             Some(Err(too_long)) => {
                 self.count_dropped();
@@ -166,7 +166,7 @@ impl Link {
     pub(super) fn set_cut(&self, is_cut: bool) {
         if self.is_cut.replace(is_cut) != is_cut {
             self.changed.notify_waiters();
-            self.mended.notify_waiters();
+            self.restored.notify_waiters();
         }
     }
 
@@ -183,7 +183,7 @@ impl Link {
     }
 
     /// Reads and writes until the connection ends.
-    async fn run_transactions(
+    async fn run_io(
         &self,
         socket: &Rc<Socket>,
         receiver: &mut Receiver,
@@ -225,10 +225,10 @@ impl Link {
     /// Writes everything that is due, as far as the socket takes it.
     fn write(&self, now: Instant) -> io::Result<()> {
         let mut connection = self.connection.borrow_mut();
-        let Some(Connection { socket, outgoing, .. }) = &mut *connection else { return Ok(()) };
-        while let Some(bytes) = outgoing.due(now) {
+        let Some(Connection { socket, send_queue, .. }) = &mut *connection else { return Ok(()) };
+        while let Some(bytes) = send_queue.due(now) {
             match socket.try_write(bytes) {
-                Ok(count) => outgoing.sent(count),
+                Ok(count) => send_queue.sent(count),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error),
             }
@@ -238,7 +238,7 @@ impl Link {
 
     fn readiness(&self, now: Instant) -> Readiness {
         let connection = self.connection.borrow();
-        connection.as_ref().map_or(Readiness::Empty, |one| one.outgoing.readiness(now))
+        connection.as_ref().map_or(Readiness::Empty, |one| one.send_queue.readiness(now))
     }
 
     fn has_unsent(&self) -> bool {
@@ -283,7 +283,7 @@ impl Receiver {
             let message = self.decoder.message(&frame)?;
             position += size;
             match message {
-                Message::Described { request: IS_THERE, .. } => self.answered.notify_waiters(),
+                Message::Described { request: PING, .. } => self.answered.notify_waiters(),
                 // The forwarding node may have abandoned the call while this process was stalled.
                 Message::Forward { .. } => {
                     inbox.push_at(stall::arrived(), Event::Received { from: self.peer, message });

@@ -23,7 +23,7 @@ pub(super) enum Readiness {
 
 /// The queue of one link.
 #[derive(Debug)]
-pub(super) struct Outgoing {
+pub(super) struct SendQueue {
     delay: Duration,
     size_max: usize,
     chunks: VecDeque<Chunk>,
@@ -41,7 +41,7 @@ struct Chunk {
     bytes: Vec<u8>,
 }
 
-impl Outgoing {
+impl SendQueue {
     pub(super) const fn new(delay: Duration, size_max: usize) -> Self {
         Self { delay, size_max, chunks: VecDeque::new(), size: 0, sent: 0, spare: Vec::new() }
     }
@@ -107,7 +107,7 @@ mod tests {
 
     const MOMENT: Duration = Duration::from_millis(10);
 
-    fn put(queue: &mut Outgoing, now: Instant, text: &str) -> bool {
+    fn put(queue: &mut SendQueue, now: Instant, text: &str) -> bool {
         queue.append(now, |out| out.extend_from_slice(text.as_bytes())).is_some()
     }
 
@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn without_delay_everything_is_one_piece() {
         let now = some_instant();
-        let mut queue = Outgoing::new(Duration::ZERO, 100);
+        let mut queue = SendQueue::new(Duration::ZERO, 100);
         assert_eq!(queue.readiness(now), Readiness::Empty);
         assert!(put(&mut queue, now, "one"));
         assert!(put(&mut queue, now + MOMENT, "two"));
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn with_delay_each_moment_has_its_own_time() {
         let now = some_instant();
-        let mut queue = Outgoing::new(5 * MOMENT, 100);
+        let mut queue = SendQueue::new(5 * MOMENT, 100);
         put(&mut queue, now, "a");
         put(&mut queue, now, "b");
         put(&mut queue, now + MOMENT, "c");
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn a_full_queue_takes_nothing_until_something_was_sent() {
         let now = some_instant();
-        let mut queue = Outgoing::new(Duration::ZERO, 4);
+        let mut queue = SendQueue::new(Duration::ZERO, 4);
         assert!(put(&mut queue, now, "12345"));
         assert!(!put(&mut queue, now, "6"));
         queue.sent(2);

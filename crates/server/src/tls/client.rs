@@ -52,7 +52,7 @@ impl ClientTls {
         let mut connection =
             ClientConnection::new(Arc::clone(&self.0), name).map_err(io::Error::other)?;
         while connection.is_handshaking() {
-            connection.complete_io(&mut socket).map_err(in_words)?;
+            connection.complete_io(&mut socket).map_err(explain_io_error)?;
         }
         Ok(StreamOwned::new(connection, socket))
     }
@@ -60,7 +60,7 @@ impl ClientTls {
 
 /// Replaces a TLS error by a readable explanation.
 #[must_use]
-pub fn in_words(error: io::Error) -> io::Error {
+pub fn explain_io_error(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(inner) => io::Error::new(error.kind(), explain(inner)),
         None => error,

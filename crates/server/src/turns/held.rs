@@ -23,12 +23,12 @@ impl<T> Held<T> {
 
     /// Holds a turn's `count` outputs until `ticket` is flushed. Returns the argument if `count` is
     /// 0.
-    pub(super) fn hold(&mut self, ticket: Ticket, count: usize, words: T) -> Option<T> {
+    pub(super) fn hold(&mut self, ticket: Ticket, count: usize, output: T) -> Option<T> {
         if count == 0 {
-            return Some(words);
+            return Some(output);
         }
         self.count += count;
-        self.turns.push_back((ticket, count, words));
+        self.turns.push_back((ticket, count, output));
         None
     }
 

@@ -11,7 +11,7 @@ const LONG_MICROS: u64 = 2_000;
 
 /// The phases of a turn, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum Phase {
     /// Commands of clients.
     Commands,
     /// Calls, and messages of peers.
@@ -26,7 +26,7 @@ pub(crate) enum Part {
     Upkeep,
 }
 
-impl Part {
+impl Phase {
     /// All of them, with their names in metrics.
     pub(crate) const ALL: [(Self, &'static str); 6] = [
         (Self::Commands, "commands"),
@@ -43,32 +43,32 @@ impl Part {
 pub(crate) struct Profile {
     turns: RefCell<Histogram>,
     /// Long turns, by the phase that took longest.
-    long: RefCell<[u64; Part::ALL.len()]>,
+    long: RefCell<[u64; Phase::ALL.len()]>,
     /// The current turn: when its last phase ended, and the duration of each phase.
     at: Cell<Micros>,
-    parts: Cell<[u64; Part::ALL.len()]>,
+    phases: Cell<[u64; Phase::ALL.len()]>,
 }
 
 impl Profile {
     pub(super) fn begin(&self) {
         self.at.set(clock::steady());
-        self.parts.set([0; Part::ALL.len()]);
+        self.phases.set([0; Phase::ALL.len()]);
     }
 
     /// Charges the time since the last phase ended to this one.
-    pub(super) fn pass(&self, part: Part) {
+    pub(super) fn end_phase(&self, phase: Phase) {
         let now = clock::steady();
-        let mut parts = self.parts.get();
-        parts[part as usize] += now.0.saturating_sub(self.at.replace(now).0);
-        self.parts.set(parts);
+        let mut phases = self.phases.get();
+        phases[phase as usize] += now.0.saturating_sub(self.at.replace(now).0);
+        self.phases.set(phases);
     }
 
     pub(super) fn end(&self) {
-        let parts = self.parts.get();
-        let all = parts.iter().sum();
+        let phases = self.phases.get();
+        let all = phases.iter().sum();
         self.turns.borrow_mut().record(all);
         if all > LONG_MICROS {
-            let longest = parts.iter().enumerate().max_by_key(|(_, took)| **took);
+            let longest = phases.iter().enumerate().max_by_key(|(_, took)| **took);
             longest.into_iter().for_each(|(at, _)| self.long.borrow_mut()[at] += 1);
         }
     }
@@ -81,6 +81,6 @@ impl Profile {
     /// Counts the turns of more than two milliseconds by the phase that took longest.
     pub(crate) fn long(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let long = *self.long.borrow();
-        Part::ALL.into_iter().map(move |(part, name)| (name, long[part as usize]))
+        Phase::ALL.into_iter().map(move |(phase, name)| (name, long[phase as usize]))
     }
 }

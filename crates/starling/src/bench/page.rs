@@ -1,6 +1,6 @@
 //! The results of one or two runs as an HTML page with plots.
 
-use ::bench::{Figures, Measured};
+use ::bench::{Results, Statistics};
 use sim::{Line, Page, Plot, Scale};
 
 use super::report::{TITLES, row};
@@ -9,7 +9,7 @@ use super::report::{TITLES, row};
 const LINES_MAX: usize = 6;
 
 /// Renders the page. Each row is prefixed with the name of its run.
-pub(crate) fn page(runs: &[(&str, &Measured)]) -> String {
+pub(crate) fn page(runs: &[(&str, &Results)]) -> String {
     let mut plans: Vec<&str> = runs.iter().map(|(_, run)| &*run.plan).collect();
     plans.dedup();
     let mut page = Page::new("Starling, measured", &plans.join("; then "));
@@ -17,7 +17,7 @@ pub(crate) fn page(runs: &[(&str, &Measured)]) -> String {
         let name = move |what: &str| format!("{run} {what}").trim().to_owned();
         measured.figures.iter().map(move |figures| (name(&figures.what), figures))
     });
-    let figures: Vec<(String, &Figures)> = figures.collect();
+    let figures: Vec<(String, &Statistics)> = figures.collect();
     page.table(TITLES, figures.iter().map(|(name, figures)| row(name, figures)));
     page.plot(&latencies(&figures));
     let used = runs.iter().filter_map(|(name, run)| Some((*name, run.server_cpu_us?)));
@@ -27,7 +27,7 @@ pub(crate) fn page(runs: &[(&str, &Measured)]) -> String {
 }
 
 /// Plots latency by percentile.
-fn latencies(figures: &[(String, &Figures)]) -> Plot {
+fn latencies(figures: &[(String, &Statistics)]) -> Plot {
     let lines = figures.iter().take(LINES_MAX).map(|(name, figures)| {
         let points = figures.latencies.iter().filter(|point| point.part < 1.0);
         // Round, so that float error does not push 10,000 past the end of the axis.

@@ -1,6 +1,6 @@
 //! Benchmark results as text, and the comparison of two runs.
 
-use ::bench::{Figures, Measured};
+use ::bench::{Results, Statistics};
 use serde_json::{Value, json};
 
 use crate::table::Table;
@@ -13,13 +13,13 @@ const PARTS: [(&str, f64); 5] =
 pub(super) const TITLES: [&str; 8] =
     ["", "requests/s", "p50", "p95", "p99", "p99.9", "max", "errors"];
 
-pub(super) fn row(name: &str, figures: &Figures) -> [String; 8] {
+pub(super) fn row(name: &str, figures: &Statistics) -> [String; 8] {
     let [p50, p95, p99, p999, max] = PARTS.map(|(_, part)| span(figures.latency_us(part)));
     let rate = format!("{:.0}", figures.per_second);
     [name.to_owned(), rate, p50, p95, p99, p999, max, figures.errors.to_string()]
 }
 
-pub(crate) fn text(measured: &Measured) -> String {
+pub(crate) fn text(measured: &Results) -> String {
     let mut table = Table::new(&TITLES);
     for figures in &measured.figures {
         table.row(&row(&figures.what, figures).map(|cell| json!(cell)));
@@ -57,7 +57,7 @@ struct Row {
     after: f64,
 }
 
-pub(crate) fn compared(before: &Measured, after: &Measured) -> Compared {
+pub(crate) fn compared(before: &Results, after: &Results) -> Compared {
     let mut rows = Vec::new();
     let mut row = |what: String, before, after| rows.push(Row { what, before, after });
     for one in &before.figures {
@@ -66,7 +66,7 @@ pub(crate) fn compared(before: &Measured, after: &Measured) -> Compared {
         };
         row(format!("{}: requests/s", one.what), one.per_second, other.per_second);
         for (name, part) in PARTS {
-            let latency = |figures: &Figures| figures.latency_us(part);
+            let latency = |figures: &Statistics| figures.latency_us(part);
             row(format!("{}: {name}, us", one.what), latency(one), latency(other));
         }
     }
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
     use crate::bench::page;
 
-    fn measured(per_second: f64) -> Measured {
+    fn measured(per_second: f64) -> Results {
         serde_json::from_value(json!({
             "plan": "get:1; 50 connections",
             "seconds": 2.0,

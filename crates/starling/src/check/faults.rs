@@ -6,7 +6,7 @@ use super::history::{Op, Outcome, Record};
 use super::workload::micros_since;
 use crate::address::Endpoint;
 use crate::clock::{now, sleep};
-use crate::up::Playground;
+use crate::up::LocalCluster;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -31,7 +31,7 @@ impl Fault {
         }
     }
 
-    fn begin(self, cluster: &Playground, node: u16) -> anyhow::Result<()> {
+    fn begin(self, cluster: &LocalCluster, node: u16) -> anyhow::Result<()> {
         match self {
             Self::Cut => cluster.cut_off(node),
             Self::Pause => cluster.pause(node),
@@ -39,7 +39,7 @@ impl Fault {
         }
     }
 
-    fn end(self, cluster: &Playground, node: u16) -> anyhow::Result<()> {
+    fn end(self, cluster: &LocalCluster, node: u16) -> anyhow::Result<()> {
         match self {
             Self::Cut => cluster.heal(),
             Self::Pause => cluster.resume(node),
@@ -50,7 +50,7 @@ impl Fault {
 
 /// Injects every fault once within `duration`, with equally long pauses before, between and after.
 pub(super) fn run(
-    cluster: &Playground,
+    cluster: &LocalCluster,
     endpoints: &[Endpoint],
     begun: Instant,
     duration: Duration,

@@ -26,7 +26,7 @@ pub(crate) struct Spread {
 
 /// The impact of a fault, and the time to recover from it.
 #[derive(Debug, Serialize)]
-pub(crate) struct Healing {
+pub(crate) struct Recovery {
     pub(crate) fault: String,
     pub(crate) endpoint: String,
     pub(crate) lasted_ms: f64,
@@ -39,9 +39,9 @@ pub(crate) struct Healing {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Measured {
+pub(crate) struct Results {
     pub(crate) spread: Spread,
-    pub(crate) healings: Vec<Healing>,
+    pub(crate) recoveries: Vec<Recovery>,
 }
 
 /// A write, and when the last endpoint had shown it.
@@ -51,7 +51,7 @@ struct Seen {
 }
 
 /// Measures every acknowledged write of a history.
-pub(crate) fn measure(records: &[Record]) -> Measured {
+pub(crate) fn measure(records: &[Record]) -> Results {
     let mut polls: BTreeMap<&str, BTreeMap<&str, Vec<&Record>>> = BTreeMap::new();
     for read in records.iter().filter(|one| one.op == Op::Read && one.outcome == Outcome::Ok) {
         let of_key = polls.entry(&read.key).or_default();
@@ -77,7 +77,7 @@ pub(crate) fn measure(records: &[Record]) -> Measured {
     }
     let mut times: Vec<u64> = spread.iter().map(|seen| time_due(seen, &faults)).collect();
     times.sort_unstable();
-    let healings = faults.iter().map(|fault| healing(fault, records, &spread)).collect();
+    let recoveries = faults.iter().map(|fault| recovery(fault, records, &spread)).collect();
     let spread = Spread {
         writes: times.len() + unseen,
         unseen,
@@ -87,7 +87,7 @@ pub(crate) fn measure(records: &[Record]) -> Measured {
         max_ms: at(&times, 100),
         polling_ms: at(&pauses, 99),
     };
-    Measured { spread, healings }
+    Results { spread, recoveries }
 }
 
 /// How long a write took, not counting faults that held it up, in microseconds.
@@ -99,7 +99,7 @@ fn time_due(seen: &Seen, faults: &[&Record]) -> u64 {
     seen.seen_us.saturating_sub(from)
 }
 
-fn healing(fault: &Record, records: &[Record], spread: &[Seen]) -> Healing {
+fn recovery(fault: &Record, records: &[Record], spread: &[Seen]) -> Recovery {
     let during = |one: &&Record| {
         let is_elsewhere = one.endpoint != fault.endpoint;
         one.op != Op::Fault
@@ -112,7 +112,7 @@ fn healing(fault: &Record, records: &[Record], spread: &[Seen]) -> Healing {
         .filter(|seen| seen.written_us < fault.end_us && seen.seen_us > fault.end_us)
         .map(|seen| seen.seen_us - fault.end_us)
         .collect();
-    Healing {
+    Recovery {
         fault: fault.key.clone(),
         endpoint: fault.endpoint.clone(),
         lasted_ms: millis(fault.end_us - fault.start_us),
@@ -199,10 +199,10 @@ mod tests {
             record(Read, "a", 2, 20_100),
             record(Read, "b", 2, 20_500),
         ];
-        let Measured { spread, healings } = measure(&history);
+        let Results { spread, recoveries } = measure(&history);
         assert_eq!((spread.max_ms, spread.p50_ms), (3.0, 0.5));
-        let healing = &healings[0];
-        assert_eq!((healing.held_up, healing.healed_ms), (1, 3.0));
-        assert_eq!((healing.refused_elsewhere, healing.lasted_ms), (1, 7.5));
+        let recovery = &recoveries[0];
+        assert_eq!((recovery.held_up, recovery.healed_ms), (1, 3.0));
+        assert_eq!((recovery.refused_elsewhere, recovery.lasted_ms), (1, 7.5));
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct Plan {
 type Keys = Mutex<Vec<String>>;
 
 /// The client of one endpoint: one session after another.
-struct Asker<'a> {
+struct Worker<'a> {
     plan: &'a Plan,
     name: &'static str,
     index: usize,
@@ -69,12 +69,12 @@ pub(super) fn run(
     let mut records = Vec::new();
     std::thread::scope(|scope| {
         let keys = &keys;
-        let askers: Vec<_> = (0..plan.endpoints.len())
-            .map(|index| scope.spawn(move || Asker::new(plan, "session", index, begun).run(keys)))
+        let workers: Vec<_> = (0..plan.endpoints.len())
+            .map(|index| scope.spawn(move || Worker::new(plan, "session", index, begun).run(keys)))
             .collect();
         let other = scope.spawn(move || meanwhile(begun));
-        for asker in askers {
-            records.extend(asker.join().ok().context("a session failed")?);
+        for worker in workers {
+            records.extend(worker.join().ok().context("a session failed")?);
         }
         records.extend(other.join().ok().context("the faults failed")??);
         anyhow::Ok(())
@@ -102,22 +102,22 @@ fn settle(plan: &Plan, begun: Instant, keys: &[String], done: &[Record]) -> Vec<
     let counter = plan.counter();
     wanted.insert(&counter, Some(sum));
     let endpoints = 0..plan.endpoints.len();
-    let mut askers: Vec<Asker> =
-        endpoints.map(|index| Asker::new(plan, "last look", index, begun)).collect();
+    let mut workers: Vec<Worker> =
+        endpoints.map(|index| Worker::new(plan, "last look", index, begun)).collect();
     let deadline = now() + SETTLE_TIMEOUT;
     loop {
         let mut is_settled = true;
-        for asker in &mut askers {
+        for worker in &mut workers {
             for key in keys.iter().chain([&counter]) {
-                asker.do_one(Op::Read, key, None);
-                let last = asker.records.last();
+                worker.do_one(Op::Read, key, None);
+                let last = worker.records.last();
                 let wanted = wanted.get(key.as_str()).copied().flatten();
                 is_settled &=
                     last.is_some_and(|one| one.outcome == Outcome::Ok && one.value >= wanted);
             }
         }
         if is_settled || now() >= deadline {
-            return askers.into_iter().flat_map(|asker| asker.records).collect();
+            return workers.into_iter().flat_map(|worker| worker.records).collect();
         }
         sleep(Duration::from_millis(20));
     }
@@ -134,7 +134,7 @@ fn remove(plan: &Plan, done: &[Record]) {
     }
 }
 
-impl<'a> Asker<'a> {
+impl<'a> Worker<'a> {
     const fn new(plan: &'a Plan, name: &'static str, index: usize, begun: Instant) -> Self {
         Self { plan, name, index, generation: 0, client: None, begun, records: Vec::new() }
     }

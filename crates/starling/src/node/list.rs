@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::ask;
 use crate::address::{Endpoint, NodeAddress};
 use crate::table::Table;
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 /// Show the members, and the progress of those that join or leave
 #[derive(Args, Debug)]
@@ -24,7 +24,7 @@ pub(super) struct List {
 }
 
 impl List {
-    pub(super) fn run(&self) -> anyhow::Result<Ending> {
+    pub(super) fn run(&self) -> anyhow::Result<Exit> {
         let node = self.address.endpoint()?;
         let mut seen = ask(&node, &["LIST"])?;
         let members = seen["members"].as_array_mut().map(std::mem::take).unwrap_or_default();
@@ -37,7 +37,7 @@ impl List {
             true => output::line(seen.to_string())?,
             false => output::line(table(&members).text())?,
         };
-        Ok(if is_well { Ending::Done } else { Ending::NotWhole })
+        Ok(if is_well { Exit::Done } else { Exit::Degraded })
     }
 }
 

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::table::Table;
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 /// Shows a forecast. `is_begun` says whether the change is made.
 pub(super) fn show(
@@ -11,7 +11,7 @@ pub(super) fn show(
     title: &str,
     is_begun: bool,
     json: bool,
-) -> anyhow::Result<Ending> {
+) -> anyhow::Result<Exit> {
     if json {
         let mut answer = forecast.clone();
         answer["begun"] = is_begun.into();

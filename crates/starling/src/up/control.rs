@@ -41,10 +41,10 @@ pub(super) fn wait_until_answering(root: &Path, name: &str) -> anyhow::Result<()
         ensure!(
             is_running(root, node)?,
             "node {node} ended: {}",
-            process::last_words(&layout, node)
+            process::last_log_line(&layout, node)
         );
         ensure!(now() < deadline, "node {node} runs, but does not answer");
-        sleep(process::LOOK_INTERVAL);
+        sleep(process::POLL_INTERVAL);
     }
     Ok(())
 }
@@ -65,7 +65,7 @@ pub(super) fn wait_for_peers(
         status.is_object() && peers.all(|peer| is_settled(&status["node"], peer))
     };
     while !running.iter().all(is_node_settled) && now() < deadline {
-        sleep(process::LOOK_INTERVAL);
+        sleep(process::POLL_INTERVAL);
     }
     Ok(())
 }

@@ -9,12 +9,12 @@ use crate::address::Endpoint;
 
 /// A cluster that `starling up` runs in another process.
 #[derive(Debug)]
-pub(crate) struct Playground {
+pub(crate) struct LocalCluster {
     root: PathBuf,
     layout: Layout,
 }
 
-impl Playground {
+impl LocalCluster {
     /// Finds the cluster that runs in a directory.
     pub(crate) fn open(data: &Path) -> anyhow::Result<Self> {
         let root = absolute(data)?;
@@ -31,36 +31,36 @@ impl Playground {
     /// Cuts the links between a node and all others.
     pub(crate) fn cut_off(&self, node: u16) -> anyhow::Result<()> {
         let others = self.layout.nodes().filter(|other| *other != node);
-        others.into_iter().try_for_each(|other| self.order(&format!("cut {node} {other}")))
+        others.into_iter().try_for_each(|other| self.request(&format!("cut {node} {other}")))
     }
 
     /// Restores all links.
     pub(crate) fn heal(&self) -> anyhow::Result<()> {
-        self.order("heal")
+        self.request("heal")
     }
 
     /// Sends `SIGSTOP` to a node.
     pub(crate) fn pause(&self, node: u16) -> anyhow::Result<()> {
-        self.order(&format!("pause {node}"))
+        self.request(&format!("pause {node}"))
     }
 
     /// Sends `SIGCONT` to a node.
     pub(crate) fn resume(&self, node: u16) -> anyhow::Result<()> {
-        self.order(&format!("resume {node}"))
+        self.request(&format!("resume {node}"))
     }
 
     /// Sends `SIGKILL` to a node.
     pub(crate) fn kill(&self, node: u16) -> anyhow::Result<()> {
-        self.order(&format!("kill {node}"))
+        self.request(&format!("kill {node}"))
     }
 
     /// Starts a node that is down, and waits until it answers.
     pub(crate) fn start(&self, node: u16) -> anyhow::Result<()> {
-        self.order(&format!("start {node}"))?;
+        self.request(&format!("start {node}"))?;
         control::wait_until_answering(&self.root, &node.to_string())
     }
 
-    fn order(&self, text: &str) -> anyhow::Result<()> {
+    fn request(&self, text: &str) -> anyhow::Result<()> {
         control::request(&self.root, text).map(drop)
     }
 }

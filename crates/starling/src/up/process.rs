@@ -107,10 +107,10 @@ impl Process {
 }
 
 /// The last line of a node's log, which usually explains its exit.
-pub(super) fn last_words(layout: &Layout, node: u16) -> String {
+pub(super) fn last_log_line(layout: &Layout, node: u16) -> String {
     let text = fs::read_to_string(layout.directory(node).join("log")).unwrap_or_default();
     text.lines().last().unwrap_or("it said nothing").trim_start_matches("starling: ").into()
 }
 
 /// How often processes are polled.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);

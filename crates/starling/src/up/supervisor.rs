@@ -16,7 +16,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
 use super::layout::Layout;
-use super::process::{LOOK_INTERVAL, Process, last_words};
+use super::process::{POLL_INTERVAL, Process, last_log_line};
 use crate::{output, status};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -79,14 +79,14 @@ impl Supervisor {
             for process in &mut self.processes {
                 if process.ended(&self.layout).is_some() {
                     let node = process.node;
-                    bail!("node {node} did not start: {}", last_words(&self.layout, node));
+                    bail!("node {node} did not start: {}", last_log_line(&self.layout, node));
                 }
             }
             if self.layout.nodes().all(|node| is_ready(&self.layout, node)) {
                 return Ok(true);
             }
             ensure!(Instant::now() < deadline, "the nodes did not find each other in time");
-            if timeout(LOOK_INTERVAL, self.told_to_stop()).await.is_ok() {
+            if timeout(POLL_INTERVAL, self.stop_requested()).await.is_ok() {
                 return Ok(false);
             }
         }
@@ -98,14 +98,14 @@ impl Supervisor {
                 // Signals first: Ctrl-C also stops the nodes, which must not be reported as
                 // crashes.
                 biased;
-                () = told_to_stop(&mut self.interrupted, &mut self.terminated) => return Ok(()),
-                Ok((stream, _)) = control.accept() => self.obey(stream).await,
-                () = tokio::time::sleep(LOOK_INTERVAL) => self.report_deaths(),
+                () = stop_requested(&mut self.interrupted, &mut self.terminated) => return Ok(()),
+                Ok((stream, _)) = control.accept() => self.serve_control(stream).await,
+                () = tokio::time::sleep(POLL_INTERVAL) => self.report_exits(),
             }
         }
     }
 
-    fn report_deaths(&mut self) {
+    fn report_exits(&mut self) {
         for process in &mut self.processes {
             if let Some(how) = process.ended(&self.layout) {
                 let (node, root) = (process.node, self.layout.root.display());
@@ -118,14 +118,14 @@ impl Supervisor {
     }
 
     /// Answers one control request. A slow client is dropped.
-    async fn obey(&mut self, stream: UnixStream) {
+    async fn serve_control(&mut self, stream: UnixStream) {
         let (reading, mut writing) = stream.into_split();
         let mut line = String::new();
         let mut reading = BufReader::new(tokio::io::AsyncReadExt::take(reading, 1024));
         if !matches!(timeout(REQUEST_TIMEOUT, reading.read_line(&mut line)).await, Ok(Ok(_))) {
             return;
         }
-        let answer = match self.carry_out(line.trim()) {
+        let answer = match self.execute(line.trim()) {
             Ok(done) => done,
             Err(error) => json!({ "error": format!("{error:#}") }),
         };
@@ -133,9 +133,9 @@ impl Supervisor {
         let _ = timeout(REQUEST_TIMEOUT, writing.write_all(answer.as_bytes())).await;
     }
 
-    fn carry_out(&mut self, request: &str) -> anyhow::Result<Value> {
-        let words: Vec<&str> = request.split(' ').collect();
-        match words[..] {
+    fn execute(&mut self, request: &str) -> anyhow::Result<Value> {
+        let args: Vec<&str> = request.split(' ').collect();
+        match args[..] {
             ["status"] => return Ok(self.status()),
             ["heal"] => self.heal()?,
             ["cut", a, b] => self.cut(a, b)?,
@@ -211,7 +211,7 @@ impl Supervisor {
             {
                 return Ok(());
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         for process in &mut self.processes {
             // This fails for a process that has exited.
@@ -220,12 +220,12 @@ impl Supervisor {
         bail!("not every node stopped in {} seconds; the rest was killed", STOP_TIMEOUT.as_secs())
     }
 
-    async fn told_to_stop(&mut self) {
-        told_to_stop(&mut self.interrupted, &mut self.terminated).await;
+    async fn stop_requested(&mut self) {
+        stop_requested(&mut self.interrupted, &mut self.terminated).await;
     }
 }
 
-async fn told_to_stop(interrupted: &mut Signal, terminated: &mut Signal) {
+async fn stop_requested(interrupted: &mut Signal, terminated: &mut Signal) {
     tokio::select! {
         _ = interrupted.recv() => {}
         _ = terminated.recv() => {}

@@ -38,7 +38,7 @@ fn close(
     call: usize,
     outcome: Outcome,
 ) -> Option<(Ticket, Vec<Call>)> {
-    replies.close(ticket, call, (outcome, Work::default()))
+    replies.close(ticket, call, (outcome, Span::default()))
 }
 
 fn value(text: &str) -> Outcome {

@@ -38,7 +38,7 @@ fn every_start_takes_a_new_incarnation() {
     let mut second = open(&config).unwrap();
     assert!(!second.is_new() && second.incarnation() > incarnation);
     let later = Incarnation(second.incarnation().0 + 1_000);
-    second.live(later).unwrap();
+    second.set_incarnation(later).unwrap();
     drop(second);
     assert!(open(&config).unwrap().incarnation() > later);
 }

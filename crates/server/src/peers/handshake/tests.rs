@@ -5,8 +5,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 
-fn introduction(me: u32, cluster: u64, secret: &str) -> Introduction {
-    Introduction {
+fn handshaker(me: u32, cluster: u64, secret: &str) -> Handshaker {
+    Handshaker {
         me: NodeId(me),
         incarnation: Cell::new(Incarnation(7)),
         cluster: ClusterId(cluster),
@@ -20,22 +20,22 @@ async fn sockets() -> (TcpStream, TcpStream) {
     (dialled, listener.accept().await.unwrap().0)
 }
 
-type Both = (Result<Greeted, GreetError>, Result<Greeted, GreetError>);
+type Both = (Result<Established, HandshakeError>, Result<Established, HandshakeError>);
 
-async fn expect(node: NodeId) -> Result<(), GreetError> {
+async fn expect(node: NodeId) -> Result<(), HandshakeError> {
     match node.0 {
         1 | 2 => Ok(()),
-        3 => Err(GreetError::InUse(node)),
-        _ => Err(GreetError::Unexpected(node)),
+        3 => Err(HandshakeError::InUse(node)),
+        _ => Err(HandshakeError::Unexpected(node)),
     }
 }
 
 /// Lets two nodes greet each other over a real connection.
-fn meet(a: &Introduction, b: &Introduction) -> Both {
+fn new_peer(a: &Handshaker, b: &Handshaker) -> Both {
     run(async {
         let (dialled, accepted) = sockets().await;
-        let dialled = a.greet(dialled.into(), Side::Connects, expect);
-        tokio::join!(dialled, b.greet(accepted.into(), Side::Accepts, expect))
+        let dialled = a.handshake(dialled.into(), Side::Connects, expect);
+        tokio::join!(dialled, b.handshake(accepted.into(), Side::Accepts, expect))
     })
 }
 
@@ -45,7 +45,7 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 
 #[test]
 fn members_of_one_cluster_with_one_secret_meet() {
-    let (a, b) = meet(&introduction(1, 9, "s"), &introduction(2, 9, "s"));
+    let (a, b) = new_peer(&handshaker(1, 9, "s"), &handshaker(2, 9, "s"));
     assert_eq!((a.unwrap().node, b.unwrap().node), (NodeId(2), NodeId(1)));
 }
 
@@ -57,40 +57,40 @@ fn check_refused((a, b): Both, expected: &str) {
 
 #[test]
 fn strangers_do_not() {
-    let us = introduction(1, 9, "s");
-    check_refused(meet(&us, &introduction(2, 8, "s")), "another cluster");
-    check_refused(meet(&us, &introduction(2, 9, "t")), "secret");
-    check_refused(meet(&us, &introduction(4, 9, "s")), "node 4 is not expected");
+    let us = handshaker(1, 9, "s");
+    check_refused(new_peer(&us, &handshaker(2, 8, "s")), "another cluster");
+    check_refused(new_peer(&us, &handshaker(2, 9, "t")), "secret");
+    check_refused(new_peer(&us, &handshaker(4, 9, "s")), "node 4 is not expected");
 }
 
 #[test]
 fn who_uses_the_id_of_another_is_told_so() {
-    let (_, refused) = meet(&introduction(1, 9, "s"), &introduction(3, 9, "s"));
+    let (_, refused) = new_peer(&handshaker(1, 9, "s"), &handshaker(3, 9, "s"));
     let refused = refused.unwrap_err();
-    assert!(matches!(refused, GreetError::Refused { reason: Reason::InUse, .. }), "{refused}");
+    assert!(matches!(refused, HandshakeError::Refused { reason: Reason::InUse, .. }), "{refused}");
 }
 
 #[test]
 fn a_proof_is_good_for_one_direction_only() {
-    let us = introduction(1, 9, "s");
+    let us = handshaker(1, 9, "s");
     let challenge = Challenge([5; 16]);
     let (a, b) = (NodeId(1), NodeId(2));
     let proof = us.prove(challenge, a, b, None);
-    assert_eq!(proof, introduction(2, 9, "s").prove(challenge, a, b, None));
+    assert_eq!(proof, handshaker(2, 9, "s").prove(challenge, a, b, None));
     assert_ne!(proof, us.prove(challenge, b, a, None));
     assert_ne!(proof, us.prove(Challenge([6; 16]), a, b, None));
-    assert_ne!(proof, introduction(1, 9, "t").prove(challenge, a, b, None));
+    assert_ne!(proof, handshaker(1, 9, "t").prove(challenge, a, b, None));
     assert_ne!(proof, us.prove(challenge, a, b, Some([0; 32])), "another connection");
     assert_ne!(super::challenge(), super::challenge());
 }
 
 #[test]
 fn who_has_proved_nothing_gets_no_proof() {
-    let stranger = introduction(2, 9, "t");
+    let stranger = handshaker(2, 9, "t");
     let heard = run(async {
         let (dialled, accepted) = sockets().await;
         let listen = async {
-            let mut talk = Talk::new(dialled.into());
+            let mut framed = Framed::new(dialled.into());
             let hello = Hello {
                 versions: ProtocolRange::SUPPORTED,
                 cluster: stranger.cluster,
@@ -99,16 +99,16 @@ fn who_has_proved_nothing_gets_no_proof() {
                 challenge: Challenge([5; 16]),
                 proof: Proof::default(),
             };
-            talk.say(&Message::Hello(hello)).await.unwrap();
-            let greeting = talk.hear().await.unwrap();
-            talk.say(&Message::Hello(hello)).await.unwrap();
-            (greeting, talk.hear().await)
+            framed.send(&Message::Hello(hello)).await.unwrap();
+            let greeting = framed.receive_hello().await.unwrap();
+            framed.send(&Message::Hello(hello)).await.unwrap();
+            (greeting, framed.receive_hello().await)
         };
-        let us = introduction(1, 9, "s");
-        tokio::join!(listen, us.greet(accepted.into(), Side::Accepts, expect)).0
+        let us = handshaker(1, 9, "s");
+        tokio::join!(listen, us.handshake(accepted.into(), Side::Accepts, expect)).0
     });
     assert_eq!(heard.0.proof, Proof::default());
-    assert!(matches!(heard.1, Err(GreetError::Refused { .. })), "{:?}", heard.1);
+    assert!(matches!(heard.1, Err(HandshakeError::Refused { .. })), "{:?}", heard.1);
 }
 
 #[test]
@@ -118,8 +118,8 @@ fn whoever_speaks_something_else_is_turned_away() {
             let (mut dialled, accepted) = sockets().await;
             dialled.write_all(bytes).await.unwrap();
             dialled.shutdown().await.unwrap();
-            let us = introduction(1, 9, "s");
-            us.greet(accepted.into(), Side::Accepts, expect).await.unwrap_err().to_string()
+            let us = handshaker(1, 9, "s");
+            us.handshake(accepted.into(), Side::Accepts, expect).await.unwrap_err().to_string()
         })
     };
     assert!(refusal(b"GET / HTTP/1.1\r\n\r\n").contains("does not speak our protocol"));

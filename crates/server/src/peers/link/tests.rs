@@ -9,9 +9,9 @@ use super::*;
 const PEER: NodeId = NodeId(2);
 
 /// An end of a link that has been greeted already.
-fn greeted(socket: TcpStream) -> Greeted {
+fn established(socket: TcpStream) -> Established {
     let encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
-    Greeted {
+    Established {
         node: PEER,
         socket: socket.into(),
         encoder,
@@ -46,7 +46,7 @@ impl End {
     /// Uses a connection in the background.
     fn connect(&self, socket: TcpStream) -> tokio::task::JoinHandle<String> {
         let (link, inbox) = (Rc::clone(&self.link), Rc::clone(&self.inbox));
-        spawn_local(async move { link.run(greeted(socket), &inbox).await.to_string() })
+        spawn_local(async move { link.run(established(socket), &inbox).await.to_string() })
     }
 
     fn send(&self, text: &str) {
@@ -57,7 +57,7 @@ impl End {
 
     /// Waits for the next event and says it in a word.
     async fn heard(&self) -> String {
-        let hear = async {
+        let receive_hello = async {
             self.inbox.arrived().await;
             let mut taken = Vec::new();
             self.inbox.take(1, &mut taken);
@@ -68,13 +68,13 @@ impl End {
                     String::from_utf8(bytes.into_vec()).unwrap()
                 }
                 Some(Event::Received { message: Message::Describe { request, .. }, .. }) => {
-                    assert_eq!(request, IS_THERE);
+                    assert_eq!(request, PING);
                     "is anybody there?".to_owned()
                 }
                 other => panic!("nobody said {other:?}"),
             }
         };
-        timeout(Duration::from_secs(5), hear).await.expect("something is heard")
+        timeout(Duration::from_secs(5), receive_hello).await.expect("something is heard")
     }
 }
 
@@ -126,16 +126,16 @@ fn a_link_knows_whether_its_other_end_lives() {
         let (one, two) = sockets().await;
         let (_running, _other) = (a.connect(one), b.connect(two));
         assert_eq!((a.heard().await, b.heard().await), ("up".into(), "up".into()));
-        assert!(!a.link.is_answered().await, "a process that hangs says nothing");
+        assert!(!a.link.ping().await, "a process that hangs says nothing");
         assert_eq!(b.heard().await, "is anybody there?");
         let answer = async {
             assert_eq!(b.heard().await, "is anybody there?");
-            let answer = Message::Described { request: IS_THERE, bytes: Box::default() };
+            let answer = Message::Described { request: PING, bytes: Box::default() };
             b.link.send(&answer, Instant::now()).unwrap();
             b.link.flush(Instant::now());
         };
-        let (is_answered, ()) = tokio::join!(a.link.is_answered(), answer);
-        assert!(is_answered);
+        let (ping, ()) = tokio::join!(a.link.ping(), answer);
+        assert!(ping);
     });
 }
 
@@ -153,7 +153,7 @@ fn a_peer_that_does_not_read_costs_no_more_than_the_bound() {
         }
         assert!(a.link.dropped_count() > 0);
         let connection = a.link.connection.borrow();
-        let size = connection.as_ref().unwrap().outgoing.size();
+        let size = connection.as_ref().unwrap().send_queue.size();
         assert!(size <= (1 << 16) + (1 << 15) + 64, "{size} bytes wait");
     });
 }
