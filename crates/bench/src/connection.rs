@@ -8,10 +8,10 @@ use std::time::Duration;
 use resp::{Replies, Reply, ReplyLimits};
 use thiserror::Error;
 
-/// How long a connection waits for a reply before the load is given up.
+/// How long a connection waits for a reply before the run fails.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a load could not be carried out.
+/// Why a benchmark failed.
 #[derive(Debug, Error)]
 pub enum LoadError {
     /// A server cannot be reached, or broke a connection.
@@ -22,7 +22,7 @@ pub enum LoadError {
         /// What happened.
         source: io::Error,
     },
-    /// A server sent what is no reply.
+    /// A server sent invalid RESP.
     #[error("{address} sent what is no reply: {text}")]
     NoReply {
         /// Which server.
@@ -30,41 +30,41 @@ pub enum LoadError {
         /// What is wrong with it.
         text: String,
     },
-    /// A server refuses what the load begins with.
+    /// A server refused a setup command.
     #[error("{address} refuses: {text}")]
     Refused {
         /// Which server.
         address: String,
-        /// What it said.
+        /// The error reply.
         text: String,
     },
-    /// Nothing to load.
+    /// The list of servers is empty.
     #[error("there is no server to load")]
     NoServer,
 }
 
-/// A connection to one server. It waits for what it is asked until it is [set free](Self::free).
+/// A connection to one server. It is blocking until [`Self::set_nonblocking`].
 pub(crate) struct Connection {
     address: String,
     stream: TcpStream,
     replies: Replies,
     unsent: Vec<u8>,
-    /// How much at the front of that is sent already.
+    /// The bytes at the front of `unsent` that are already sent.
     sent_size: usize,
-    is_free: bool,
+    is_nonblocking: bool,
 }
 
 impl Connection {
     pub(crate) fn open(address: &str) -> Result<Self, LoadError> {
-        let lost = |source| LoadError::Socket { address: address.into(), source };
+        let io_error = |source| LoadError::Socket { address: address.into(), source };
         let mut last = io::ErrorKind::NotFound.into();
-        for found in address.to_socket_addrs().map_err(lost)? {
+        for found in address.to_socket_addrs().map_err(io_error)? {
             match TcpStream::connect_timeout(&found, TIMEOUT) {
-                Ok(stream) => return Self::over(address, stream).map_err(lost),
+                Ok(stream) => return Self::over(address, stream).map_err(io_error),
                 Err(error) => last = error,
             }
         }
-        Err(lost(last))
+        Err(io_error(last))
     }
 
     fn over(address: &str, stream: TcpStream) -> io::Result<Self> {
@@ -77,14 +77,13 @@ impl Connection {
             replies: Replies::new(ReplyLimits::default()),
             unsent: Vec::new(),
             sent_size: 0,
-            is_free: false,
+            is_nonblocking: false,
         })
     }
 
-    /// From now on nothing waits: what cannot be done at once is left for later.
-    pub(crate) fn free(&mut self) -> Result<(), LoadError> {
-        self.is_free = true;
-        self.stream.set_nonblocking(true).map_err(|source| self.lost(source))
+    pub(crate) fn set_nonblocking(&mut self) -> Result<(), LoadError> {
+        self.is_nonblocking = true;
+        self.stream.set_nonblocking(true).map_err(|source| self.io_error(source))
     }
 
     /// Sends a command and returns its reply; a refusal is an error.
@@ -100,7 +99,7 @@ impl Connection {
         }
     }
 
-    /// What is sent next, to be added to.
+    /// The output buffer.
     pub(crate) const fn unsent(&mut self) -> &mut Vec<u8> {
         &mut self.unsent
     }
@@ -110,16 +109,16 @@ impl Connection {
         !self.unsent.is_empty()
     }
 
-    /// Sends what there is to send.
+    /// Sends the output buffer, or as much as fits if non-blocking.
     pub(crate) fn flush(&mut self) -> Result<(), LoadError> {
         while self.sent_size < self.unsent.len() {
             match self.stream.write(&self.unsent[self.sent_size..]) {
                 Ok(count) => self.sent_size += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if self.is_free && error.kind() == io::ErrorKind::WouldBlock => {
+                Err(error) if self.is_nonblocking && error.kind() == io::ErrorKind::WouldBlock => {
                     return Ok(());
                 }
-                Err(source) => return Err(self.lost(source)),
+                Err(source) => return Err(self.io_error(source)),
             }
         }
         self.unsent.clear();
@@ -141,18 +140,20 @@ impl Connection {
     /// Reads once.
     pub(crate) fn receive(&mut self, buffer: &mut [u8]) -> Result<(), LoadError> {
         match self.stream.read(buffer) {
-            Ok(0) => Err(self.lost(io::ErrorKind::UnexpectedEof.into())),
+            Ok(0) => Err(self.io_error(io::ErrorKind::UnexpectedEof.into())),
             Ok(count) => {
                 self.replies.receive(&buffer[..count]);
                 Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
-            Err(error) if self.is_free && error.kind() == io::ErrorKind::WouldBlock => Ok(()),
-            Err(source) => Err(self.lost(source)),
+            Err(error) if self.is_nonblocking && error.kind() == io::ErrorKind::WouldBlock => {
+                Ok(())
+            }
+            Err(source) => Err(self.io_error(source)),
         }
     }
 
-    /// The next reply among what was read.
+    /// Parses the next buffered reply.
     pub(crate) fn arrived(&mut self) -> Result<Option<Reply>, LoadError> {
         self.replies.take().map_err(|error| LoadError::NoReply {
             address: self.address.clone(),
@@ -160,8 +161,8 @@ impl Connection {
         })
     }
 
-    /// Why the load cannot go on with this connection.
-    pub(crate) fn lost(&self, source: io::Error) -> LoadError {
+    /// Adds the server's address to an IO error.
+    pub(crate) fn io_error(&self, source: io::Error) -> LoadError {
         LoadError::Socket { address: self.address.clone(), source }
     }
 }

@@ -1,4 +1,4 @@
-//! Carrying out a load: filling, warming up, measuring.
+//! Runs a benchmark: preload, warm-up, measurement.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -6,43 +6,43 @@ use std::time::{Duration, Instant};
 use crate::clock;
 use crate::connection::{Connection, LoadError};
 use crate::keys::Keys;
-use crate::loader::Loader;
-use crate::measured::{Measured, Tallies};
 use crate::mix::{Action, Mix};
 use crate::requests::{encode_index, key_name};
-use crate::servers::Servers;
+use crate::results::{Results, Tallies};
+use crate::server_cpu::Servers;
+use crate::worker::Worker;
 
-/// How many commands fill the keys in one go.
+/// The keys per pipelined batch of the preload.
 const FILL_BATCH: u64 = 200;
 
-/// What to do.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The servers, as `host:port`; connections are spread over them.
     pub servers: Vec<String>,
-    /// What every connection begins with: commands that must not be refused.
-    pub greeting: Vec<Vec<String>>,
+    /// Setup commands for every connection, which must succeed.
+    pub setup_commands: Vec<Vec<String>>,
     /// How many connections.
     pub connections: usize,
     /// How many threads serve them.
     pub threads: usize,
-    /// How many requests a connection sends in one go (closed), or may be late by (open).
+    /// The batch size of a connection (closed loop), or its largest batch (open loop).
     pub pipeline: usize,
-    /// Requests due in a second, all connections together; closed without it.
+    /// Requests per second over all connections; `None` for a closed loop.
     pub rate: Option<u64>,
     /// How long to load before measuring.
     pub warmup: Duration,
     /// How long to measure.
     pub duration: Duration,
-    /// Which requests.
+    /// The request mix.
     pub mix: Mix,
-    /// About which keys.
+    /// The key distribution.
     pub keys: Keys,
-    /// How long values are.
+    /// The size of values, in bytes.
     pub value_size: usize,
     /// Whether to write all keys first.
     pub is_filled: bool,
-    /// What every choice depends on.
+    /// The random seed.
     pub seed: u64,
 }
 
@@ -56,16 +56,16 @@ pub(crate) struct Shared<'a> {
     is_over: AtomicBool,
 }
 
-/// Carries out a load.
+/// Runs a benchmark.
 ///
 /// # Errors
-/// A server cannot be reached, breaks off, or refuses the greeting.
-pub fn run(plan: &Plan) -> Result<Measured, LoadError> {
+/// A server cannot be reached, disconnects, or refuses a setup command.
+pub fn run(plan: &Plan) -> Result<Results, LoadError> {
     if plan.servers.is_empty() {
         return Err(LoadError::NoServer);
     }
     let mut connections = (0..plan.connections.max(1))
-        .map(|number| greet(plan, number))
+        .map(|number| connect(plan, number))
         .collect::<Result<Vec<_>, _>>()?;
     // The first connections lead to all servers, one to each.
     let one_each = plan.servers.len().min(connections.len());
@@ -74,7 +74,7 @@ pub fn run(plan: &Plan) -> Result<Measured, LoadError> {
         fill(plan, &mut connections[0])?;
     }
     for connection in &mut connections {
-        connection.free()?;
+        connection.set_nonblocking()?;
     }
     let threads = plan.threads.clamp(1, connections.len());
     let mut shares: Vec<Vec<(usize, Connection)>> = (0..threads).map(|_| Vec::new()).collect();
@@ -89,11 +89,11 @@ pub fn run(plan: &Plan) -> Result<Measured, LoadError> {
         is_over: AtomicBool::new(false),
     };
     std::thread::scope(|scope| {
-        let loaders: Vec<_> = shares
+        let workers: Vec<_> = shares
             .into_iter()
             .map(|share| {
-                let loader = Loader::new(&shared, share);
-                std::thread::Builder::new().spawn_scoped(scope, move || loader.run())
+                let worker = Worker::new(&shared, share);
+                std::thread::Builder::new().spawn_scoped(scope, move || worker.run())
             })
             .collect();
         clock::sleep_until(shared.start + plan.warmup);
@@ -103,23 +103,23 @@ pub fn run(plan: &Plan) -> Result<Measured, LoadError> {
         shared.is_over.store(true, Ordering::Relaxed);
         let (span, used_after) = (start.elapsed(), servers.seconds());
         let mut tallies = Tallies::default();
-        for loader in loaders {
-            let loader = loader.map_err(|source| LoadError::Socket {
+        for worker in workers {
+            let worker = worker.map_err(|source| LoadError::Socket {
                 address: "a thread of the load".into(),
                 source,
             })?;
-            tallies.take(&loader.join().expect("loaders do not panic")?);
+            tallies.take(&worker.join().expect("loaders do not panic")?);
         }
         let used = used.zip(used_after).map(|(before, after)| after - before);
         Ok(tallies.measured(plan.to_string(), span, used))
     })
 }
 
-fn greet(plan: &Plan, number: usize) -> Result<Connection, LoadError> {
+fn connect(plan: &Plan, number: usize) -> Result<Connection, LoadError> {
     let mut connection = Connection::open(&plan.servers[number % plan.servers.len()])?;
-    for command in &plan.greeting {
-        let words: Vec<&[u8]> = command.iter().map(String::as_bytes).collect();
-        connection.call(&words)?;
+    for command in &plan.setup_commands {
+        let args: Vec<&[u8]> = command.iter().map(String::as_bytes).collect();
+        connection.call(&args)?;
     }
     Ok(connection)
 }
@@ -156,7 +156,7 @@ impl Shared<'_> {
         self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Whether what is answered now counts.
+    /// Whether replies are recorded now.
     pub(crate) fn is_measuring(&self) -> bool {
         self.is_measuring.load(Ordering::Relaxed) && !self.is_over()
     }

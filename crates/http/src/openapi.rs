@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::parameter::{Location, Parameter};
 use crate::problem::ProblemKind;
-use crate::route::{self, Answer, Media, Route};
+use crate::route::{self, Media, ResponseSpec, Route};
 
 /// The schemas that routes name.
 const SCHEMAS: &str = include_str!("openapi/schemas.json");
@@ -18,7 +18,7 @@ const ABOUT: &str = "Keys and values of a Starling cluster, and how far its repl
 static READ: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(SCHEMAS).expect("a file of ours, read by a test"));
 
-/// Finds a member of a document that its schema does not know.
+/// Finds a member of a document that is not in its schema.
 pub(crate) fn unknown_member(schema: &str, document: &Value) -> Option<String> {
     unknown_in(&READ[schema], document)
 }
@@ -40,7 +40,6 @@ fn unknown_in(schema: &Value, value: &Value) -> Option<String> {
     }
 }
 
-/// Makes the document.
 pub(crate) fn document() -> Value {
     let mut paths = Map::new();
     for route in route::all() {
@@ -95,15 +94,15 @@ fn operation(route: &Route) -> Value {
 }
 
 fn parameter(parameter: &Parameter) -> Value {
-    let place = match parameter.place {
+    let location = match parameter.location {
         Location::Path => "path",
         Location::Query => "query",
         Location::Header => "header",
     };
     json!({
         "name": parameter.name,
-        "in": place,
-        "required": parameter.place == Location::Path,
+        "in": location,
+        "required": parameter.location == Location::Path,
         "description": parameter.about,
         "schema": (parameter.schema)(),
     })
@@ -111,7 +110,7 @@ fn parameter(parameter: &Parameter) -> Value {
 
 fn responses(route: &Route) -> Value {
     let mut responses = Map::new();
-    for Answer { status, about, media } in route.answers {
+    for ResponseSpec { status, about, media } in route.answers {
         let mut response = json!({ "description": about });
         if !media.is_empty() {
             response["content"] = content(media);
@@ -149,7 +148,7 @@ fn content(media: &[Media]) -> Value {
             Some(schema) => {
                 json!({ "schema": { "$ref": format!("#/components/schemas/{schema}") } })
             }
-            // Not `{}`: clients are made from this, and want to know that it is bytes.
+            // Not `{}`: client generators need to know that the body is binary.
             None => json!({ "schema": { "type": "string", "format": "binary" } }),
         };
         content.insert((*name).to_owned(), body);
@@ -200,7 +199,7 @@ mod tests {
         let mut ids = BTreeSet::new();
         for route in route::all() {
             assert!(ids.insert(route.id), "{} twice", route.id);
-            let in_path = route.parameters.iter().filter(|one| one.place == Location::Path);
+            let in_path = route.parameters.iter().filter(|one| one.location == Location::Path);
             let named: Vec<String> = in_path.map(|one| format!("{{{}}}", one.name)).collect();
             let braces = route.path.split('/').filter(|part| part.starts_with('{'));
             assert_eq!(braces.collect::<Vec<_>>(), named, "{}", route.id);

@@ -1,26 +1,24 @@
 //! Refuses cross-site requests from browsers.
 //!
-//! A node on loopback has no users to tell apart, so the browser of the person in front of it is
-//! the way in for any page on the web: by sending what needs no permission (a form's POST), or by
-//! pointing a name of its own at 127.0.0.1. The first says its `Origin`; the second has a `Host`
-//! that is no address.
+//! A node on loopback may have no password, so any web page could attack it through a local
+//! browser: by CSRF (a form's POST) or by DNS rebinding. The first is detected by its `Origin`, the
+//! second by a `Host` that is not an IP address.
 
 use crate::problem::{FORBIDDEN_ORIGIN, Problem};
 use crate::request::Request;
 
-/// Which pages' requests are let in.
+/// The policy for the `Origin` and `Host` headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Guard {
-    /// The node listens on this machine only: it is asked by an address or as `localhost`. On a
-    /// network, nodes may have names.
+pub struct OriginPolicy {
+    /// The node listens on loopback only, so `Host` must be an IP address or `localhost`.
     pub is_on_loopback: bool,
     /// Origins besides the node's own that an operator allows, like `https://app.example`. A proxy
     /// may send their hosts as its own.
     pub origins: Vec<String>,
 }
 
-impl Guard {
-    /// Lets a request in, or says why not.
+impl OriginPolicy {
+    /// Checks a request's `Host` and `Origin`.
     pub(crate) fn admit(&self, request: &Request) -> Result<(), Problem> {
         let host = request.header("host").unwrap_or_default();
         let is_allowed = |host: &str| self.hosts().any(|allowed| allowed == host);
@@ -59,7 +57,7 @@ mod tests {
     use super::*;
     use crate::request::Method;
 
-    fn admits(guard: &Guard, headers: &[(&str, &str)]) -> bool {
+    fn admits(guard: &OriginPolicy, headers: &[(&str, &str)]) -> bool {
         let header = |(name, value): &(&str, &str)| ((*name).into(), value.as_bytes().to_vec());
         let request = Request {
             method: Method::Post,
@@ -67,19 +65,19 @@ mod tests {
             query: Vec::new(),
             headers: headers.iter().map(header).collect(),
             body: Vec::new(),
-            is_modern: true,
+            is_http_1_1: true,
         };
         guard.admit(&request).is_ok()
     }
 
     #[test]
     fn pages_of_other_sites_are_kept_out() {
-        let local = &Guard { is_on_loopback: true, ..Guard::default() };
+        let local = &OriginPolicy { is_on_loopback: true, ..OriginPolicy::default() };
         for host in ["127.0.0.1:8001", "localhost:8001", "[::1]:8001", "LOCALHOST", ""] {
             assert!(admits(local, &[("host", host)]), "{host}");
         }
         assert!(!admits(local, &[("host", "rebound.example:8001")]));
-        assert!(admits(&Guard::default(), &[("host", "node1.example:8001")]));
+        assert!(admits(&OriginPolicy::default(), &[("host", "node1.example:8001")]));
 
         let origin = |origin| admits(local, &[("host", "127.0.0.1:8001"), ("origin", origin)]);
         assert!(origin("http://127.0.0.1:8001"));
@@ -87,7 +85,7 @@ mod tests {
             assert!(!origin(other), "{other}");
         }
         let origins = vec!["https://app.example".to_owned()];
-        let behind_proxy = &Guard { is_on_loopback: true, origins };
+        let behind_proxy = &OriginPolicy { is_on_loopback: true, origins };
         for host in ["127.0.0.1:8001", "app.example"] {
             let origin = |origin| admits(behind_proxy, &[("host", host), ("origin", origin)]);
             assert!(origin("https://app.example") && !origin("https://other.example"), "{host}");

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// Bytes as text where they are text, and as `{"base64": "..."}` where they are not.
+/// Bytes as a string if they are UTF-8, and otherwise as `{"base64": "..."}`.
 #[must_use]
 pub fn show(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
@@ -42,17 +42,19 @@ pub(crate) fn read_score(value: &Value) -> Option<Score> {
     Score::new(number)
 }
 
-/// Reads bytes as [`show`] writes them; nothing when they are neither.
+/// Reads bytes as [`show`] writes them; `None` if malformed.
 pub(crate) fn read(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),
-        Value::Object(members) if members.len() == 1 => unbase64(members.get("base64")?.as_str()?),
+        Value::Object(members) if members.len() == 1 => {
+            decode_base64(members.get("base64")?.as_str()?)
+        }
         _ => None,
     }
 }
 
-/// Reads base 64 with its padding; nothing when it could be read in two ways.
-pub(crate) fn unbase64(text: &str) -> Option<Vec<u8>> {
+/// Decodes padded base64; `None` unless it is canonical.
+pub(crate) fn decode_base64(text: &str) -> Option<Vec<u8>> {
     let (groups, []) = text.as_bytes().as_chunks::<4>() else { return None };
     let mut out = Vec::with_capacity(groups.len() * 3);
     for (index, group) in groups.iter().enumerate() {

@@ -4,55 +4,55 @@
 //! only authorised requests are served: see `access`.
 
 mod access;
-mod answers;
+mod background_tasks;
 mod connection;
+mod dispatch;
+mod event_stream;
 mod health;
 pub(crate) mod history;
 mod key_pages;
 mod metrics;
-mod watching;
+mod repairs;
 
 use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::KeyspaceConsistency;
-use http::Guard;
+use http::OriginPolicy;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::spawn_local;
 
-use crate::caller::Caller;
+use crate::admin::peer_queries::PeerQueries;
 use crate::config::Config;
-use crate::evictable::EvictableConnections;
 use crate::log::Log;
-use crate::neighbours::Neighbours;
-use crate::records::Records;
-use crate::status::Describer;
+use crate::metadata::Metadata;
+use crate::net::evictable::EvictableConnections;
+use crate::shared::Shared;
 use crate::tls::Tls;
+use crate::turns::caller::Caller;
 use history::History;
 
 /// The bytes of requests that are being read, of all connections together.
 const INPUT_SIZE_MAX: usize = 256 * 1024 * 1024;
-/// How long nothing is accepted after the system refused to.
+/// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Everything that speaks HTTP with one node.
+/// The HTTP server of one node.
 pub(crate) struct Http {
     log: Log,
-    describer: Rc<Describer>,
-    neighbours: Rc<Neighbours>,
+    shared: Rc<Shared>,
+    peer_queries: Rc<PeerQueries>,
     history: Rc<History>,
-    guard: Guard,
+    guard: OriginPolicy,
     request_size_max: usize,
     connections_count_max: usize,
     connections_count: Cell<usize>,
     input_size: Cell<usize>,
     /// Connections that have no request under way.
     evictable: EvictableConnections,
-    records: Rc<Records>,
-    usual_consistency: Rc<KeyspaceConsistency>,
+    metadata: Rc<Metadata>,
     caller: Rc<Caller>,
     is_closing: Cell<bool>,
     /// Wakes every connection when the node is about to stop.
@@ -68,29 +68,30 @@ impl fmt::Debug for Http {
 }
 
 impl Http {
-    /// Puts the HTTP side of a node together; it listens once it is told to.
     pub(crate) fn new(
         config: &Config,
         caller: Rc<Caller>,
-        neighbours: Rc<Neighbours>,
-        records: Rc<Records>,
+        peer_queries: Rc<PeerQueries>,
+        metadata: Rc<Metadata>,
         (connections_count_max, tls): (usize, Option<Rc<Tls>>),
     ) -> Self {
         let address = config.http_address();
         let is_exposed = address.is_some_and(|address| !address.ip().is_loopback());
         Self {
             log: Log::new(config.log),
-            describer: neighbours.describer(),
-            neighbours,
+            shared: peer_queries.shared(),
+            peer_queries,
             history: Rc::default(),
-            guard: Guard { is_on_loopback: !is_exposed, origins: config.http_origins.clone() },
+            guard: OriginPolicy {
+                is_on_loopback: !is_exposed,
+                origins: config.http_origins.clone(),
+            },
             request_size_max: config.request_size_max.min(INPUT_SIZE_MAX / 8),
             connections_count_max,
             connections_count: Cell::new(0),
             input_size: Cell::new(0),
             evictable: EvictableConnections::default(),
-            usual_consistency: records.usual_consistency(),
-            records,
+            metadata,
             caller,
             is_closing: Cell::new(false),
             closing: Notify::new(),
@@ -99,9 +100,9 @@ impl Http {
         }
     }
 
-    /// Accepts connections for ever, and remembers how things go.
+    /// Starts sampling the history, and accepts connections for ever.
     pub(crate) async fn listen(self: Rc<Self>, listener: TcpListener) {
-        spawn_local(Rc::clone(&self.history).run(Rc::clone(&self.describer)));
+        spawn_local(Rc::clone(&self.history).run(Rc::clone(&self.shared)));
         loop {
             match listener.accept().await {
                 Ok((socket, _)) => self.accept(socket),
@@ -113,7 +114,7 @@ impl Http {
         }
     }
 
-    /// Takes no more requests and waits until all are answered, or the timeout.
+    /// Stops taking requests, and waits until all are answered or `timeout` has passed.
     pub(crate) async fn drain(&self, timeout: Duration) {
         self.is_closing.set(true);
         self.closing.notify_waiters();
@@ -131,7 +132,7 @@ impl Http {
     fn accept(self: &Rc<Self>, socket: TcpStream) {
         let is_full = self.connections_count.get() >= self.connections_count_max;
         if is_full && !self.evictable.evict_one() {
-            connection::turn_away(&socket);
+            connection::reject(&socket);
             return;
         }
         self.connections_count.set(self.connections_count.get() + 1);

@@ -1,8 +1,8 @@
 //! Links to all other members: connecting, and reconnecting after any failure.
 //!
 //! Members and their addresses come from the node's current view; the configuration fills gaps. The
-//! node with the lower id connects; when it does not, because it has lost its disk or looks at an
-//! old address, the other one does. Failed connections are retried with backoff. A connecting node,
+//! node with the lower id connects; when it does not, because it has lost its disk or uses an old
+//! address, the other one does. Failed connections are retried with backoff. A connecting node,
 //! known or not, has a short time to prove that it belongs to this cluster; the two then exchange
 //! their membership views. A new connection of a peer replaces its old one, which must be dead.
 
@@ -10,7 +10,7 @@ mod backoff;
 mod cuts;
 mod handshake;
 mod link;
-mod outgoing;
+mod send_queue;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,43 +29,42 @@ use tokio::time::{Instant, sleep, timeout};
 use wire::{Message, Reason};
 
 use crate::config::{Address, Config};
-use crate::evictable::EvictableConnections;
-use crate::inbox::Inbox;
 use crate::log::Log;
-use crate::socket::Socket;
+use crate::net::evictable::EvictableConnections;
+use crate::net::socket::Socket;
 use crate::tls::Tls;
+use crate::turns::inbox::Inbox;
 use backoff::Backoff;
-use handshake::{GreetError, Greeted, Introduction, Side};
+use handshake::{Established, HandshakeError, Handshaker, Side};
 use link::Link;
 
-/// How long connecting and greeting may take together.
-const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
-/// How many may be greeting us at a time.
-const GREETINGS_COUNT_MAX: usize = 256;
+/// The timeout of connecting and the handshake together.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most concurrent incoming handshakes.
+const HANDSHAKES_COUNT_MAX: usize = 256;
 /// How long sent bytes may go unconfirmed before the link counts as dead.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How long a link may be down before the node with the higher id connects.
-const TURN_TIMEOUT: Duration = Duration::from_millis(400);
-/// How long is waited each time before it is looked whether a process is gone whose link is down,
-/// and how long that may take.
-const GONE_WAITS: [Duration; 3] =
+const DIAL_BACK_DELAY: Duration = Duration::from_millis(400);
+/// The delay before each probe for a dead process after its link went down, and a probe's timeout.
+const PROBE_DELAYS: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(5), Duration::from_millis(20)];
-const GONE_TIMEOUT: Duration = Duration::from_millis(50);
-/// How long nothing is accepted after the system refused to.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
+/// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The links of one node.
 #[derive(Debug)]
 pub(crate) struct Peers {
-    introduction: Introduction,
+    handshaker: Handshaker,
     me: NodeId,
     inbox: Rc<Inbox>,
     log: Log,
-    /// How long messages to other datacenters are held back.
+    /// The simulated delay of messages to other datacenters.
     far_delay: Duration,
     datacenter: String,
     queue_size_max: usize,
-    known: RefCell<BTreeMap<NodeId, Known>>,
+    known: RefCell<BTreeMap<NodeId, Peer>>,
     /// Whether this node itself was removed.
     is_removed: Cell<bool>,
     /// Whether the configuration gives full access to any client that can reach this node.
@@ -75,24 +74,24 @@ pub(crate) struct Peers {
     evictable: EvictableConnections,
     /// Signals this process to stop, because another one runs as the same node.
     displaced: Notify,
-    /// Without it, everything is said plainly.
+    /// `None` if links are unencrypted.
     tls: Option<Rc<Tls>>,
     /// The last reason for refusing a connection, so that repeats do not flood the log.
     last_refusal: RefCell<String>,
 }
 
-/// Another node, as far as links go.
+/// A peer's link and dialling state.
 #[derive(Debug)]
-struct Known {
+struct Peer {
     link: Rc<Link>,
-    /// Where it may be reached: as it said itself, and as it was configured.
+    /// Its addresses: the advertised one first, then the previous or configured one.
     addresses: Vec<Address>,
     is_removed: bool,
     /// Whether a task connects to it.
     is_dialled: bool,
 }
 
-/// How a link is doing, for people.
+/// The state of a link, for status reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LinkReport {
     pub(crate) is_up: bool,
@@ -109,7 +108,7 @@ impl Peers {
     ) -> Self {
         let own = config.own();
         let peers = Self {
-            introduction: Introduction::new(config, incarnation),
+            handshaker: Handshaker::new(config, incarnation),
             me: config.me,
             inbox,
             log: Log::new(config.log),
@@ -126,18 +125,18 @@ impl Peers {
             last_refusal: RefCell::default(),
         };
         for member in config.members.iter().filter(|member| member.id() != config.me) {
-            let known = peers.meet(member.id(), &member.datacenter, vec![member.peers.clone()]);
+            let known = peers.new_peer(member.id(), &member.datacenter, vec![member.peers.clone()]);
             peers.known.borrow_mut().insert(member.id(), known);
         }
         peers
     }
 
-    /// Says from now on that the node is in another incarnation.
-    pub(crate) fn introduce_as(&self, incarnation: Incarnation) {
-        self.introduction.incarnation.set(incarnation);
+    /// Sets the incarnation that later handshakes announce.
+    pub(crate) fn set_incarnation(&self, incarnation: Incarnation) {
+        self.handshaker.incarnation.set(incarnation);
     }
 
-    /// Begins to connect and to accept; never ends.
+    /// Spawns the tasks that dial and accept peers.
     pub(crate) fn start(self: &Rc<Self>, config: &Config, listener: TcpListener) {
         self.dial_all();
         if let Some(path) = config.simulated_cuts.clone() {
@@ -147,7 +146,7 @@ impl Peers {
         spawn_local(async move { peers.listen(listener).await });
     }
 
-    /// Follows what the node knows of the members.
+    /// Updates the peers from the node's member list.
     pub(crate) fn follow(self: &Rc<Self>, members: &[MemberStatus]) {
         for member in members {
             let is_removed = member.state.is_out();
@@ -155,13 +154,13 @@ impl Peers {
                 self.is_removed.set(is_removed);
                 continue;
             }
-            let said = member.peers.parse().ok();
+            let advertised = member.peers.parse().ok();
             let mut known = self.known.borrow_mut();
             let known = known
                 .entry(member.id)
-                .or_insert_with(|| self.meet(member.id, &member.datacenter, Vec::new()));
+                .or_insert_with(|| self.new_peer(member.id, &member.datacenter, Vec::new()));
             known.is_removed = is_removed;
-            if let Some(address) = said {
+            if let Some(address) = advertised {
                 known.addresses.retain(|other| *other != address);
                 known.addresses.insert(0, address);
                 known.addresses.truncate(2);
@@ -170,11 +169,11 @@ impl Peers {
         self.dial_all();
     }
 
-    fn meet(&self, id: NodeId, datacenter: &str, addresses: Vec<Address>) -> Known {
+    fn new_peer(&self, id: NodeId, datacenter: &str, addresses: Vec<Address>) -> Peer {
         let is_far = datacenter != self.datacenter;
         let delay = if is_far { self.far_delay } else { Duration::ZERO };
         let link = Rc::new(Link::new(id, delay, self.queue_size_max));
-        Known { link, addresses, is_removed: false, is_dialled: false }
+        Peer { link, addresses, is_removed: false, is_dialled: false }
     }
 
     /// Starts a task for each peer that this node dials.
@@ -189,7 +188,7 @@ impl Peers {
     }
 
     /// A node that was removed connects to all members, until it has handed over what it holds.
-    fn connects_to(&self, known: &Known) -> bool {
+    fn connects_to(&self, known: &Peer) -> bool {
         !known.addresses.is_empty() && (self.is_removed.get() || !known.is_removed)
     }
 
@@ -197,10 +196,11 @@ impl Peers {
         self.known.borrow().values().map(|known| Rc::clone(&known.link)).collect()
     }
 
-    /// The link to a node, also to one that was not heard of before.
+    /// Returns the link to a node, and creates it if the node is unknown.
     fn link_with(&self, id: NodeId) -> Rc<Link> {
         let mut known = self.known.borrow_mut();
-        let known = known.entry(id).or_insert_with(|| self.meet(id, &self.datacenter, Vec::new()));
+        let known =
+            known.entry(id).or_insert_with(|| self.new_peer(id, &self.datacenter, Vec::new()));
         Rc::clone(&known.link)
     }
 
@@ -208,12 +208,12 @@ impl Peers {
         Some(Rc::clone(&self.known.borrow().get(&id)?.link))
     }
 
-    /// Queues messages; those that have no way are dropped.
+    /// Queues and flushes messages. Those without a connection are dropped.
     pub(crate) fn send(&self, messages: impl IntoIterator<Item = (NodeId, Message)>) {
         let now = Instant::now();
         for (to, message) in messages {
             let known = self.known.borrow();
-            let Some(Known { link, .. }) = known.get(&to) else { continue };
+            let Some(Peer { link, .. }) = known.get(&to) else { continue };
             if let Err(error) = link.send(&message, now) {
                 self.log.error(format_args!("node {}: not sent: {error}", to.0));
             }
@@ -223,32 +223,31 @@ impl Peers {
         }
     }
 
-    /// Says how the link to a peer is doing.
     pub(crate) fn report(&self, peer: NodeId) -> Option<LinkReport> {
         let link = self.link(peer)?;
         let (is_up, is_cut) = (link.is_up(), link.is_cut());
         Some(LinkReport { is_up, is_cut, dropped_count: link.dropped_count() })
     }
 
-    /// Connects to one peer, for as long as it is this node's part.
+    /// Keeps reconnecting to one peer for as long as [`Self::connects_to`] holds.
     async fn dial(&self, id: NodeId, link: &Link) {
         let mut backoff = Backoff::new(u64::from(self.me.0) << 32 | u64::from(id.0));
-        let mut told_reasons = BTreeSet::new();
+        let mut logged_reasons = BTreeSet::new();
         let mut attempt = 0;
         while let Some(address) = self.next_address(id, attempt) {
             if id < self.me {
-                sleep(if attempt == 0 { TURN_TIMEOUT / 4 } else { TURN_TIMEOUT }).await;
+                sleep(if attempt == 0 { DIAL_BACK_DELAY / 4 } else { DIAL_BACK_DELAY }).await;
             }
             while link.is_cut() {
-                link.mended.notified().await;
+                link.restored.notified().await;
             }
             let connected =
                 if link.is_up() { None } else { Some(self.connect(id, &address).await) };
             match connected {
-                Some(Ok(greeted)) => {
+                Some(Ok(established)) => {
                     backoff.reset();
-                    told_reasons.clear();
-                    self.use_link(link, greeted).await;
+                    logged_reasons.clear();
+                    self.use_link(link, established).await;
                 }
                 Some(Err(error)) if !link.is_up() => {
                     if error.is_refused_connection() {
@@ -257,21 +256,21 @@ impl Peers {
                     attempt += 1;
                     let reason = format!("{address}: {error}");
                     let is_in_use =
-                        matches!(error, GreetError::Refused { reason: Reason::InUse, .. });
-                    if told_reasons.insert(reason.clone()) {
+                        matches!(error, HandshakeError::Refused { reason: Reason::InUse, .. });
+                    if logged_reasons.insert(reason.clone()) {
                         self.log.info(format_args!("no link to node {} at {reason}", id.0));
                     } else if is_in_use {
                         self.displaced.notify_one();
                     }
                 }
-                // The other side was faster.
-                None | Some(Err(_)) => told_reasons.clear(),
+                // The peer has connected first.
+                None | Some(Err(_)) => logged_reasons.clear(),
             }
             sleep(backoff.next()).await;
         }
     }
 
-    /// Where to connect next; nothing when it is not this node's part any more.
+    /// The next address to try; `None` if the peer is no longer dialled.
     fn next_address(&self, id: NodeId, attempt: usize) -> Option<Address> {
         let mut known = self.known.borrow_mut();
         let known = known.get_mut(&id)?;
@@ -282,18 +281,18 @@ impl Peers {
         None
     }
 
-    async fn connect(&self, id: NodeId, address: &Address) -> Result<Greeted, GreetError> {
+    async fn connect(&self, id: NodeId, address: &Address) -> Result<Established, HandshakeError> {
         let connect = async {
             let socket = TcpStream::connect((address.host(), address.port())).await?;
             prepare(&socket)?;
             let socket = Socket::connect(socket, self.tls.as_ref().map(|tls| tls.peers_out()));
             let expect = async |node| match node == id {
                 true => Ok(()),
-                false => Err(GreetError::Unexpected(node)),
+                false => Err(HandshakeError::Unexpected(node)),
             };
-            self.introduction.greet(socket.await?, Side::Connects, expect).await
+            self.handshaker.handshake(socket.await?, Side::Connects, expect).await
         };
-        timeout(GREETING_TIMEOUT, connect).await.unwrap_or_else(|_| Err(timed_out()))
+        timeout(HANDSHAKE_TIMEOUT, connect).await.unwrap_or_else(|_| Err(timed_out()))
     }
 
     /// Accepts peers, for ever.
@@ -301,7 +300,7 @@ impl Peers {
         loop {
             match listener.accept().await {
                 Ok((socket, address)) => {
-                    if self.evictable.count() >= GREETINGS_COUNT_MAX {
+                    if self.evictable.count() >= HANDSHAKES_COUNT_MAX {
                         self.evictable.evict_one();
                     }
                     let peers = Rc::clone(&self);
@@ -317,22 +316,22 @@ impl Peers {
 
     async fn admit(&self, socket: TcpStream, address: IpAddr) {
         let registration = self.evictable.enter(address);
-        let greeted = tokio::select! {
-            greeted = timeout(GREETING_TIMEOUT, self.accept(socket)) => greeted,
-            () = registration.evicted() => Ok(Err(GreetError::Crowded)),
+        let established = tokio::select! {
+            established = timeout(HANDSHAKE_TIMEOUT, self.accept(socket)) => established,
+            () = registration.evicted() => Ok(Err(HandshakeError::Crowded)),
         };
         drop(registration);
-        match greeted.unwrap_or_else(|_| Err(timed_out())) {
-            Ok(greeted) => {
-                let link = self.link_with(greeted.node);
-                self.use_link(&link, greeted).await;
+        match established.unwrap_or_else(|_| Err(timed_out())) {
+            Ok(established) => {
+                let link = self.link_with(established.node);
+                self.use_link(&link, established).await;
             }
             Err(error) => self.note_refusal(&error),
         }
     }
 
     /// Logs why a connection was refused, unless the reason repeats.
-    fn note_refusal(&self, error: &GreetError) {
+    fn note_refusal(&self, error: &HandshakeError) {
         let reason = error.to_string();
         let line = format!("a peer was turned away: {reason}");
         match self.last_refusal.replace(reason) == *self.last_refusal.borrow() {
@@ -341,32 +340,33 @@ impl Peers {
         }
     }
 
-    async fn accept(&self, socket: TcpStream) -> Result<Greeted, GreetError> {
+    async fn accept(&self, socket: TcpStream) -> Result<Established, HandshakeError> {
         prepare(&socket)?;
         let socket = Socket::accept(socket, self.tls.as_ref().map(|tls| tls.peers_in())).await?;
         let expect = async |node| self.expect(node).await;
-        self.introduction.greet(socket, Side::Accepts, expect).await
+        self.handshaker.handshake(socket, Side::Accepts, expect).await
     }
 
     /// Whether an unknown node may join. Without a secret any process can pose as one, so local
     /// clients must already have full access.
     pub(crate) fn lets_nodes_join(&self) -> bool {
         let is_open = || self.is_on_loopback && self.users.nobody().is_some();
-        self.introduction.has_secret() || is_open()
+        self.handshaker.has_secret() || is_open()
     }
 
-    /// Says whether a node may connect now: a link that is up must have lost its other end.
-    async fn expect(&self, node: NodeId) -> Result<(), GreetError> {
+    /// Checks whether a node may connect. An existing connection is replaced only if it fails a
+    /// ping.
+    async fn expect(&self, node: NodeId) -> Result<(), HandshakeError> {
         let Some(link) = self.link(node) else {
             let may_join = node != self.me && self.lets_nodes_join();
-            return if may_join { Ok(()) } else { Err(GreetError::Unexpected(node)) };
+            return if may_join { Ok(()) } else { Err(HandshakeError::Unexpected(node)) };
         };
         if link.is_cut() {
-            Err(GreetError::Unexpected(node))
+            Err(HandshakeError::Unexpected(node))
         } else if link.is_new() {
-            Err(GreetError::Linked(node))
-        } else if link.is_up() && link.is_answered().await {
-            Err(GreetError::InUse(node))
+            Err(HandshakeError::Linked(node))
+        } else if link.is_up() && link.ping().await {
+            Err(HandshakeError::InUse(node))
         } else {
             Ok(())
         }
@@ -377,41 +377,41 @@ impl Peers {
         self.displaced.notified().await;
     }
 
-    /// Lets the node know if a process is gone, and not only out of reach: others may take over at
-    /// once what it did.
-    async fn look_for(&self, link: &Link) {
+    /// Probes a peer's port. A refused connection shows that the process is dead, not merely
+    /// unreachable, so failover can start at once.
+    async fn probe(&self, link: &Link) {
         let address =
             self.known.borrow().get(&link.peer).and_then(|one| one.addresses.first().cloned());
         let Some(address) = address.filter(|_| !link.is_cut()) else { return };
-        for wait in GONE_WAITS {
+        for wait in PROBE_DELAYS {
             sleep(wait).await;
             let connect = TcpStream::connect((address.host(), address.port()));
-            match timeout(GONE_TIMEOUT, connect).await {
+            match timeout(PROBE_TIMEOUT, connect).await {
                 Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
                     self.inbox.push(Event::Gone(link.peer));
                     return;
                 }
-                // A process that ends closes one socket after the other.
+                // An exiting process may close its listener after its connections.
                 Ok(Ok(_)) if !link.is_up() => {}
                 _ => return,
             }
         }
     }
 
-    async fn use_link(&self, link: &Link, greeted: Greeted) {
+    async fn use_link(&self, link: &Link, established: Established) {
         let peer = link.peer.0;
         self.log.info(format_args!("link to node {peer} is up"));
-        let end = link.run(greeted, &self.inbox).await;
+        let end = link.run(established, &self.inbox).await;
         self.log.info(format_args!("link to node {peer} is down: {end}"));
-        self.look_for(link).await;
+        self.probe(link).await;
     }
 }
 
-fn timed_out() -> GreetError {
+fn timed_out() -> HandshakeError {
     std::io::Error::from(ErrorKind::TimedOut).into()
 }
 
-/// Small messages go at once, and a peer that vanished is noticed.
+/// Disables Nagle's algorithm, and enables the detection of dead peers.
 fn prepare(socket: &TcpStream) -> std::io::Result<()> {
     socket.set_nodelay(true)?;
     let options = SockRef::from(socket);

@@ -1,5 +1,7 @@
 //! The lifecycle of a node: open, listen, serve, drain, save.
 
+pub(crate) mod joining;
+
 use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
@@ -16,35 +18,40 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use crate::caller::Caller;
+use crate::admin::peer_queries::PeerQueries;
 use crate::clients::Clients;
+use crate::clients::eviction;
+use crate::clients::view;
+use crate::clock;
 use crate::config::Config;
+use crate::disk::identity::{DirectoryError, Identity};
+use crate::disk::saved_time;
+use crate::disk::space;
+use crate::disk::space::FreeSpace;
+use crate::disk::store::{self, Store};
 use crate::http::Http;
-use crate::identity::{DirectoryError, Identity};
-use crate::inbox::Inbox;
-use crate::joining::{self, Join, JoinError};
 use crate::log::Log;
-use crate::neighbours::Neighbours;
-use crate::open_files::Connections;
+use crate::metadata::Metadata;
+use crate::net::open_files::Connections;
 use crate::peers::Peers;
-use crate::records::Records;
-use crate::space::Space;
-use crate::status::Describer;
-use crate::store::{self, Body};
+use crate::serve::joining::{Join, JoinError};
+use crate::shared::Shared;
+use crate::tls::renewal;
 use crate::tls::{Tls, TlsError};
 use crate::turns::Turns;
-use crate::{clock, eviction, kept_time, renewal, space, view};
+use crate::turns::caller::Caller;
+use crate::turns::inbox::Inbox;
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
 /// How long clients may take to fetch their last replies.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a node that stops waits for others to be primary in its place, and how often it looks.
+/// How long a stopping node waits for other primaries to replace it, and how often it checks.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
-const HAND_OVER_LOOK: Duration = Duration::from_millis(5);
-/// How long it goes on then: others have sent it calls before they knew, and are told so.
-const HAND_OVER_REST: Duration = Duration::from_millis(100);
-/// How often a node that belongs to another process looks whether it is still there.
+const HAND_OVER_POLL: Duration = Duration::from_millis(5);
+/// A grace period after the handover, to answer calls that peers had already forwarded.
+const HAND_OVER_GRACE: Duration = Duration::from_millis(100);
+/// How often the node checks that its parent process is alive.
 const PARENT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a node did not start, or stopped.
@@ -54,10 +61,10 @@ pub enum ServeError {
     /// The data directory cannot be used. Nothing in it was changed.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// The cluster did not let the node in. Nothing was served.
+    /// The node could not join the cluster. Nothing was served.
     #[error(transparent)]
     Join(#[from] JoinError),
-    /// Its place is taken.
+    /// Another process runs with the same node id.
     #[error(
         "another process runs as node {0} of this cluster: stop it first; a further node needs \
          another `node_id` and an empty `data_directory`"
@@ -71,17 +78,16 @@ pub enum ServeError {
     Listen {
         /// The address.
         address: SocketAddr,
-        /// The cause; part of the message, so not told again.
+        /// The cause, which the message includes.
         cause: io::Error,
     },
-    /// What the store holds cannot be opened. Nothing was served.
+    /// The stored data cannot be opened. Nothing was served.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The store failed: what was not promised yet may be lost.
+    /// The store failed: unacknowledged writes may be lost.
     #[error("the store failed, so the node stopped: {0}")]
     Store(#[from] StoreError),
-    /// Bytes that were durable are not sound any more, and no checkpoint covers them. Nothing was
-    /// served.
+    /// Durable data is corrupt, and no checkpoint covers it. Nothing was served.
     #[error(
         "the store is damaged ({what}): remove {store} to have this node fetch everything from \
          the other owners"
@@ -92,10 +98,10 @@ pub enum ServeError {
         /// The store's directory.
         store: PathBuf,
     },
-    /// The states of the shards were not saved; what was promised is in the log.
+    /// The states of the shards were not saved; acknowledged writes are in the log.
     #[error("the states of the shards were not saved, so the node stopped: {0}")]
     Save(#[from] ReplicaError),
-    /// The system refuses what a server needs.
+    /// The runtime or a signal handler cannot be set up.
     #[error("the system refuses: {0}")]
     System(#[from] io::Error),
 }
@@ -109,12 +115,12 @@ fn taken_or(cause: &io::Error, address: &SocketAddr) -> String {
     }
 }
 
-/// Runs a node until it is told to stop by a signal, or until the process `parent` is no longer
-/// its parent. A node that is to `join` a cluster asks it first; one that is a member already may
-/// say so again. `ready` gets one line once clients and peers can connect.
+/// Runs a node until a signal stops it or the process `parent` exits. With `join`, it first asks to
+/// be admitted, which an existing member may repeat. `ready` gets one line once clients and peers
+/// can connect.
 ///
 /// # Errors
-/// [`ServeError`] says what kept it from starting or going on.
+/// [`ServeError`] gives the reason why it did not start, or stopped.
 pub fn serve(
     config: &Config,
     join: Option<Join>,
@@ -128,15 +134,14 @@ pub fn serve(
     let origin = origin(config, &identity.borrow(), join)?;
     identity.borrow().begin()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let incarnation = live(config, &identity, (origin, ports), parent, ready);
-    let node = LocalSet::new().block_on(&runtime, incarnation)?;
+    let running = run_until_stopped(config, &identity, (origin, ports), parent, ready);
+    let node = LocalSet::new().block_on(&runtime, running)?;
     close(node)?;
     log.info("stopped");
     Ok(())
 }
 
-/// How the node comes to be a member. A node admitted before has kept what it needs, and starts
-/// also when the cluster cannot be asked again.
+/// Joins the cluster if requested. A node that has run before starts even if that fails.
 fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Origin, JoinError> {
     let Some(join) = join else { return Ok(Origin::Founder) };
     match joining::ask(config, identity.incarnation(), &join) {
@@ -149,14 +154,14 @@ fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Or
     }
 }
 
-/// Serves until told to stop, then until everything open is answered and saved.
-async fn live(
+/// Serves until a stop signal, then hands over as primary and drains the connections.
+async fn run_until_stopped(
     config: &Config,
     identity: &Rc<RefCell<Identity>>,
     (origin, ports): (Origin, Ports),
     parent: Option<u32>,
     ready: impl FnOnce(&str),
-) -> Result<Rc<RefCell<Node<Body>>>, ServeError> {
+) -> Result<Rc<RefCell<Node<Store>>>, ServeError> {
     let (redis, peers) = (ports.redis.listen()?, ports.peers.listen()?);
     let http = ports.http.map(Port::listen).transpose()?;
     let tls = config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000));
@@ -166,14 +171,14 @@ async fn live(
         spawn_local(renewal::run(tls, Log::new(config.log)));
     }
     turns.peers.start(config, peers);
-    spawn_local(Rc::clone(&turns.neighbours).run());
+    spawn_local(Rc::clone(&turns.peer_queries).run());
     let mut accepting = vec![spawn_local(Rc::clone(&turns.clients).listen(redis))];
     accepting.extend(http.map(|http| spawn_local(Rc::clone(&turns.http).listen(http))));
     ready(&ready_line(config, &turns.node.borrow().members()));
     tokio::select! {
         error = turns.run() => return Err(error),
         () = turns.peers.displaced() => return Err(ServeError::InUse(config.me.0)),
-        stopped = told_to_stop(parent) => stopped?,
+        stopped = stop_requested(parent) => stopped?,
     }
     Log::new(config.log).info("stopping");
     turns.node.borrow_mut().resign();
@@ -196,9 +201,9 @@ async fn hand_over(turns: &Turns) {
     }
     let handed_over = async {
         while turns.node.borrow().is_awaited_as_primary() {
-            sleep(HAND_OVER_LOOK).await;
+            sleep(HAND_OVER_POLL).await;
         }
-        sleep(HAND_OVER_REST).await;
+        sleep(HAND_OVER_GRACE).await;
     };
     // After a timeout, peers must detect for themselves that this node is gone.
     let _ = timeout(HAND_OVER_TIMEOUT, handed_over).await;
@@ -210,13 +215,13 @@ async fn drain(turns: &Turns) {
 }
 
 /// Shuts the node down cleanly, so that the next start finds its store intact.
-fn close(node: Rc<RefCell<Node<Body>>>) -> Result<(), ServeError> {
+fn close(node: Rc<RefCell<Node<Store>>>) -> Result<(), ServeError> {
     let node = Rc::into_inner(node).expect("the tasks that shared the node ended with their set");
     let mut node = node.into_inner();
     node.save_states()?;
     let mut store = node.into_store();
     if store.is_checkpoint_due() {
-        // On a full disk the next start does without.
+        // This may fail on a full disk. The next start then replays the log.
         let _ = store.checkpoint();
     }
     Ok(store.close()?)
@@ -229,7 +234,7 @@ fn ready_line(config: &Config, members: &[MemberStatus]) -> String {
     format!("ready: node {me} of {count}, redis {redis}, http {http}, peers {peers}")
 }
 
-/// Puts the node and everything around it together.
+/// Opens the node and connects all components.
 fn open(
     config: &Config,
     identity: &Rc<RefCell<Identity>>,
@@ -238,41 +243,41 @@ fn open(
 ) -> Result<Turns, ServeError> {
     let store = store::open(config)?;
     let now = clock::now();
-    let clocks = Clocks { now, wall: clock::wall(), kept: kept_time::read(&config.data) };
+    let clocks = Clocks { now, wall: clock::wall(), kept: saved_time::read(&config.data) };
     let node_config = node_config(config, &identity.borrow(), origin);
     let node = Node::open(node_config, store, clocks)?;
     let node = Rc::new(RefCell::new(node));
     let inbox = Rc::new(Inbox::default());
     let incarnation = identity.borrow().incarnation();
     let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
-    let records = Rc::new(Records::new(config, &caller));
-    let security = (records.accounts.guard(), tls.clone());
+    let metadata = Rc::new(Metadata::new(config, &caller));
+    let security = (metadata.accounts.guard(), tls.clone());
     let peers = Rc::new(Peers::new(config, incarnation, Rc::clone(&inbox), security));
     let view = view::of(config, now, &node.borrow());
     let connections = Connections::claim(config);
     let clients = Rc::new_cyclic(|clients| {
-        let describer = Rc::new(Describer {
-            records: Rc::clone(&records),
+        let shared = Rc::new(Shared {
+            metadata: Rc::clone(&metadata),
             config: config.clone(),
             node: Rc::clone(&node),
             peers: Rc::clone(&peers),
             clients: Weak::clone(clients),
             inbox: Rc::clone(&inbox),
             profile: Rc::default(),
-            space: Space::default(),
+            space: FreeSpace::default(),
         });
         let listening = (connections.clients, tls.clone());
-        Clients::new(config, Rc::clone(&inbox), view, describer, Rc::clone(&records), listening)
+        Clients::new(config, Rc::clone(&inbox), view, shared, Rc::clone(&metadata), listening)
     });
-    let neighbours = Rc::new(Neighbours::new(clients.describer()));
-    clients.meet(&neighbours);
-    spawn_local(space::watch(clients.describer()));
-    spawn_local(Rc::clone(&records).follow());
-    spawn_local(Rc::clone(&records).tell(Rc::clone(&neighbours)));
+    let peer_queries = Rc::new(PeerQueries::new(clients.shared()));
+    clients.set_peer_queries(&peer_queries);
+    spawn_local(space::watch(clients.shared()));
+    spawn_local(Rc::clone(&metadata).keep_reloading());
+    spawn_local(Rc::clone(&metadata).notify_peers(Rc::clone(&peer_queries)));
     let listening = (connections.http, tls);
-    let http = Http::new(config, Rc::clone(&caller), Rc::clone(&neighbours), records, listening);
+    let http = Http::new(config, Rc::clone(&caller), Rc::clone(&peer_queries), metadata, listening);
     spawn_local(eviction::run(Rc::clone(&clients), Rc::clone(&caller)));
-    Ok(Turns::new(inbox, clients, Rc::new(http), caller, neighbours, Rc::clone(identity)))
+    Ok(Turns::new(inbox, clients, Rc::new(http), caller, peer_queries, Rc::clone(identity)))
 }
 
 fn node_config(config: &Config, identity: &Identity, origin: Origin) -> node::Config {
@@ -352,7 +357,7 @@ impl Port {
 }
 
 /// Waits for a signal to stop, or for the parent to be gone.
-async fn told_to_stop(parent: Option<u32>) -> io::Result<()> {
+async fn stop_requested(parent: Option<u32>) -> io::Result<()> {
     let mut interrupted = signal(SignalKind::interrupt())?;
     let mut terminated = signal(SignalKind::terminate())?;
     tokio::select! {

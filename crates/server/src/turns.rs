@@ -1,16 +1,18 @@
 //! The node's turns: handle all input, write to the store, send all output.
 //!
 //! ```text
-//! wait -> take commands -> handle each event -> write the store's turn -> say what is flushed
+//! wait -> take commands -> handle each event -> write the store's turn -> send flushed output
 //!                                                     flush elsewhere -^
 //! ```
 //!
-//! Invariants: nothing is promised before the store has the data it depends on, as durably as the
-//! flush policy says; when the store fails, no held output is sent and the node stops. A full disk
-//! stalls the node but does not stop it. No turn waits for a flush of the log: that runs on another
-//! thread, one at a time, and serves all turns before it.
+//! Invariants: nothing is acknowledged before the store has the data it depends on, as durably as
+//! the flush policy requires; when the store fails, no held output is sent and the node stops. A
+//! full disk stalls the node but does not stop it. No turn waits for a flush of the log: that runs
+//! on another thread, one at a time, and serves all turns before it.
 
+pub(crate) mod caller;
 mod held;
+pub(crate) mod inbox;
 mod profile;
 
 use std::cell::{Cell, RefCell};
@@ -28,70 +30,71 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 use wire::Message;
 
-use crate::caller::{Answered, Caller};
+use crate::admin::peer_queries::PeerQueries;
+use crate::clients::view;
 use crate::clients::{Clients, Served};
-use crate::clock;
+use crate::clock::{self, stall};
 use crate::config::Config;
+use crate::disk::identity::Identity;
+use crate::disk::saved_time;
+use crate::disk::store::{Store, Upkeep};
 use crate::http::Http;
-use crate::identity::Identity;
-use crate::inbox::{Arrivals, Inbox};
 use crate::log::Log;
-use crate::neighbours::Neighbours;
 use crate::peers::Peers;
 use crate::serve::ServeError;
-use crate::store::{Body, Upkeep};
-use crate::{kept_time, stall, view};
+use crate::turns::caller::{Answered, Caller};
+use crate::turns::inbox::{Arrivals, Inbox};
 use held::Held;
-use profile::Part;
+use profile::Phase;
 pub(crate) use profile::Profile;
 
 /// Events of one turn: enough to share a write, few enough to answer soon.
 const EVENTS_COUNT_MAX: usize = 4096;
-/// After so long in one turn, what has arrived waits for the next: others want to be served too.
+/// The time slice of a turn. Remaining input waits for the next one.
 const TURN_MICROS: u64 = 1_000;
-/// So many events at once tell the store what they will look at.
+/// How many events are prefetched at once.
 const PREFETCH_COUNT: usize = 16;
-/// Messages and replies that wait for the disk before nothing more is taken in.
+/// No more input is taken once this many messages and replies wait for a flush.
 const HELD_COUNT_MAX: usize = 65_536;
 /// Background work starts after this much idle time.
 const REST: Duration = Duration::from_millis(1);
-/// How long a full disk is left alone before the turn is written again.
+/// The pause before a write to a full disk is retried.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 
-/// A flush that was run.
+/// A completed flush.
 #[derive(Debug)]
 struct Flushed {
     ended: EndedFlush,
     took: Duration,
 }
 
-/// A node and the world around it.
+/// The event loop of a node.
 #[derive(Debug)]
 pub(crate) struct Turns {
-    pub(crate) node: Rc<RefCell<Node<Body>>>,
+    pub(crate) node: Rc<RefCell<Node<Store>>>,
     pub(crate) inbox: Rc<Inbox>,
     pub(crate) clients: Rc<Clients>,
     pub(crate) http: Rc<Http>,
     caller: Rc<Caller>,
     pub(crate) peers: Rc<Peers>,
-    pub(crate) neighbours: Rc<Neighbours>,
+    pub(crate) peer_queries: Rc<PeerQueries>,
     identity: Rc<RefCell<Identity>>,
     config: Config,
     profile: Rc<Profile>,
-    /// Which states of the members and of the primaries clients and links follow.
+    /// The versions of the members and primaries last applied to clients and links.
     followed_versions: Cell<(u64, u64)>,
     upkeep: RefCell<Upkeep>,
     held: RefCell<Held<(Outbox, Served)>>,
     flushing: RefCell<Option<JoinHandle<Flushed>>>,
-    /// How long the next flush waits for others to join it.
+    /// The group commit delay.
     pace: Cell<FlushPace>,
-    /// The last turn could not be written for want of space.
+    /// The last turn could not be written, because the disk is full.
     is_disk_full: Cell<bool>,
-    /// What the last turns say rests on a checkpoint that there was no space for.
+    /// Held output depends on a checkpoint that is not written yet.
     owes_checkpoint: Cell<bool>,
-    /// So much has changed that what is written has to go to tables first.
+    /// A write stall: the memtable must be written to tables first.
     is_crowded: Cell<bool>,
-    /// The memory of a turn that is over, for the next one.
+    /// The buffers of a finished turn, for reuse.
     spare: RefCell<(Arrivals, Outbox)>,
     log: Log,
 }
@@ -103,12 +106,12 @@ impl Turns {
         clients: Rc<Clients>,
         http: Rc<Http>,
         caller: Rc<Caller>,
-        neighbours: Rc<Neighbours>,
+        peer_queries: Rc<PeerQueries>,
         identity: Rc<RefCell<Identity>>,
     ) -> Self {
-        let describer = neighbours.describer();
-        let (node, peers) = (Rc::clone(&describer.node), Rc::clone(&describer.peers));
-        let (config, profile) = (describer.config.clone(), Rc::clone(&describer.profile));
+        let shared = peer_queries.shared();
+        let (node, peers) = (Rc::clone(&shared.node), Rc::clone(&shared.peers));
+        let (config, profile) = (shared.config.clone(), Rc::clone(&shared.profile));
         let log = Log::new(config.log);
         Self {
             node,
@@ -117,7 +120,7 @@ impl Turns {
             http,
             caller,
             peers,
-            neighbours,
+            peer_queries,
             identity,
             config,
             profile,
@@ -140,10 +143,10 @@ impl Turns {
             let (may_take, is_serving) = (self.may_take(), !self.node.borrow().is_starting());
             let deadline = self.node.borrow().next_deadline().filter(|_| may_take);
             let (mut flushed, mut is_idle) = (None, false);
-            stall::rest_until(deadline);
+            stall::sleep_begins(deadline);
             tokio::select! {
                 () = self.inbox.arrived(), if may_take => {}
-                () = self.clients.called(), if is_serving => {}
+                () = self.clients.input_arrived(), if is_serving => {}
                 () = self.clients.held_replies.used() => {}
                 one = self.flush_ended() => flushed = Some(one),
                 () = ready(()), if self.clients.has_running_transaction() => {}
@@ -151,18 +154,18 @@ impl Turns {
                 () = sleep(clock::until(deadline.unwrap_or_default())), if deadline.is_some() => {}
                 () = sleep(FULL_PAUSE), if self.is_disk_full.get() => {}
             }
-            stall::go_on();
+            stall::sleep_ended();
             self.profile.begin();
             if let Err(error) = self.turn(deadline, flushed) {
                 return error;
             }
-            self.keep_up(&mut self.node.borrow_mut(), is_idle);
-            self.profile.pass(Part::Upkeep);
+            self.maintain_store(&mut self.node.borrow_mut(), is_idle);
+            self.profile.end_phase(Phase::Upkeep);
             self.profile.end();
-            // The sockets get their turn too, however much has arrived. When nothing has, they get
-            // it while this waits, which saves a system call.
+            // Yield to the socket tasks. Without pending work, the `select!` above yields anyway,
+            // which saves a system call.
             if !self.inbox.is_empty()
-                || self.clients.is_called()
+                || self.clients.has_input()
                 || self.clients.has_running_transaction()
             {
                 tokio::task::yield_now().await;
@@ -170,8 +173,7 @@ impl Turns {
         }
     }
 
-    /// Whether the node may be given more to do. While changes come faster than they can be put
-    /// into tables, writers wait.
+    /// Whether the node may take more input; false under backpressure.
     fn may_take(&self) -> bool {
         !self.is_disk_full.get() && !self.held.borrow().is_full() && !self.is_crowded.get()
     }
@@ -182,7 +184,7 @@ impl Turns {
         self.is_crowded.get() || self.upkeep.borrow().is_more()
     }
 
-    /// How long there has to be nothing to do before work in the background has its turn.
+    /// The idle time before background work runs.
     fn rest(&self) -> Duration {
         if self.is_crowded.get() { Duration::ZERO } else { REST }
     }
@@ -204,11 +206,11 @@ impl Turns {
     fn turn(&self, deadline: Option<Instant>, flushed: Option<Flushed>) -> Result<(), ServeError> {
         let now = clock::now();
         self.node.borrow_mut().set_steady_time(clock::steady());
-        // What they say of time is not understood before the node has asked what time it is.
+        // Commands need cluster time, which a starting node does not know yet.
         if !self.node.borrow().is_starting() {
             self.clients.take_commands(Micros(clock::steady().0 + TURN_MICROS));
         }
-        self.profile.pass(Part::Commands);
+        self.profile.end_phase(Phase::Commands);
         let mut node = self.node.borrow_mut();
         if let Some(Flushed { ended, took }) = flushed {
             let mut pace = self.pace.get();
@@ -216,7 +218,7 @@ impl Turns {
             self.pace.set(pace);
             node.store_mut().end_flush(ended)?;
         }
-        self.clients.tell_changes(&mut node, now, None);
+        self.clients.send_invalidations(&mut node, now, None);
         let served = self.clients.held_replies.begin_turn();
         let ((mut arrivals, mut out), mut described) = (self.spare.take(), Vec::new());
         if self.may_take() {
@@ -232,49 +234,49 @@ impl Turns {
                     events.as_slice().iter().take(PREFETCH_COUNT).map(|(_, event)| event),
                 );
                 let next = events.by_ref().take(PREFETCH_COUNT);
-                described.extend(self.take_in(&mut node, (now, until), next, &mut out));
+                described.extend(self.handle_events(&mut node, (now, until), next, &mut out));
             }
             drop(events);
-            self.profile.pass(Part::Events);
+            self.profile.end_phase(Phase::Events);
             if deadline.is_some_and(|deadline| deadline <= now) {
                 node.set_wall_clock(now, clock::wall());
-                self.hand_in(&mut node, now, Event::Woken, &mut out);
-                self.profile.pass(Part::Rounds);
+                self.handle_event(&mut node, now, Event::Woken, &mut out);
+                self.profile.end_phase(Phase::Rounds);
             }
         }
         if self.clients.has_running_transaction() {
             self.clients.run_transactions(&mut node, now, Vec::new(), &mut out);
         }
-        self.clients.tell_changes(&mut node, now, None);
+        self.clients.send_invalidations(&mut node, now, None);
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().0 = arrivals;
-        self.keep_notes(&mut out)?;
+        self.persist_notes(&mut out)?;
         let notes_count = out.waits.len() + out.answered.len();
         let outputs_count =
             out.sends.len() + out.replies.len() + notes_count + served.replies_count();
         self.send_ahead(&node, now, &mut out);
         self.write(&mut node, now, outputs_count)?;
-        self.profile.pass(Part::Writing);
+        self.profile.end_phase(Phase::Writing);
         let flushed = self.hold(node.store_mut(), outputs_count, (out, served));
         self.clients.held_replies.end_turn(self.is_flushed(node.store_mut()), self.may_take());
         self.follow_members(&node);
         // The recipients may borrow the node.
         drop(node);
         self.send_outputs(flushed);
-        described.into_iter().for_each(|(from, message)| self.neighbours.take(from, message));
-        self.profile.pass(Part::Sending);
+        described.into_iter().for_each(|(from, message)| self.peer_queries.take(from, message));
+        self.profile.end_phase(Phase::Sending);
         Ok(())
     }
 
-    /// Keeps what a turn has for the log, for the next process and for the next checkpoint.
-    fn keep_notes(&self, out: &mut Outbox) -> Result<(), ServeError> {
+    /// Logs the node's notices, saves its incarnation and time, and records a due checkpoint.
+    fn persist_notes(&self, out: &mut Outbox) -> Result<(), ServeError> {
         std::mem::take(&mut out.notices).into_iter().for_each(|notice| self.log.warn(notice));
         if let Some(incarnation) = out.incarnation {
-            self.identity.borrow_mut().live(incarnation)?;
-            self.peers.introduce_as(incarnation);
+            self.identity.borrow_mut().set_incarnation(incarnation)?;
+            self.peers.set_incarnation(incarnation);
         }
         if let Some(kept) = out.kept_time
-            && let Err(error) = kept_time::write(&self.config.data, kept)
+            && let Err(error) = saved_time::write(&self.config.data, kept)
         {
             self.log.debug(format_args!("cluster time was not kept for the next start: {error}"));
         }
@@ -282,11 +284,10 @@ impl Turns {
         Ok(())
     }
 
-    /// Gives events to the node, as many as there is time for; returns the messages that are not
-    /// for it.
-    fn take_in(
+    /// Passes events to the node until the deadline; returns the messages for the driver.
+    fn handle_events(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         (now, until): (Instant, Micros),
         mut events: impl Iterator<Item = (Micros, Event)>,
         out: &mut Outbox,
@@ -302,23 +303,23 @@ impl Turns {
                 self.clients.note_begun(*request, at);
             }
             if let Event::Received { from, message: Message::Describe { bytes, .. } } = &event {
-                self.clients.take_subscription(node, now, *from, bytes);
+                self.clients.on_subscription(node, now, *from, bytes);
             }
             match event {
                 Event::Received {
                     from,
                     message: message @ (Message::Describe { .. } | Message::Described { .. }),
                 } => described.push((from, message)),
-                event => at = self.hand_in(node, now, event, out),
+                event => at = self.handle_event(node, now, event, out),
             }
         }
         described
     }
 
-    /// Gives an event to the node; returns when it was done.
-    fn hand_in(
+    /// Passes an event to the node; returns the time of completion.
+    fn handle_event(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         now: Instant,
         event: Event,
         out: &mut Outbox,
@@ -337,19 +338,18 @@ impl Turns {
 
     /// Sends what a primary has written before it is logged. A process that is killed then leaves
     /// nothing on its disk that the next primary does not know, and all owners flush at once.
-    fn send_ahead(&self, node: &Node<Body>, now: Instant, out: &mut Outbox) {
+    fn send_ahead(&self, node: &Node<Store>, now: Instant, out: &mut Outbox) {
         if !out.sends.is_empty() && !self.owes_checkpoint.get() {
             self.peers
                 .send(out.sends.extract_if(.., |(_, one)| node.is_written_as_primary(now, one)));
         }
     }
 
-    /// Hands what the turn wrote to the system, and has it flushed if that is due: so many words
-    /// rest on it. Without space that is tried again, and meanwhile nothing is taken in and nothing
-    /// said.
+    /// Writes the turn to the log, and starts a flush if one is due. `outputs_count` outputs depend
+    /// on it. If the disk is full, input and output stop until a retry succeeds.
     fn write(
         &self,
-        node: &mut Node<Body>,
+        node: &mut Node<Store>,
         now: Instant,
         outputs_count: usize,
     ) -> Result<(), ServeError> {
@@ -376,16 +376,16 @@ impl Turns {
         Ok(())
     }
 
-    /// Puts what a turn has to say behind what is held, and returns what may be said by now.
+    /// Queues a turn's output, and returns all output that may now be sent.
     fn hold(
         &self,
-        store: &Body,
+        store: &Store,
         outputs_count: usize,
-        words: (Outbox, Served),
+        output: (Outbox, Served),
     ) -> Vec<(Outbox, Served)> {
         let mut held = self.held.borrow_mut();
-        if let Some((out, _)) = held.hold(store.flush_ticket(), outputs_count, words) {
-            self.keep_memory(out);
+        if let Some((out, _)) = held.hold(store.flush_ticket(), outputs_count, output) {
+            self.recycle(out);
         }
         if self.owes_checkpoint.get() {
             return Vec::new();
@@ -393,18 +393,18 @@ impl Turns {
         held.release(store.flushed())
     }
 
-    /// Lets another turn use the memory of one that has said everything.
-    fn keep_memory(&self, mut out: Outbox) {
+    /// Keeps a sent outbox for reuse.
+    fn recycle(&self, mut out: Outbox) {
         out.clear(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().1 = out;
     }
 
-    /// Whether everything that the store was given is as durable as it has to be.
-    fn is_flushed(&self, store: &Body) -> bool {
+    /// Whether all writes are as durable as the flush policy requires.
+    fn is_flushed(&self, store: &Store) -> bool {
         !self.is_disk_full.get() && store.flush_ticket() <= store.flushed()
     }
 
-    /// Says what turns have to say, with one write for each peer and each client.
+    /// Sends the output of turns, with one write for each peer and each client.
     fn send_outputs(&self, turns: Vec<(Outbox, Served)>) {
         let (mut turns, served): (Vec<Outbox>, Vec<Served>) = turns.into_iter().unzip();
         self.peers.send(turns.iter_mut().flat_map(|out| out.sends.drain(..)));
@@ -420,11 +420,11 @@ impl Turns {
             replies.drain(..).map(answered)
         });
         self.clients.answer(served, replies.filter_map(|one| self.caller.take(one)));
-        turns.pop().into_iter().for_each(|out| self.keep_memory(out));
+        turns.pop().into_iter().for_each(|out| self.recycle(out));
     }
 
-    /// Does a little of what the store needs done in the background.
-    fn keep_up(&self, node: &mut Node<Body>, is_idle: bool) {
+    /// Runs a slice of the store's background work.
+    fn maintain_store(&self, node: &mut Node<Store>, is_idle: bool) {
         let mut upkeep = self.upkeep.borrow_mut();
         if upkeep.is_checkpoint_due(node.store_mut()) {
             match node.save_states() {
@@ -433,11 +433,11 @@ impl Turns {
             }
         }
         upkeep.work(node.store_mut(), is_idle);
-        self.is_crowded.set(!upkeep.is_put_off() && node.store_mut().is_crowded());
+        self.is_crowded.set(!upkeep.is_paused() && node.store_mut().is_crowded());
     }
 
-    /// Lets links and clients follow what the node knows of the members.
-    fn follow_members(&self, node: &Node<Body>) {
+    /// Updates the links and the clients' view when members or primaries have changed.
+    fn follow_members(&self, node: &Node<Store>) {
         let version = (node.members_version(), node.primaries_version());
         if self.followed_versions.replace(version) != version {
             self.peers.follow(&node.members());
@@ -445,7 +445,7 @@ impl Turns {
         }
     }
 
-    /// Lets clients know which peers can be reached.
+    /// Updates the clients' view when a link goes up or down.
     fn follow_links(&self, event: &Event) {
         let (peer, liveness) = match event {
             Event::LinkUp(peer) => (*peer, Liveness::Up),
@@ -466,8 +466,8 @@ fn run(flush: PendingFlush, pause: Duration) -> Flushed {
     Flushed { ended, took: start.elapsed() }
 }
 
-/// Makes rows and clocks durable together, at once.
-pub(crate) fn checkpoint(node: &mut Node<Body>) -> Result<(), ServeError> {
+/// Saves the shard states and writes a checkpoint synchronously.
+pub(crate) fn checkpoint(node: &mut Node<Store>) -> Result<(), ServeError> {
     node.save_states()?;
     node.store_mut().checkpoint()?;
     node.note_kept();

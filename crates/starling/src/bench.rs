@@ -1,4 +1,4 @@
-//! `starling bench`: load over the Redis protocol, measured; ours or any other server.
+//! `starling bench`: benchmarks any server that implements the Redis protocol.
 
 mod page;
 mod report;
@@ -7,19 +7,19 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ::bench::{Choice, Keys, Measured, Mix, Plan};
+use ::bench::{Distribution, Keys, Mix, Plan, Results};
 use anyhow::{Context as _, bail, ensure};
 use api::Level;
 use clap::Args;
 
 use crate::address::{Credentials, NodeAddress};
-use crate::{Ending, output};
+use crate::{Exit, output};
 
-/// Load servers over the Redis protocol and measure what they answer
+/// Measure throughput and latency over the Redis protocol
 ///
-/// Without --rate every connection sends as soon as it was answered: that finds what servers can
-/// take. With --rate requests are due at fixed moments, and latency counts from there, also for
-/// those that a stalled server kept from being sent: that finds what clients feel.
+/// Without --rate, every connection sends as soon as it has a reply, which finds the peak
+/// throughput. With --rate, requests follow a fixed schedule and latency counts from the scheduled
+/// time, which avoids coordinated omission.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Mixes: get, set, insert, modify, scan, index, incr, hset, sadd, zadd, lpush; several with their
@@ -44,24 +44,24 @@ pub(crate) struct Bench {
     /// Threads that serve them [default: half of the processors]
     #[arg(long)]
     threads: Option<usize>,
-    /// Requests that a connection sends in one go
+    /// Requests that a connection sends in one batch
     #[arg(long, default_value_t = 1)]
     pipeline: usize,
     /// Requests a second, all connections together, whether or not answers come
     #[arg(long)]
     rate: Option<u64>,
     /// How long to measure
-    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = crate::span::parse)]
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = crate::duration::parse)]
     duration: u64,
     /// How long to load before measuring
-    #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = crate::span::parse)]
+    #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = crate::duration::parse)]
     warmup: u64,
     /// How many keys
     #[arg(long, default_value_t = 100_000)]
     keys: u64,
     /// How keys are drawn: uniform, zipfian or latest
     #[arg(long, default_value = "uniform", value_parser = parse_choice)]
-    choice: Choice,
+    choice: Distribution,
     /// Bytes of each value
     #[arg(long, value_name = "BYTES", default_value_t = 100)]
     value: usize,
@@ -74,13 +74,13 @@ pub(crate) struct Bench {
     /// The level of writes (Starling only)
     #[arg(long, value_name = "LEVEL")]
     write: Option<Level>,
-    /// What all choices depend on
+    /// The random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Keep the figures in a file
+    /// Save the results to a file
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
-    /// Compare two kept runs instead of loading anything
+    /// Compare two saved runs instead of running a benchmark
     #[arg(long, num_args = 2, value_names = ["BEFORE", "AFTER"])]
     compare: Vec<PathBuf>,
     /// Write a page with plots to a file
@@ -92,9 +92,9 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         if let [before, after] = &self.compare[..] {
-            let (before, after) = (kept(before)?, kept(after)?);
+            let (before, after) = (read_results(before)?, read_results(after)?);
             self.write_page(&[("before", &before), ("after", &after)])?;
             let compared = report::compared(&before, &after);
             return output::line(if self.json { compared.json() } else { compared.text() });
@@ -108,7 +108,7 @@ impl Bench {
         output::line(if self.json { json } else { report::text(&measured) })
     }
 
-    fn write_page(&self, runs: &[(&str, &Measured)]) -> anyhow::Result<()> {
+    fn write_page(&self, runs: &[(&str, &Results)]) -> anyhow::Result<()> {
         self.html.as_ref().map_or(Ok(()), |path| write(path, &page::page(runs)))
     }
 
@@ -120,15 +120,15 @@ impl Bench {
         if node.access.tls.is_some() {
             bail!("bench loads servers over plain connections only");
         }
-        let mut greeting = Vec::new();
-        let mut greet = |words: &[&str]| {
-            greeting.push(words.iter().map(|word| (*word).to_owned()).collect());
+        let mut setup_commands = Vec::new();
+        let mut add_command = |args: &[&str]| {
+            setup_commands.push(args.iter().map(|word| (*word).to_owned()).collect());
         };
         if let Some(Credentials { user, password }) = &node.access.credentials {
-            greet(&["AUTH", user, password]);
+            add_command(&["AUTH", user, password]);
         }
         for (what, level) in [("READ", self.read), ("WRITE", self.write)] {
-            level.iter().for_each(|level| greet(&["STARLING", "LEVEL", what, level.name()]));
+            level.iter().for_each(|level| add_command(&["STARLING", "LEVEL", what, level.name()]));
         }
         let servers = match self.servers.is_empty() {
             true => vec![node.to_string()],
@@ -136,7 +136,7 @@ impl Bench {
         };
         Ok(Plan {
             servers,
-            greeting,
+            setup_commands,
             connections: self.connections,
             threads: self.threads.unwrap_or_else(half_of_the_processors),
             pipeline: self.pipeline,
@@ -160,16 +160,16 @@ fn write(path: &PathBuf, text: &str) -> anyhow::Result<()> {
     fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-fn kept(path: &PathBuf) -> anyhow::Result<Measured> {
+fn read_results(path: &PathBuf) -> anyhow::Result<Results> {
     let text = fs::read_to_string(path).with_context(|| format!("{}", path.display()))?;
     serde_json::from_str(&text).with_context(|| format!("{} holds no figures", path.display()))
 }
 
-fn parse_choice(text: &str) -> Result<Choice, String> {
+fn parse_choice(text: &str) -> Result<Distribution, String> {
     match text {
-        "uniform" => Ok(Choice::Uniform),
-        "zipfian" => Ok(Choice::Zipfian),
-        "latest" => Ok(Choice::Latest),
+        "uniform" => Ok(Distribution::Uniform),
+        "zipfian" => Ok(Distribution::Zipfian),
+        "latest" => Ok(Distribution::Latest),
         _ => Err("keys are drawn uniform, zipfian or latest".into()),
     }
 }

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use resp::{Replies, Reply, ReplyLimits};
-use server::tls::in_words;
+use server::tls::explain_io_error;
 
 use crate::address::{Credentials, Endpoint};
 
 /// The first byte from a server that expected TLS; no RESP reply starts with it.
 const TLS_ALERT: u8 = 0x15;
 
-/// What bytes are written to and read from.
+/// A plain or TLS stream.
 pub(crate) trait Stream: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Stream for T {}
@@ -86,7 +86,7 @@ impl Client {
             }
             let count = self.stream.read(&mut buffer).map_err(|error| match error.kind() {
                 ErrorKind::WouldBlock => ErrorKind::TimedOut.into(),
-                _ => in_words(error),
+                _ => explain_io_error(error),
             });
             match count.with_context(|| self.lost())? {
                 0 => bail!("{} closed the connection", self.address),

@@ -1,12 +1,12 @@
-//! `starling config`: the defaults, what a file means, and what all layers come to.
+//! `starling config`: prints the defaults or the effective settings, or checks a file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use server::config::{DEFAULT_TOML, Settings, explain};
 
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 /// Print the default configuration, or check a file
 #[derive(Args, Debug)]
@@ -26,7 +26,7 @@ enum Action {
     Show(Box<Show>),
     /// Say what a node with this configuration would do, or what is wrong with it
     Check {
-        /// The file; without it, what the environment says
+        /// The file; without it, only flags and the environment are used
         file: Option<PathBuf>,
         #[command(flatten)]
         settings: Box<Settings>,
@@ -43,15 +43,10 @@ struct Show {
 }
 
 impl Config {
-    pub(crate) fn run(self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
         match self.action {
             Action::Show(show) => {
-                let file = match &show.config {
-                    None => Settings::default(),
-                    Some(path) => {
-                        Settings::from_file(path).with_context(|| path.display().to_string())?
-                    }
-                };
+                let file = read_file(show.config.as_deref())?;
                 let settings = show.settings.over(file).over(Settings::defaults());
                 output::line(settings.show().trim_end())
             }
@@ -66,4 +61,10 @@ impl Config {
             }
         }
     }
+}
+
+/// Reads the settings of a configuration file; without one, nothing is set.
+pub(crate) fn read_file(path: Option<&Path>) -> anyhow::Result<Settings> {
+    let Some(path) = path else { return Ok(Settings::default()) };
+    Settings::from_file(path).with_context(|| path.display().to_string())
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::address::NodeAddress;
 use crate::table::Table;
-use crate::{Ending, output, web};
+use crate::{Exit, http_client, output};
 
 /// Show how far the nodes are apart
 ///
@@ -23,17 +23,17 @@ pub(crate) struct Lag {
     json: bool,
 }
 
-/// A report older than this says nothing about now, in milliseconds.
+/// A report older than this is stale.
 const FRESH_MS: u64 = 3500;
 
 impl Lag {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
-        let cluster = web::get(&web::address_of(&self.address)?, "/v1/cluster")?;
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
+        let cluster = http_client::get(&http_client::address_of(&self.address)?, "/v1/cluster")?;
         match self.json {
             true => output::line(pairs(&cluster).to_string())?,
             false => output::line(table(&cluster).text())?,
         };
-        Ok(if is_whole(&cluster) { Ending::Done } else { Ending::NotWhole })
+        Ok(if is_whole(&cluster) { Exit::Done } else { Exit::Degraded })
     }
 }
 
@@ -86,7 +86,7 @@ fn sign(from: &Value, to: &Value) -> String {
     }
 }
 
-/// The same as one object for each pair.
+/// The table as JSON, with one object per pair of nodes.
 fn pairs(cluster: &Value) -> Value {
     let pair = |from: &Value, row: &Value| {
         json!({

@@ -8,9 +8,12 @@ mod bench;
 mod cert;
 mod check;
 mod client;
+mod clock;
 mod completions;
 mod config;
 mod data;
+mod duration;
+mod http_client;
 mod keyspace;
 mod lag;
 mod node;
@@ -19,13 +22,11 @@ mod predict;
 mod repair;
 mod serve;
 mod sim;
-mod span;
 mod status;
 mod table;
 mod top;
 mod trace;
 mod up;
-mod web;
 
 use std::process::ExitCode;
 
@@ -76,29 +77,29 @@ enum Command {
     Version,
 }
 
-/// How a command that did not fail ended.
+/// The exit status of a command that returned no error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
+enum Exit {
     Done,
-    NothingThere,
-    NotWhole,
+    NotFound,
+    Degraded,
     Broken,
 }
 
 fn main() -> ExitCode {
     match run(Cli::parse().command) {
-        Ok(Ending::Done) => ExitCode::SUCCESS,
-        Ok(Ending::NothingThere) => ExitCode::from(3),
-        Ok(Ending::NotWhole) => ExitCode::from(4),
-        Ok(Ending::Broken) => ExitCode::from(5),
+        Ok(Exit::Done) => ExitCode::SUCCESS,
+        Ok(Exit::NotFound) => ExitCode::from(3),
+        Ok(Exit::Degraded) => ExitCode::from(4),
+        Ok(Exit::Broken) => ExitCode::from(5),
         Err(error) => {
-            output::complain(&error);
+            output::print_error(&error);
             ExitCode::FAILURE
         }
     }
 }
 
-fn run(command: Command) -> anyhow::Result<Ending> {
+fn run(command: Command) -> anyhow::Result<Exit> {
     match command {
         Command::Up(up) => up.run(),
         Command::Serve(serve) => serve.run(),

@@ -1,33 +1,33 @@
-//! What is printed: data on standard output, complaints on standard error.
+//! Prints data to standard output, and diagnostics to standard error.
 
 use std::io::{self, Write as _};
 
-use crate::Ending;
+use crate::Exit;
 
 /// Prints one line, or a text of several.
-pub(crate) fn line(text: impl AsRef<str>) -> anyhow::Result<Ending> {
+pub(crate) fn line(text: impl AsRef<str>) -> anyhow::Result<Exit> {
     bytes(text.as_ref().as_bytes())
 }
 
 /// Prints bytes as they are, and a line end.
-pub(crate) fn bytes(bytes: &[u8]) -> anyhow::Result<Ending> {
+pub(crate) fn bytes(bytes: &[u8]) -> anyhow::Result<Exit> {
     let mut out = io::stdout().lock();
     let written =
         out.write_all(bytes).and_then(|()| out.write_all(b"\n")).and_then(|()| out.flush());
     match written {
         // The reader, such as `head`, has closed the pipe.
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Ending::Done),
-        written => Ok(written.map(|()| Ending::Done)?),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Exit::Done),
+        written => Ok(written.map(|()| Exit::Done)?),
     }
 }
 
-/// Says what went wrong, in one line with its causes.
-pub(crate) fn complain(error: &anyhow::Error) {
+/// Prints an error and its causes in one line.
+pub(crate) fn print_error(error: &anyhow::Error) {
     note(&format!("starling: {error:#}"));
 }
 
-/// Says something beside the data.
+/// Prints a line to standard error.
 pub(crate) fn note(text: &str) {
-    // There is nowhere else to say that nothing can be said.
+    // A failure here cannot be reported.
     let _ = writeln!(io::stderr().lock(), "{text}");
 }

@@ -2,12 +2,11 @@
 
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use clap::Args;
 use server::Join;
 use server::config::Settings;
 
-use crate::{Ending, output};
+use crate::{Exit, output};
 
 /// Run one node
 #[derive(Args, Debug)]
@@ -23,7 +22,7 @@ pub(crate) struct Serve {
     /// Stop when this process is no longer the parent
     #[arg(long, value_name = "PID", hide = true)]
     parent: Option<u32>,
-    /// Join the cluster of the node at this address for clients
+    /// Join the cluster of the node at this Redis address
     #[arg(long, value_name = "ADDRESS")]
     join: Option<String>,
     /// Take the place of this node, which does not come back
@@ -34,17 +33,14 @@ pub(crate) struct Serve {
 }
 
 impl Serve {
-    pub(crate) fn run(self) -> anyhow::Result<Ending> {
-        let file = match &self.config {
-            None => Settings::default(),
-            Some(path) => Settings::from_file(path).with_context(|| path.display().to_string())?,
-        };
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        let file = crate::config::read_file(self.config.as_deref())?;
         let config = self.settings.over(file).into_config()?;
         let join = self.join.map(|address| Join { address, replaces: self.replace });
         server::serve(&config, join, self.parent, |ready| {
             // The node serves even if its output is closed.
             let _ = output::line(ready);
         })?;
-        Ok(Ending::Done)
+        Ok(Exit::Done)
     }
 }

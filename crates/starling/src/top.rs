@@ -8,11 +8,12 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::address::{Endpoint, NodeAddress};
+use crate::clock::sleep;
 use crate::table::Table;
-use crate::{Ending, lag, output, web};
+use crate::{Exit, http_client, lag, output};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Goes to the corner and clears what is there.
+/// Moves the cursor home and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// Watch a cluster in the terminal; Ctrl-C ends
@@ -31,36 +32,31 @@ pub(crate) struct Top {
 }
 
 impl Top {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
-        let address = web::address_of(&self.address)?;
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
+        let address = http_client::address_of(&self.address)?;
         if self.json {
-            return output::line(web::get(&address, "/v1/convergence")?.to_string());
+            return output::line(http_client::get(&address, "/v1/convergence")?.to_string());
         }
         if self.once || !std::io::stdout().is_terminal() {
-            return output::line(screen(&web::get(&address, "/v1/convergence")?));
+            return output::line(screen(&http_client::get(&address, "/v1/convergence")?));
         }
         loop {
-            // A node that does not answer may come back; the last screen is not worth keeping.
+            // Errors are displayed and retried, since the node may come back.
             let text = look(&address);
             output::line(format!("{CLEAR}{text}"))?;
-            pause();
+            sleep(INTERVAL);
         }
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a person watches real time")]
-fn pause() {
-    std::thread::sleep(INTERVAL);
-}
-
 fn look(address: &Endpoint) -> String {
-    match web::get(address, "/v1/convergence") {
+    match http_client::get(address, "/v1/convergence") {
         Ok(now) => screen(&now),
         Err(error) => format!("{error:#}\ntrying again"),
     }
 }
 
-/// Everything worth a screen.
+/// Renders one screen.
 fn screen(now: &Value) -> String {
     let mut text = headline(now);
     text.push('\n');

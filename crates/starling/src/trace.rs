@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::address::NodeAddress;
 use crate::table::Table;
-use crate::{Ending, output, web};
+use crate::{Exit, http_client, output};
 
 /// Show where a key is
 ///
@@ -28,16 +28,16 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    pub(crate) fn run(&self) -> anyhow::Result<Ending> {
-        let (keyspace, key) = (&self.keyspace, web::path_part(self.key.as_bytes()));
+    pub(crate) fn run(&self) -> anyhow::Result<Exit> {
+        let (keyspace, key) = (&self.keyspace, http_client::path_part(self.key.as_bytes()));
         let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/trace");
-        let found = web::get(&web::address_of(&self.address)?, &path)?;
+        let found = http_client::get(&http_client::address_of(&self.address)?, &path)?;
         match self.json {
             true => output::line(found.to_string())?,
             false => output::line(show(&found))?,
         };
         let is_there = found["versions"].as_array().is_some_and(|all| !all.is_empty());
-        Ok(if is_there { Ending::Done } else { Ending::NothingThere })
+        Ok(if is_there { Exit::Done } else { Exit::NotFound })
     }
 }
 
@@ -60,7 +60,7 @@ fn show(found: &Value) -> String {
     format!("shard {}\n{}", found["shard"], table.text())
 }
 
-/// What an owner has of a version, in words.
+/// Describes the state of a version at one owner.
 fn state(version: &Value, owner: &Value) -> Value {
     let all = version["at"].as_array().into_iter().flatten();
     let found = all.clone().find(|one| one["node"] == owner["node"]);

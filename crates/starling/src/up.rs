@@ -1,8 +1,8 @@
-//! `starling up`: a real cluster on one machine, one process per node, and ways to play with it.
+//! `starling up`: a real cluster on one machine, one process per node, with fault injection.
 
 mod control;
 mod layout;
-mod playground;
+mod local_cluster;
 mod process;
 mod supervisor;
 
@@ -14,15 +14,15 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::table::Table;
-use crate::{Ending, output, span, status};
+use crate::{Exit, duration, output, status};
 use layout::Layout;
-pub(crate) use playground::Playground;
+pub(crate) use local_cluster::LocalCluster;
 use supervisor::Supervisor;
 
-/// The farthest that datacenters of a playground can be apart.
+/// The largest simulated latency between datacenters.
 const LATENCY_MS_MAX: u64 = 60_000;
 
-/// Where a local cluster is, unless another place is named.
+/// The default directory of a local cluster.
 pub(crate) const DATA_DEFAULT: &str = "data";
 
 /// Run a cluster on this machine, one process per node; Ctrl-C stops it
@@ -42,18 +42,18 @@ pub(crate) struct Up {
     /// Port of the first node for clients; HTTP is 1000 above, peers are 2000 above
     #[arg(long, default_value_t = 7001)]
     port: u16,
-    /// Hold messages between datacenters back for so long
+    /// Delay messages between datacenters
     #[arg(long, value_name = "MS", default_value = "0ms", value_parser = parse_latency)]
     dc_latency: u64,
     /// Encrypt everything, with certificates made for it in the directory
     #[arg(long)]
     tls: bool,
     #[command(flatten)]
-    place: Place,
+    place: Directory,
 }
 
 #[derive(Args, Debug)]
-struct Place {
+struct Directory {
     /// Directory of the cluster
     #[arg(long, value_name = "DIR", default_value = DATA_DEFAULT)]
     data: PathBuf,
@@ -64,13 +64,13 @@ struct Place {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// End a node at once, as a crash would
+    /// Kill a node, as in a crash
     Kill(OneNode),
     /// Start a node that is down
     Start(OneNode),
-    /// Stop a node in its tracks; it does not answer, but is still there
+    /// Suspend a node's process
     Pause(OneNode),
-    /// Let a paused node go on
+    /// Resume a paused node
     Resume(OneNode),
     /// Cut the links between two nodes
     Cut {
@@ -79,17 +79,17 @@ enum Action {
         /// The other node
         b: String,
         #[command(flatten)]
-        place: Place,
+        place: Directory,
     },
-    /// Mend all links that were cut
+    /// Restore all links that were cut
     Heal {
         #[command(flatten)]
-        place: Place,
+        place: Directory,
     },
     /// Show the nodes
     Status {
         #[command(flatten)]
-        place: Place,
+        place: Directory,
     },
 }
 
@@ -98,11 +98,11 @@ struct OneNode {
     /// The node's number
     node: String,
     #[command(flatten)]
-    place: Place,
+    place: Directory,
 }
 
 impl Up {
-    pub(crate) fn run(self) -> anyhow::Result<Ending> {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
         match self.action {
             None => self.run_cluster(),
             Some(Action::Kill(one)) => one.request("kill"),
@@ -115,7 +115,7 @@ impl Up {
         }
     }
 
-    fn run_cluster(self) -> anyhow::Result<Ending> {
+    fn run_cluster(self) -> anyhow::Result<Exit> {
         let layout = Layout {
             root: absolute(&self.place.data)?,
             nodes_count: self.nodes,
@@ -131,16 +131,16 @@ impl Up {
         runtime.block_on(async {
             Supervisor::new(layout)?.run(|layout| announce(layout, is_json)).await
         })?;
-        Ok(Ending::Done)
+        Ok(Exit::Done)
     }
 }
 
 impl OneNode {
-    fn request(&self, verb: &str) -> anyhow::Result<Ending> {
+    fn request(&self, verb: &str) -> anyhow::Result<Exit> {
         self.place.request(&format!("{verb} {}", self.node))
     }
 
-    fn start(&self) -> anyhow::Result<Ending> {
+    fn start(&self) -> anyhow::Result<Exit> {
         let root = absolute(&self.place.data)?;
         let answer = control::request(&root, &format!("start {}", self.node))?;
         control::wait_until_answering(&root, &self.node)?;
@@ -148,14 +148,14 @@ impl OneNode {
     }
 }
 
-impl Place {
-    fn request(&self, text: &str) -> anyhow::Result<Ending> {
+impl Directory {
+    fn request(&self, text: &str) -> anyhow::Result<Exit> {
         let answer = control::request(&absolute(&self.data)?, text)?;
         self.print(&answer)
     }
 
     /// Returns when both nodes have noticed.
-    fn cut(&self, a: &str, b: &str) -> anyhow::Result<Ending> {
+    fn cut(&self, a: &str, b: &str) -> anyhow::Result<Exit> {
         let root = absolute(&self.data)?;
         let answer = control::request(&root, &format!("cut {a} {b}"))?;
         let ends = [a, b].map(|name| name.trim_start_matches('n').to_owned());
@@ -166,8 +166,8 @@ impl Place {
         self.print(&answer)
     }
 
-    /// Returns when the nodes have told each other what was written meanwhile.
-    fn heal(&self) -> anyhow::Result<Ending> {
+    /// Returns when the nodes have converged, or after a timeout.
+    fn heal(&self) -> anyhow::Result<Exit> {
         let root = absolute(&self.data)?;
         let answer = control::request(&root, "heal")?;
         control::wait_for_peers(&root, |_, peer| {
@@ -176,14 +176,14 @@ impl Place {
         self.print(&answer)
     }
 
-    fn print(&self, answer: &Value) -> anyhow::Result<Ending> {
+    fn print(&self, answer: &Value) -> anyhow::Result<Exit> {
         match self.json {
             true => output::line(answer.to_string()),
-            false => Ok(Ending::Done),
+            false => Ok(Exit::Done),
         }
     }
 
-    fn status(&self) -> anyhow::Result<Ending> {
+    fn status(&self) -> anyhow::Result<Exit> {
         let root = absolute(&self.data)?;
         let layout = Layout::read(&root)?;
         let answer = control::request(&root, "status")?;
@@ -205,7 +205,7 @@ impl Place {
     }
 }
 
-/// Says that every node is ready, in one line.
+/// Prints the ready line.
 fn announce(layout: &Layout, is_json: bool) -> anyhow::Result<()> {
     let texts = |address: fn(&Layout, u16) -> SocketAddr| -> Vec<String> {
         layout.nodes().map(|node| address(layout, node).to_string()).collect()
@@ -239,9 +239,8 @@ fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
     std::path::absolute(path).with_context(|| format!("`{}` is no directory", path.display()))
 }
 
-/// Reads how long messages take from one datacenter to another.
 fn parse_latency(text: &str) -> Result<u64, String> {
-    let millis = span::parse(text)?;
+    let millis = duration::parse(text)?;
     if millis <= LATENCY_MS_MAX { Ok(millis) } else { Err("expected 0ms to 60s, like 80ms".into()) }
 }
 

@@ -1,21 +1,21 @@
-//! Bodies: JSON objects that say what to change.
+//! Parses JSON request bodies.
 
 use api::{Batch, Operation, Part};
 use serde_json::{Value, json};
 
-use super::data::{Answering, call};
+use super::data::{ResponseFormat, call};
 use crate::parameter::{self, session};
 use crate::problem::{BAD_BODY, Problem, TOO_LARGE};
-use crate::route::Asked;
+use crate::route::RoutedRequest;
 use crate::{Pending, Step, openapi, text};
 
-/// The longest member of a set or field of a map: half of what owners take, because some bytes are
+/// The longest member of a set or field of a map: half of the owners' limit, because some bytes are
 /// stored as two.
 const ELEMENT_SIZE_MAX: usize = 32_000;
 
-/// Some changes of one key, one after the other.
+/// Builds one call that applies several changes to a key in order.
 pub(super) fn changes(
-    asked: &Asked<'_>,
+    routed: &RoutedRequest<'_>,
     changes: impl Iterator<Item = (&'static str, Operation)>,
 ) -> Result<Step, Problem> {
     let (names, operations): (Vec<_>, Vec<_>) = changes.unzip();
@@ -24,17 +24,17 @@ pub(super) fn changes(
     }
     let operation = match <[Operation; 1]>::try_from(operations) {
         Ok([operation]) => operation,
-        // Together, so that nothing is done where one of them would be refused for want of room.
+        // One batch, so that no change is applied if one of them exceeds a limit.
         Err(operations) => {
-            let keyspace = parameter::keyspace(asked)?;
-            let part = |operation| Part { keyspace, key: asked.value(1).to_vec(), operation };
+            let keyspace = parameter::keyspace(routed)?;
+            let part = |operation| Part { keyspace, key: routed.value(1).to_vec(), operation };
             let parts = operations.into_iter().map(part).collect();
             Operation::Batch(Batch::of(parts))
         }
     };
-    let calls = vec![call(asked, operation)?];
-    let pending = Pending { answering: Answering::Numbers(names) };
-    Ok(Step::Calls { calls, pending, session: session(asked)? })
+    let calls = vec![call(routed, operation)?];
+    let pending = Pending { format: ResponseFormat::Numbers(names) };
+    Ok(Step::Calls { calls, pending, session: session(routed)? })
 }
 
 pub(super) fn wrong(detail: &str) -> Problem {
@@ -42,19 +42,19 @@ pub(super) fn wrong(detail: &str) -> Problem {
 }
 
 /// The body as an object; no body is an empty one.
-pub(super) fn body(asked: &Asked<'_>) -> Result<Value, Problem> {
-    if asked.request.body.is_empty() {
+pub(super) fn body(routed: &RoutedRequest<'_>) -> Result<Value, Problem> {
+    if routed.request.body.is_empty() {
         return Ok(json!({}));
     }
-    let body: Value = serde_json::from_slice(&asked.request.body)
+    let body: Value = serde_json::from_slice(&routed.request.body)
         .map_err(|error| wrong(&format!("it is no JSON: {error}")))?;
     if !body.is_object() {
         return Err(wrong("it is no JSON object"));
     }
-    if written_members_count(&asked.request.body) != members_count(&body) {
+    if written_members_count(&routed.request.body) != members_count(&body) {
         return Err(wrong("an object has a member twice"));
     }
-    let schema = asked.route.body.and_then(|media| media.schema);
+    let schema = routed.route.body.and_then(|media| media.schema);
     match schema.and_then(|schema| openapi::unknown_member(schema, &body)) {
         Some(name) => Err(wrong(&format!("nothing here has a member `{name}`"))),
         None => Ok(body),
@@ -99,7 +99,7 @@ pub(super) fn elements(body: &Value, name: &str) -> Result<Option<Vec<Vec<u8>>>,
     Ok(elements)
 }
 
-/// Refuses a member or field that no owner takes, before anything is done.
+/// Refuses an oversized member or field before any call is made.
 pub(super) fn check_size(name: &str, element: &[u8]) -> Result<(), Problem> {
     if element.len() <= ELEMENT_SIZE_MAX {
         return Ok(());
@@ -109,7 +109,7 @@ pub(super) fn check_size(name: &str, element: &[u8]) -> Result<(), Problem> {
     Err(Problem::new(TOO_LARGE, detail))
 }
 
-/// A whole number of the body that is not negative, if it is there.
+/// Reads an optional non-negative integer.
 pub(super) fn number(body: &Value, name: &str) -> Result<Option<u64>, Problem> {
     let Some(number) = body.get(name) else { return Ok(None) };
     let expected = || wrong(&format!("`{name}` is a whole number from 0 on"));

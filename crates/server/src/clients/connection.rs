@@ -1,4 +1,4 @@
-//! One client: bytes in, replies out. How its commands are begun is in [`super::parsing`].
+//! One client connection: its task and its IO. Commands are started in [`super::parsing`].
 //!
 //! Bounds: no more is read while too many calls are open, too many bytes wait to be sent, or the
 //! inbox is full; a request over its size ends the connection.
@@ -15,25 +15,27 @@ use tokio::task::spawn_local;
 use tokio::time::Instant;
 
 use super::Clients;
-use super::begun::Followed;
-use super::open_calls::Work;
-use super::parsing::Arrived;
+use super::open_calls::Span;
+use super::parsing::Input;
+use super::progress::BlockingChange;
 use super::replies::{Replies, Ticket};
 use super::state::{Left, State, Waiting};
-use crate::records::Answer;
-use crate::signal::Signal;
-use crate::socket::Socket;
-use crate::{clock, stall, tracing, wait_converged};
+use crate::admin::trace;
+use crate::admin::wait_converged;
+use crate::clients::signal::Signal;
+use crate::clock::{self, stall};
+use crate::metadata::Answer;
+use crate::net::socket::Socket;
 
-/// How long after it began to wait a client looks again for the first time, by itself: what was on
-/// its way when it began is there by then.
-const LOOK_FIRST: Duration = Duration::from_millis(20);
-/// How often it looks again afterwards.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before a blocked client first rechecks its keys. This catches writes that were in
+/// flight when it blocked.
+const RETRY_FIRST: Duration = Duration::from_millis(20);
+/// The interval of later rechecks.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How much is read from a blocked client, so that a disconnect is noticed.
 const READ_AHEAD_SIZE_MAX: usize = 64 * 1024;
 
-/// Room made for one read.
+/// Buffer space reserved for one read.
 const READ_SIZE: usize = 16 * 1024;
 
 /// A connected client, shared by its own task and the node's turns.
@@ -43,8 +45,8 @@ pub(crate) struct Client {
     address: IpAddr,
     socket: Socket,
     pub(super) state: RefCell<State>,
-    pub(super) arrived: RefCell<Arrived>,
-    /// Its commands are taken with those of others, before the next turn.
+    pub(super) arrived: RefCell<Input>,
+    /// The client is in the queue whose commands run in the next turn.
     pub(super) is_queued: Cell<bool>,
     /// Wakes the task: there is more to send, or reading may go on.
     changed: Signal,
@@ -78,10 +80,10 @@ impl Client {
             is_cut_off: false,
             waiting: None,
             wait: None,
-            is_consulting: false,
-            is_served_at_once: false,
+            has_slow_request: false,
+            used_fast_path: false,
             is_listening: false,
-            held_until: None,
+            paused_until: None,
             left: Left::Nothing,
         };
         Ok(Self {
@@ -89,19 +91,19 @@ impl Client {
             address: address.ip(),
             socket,
             state: RefCell::new(state),
-            arrived: RefCell::new(Arrived::new(request_size_max)),
+            arrived: RefCell::new(Input::new(request_size_max)),
             is_queued: Cell::new(false),
             changed: Signal::default(),
         })
     }
 
-    /// Serves the client until either side is done with the other.
+    /// Serves the client until either side closes the connection.
     pub(crate) async fn run(self: &Rc<Self>, clients: &Clients) -> io::Result<()> {
         while let Some(wants) = self.wants() {
             if self.state.borrow().may_go_on() {
                 clients.queue(self);
             }
-            let look_at = self.look_at();
+            let retry_at = self.retry_at();
             let may_go_on = tokio::select! {
                 ready = self.socket.readable(), if wants.reading.is_some() => {
                     ready?;
@@ -116,9 +118,9 @@ impl Client {
                     self.send()?;
                     self.has_unread()
                 }
-                () = self.changed.given() => self.has_unread() || self.has_ended(),
-                () = clock::reach(look_at) => {
-                    self.look(clients);
+                () = self.changed.notified() => self.has_unread() || self.has_ended(),
+                () = clock::reach(retry_at) => {
+                    self.retry_or_time_out(clients);
                     clients.deliver();
                     self.has_unread()
                 }
@@ -126,7 +128,7 @@ impl Client {
             if may_go_on {
                 clients.inbox.room().await;
                 self.take_commands(clients);
-                clients.follow(self);
+                clients.track_blocking(self);
                 clients.deliver();
                 self.send()?;
             }
@@ -139,7 +141,7 @@ impl Client {
         &self,
         ticket: Ticket,
         call: usize,
-        outcome: (Outcome, Work),
+        outcome: (Outcome, Span),
     ) -> Option<(Ticket, Vec<Call>)> {
         let state = &mut *self.state.borrow_mut();
         let next = state.replies.close(ticket, call, outcome);
@@ -147,42 +149,42 @@ impl Client {
         next
     }
 
-    /// Lets go what was held for a turn; [`Self::flush`] sends it.
+    /// Releases the replies held for a turn; [`Self::flush`] sends them.
     pub(super) fn release(&self, turn: u64) {
         self.state.borrow_mut().replies.release(turn);
     }
 
-    /// Notes that fallback nodes for owners took part in an outcome.
+    /// Records that fallback nodes took part in an outcome.
     pub(crate) fn note_sloppy(&self) {
         self.state.borrow_mut().session.note_sloppy();
     }
 
-    /// Sends what is ready, and lets the task see to the rest.
+    /// Sends ready output, and wakes the task if work remains.
     pub(crate) fn flush(&self) {
-        // A connection that is broken is noticed by its task.
+        // The task handles a broken connection.
         let is_broken = self.send().is_err();
-        if is_broken || !self.listens_on() {
-            self.changed.give();
+        if is_broken || !self.only_awaits_input() {
+            self.changed.notify();
         }
     }
 
-    /// Whether the task goes on listening, and would find nothing else to do if it were woken.
-    fn listens_on(&self) -> bool {
+    /// Whether the task only waits for input, so that it need not be woken.
+    fn only_awaits_input(&self) -> bool {
         let state = self.state.borrow();
         let is_sent = state.replies.output().is_empty() && !self.socket.has_unsent();
         let is_held = state.left != Left::Nothing;
-        let is_at_ease = state.may_take() && state.waiting.is_none() && !state.is_cut_off;
-        state.is_listening && is_sent && is_at_ease && !is_held && !state.has_ended
+        let is_ready = state.may_take() && state.waiting.is_none() && !state.is_cut_off;
+        state.is_listening && is_sent && is_ready && !is_held && !state.has_ended
     }
 
-    /// Returns the name of its session at the node.
+    /// Returns the id of its session in the node.
     pub(crate) fn session(&self) -> SessionId {
         self.state.borrow().session.at_node()
     }
 
-    /// Lets it look at commands that were held up.
+    /// Wakes the task after `CLIENT PAUSE` has ended.
     pub(crate) fn resume(&self) {
-        self.changed.give();
+        self.changed.notify();
     }
 
     /// Whether it still has to authenticate.
@@ -194,11 +196,11 @@ impl Client {
     /// Takes no more commands; the connection ends when all are answered.
     pub(crate) fn close(&self) {
         self.state.borrow_mut().close();
-        self.changed.give();
+        self.changed.notify();
     }
 
-    /// Sends something that the client did not ask for right now; [`Self::flush`] sends it. A
-    /// client whose user may not hear it any more is closed instead.
+    /// Queues a push message; [`Self::flush`] sends it. Closes the connection instead if the user
+    /// has lost the permission to receive it.
     pub(crate) fn push(&self, push: &Push) {
         let state = &mut *self.state.borrow_mut();
         if !state.session.may_hear(push) {
@@ -209,81 +211,83 @@ impl Client {
         state.is_cut_off |= !state.replies.push(push, protocol);
     }
 
-    /// Lets a client that waits look again; returns its calls. A client whose user may not take
-    /// what it waits for any more is closed instead.
+    /// Retries a blocked command and returns its calls. Closes the connection instead if the user
+    /// has lost the permission to run it.
     pub(crate) fn retry(&self) -> Option<(Ticket, Vec<Call>)> {
         let state = &mut *self.state.borrow_mut();
         if state.replies.blocked().is_some_and(|blocked| !state.session.may_go_on(blocked)) {
             state.close();
-            self.changed.give();
+            self.changed.notify();
             return None;
         }
         let waiting = state.waiting.as_mut()?;
-        // One that is looking right now looks once more when it finds nothing.
-        waiting.looks_again = state.replies.blocked().is_none();
-        waiting.look_at = Instant::now() + LOOK_INTERVAL;
+        // If a retry is in flight and finds nothing, another one must follow.
+        waiting.needs_retry = state.replies.blocked().is_none();
+        waiting.retry_at = Instant::now() + RETRY_INTERVAL;
         state.replies.retry()
     }
 
-    /// Ends the waiting of a client.
     pub(crate) fn unblock(&self, how: Unblocking) {
         self.state.borrow_mut().replies.unblock(how);
     }
 
-    /// Follows whether the client waits: tells for which keys, and since when, when it has just
-    /// begun, and says whether it waits at all.
-    pub(super) fn follow_waiting(&self) -> Followed {
+    /// Updates the blocking state, and returns how it has changed.
+    pub(super) fn update_blocking(&self) -> BlockingChange {
         let state = &mut *self.state.borrow_mut();
         let is_looking = state.replies.is_in_rounds();
         let Some(blocked) = state.replies.blocked() else {
             if is_looking {
-                return Followed::Same;
+                return BlockingChange::Same;
             }
-            return if state.waiting.take().is_some() { Followed::Ended } else { Followed::Same };
+            return if state.waiting.take().is_some() {
+                BlockingChange::Ended
+            } else {
+                BlockingChange::Same
+            };
         };
-        let began = Followed::Began(blocked.keys().to_vec(), blocked.since());
+        let began = BlockingChange::Began(blocked.keys().to_vec(), blocked.since());
         match &mut state.waiting {
-            Some(Waiting { looks_again, .. }) if *looks_again => {
-                *looks_again = false;
-                Followed::LooksAgain
+            Some(Waiting { needs_retry, .. }) if *needs_retry => {
+                *needs_retry = false;
+                BlockingChange::Retry
             }
-            Some(_) => Followed::Same,
+            Some(_) => BlockingChange::Same,
             None => {
-                let look_at = Instant::now() + LOOK_FIRST;
-                state.waiting = Some(Waiting { look_at, looks_again: false });
+                let retry_at = Instant::now() + RETRY_FIRST;
+                state.waiting = Some(Waiting { retry_at, needs_retry: false });
                 began
             }
         }
     }
 
-    /// When a client that waits looks again, or gives up.
-    fn look_at(&self) -> Option<Instant> {
+    /// When a blocked or paused client next retries or times out.
+    fn retry_at(&self) -> Option<Instant> {
         let state = self.state.borrow();
-        if let Some(until) = state.held_until {
+        if let Some(until) = state.paused_until {
             return Some(Instant::now() + clock::until(until));
         }
         let (waiting, blocked) = (state.waiting?, state.replies.blocked()?);
         let until = blocked.until().map(|until| Instant::now() + clock::until(until));
-        let look_at = (!blocked.keys().is_empty()).then_some(waiting.look_at);
-        until.into_iter().chain(look_at).min()
+        let retry_at = (!blocked.keys().is_empty()).then_some(waiting.retry_at);
+        until.into_iter().chain(retry_at).min()
     }
 
-    /// Looks again, or gives up.
-    fn look(self: &Rc<Self>, clients: &Clients) {
+    /// Retries a blocked command, or times it out.
+    fn retry_or_time_out(self: &Rc<Self>, clients: &Clients) {
         let until = self.state.borrow().replies.blocked().and_then(redis::Blocked::until);
         if until.is_some_and(|until| until <= clock::now()) {
             self.unblock(Unblocking::Timeout);
         } else if clients.hub.is_queued(self.id)
             && let Some(waiting) = &mut self.state.borrow_mut().waiting
         {
-            // A look of its own could overtake.
-            waiting.look_at = Instant::now() + LOOK_INTERVAL;
+            // A retry could overtake clients that have waited longer.
+            waiting.retry_at = Instant::now() + RETRY_INTERVAL;
             clients.announce(self);
         } else if let Some((ticket, calls)) = self.retry() {
             clients.announce(self);
             clients.ask(self, ticket, calls, clock::steady());
         }
-        clients.follow(self);
+        clients.track_blocking(self);
         self.flush();
     }
 
@@ -295,17 +299,17 @@ impl Client {
         !self.arrived.borrow().input.is_empty()
     }
 
-    /// What to wait for; nothing when the connection is done.
+    /// What to wait for; `None` if the connection is done.
     fn wants(&self) -> Option<Wants> {
         let unread = self.arrived.borrow().input.len();
         let state = &mut *self.state.borrow_mut();
         let has_unsent = self.socket.has_unsent();
         let is_waiting = state.replies.blocked().is_some();
-        // Nothing is taken for a client that is gone.
+        // A blocked command must not pop an element for a client that has disconnected.
         let is_gone = state.is_cut_off || is_waiting && state.has_ended;
-        let is_answered = state.replies.is_empty() && !state.is_consulting;
+        let is_answered = state.replies.is_empty() && !state.has_slow_request;
         let is_done = state.is_closing && is_answered && !has_unsent || is_gone;
-        let is_held = is_waiting || state.held_until.is_some();
+        let is_held = is_waiting || state.paused_until.is_some();
         let may_read = if is_held { unread < READ_AHEAD_SIZE_MAX } else { state.may_take() };
         let is_reading = may_read && !state.has_ended;
         let is_writing = has_unsent || !state.replies.output().is_empty();
@@ -314,7 +318,7 @@ impl Client {
         (!is_done).then_some(Wants { reading, writing })
     }
 
-    /// Reads once; false when there was nothing after all.
+    /// Reads once; false if the read would block.
     fn read(&self, clients: &Clients) -> io::Result<bool> {
         if stall::since().is_some() && self.socket.is_abandoned() {
             return Err(io::ErrorKind::ConnectionAborted.into());
@@ -335,7 +339,7 @@ impl Client {
         }
     }
 
-    /// Writes once what is ready.
+    /// Makes one attempt to write the ready output.
     fn send(&self) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
         if state.replies.output().is_empty() {
@@ -349,30 +353,30 @@ impl Client {
         Ok(())
     }
 
-    /// Finds out what takes a while, and goes on then.
-    pub(super) fn consult(self: &Rc<Self>, clients: &Clients, question: Question) {
-        let (client, records) = (Rc::clone(self), Rc::clone(&clients.records));
-        let (neighbours, describer) = (clients.neighbours(), Rc::clone(&clients.describer));
+    /// Runs a slow request in its own task, and writes the reply when it completes.
+    pub(super) fn spawn_slow_request(self: &Rc<Self>, clients: &Clients, question: Question) {
+        let (client, metadata) = (Rc::clone(self), Rc::clone(&clients.metadata));
+        let (peer_queries, shared) = (clients.peer_queries(), Rc::clone(&clients.shared));
         spawn_local(async move {
-            let answer = match (question, neighbours) {
-                (Question::Trace { keyspace, key }, Some(neighbours)) => {
-                    let document = tracing::trace(&neighbours, keyspace, &key).await;
+            let answer = match (question, peer_queries) {
+                (Question::Trace { keyspace, key }, Some(peer_queries)) => {
+                    let document = trace::trace(&peer_queries, keyspace, &key).await;
                     let refused = || Answer::Refused("NOREPLICAS no owner answered".into());
                     document.map_or_else(refused, |document| Answer::Text(document.to_string()))
                 }
-                (Question::AwaitConverged(ms), Some(neighbours)) => {
+                (Question::AwaitConverged(ms), Some(peer_queries)) => {
                     let timeout = Duration::from_millis(ms);
-                    Answer::Count(wait_converged::converged(&neighbours, timeout).await.into())
+                    Answer::Count(wait_converged::converged(&peer_queries, timeout).await.into())
                 }
-                (Question::EndScript { is_function }, Some(neighbours)) => {
-                    neighbours.end_script(is_function).await
+                (Question::EndScript { is_function }, Some(peer_queries)) => {
+                    peer_queries.end_script(is_function).await
                 }
                 (Question::Login { user, password }, _) => {
-                    records.accounts.log_in(client.address, &user, password.bytes()).await
+                    metadata.accounts.log_in(client.address, &user, password.bytes()).await
                 }
-                (question, _) => records.answer(question).await,
+                (question, _) => metadata.answer(question).await,
             };
-            client.state.borrow_mut().take_answer(&answer, describer.now());
+            client.state.borrow_mut().take_answer(&answer, shared.now());
             client.flush();
         });
     }

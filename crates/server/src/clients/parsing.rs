@@ -1,8 +1,8 @@
 //! Parses and starts the commands that clients have sent.
 //!
-//! All clients that have sent something wait in one queue for the next turn. So what they ask for
-//! is fetched from memory for many of them at once; and everything is read, then everything is
-//! carried out, then everything is sent, which runs through less code at a time.
+//! Clients with input wait in one queue for the next turn. This allows prefetching the rows of many
+//! clients at once. Reading, executing and sending in separate phases also keeps less code hot at a
+//! time.
 
 use std::rc::Rc;
 
@@ -11,23 +11,23 @@ use resp::{Limits, Parsed, Parser};
 use smallvec::SmallVec;
 
 use super::Clients;
-use super::begun::Begun;
 use super::connection::Client;
+use super::progress::Begun;
 use super::state::{Left, PREFETCH_COUNT};
 use crate::clock;
 
-/// Memory that is kept for what clients send next: so many pieces, none larger than this.
+/// The bounds of the input buffer pool: the number of buffers, and the size of each.
 const INPUTS_COUNT_MAX: usize = 64;
 const INPUT_SIZE_MAX: usize = 64 * 1024;
 
 /// Client input that has not been consumed yet.
 #[derive(Debug)]
-pub(super) struct Arrived {
+pub(super) struct Input {
     parser: Parser,
     pub(super) input: Vec<u8>,
 }
 
-impl Arrived {
+impl Input {
     pub(super) fn new(request_size_max: usize) -> Self {
         let limits = Limits {
             bulk_size_max: request_size_max,
@@ -39,32 +39,31 @@ impl Arrived {
 }
 
 impl Clients {
-    /// Has the commands of a client taken with those of others, before the next turn.
+    /// Queues a client, so that its commands run in the next turn.
     pub(super) fn queue(&self, client: &Rc<Client>) {
         if client.is_queued.replace(true) {
             return;
         }
         let mut queue = self.queue.borrow_mut();
         if queue.is_empty() {
-            self.called.notify_one();
+            self.input_arrived.notify_one();
         }
         queue.push(Rc::clone(client));
     }
 
-    /// Whether a client has sent something.
-    pub(crate) fn is_called(&self) -> bool {
+    pub(crate) fn has_input(&self) -> bool {
         !self.queue.borrow().is_empty()
     }
 
     /// Waits until a client has sent something.
-    pub(crate) async fn called(&self) {
-        while !self.is_called() {
-            self.called.notified().await;
+    pub(crate) async fn input_arrived(&self) {
+        while !self.has_input() {
+            self.input_arrived.notified().await;
         }
     }
 
-    /// Takes the commands of the clients that have sent some, of as many as there is time for; the
-    /// others come first next time.
+    /// Runs the commands of queued clients until the deadline. The remaining clients come first in
+    /// the next turn.
     pub(crate) fn take_commands(&self, until: Micros) {
         let mut queue = self.queue.take();
         let mut taken_count = 0;
@@ -85,26 +84,26 @@ impl Clients {
             let mut queue = self.queue.borrow_mut();
             later.append(&mut queue);
             *queue = later;
-            self.called.notify_one();
+            self.input_arrived.notify_one();
         }
     }
 
-    /// Takes the commands of a client that is in the queue.
+    /// Runs the commands of a client if it is queued.
     pub(super) fn take_queued(&self, client: &Rc<Client>) {
         if client.is_queued.replace(false) {
             client.take_commands(self);
-            self.follow(client);
+            self.track_blocking(client);
         }
     }
 
-    /// Gives a client memory for what it sends, if it has none.
+    /// Gives a client an input buffer from the pool, if it has none.
     pub(super) fn lend_input(&self, input: &mut Vec<u8>) {
         if input.capacity() == 0 {
             *input = self.inputs.borrow_mut().pop().unwrap_or_default();
         }
     }
 
-    /// Takes that memory back once it is empty: a client may be idle for long.
+    /// Returns an empty input buffer to the pool, so that idle clients hold no memory.
     pub(super) fn return_input(&self, input: &mut Vec<u8>) {
         if !input.is_empty() {
             return;
@@ -115,7 +114,7 @@ impl Clients {
         }
     }
 
-    /// Looks ahead at the next command of each of some clients.
+    /// Prefetches the row for the next command of each client.
     fn prefetch(&self, clients: &[Rc<Client>]) {
         if clients.len() < 2 {
             return;
@@ -127,22 +126,22 @@ impl Clients {
         let items = arrived.iter().filter_map(|(keyspace, arrived)| {
             Some(redis::item_ahead((*keyspace)?, resp::commands_ahead(&arrived.input).next()?))
         });
-        self.describer.node.borrow().prefetch_items(items);
+        self.shared.node.borrow().prefetch_items(items);
     }
 }
 
 impl Client {
     /// Begins every complete command that has arrived, as far as the bounds allow.
     pub(super) fn take_commands(self: &Rc<Self>, clients: &Clients) {
-        let Arrived { parser, input } = &mut *self.arrived.borrow_mut();
+        let Input { parser, input } = &mut *self.arrived.borrow_mut();
         let state = &mut *self.state.borrow_mut();
         if state.replies.blocked().is_none() {
             state.end_wait(clients);
         }
-        let (now, mut arrived) = (clients.describer.now(), clock::steady());
+        let (now, mut arrived) = (clients.shared.now(), clock::steady());
         parser.set_trust(state.trust());
         let mut position = 0;
-        let was_held = state.held_until.take().is_some();
+        let was_held = state.paused_until.take().is_some();
         state.left = Left::NoRoom;
         let mut count = 0_usize;
         while state.may_take() {
@@ -156,16 +155,16 @@ impl Client {
                     let has_more = position + consumed < input.len();
                     match state.take(clients, self, (&args, has_more), (now, &mut arrived)) {
                         Begun::Now => {}
-                        // Nothing is asked before it has its turn.
+                        // A command without calls is answered after the commands before it.
                         Begun::Calls(_, calls) if calls.is_empty() => {}
                         Begun::Calls(ticket, calls) => clients.ask(self, ticket, calls, arrived),
-                        Begun::Consults(question) => self.consult(clients, question),
+                        Begun::SlowRequest(question) => self.spawn_slow_request(clients, question),
                         Begun::Later => {
                             state.left = Left::Others;
                             break;
                         }
-                        Begun::HeldUp(until) => {
-                            state.held_until = Some(until);
+                        Begun::Paused(until) => {
+                            state.paused_until = Some(until);
                             state.left = Left::Others;
                             break;
                         }
@@ -186,7 +185,7 @@ impl Client {
         input.drain(..position);
         clients.inbox.note_read(position);
         clients.return_input(input);
-        match (was_held, state.held_until.is_some()) {
+        match (was_held, state.paused_until.is_some()) {
             (false, true) => clients.hub.wait(self.id, &[], now.time),
             (true, false) => clients.hub.stop_waiting(self.id),
             _ => {}

@@ -12,7 +12,7 @@ use http::{Problem, Question, Request, Step};
 use redis::{User, Wish};
 
 use super::Http;
-use crate::records::Answer;
+use crate::metadata::Answer;
 
 /// What a connection reveals about its client.
 pub(super) struct ClientIdentity {
@@ -22,18 +22,18 @@ pub(super) struct ClientIdentity {
 }
 
 impl Http {
-    /// Lets a request pass that its user may make.
+    /// Authenticates a request and checks the user's permissions.
     pub(super) async fn admit(
         &self,
         request: &Request,
         step: &mut Step,
-        asker: &ClientIdentity,
+        client: &ClientIdentity,
     ) -> Result<(), Problem> {
         if matches!(step, Step::Reply(_) | Step::Ask(Question::Live | Question::Ready)) {
             return Ok(());
         }
-        let name = self.user_of(request, asker).await?;
-        let user = self.records.accounts.guard().active(&name);
+        let name = self.user_of(request, client).await?;
+        let user = self.metadata.accounts.guard().active(&name);
         let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
         let check = |user: &User, wish: Wish<'_>| {
             let checked = user.check_wish(wish);
@@ -71,35 +71,35 @@ impl Http {
     }
 
     /// The request's user: from its header, else its certificate, else the default user.
-    async fn user_of(&self, request: &Request, asker: &ClientIdentity) -> Result<String, Problem> {
+    async fn user_of(&self, request: &Request, client: &ClientIdentity) -> Result<String, Problem> {
         if let Some(header) = request.header("authorization") {
             let wrong = || Problem::unauthorized("the credentials are wrong");
             let (name, password) = http::credentials(header).ok_or_else(wrong)?;
-            return match self.records.accounts.log_in(asker.address, &name, &password).await {
+            return match self.metadata.accounts.log_in(client.address, &name, &password).await {
                 Answer::Login(true) => Ok(name),
                 Answer::Refused(_) => Err(Problem::busy("too many passwords wait for comparison")),
                 _ => Err(wrong()),
             };
         }
-        let guard = self.records.accounts.guard();
-        let certified = asker.certified.clone().filter(|name| guard.active(name).is_some());
+        let guard = self.metadata.accounts.guard();
+        let certified = client.certified.clone().filter(|name| guard.active(name).is_some());
         let name = certified.or_else(|| guard.nobody());
         name.ok_or_else(|| Problem::unauthorized("say who asks: a user and a password"))
     }
 }
 
-/// A wish about the node and no key: to look, or to give an order.
+/// The permission for an administrative command without a key.
 fn about_the_node(command: &'static str) -> Wish<'static> {
     Wish { command, database: 0, key: None, is_write: false }
 }
 
-/// The command that does what an operation does; its keys are checked with the call.
+/// The permission for an operation's command. Its keys are checked with the call.
 fn wish(keyspace: Keyspace, operation: &Operation) -> Wish<'static> {
     let database = keyspace.0.saturating_sub(1);
     Wish { command: command(operation), database, key: None, is_write: false }
 }
 
-/// The command of Redis that does the same.
+/// The equivalent Redis command.
 fn command(operation: &Operation) -> &'static str {
     match operation {
         Operation::Get | Operation::Siblings => "get",
@@ -124,7 +124,7 @@ fn command(operation: &Operation) -> &'static str {
         Operation::Zset(ZsetOperation::Increment { .. }) => "zincrby",
         Operation::String(StringOperation::Resolve { .. }) => "starling|resolve",
         Operation::String(StringOperation::Range { .. }) => "getrange",
-        // What no route does yet is as free as changing keys wholesale, or looking at them.
+        // Operations without a route need the broadest permissions.
         other if other.is_write() => "flushdb",
         _ => "keys",
     }

@@ -7,29 +7,30 @@ use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
-use http::{Ending, Limits, Method, Parsed, Parser, Problem, Request, Response, Shape};
+use http::{Limits, Method, Parsed, Parser, Persistence, Problem, Request, Response, Shape};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use super::access::ClientIdentity;
-use super::{Http, INPUT_SIZE_MAX, watching};
-use crate::socket::Socket;
-use crate::stall;
+use super::{Http, INPUT_SIZE_MAX, event_stream};
+use crate::clock::stall;
+use crate::net::socket::Socket;
 
-/// How long a connection may have nothing to say.
+/// How long a connection may be idle.
 const IDLE_MAX: Duration = Duration::from_secs(75);
 /// How long a head may take from its first byte on.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a body may take.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a response may wait to be taken.
+/// How long writing a response may take.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-/// A request line with all headers; keys stand in it, three bytes for one.
+/// The limit of the request line and headers. A percent-encoded key takes up to three times its
+/// size.
 const HEAD_SIZE_MAX: usize = 256 * 1024;
-/// How long, and how many reads, a refused client is listened to.
+/// The limits of a lingering close, in time and in reads.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 const LINGER_READS_COUNT_MAX: usize = 1024;
-/// Room made for one read.
+/// Buffer space reserved for one read.
 const READ_SIZE: usize = 16 * 1024;
 
 /// What came next on a connection.
@@ -37,11 +38,11 @@ enum Next {
     Request(Box<Request>),
     /// The client is done, or was idle for too long, or the node is about to stop.
     End,
-    /// There is a response, but no way to go on.
+    /// An error response, after which the connection is closed.
     Refusal(Problem),
 }
 
-/// The bytes that one connection holds of a request, counted against those of all.
+/// A connection's input buffer, counted against the limit for all connections.
 struct Input<'a> {
     bytes: Vec<u8>,
     counted: usize,
@@ -55,12 +56,12 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
     let socket =
         timeout_at(Instant::now() + HEAD_TIMEOUT, Socket::accept(socket, config)).await??;
     let certified = http.tls.as_ref().and_then(|tls| tls.user_of(&socket));
-    let asker = ClientIdentity { certified, address: socket.peer_addr()?.ip() };
+    let client = ClientIdentity { certified, address: socket.peer_addr()?.ip() };
     let limits = Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: http.request_size_max };
     let mut parser = Parser::new(limits);
     let mut input = Input { bytes: Vec::new(), counted: 0, total: &http.input_size };
     loop {
-        let registration = http.evictable.enter(asker.address);
+        let registration = http.evictable.enter(client.address);
         let next = tokio::select! {
             next = next(http, &socket, &mut parser, &mut input) => next?,
             () = registration.evicted() => Next::End,
@@ -70,38 +71,38 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
             Next::Request(request) => request,
             Next::End => return Ok(()),
             Next::Refusal(problem) => {
-                write(&socket, &problem.response(), Shape::Whole, Ending::Close).await?;
+                write(&socket, &problem.response(), Shape::Whole, Persistence::Close).await?;
                 return linger(socket, &mut input).await;
             }
         };
         let keeps = request.keeps_alive() && !http.is_closing.get();
-        let ending = if keeps { Ending::Keep } else { Ending::Close };
+        let ending = if keeps { Persistence::Keep } else { Persistence::Close };
         let shape = if request.method == Method::Head { Shape::Head } else { Shape::Whole };
-        let Some(response) = http.respond(&request, &asker).await else {
-            return watching::stream(http, &socket, &request).await;
+        let Some(response) = http.respond(&request, &client).await else {
+            return event_stream::stream(http, &socket, &request).await;
         };
         let mut response = http::compress(&request, response);
-        if keeps && !request.is_modern {
+        if keeps && !request.is_http_1_1 {
             // An HTTP/1.0 client waits for the end of the connection otherwise.
             response = response.with("Connection", "keep-alive");
         }
         write(&socket, &response, shape, ending).await?;
-        if ending == Ending::Close {
+        if ending == Persistence::Close {
             return Ok(());
         }
     }
 }
 
-/// Tells a connection that is one too many, if that is possible without waiting.
-pub(super) fn turn_away(socket: &TcpStream) {
+/// Sends 503 to a connection over the limit, if that does not block.
+pub(super) fn reject(socket: &TcpStream) {
     let mut out = Vec::new();
     let problem = Problem::busy("too many connections are open");
-    problem.response().encode(Shape::Whole, Ending::Close, &mut out);
+    problem.response().encode(Shape::Whole, Persistence::Close, &mut out);
     // It may have left already.
     let _ = socket.try_write(&out);
 }
 
-/// Drops what a refused client still sends: closing at once would take the refusal from it.
+/// Discards further input before closing. Otherwise a TCP reset could destroy the error response.
 async fn linger(socket: Socket, input: &mut Input<'_>) -> io::Result<()> {
     socket.shut_down()?;
     let deadline = Instant::now() + LINGER_TIMEOUT;
@@ -139,7 +140,7 @@ async fn next(
             }
             Err(error) => return Ok(Next::Refusal(error.into())),
         }
-        // A longer time begins with each stage, not with each byte.
+        // The timeout restarts with each stage, not with each byte.
         let stage = match (parser.is_inside(), input.bytes.is_empty()) {
             (true, _) => BODY_TIMEOUT,
             (false, false) => HEAD_TIMEOUT,
@@ -176,7 +177,7 @@ async fn write(
     socket: &Socket,
     response: &Response,
     shape: Shape,
-    ending: Ending,
+    ending: Persistence,
 ) -> io::Result<()> {
     let mut out = Vec::new();
     response.encode(shape, ending, &mut out);

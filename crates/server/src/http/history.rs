@@ -1,4 +1,4 @@
-//! What a node remembers of its last day, in two rings: every second, and every minute.
+//! A node's statistics of the last day, in two ring buffers: by second and by minute.
 //!
 //! Bound: a fixed number of fixed-size samples.
 
@@ -11,8 +11,10 @@ use node::Histogram;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::metrics::float;
+use crate::admin::status::PeerReport;
 use crate::clock;
-use crate::status::{Describer, PeerReport};
+use crate::shared::Shared;
 
 /// A quarter of an hour by seconds.
 const SECONDS_COUNT: usize = 900;
@@ -34,10 +36,10 @@ const SERIES: [&str; 10] = [
     "elements",
 ];
 
-/// Over how many seconds convergence is told: one alone may have few writes.
+/// The window of the convergence quantiles, in seconds. A single second may have few writes.
 const WINDOW_COUNT: usize = 10;
 
-/// What is not known, such as the convergence of no writes, is nothing.
+/// `None` marks an undefined value, such as a quantile of no writes.
 type Numbers = [Option<f64>; SERIES.len()];
 
 /// The numbers of one moment.
@@ -57,26 +59,26 @@ pub(crate) struct History {
 struct Rings {
     seconds: VecDeque<Sample>,
     minutes: VecDeque<Sample>,
-    /// Seconds that no minute stands for yet.
+    /// The samples of the current minute.
     waiting: Vec<Sample>,
-    /// What was minted and what was delivered up to the last look.
+    /// The counts of minted and delivered operations at the last sample.
     totals: Option<[u64; 2]>,
     window: Window,
 }
 
-/// The last seconds of a histogram that only grows: its buckets now, and at each second before.
+/// A sliding window over a cumulative histogram: a snapshot of its buckets for each second.
 #[derive(Debug, Default)]
 struct Window {
     seconds: VecDeque<BTreeMap<u64, u64>>,
 }
 
-/// How often values up to each end were seen.
+/// Counts by the upper bound of their bucket.
 #[derive(Debug, Default)]
 struct Recent(BTreeMap<u64, u64>);
 
 impl Window {
-    /// Takes the histogram as it is now; answers what was added to it within the window.
-    fn move_on(&mut self, all: &Histogram) -> Recent {
+    /// Adds a snapshot, and returns the values recorded within the window.
+    fn advance(&mut self, all: &Histogram) -> Recent {
         let now: BTreeMap<u64, u64> = all.buckets().collect();
         let before = self.seconds.front();
         let added = now.iter().map(|(end, count)| {
@@ -93,7 +95,7 @@ impl Window {
 }
 
 impl Recent {
-    /// The end of the bucket that a part of all values does not exceed; nothing without values.
+    /// The upper bound of the quantile's bucket; `None` without values.
     fn quantile(&self, part: f64) -> Option<u64> {
         let all: u64 = self.0.values().sum();
         let mut seen = 0;
@@ -106,17 +108,17 @@ impl Recent {
 
 impl History {
     /// Takes a sample every second, for ever.
-    pub(crate) async fn run(self: Rc<Self>, describer: Rc<Describer>) {
+    pub(crate) async fn run(self: Rc<Self>, shared: Rc<Shared>) {
         let mut ticks = interval(Duration::from_secs(1));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;
-            self.rings.borrow_mut().look(&describer);
+            self.rings.borrow_mut().sample(&shared);
         }
     }
 
-    /// Tells everything that is remembered.
-    pub(crate) fn tell(&self) -> Value {
+    /// Returns all samples.
+    pub(crate) fn to_json(&self) -> Value {
         let rings = self.rings.borrow();
         let rows = |samples: &VecDeque<Sample>| -> Vec<Value> { samples.iter().map(row).collect() };
         json!({
@@ -126,13 +128,13 @@ impl History {
         })
     }
 
-    /// Tells the last second.
+    /// Returns the latest sample.
     pub(crate) fn last(&self) -> Value {
         self.rings.borrow().seconds.back().map_or(Value::Null, row)
     }
 }
 
-/// A sample as a row: the moment, then the numbers, with three digits behind the point.
+/// A sample as a row: its time, then its values rounded to three decimals.
 fn row(sample: &Sample) -> Value {
     let number = |number: &Option<f64>| json!(number.map(|it| (it * 1000.0).round() / 1000.0));
     let numbers = sample.numbers.iter().map(number);
@@ -140,15 +142,15 @@ fn row(sample: &Sample) -> Value {
 }
 
 impl Rings {
-    fn look(&mut self, describer: &Describer) {
-        let (seen, reports) = (describer.introspect(), describer.reports());
+    fn sample(&mut self, shared: &Shared) {
+        let (seen, reports) = (shared.introspect(), shared.reports());
         let sum = |number: fn(&PeerReport) -> u64| float(reports.iter().map(number).sum());
         let delivered = seen.status.delivered;
         let delivered = delivered.by_write + delivered.by_hint + delivered.by_exchange;
         let totals = [seen.ledger.minted, delivered];
         let before = self.totals.replace(totals).unwrap_or(totals);
         let rate = |index: usize| Some(float(totals[index].saturating_sub(before[index])));
-        let recent = self.window.move_on(&seen.ledger.everywhere);
+        let recent = self.window.advance(&seen.ledger.everywhere);
         let behind = reports.iter().filter_map(|peer| peer.behind_ms).max();
         let millis = |part: f64| recent.quantile(part).map(|micros| float(micros) / 1000.0);
         self.push(Sample {
@@ -179,7 +181,7 @@ impl Rings {
     }
 }
 
-/// The largest of each number: a minute is as bad as its worst second.
+/// The maximum of each series.
 fn worst(samples: &[Sample]) -> Sample {
     let mut worst = Sample { at_ms: 0, numbers: [None; SERIES.len()] };
     for sample in samples {
@@ -199,12 +201,6 @@ fn push(ring: &mut VecDeque<Sample>, count_max: usize, sample: Sample) {
         ring.pop_front();
     }
     ring.push_back(sample);
-}
-
-/// Counts beyond 2^53 lose their last digit, which no graph shows.
-#[expect(clippy::cast_precision_loss, reason = "said above")]
-const fn float(count: u64) -> f64 {
-    count as f64
 }
 
 #[cfg(test)]
@@ -228,15 +224,15 @@ mod tests {
     #[test]
     fn convergence_is_that_of_the_last_seconds() {
         let (mut window, mut all) = (Window::default(), Histogram::new());
-        assert_eq!(window.move_on(&all).quantile(0.5), None);
+        assert_eq!(window.advance(&all).quantile(0.5), None);
         all.record_many(100, 99);
         all.record(5000);
-        let recent = window.move_on(&all);
+        let recent = window.advance(&all);
         assert_eq!((recent.quantile(0.5), recent.quantile(0.99)), (Some(103), Some(103)));
         assert_eq!(recent.quantile(1.0), Some(5119));
         for _ in 0..WINDOW_COUNT {
-            window.move_on(&all);
+            window.advance(&all);
         }
-        assert_eq!(window.move_on(&all).quantile(0.5), None, "it is long ago");
+        assert_eq!(window.advance(&all).quantile(0.5), None, "it is long ago");
     }
 }

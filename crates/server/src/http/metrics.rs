@@ -6,8 +6,9 @@ use http::{Exposition, Family, Kind, TextFormat};
 use node::{ClockStatus, Histogram, VerificationStatus};
 use storage::Usage;
 
+use crate::admin::status::PeerReport;
 use crate::clock;
-use crate::status::{Describer, PeerReport};
+use crate::shared::Shared;
 
 macro_rules! families {
     ($($constant:ident = $kind:ident $name:literal [$unit:literal] $help:literal;)*) => {
@@ -38,7 +39,7 @@ families! {
         "What the store's log and tables take on the disk.";
     MEMORY = Gauge "starling_store_memory_bytes" ["bytes"] "What the store holds in memory.";
     TURNS = Histogram "starling_turn_seconds" ["seconds"]
-        "How long turns of the serving thread take: nobody is answered meanwhile.";
+        "How long turns of the serving thread take: no request is served meanwhile.";
     TURNS_LONG = Counter "starling_turns_long" [""]
         "Turns of more than two milliseconds, by what took longest.";
     CLOCK_AHEAD = Gauge "starling_clock_ahead_seconds" ["seconds"]
@@ -49,20 +50,20 @@ families! {
     DELIVERED = Counter "starling_delivered" [""]
         "Operations of others applied here, by the path they came.";
     HINTS = Gauge "starling_hints" [""] "Operations kept here for absent owners.";
-    HINT_BYTES = Gauge "starling_hint_bytes" ["bytes"] "What those operations weigh.";
+    HINT_BYTES = Gauge "starling_hint_bytes" ["bytes"] "The size of the hints kept here.";
     HINT_FATES = Counter "starling_hints_handled" [""] "Operations kept for others, by their fate.";
     REPAIRS = Counter "starling_read_repairs" [""]
         "What reads have found behind and mended, by step.";
     LATE = Counter "starling_late_requests" [""]
-        "Requests of peers left undone because nobody waited for them any more.";
+        "Requests of peers dropped because they had already timed out.";
     INCARNATIONS = Counter "starling_incarnations_begun" [""]
         "Incarnations begun since the start because peers knew more of the one before.";
     LEFTOVERS = Counter "starling_leftovers_removed" [""]
-        "Cells of ended keys and parts of reset counters that nothing could need any more.";
+        "Cells of deleted or expired keys and parts of reset counters that were removed.";
     HEDGES = Counter "starling_hedged_reads" [""]
         "Reads handed to a second owner because the first was slow, and those it answered first.";
     LED = Gauge "starling_shards_primary" [""]
-        "Shards on whose keys this node carries out the calls in its datacenter.";
+        "Shards on whose keys this node runs the calls in its datacenter.";
     PRIMARIES = Counter "starling_primary_changes" [""]
         "Shards of which this node became primary, or is primary no more, by how.";
     ORDERED = Counter "starling_calls_for_primary" [""]
@@ -70,7 +71,7 @@ families! {
     RELAYED = Counter "starling_relayed_copies" [""]
         "Copies of writes for remote owners: passed on by a relay, or sent after all.";
     SNAPSHOT_SYNCS = Counter "starling_snapshot_syncs" [""]
-        "Shards whose whole state was taken over from another owner.";
+        "Shards copied from another owner by snapshot sync.";
     VERIFIED = Counter "starling_verifications" [""]
         "Comparisons of a shard's rows with another owner's, by how they ended.";
     VERIFIED_AGE = Gauge "starling_verification_age_seconds" ["seconds"]
@@ -78,7 +79,7 @@ families! {
     VERIFIED_BYTES = Counter "starling_verification_bytes" ["bytes"]
         "Bytes of questions and answers of verification.";
     MENDED = Counter "starling_mended_versions" [""]
-        "Versions that were lost here and were given back by other owners.";
+        "Versions that were lost here and were restored from other owners.";
     GIVEN_BACK = Counter "starling_given_back_versions" [""]
         "Versions offered to owners that seemed to have lost them.";
     DAMAGED = Gauge "starling_damaged_shards" [""]
@@ -103,7 +104,7 @@ families! {
     ARRIVAL = Histogram "starling_arrival_seconds" ["seconds"]
         "From minting a write here to hearing that an owner in a datacenter has it.";
     CONFLICTS = Counter "starling_conflicts" [""]
-        "Values that met others here which their writers had not seen.";
+        "Values that were concurrent with another value here.";
     OVERWRITTEN = Counter "starling_overwritten" [""]
         "Values that lost to a concurrent one and were removed by a later write.";
     COMPARED = Counter "starling_reads_compared" [""] "Reads that asked other owners.";
@@ -115,8 +116,7 @@ families! {
         "Shared shards whose clocks differed from a peer's at the last comparison.";
 }
 
-/// The bounds of all histograms of times, in microseconds. What is measured is known to a
-/// sixteenth.
+/// The bucket bounds of all latency histograms, in microseconds. Recorded values are exact to 1/16.
 const BOUNDS_MICROS: [u64; 17] = [
     250,
     500,
@@ -141,27 +141,27 @@ const BOUNDS_MICROS: [u64; 17] = [
 type Labels<'a> = Vec<(&'a str, &'a str)>;
 
 /// Writes all metrics.
-pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize) -> String {
+pub(super) fn text(format: TextFormat, shared: &Shared, connections: usize) -> String {
     let mut text = Exposition::new(format);
-    let (status, reports) = (describer.status(), describer.reports());
+    let (status, reports) = (shared.status(), shared.reports());
     text.family(BUILD, [([("version", env!("CARGO_PKG_VERSION"))], 1.0)]);
-    text.family(SHARDS, alone(status.shard_count));
-    text.family(ELEMENTS, [(Labels::new(), float(status.element_count))]);
-    let clients = [("redis", describer.clients_count()), ("http", connections)];
+    text.family(SHARDS, unlabelled(status.shard_count as u64));
+    text.family(ELEMENTS, unlabelled(status.element_count));
+    let clients = [("redis", shared.clients_count()), ("http", connections)];
     text.family(CLIENTS, clients.map(|(name, count)| ([("protocol", name)], float(count as u64))));
-    store(&mut text, &describer.usage());
-    turns(&mut text, describer);
-    coverage(&mut text, describer);
-    clock(&mut text, describer.clock());
-    text.family(WAITING, alone(status.waiting_count));
+    store(&mut text, &shared.usage());
+    turns(&mut text, shared);
+    coverage(&mut text, shared);
+    clock(&mut text, shared.clock());
+    text.family(WAITING, unlabelled(status.waiting_count as u64));
     let delivered = [
         ("write", status.delivered.by_write),
         ("hint", status.delivered.by_hint),
         ("exchange", status.delivered.by_exchange),
     ];
     text.family(DELIVERED, delivered.map(|(path, count)| ([("path", path)], float(count))));
-    text.family(HINTS, [(Labels::new(), float(status.kept.hint_count as u64))]);
-    text.family(HINT_BYTES, [(Labels::new(), float(status.kept.hint_bytes))]);
+    text.family(HINTS, unlabelled(status.kept.hint_count as u64));
+    text.family(HINT_BYTES, unlabelled(status.kept.hint_bytes));
     let hints = &status.kept.hints;
     let fates = [
         ("stored", hints.stored),
@@ -177,12 +177,12 @@ pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize
         ("moved", status.repairs.moved),
     ];
     text.family(REPAIRS, repairs.map(|(step, count)| ([("step", step)], float(count))));
-    text.family(LATE, [(Labels::new(), float(status.late_count))]);
-    text.family(INCARNATIONS, [(Labels::new(), float(status.incarnations_begun))]);
-    text.family(LEFTOVERS, [(Labels::new(), float(status.leftovers.removed))]);
+    text.family(LATE, unlabelled(status.late_count));
+    text.family(INCARNATIONS, unlabelled(status.incarnations_begun));
+    text.family(LEFTOVERS, unlabelled(status.leftovers.removed));
     let hedges = [("asked", status.hedges.asked), ("won", status.hedges.won)];
     text.family(HEDGES, hedges.map(|(step, count)| ([("step", step)], float(count))));
-    text.family(LED, alone(status.led_count));
+    text.family(LED, unlabelled(status.led_count as u64));
     let primaries = &status.primaries;
     let changes =
         [("won", primaries.won), ("lost", primaries.lost), ("handed_over", primaries.handed_over)];
@@ -191,7 +191,7 @@ pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize
     text.family(ORDERED, ordered.map(|(fate, count)| ([("fate", fate)], float(count))));
     let copies = [("saved", status.relays.saved), ("resent", status.relays.resent)];
     text.family(RELAYED, copies.map(|(fate, count)| ([("fate", fate)], float(count))));
-    text.family(SNAPSHOT_SYNCS, [(Labels::new(), float(status.delivered.snapshot_syncs))]);
+    text.family(SNAPSHOT_SYNCS, unlabelled(status.delivered.snapshot_syncs));
     verification(&mut text, &status.verification);
     let peers: Vec<(String, PeerReport)> =
         reports.into_iter().map(|report| (report.id.0.to_string(), report)).collect();
@@ -207,11 +207,11 @@ pub(super) fn text(format: TextFormat, describer: &Describer, connections: usize
     by_peer(LAG, &|report| Some(float(report.behind_ms.unwrap_or_default()) / 1000.0));
     by_peer(LAG_WRITES, &|report| Some(float(report.writes_behind)));
     by_peer(DIFFERING, &|report| Some(float(report.shards_differing as u64)));
-    convergence(&mut text, describer);
+    convergence(&mut text, shared);
     text.finish()
 }
 
-/// How the wall clock stands to the others, and whether time can be relied on.
+/// The wall clock's offset from the majority, and whether cluster time is certain.
 fn clock(text: &mut Exposition, status: ClockStatus) {
     #[expect(clippy::cast_precision_loss, reason = "a span that people read")]
     let ahead_seconds = status.ahead_ms as f64 / 1000.0;
@@ -219,7 +219,6 @@ fn clock(text: &mut Exposition, status: ClockStatus) {
     text.family(TIME_CERTAIN, [(Labels::new(), f64::from(u8::from(status.is_certain)))]);
 }
 
-/// How far equal clocks are proven to mean equal rows.
 fn verification(text: &mut Exposition, status: &VerificationStatus) {
     let counts = &status.counts;
     let ends = [
@@ -230,53 +229,51 @@ fn verification(text: &mut Exposition, status: &VerificationStatus) {
     text.family(VERIFIED, ends.map(|(end, count)| ([("result", end)], float(count))));
     let age = status.oldest.map(|since| clock::now().since(since));
     text.family(VERIFIED_AGE, age.map(|age| (Labels::new(), float(age) / 1000.0)));
-    let one = |count: u64| [(Labels::new(), float(count))];
-    text.family(VERIFIED_BYTES, one(counts.bytes));
-    text.family(MENDED, one(counts.mended));
-    text.family(GIVEN_BACK, one(counts.given));
-    text.family(DAMAGED, alone(status.damaged_count));
-    text.family(MENDING, alone(status.mending_count));
+    text.family(VERIFIED_BYTES, unlabelled(counts.bytes));
+    text.family(MENDED, unlabelled(counts.mended));
+    text.family(GIVEN_BACK, unlabelled(counts.given));
+    text.family(DAMAGED, unlabelled(status.damaged_count as u64));
+    text.family(MENDING, unlabelled(status.mending_count as u64));
 }
 
-/// What the store takes, and whether it has room.
+/// The store's use of disk and memory.
 fn store(text: &mut Exposition, usage: &Usage) {
     let memory = usage.rows_bytes + usage.cache_bytes + usage.other_bytes;
-    text.family(DISK_LOW, alone(usize::from(usage.is_disk_low)));
-    text.family(DISK_FREE, [(Labels::new(), float(usage.disk_free_bytes))]);
-    text.family(DISK_USED, [(Labels::new(), float(usage.log_bytes + usage.table_bytes))]);
-    text.family(MEMORY, alone(memory));
+    text.family(DISK_LOW, unlabelled(u64::from(usage.is_disk_low)));
+    text.family(DISK_FREE, unlabelled(usage.disk_free_bytes));
+    text.family(DISK_USED, unlabelled(usage.log_bytes + usage.table_bytes));
+    text.family(MEMORY, unlabelled(memory as u64));
 }
 
-/// Which shards can be reached, and how long the disk lasts.
-fn coverage(text: &mut Exposition, describer: &Describer) {
-    let coverage = describer.coverage();
+/// Shard availability, and the time until the disk is full.
+fn coverage(text: &mut Exposition, shared: &Shared) {
+    let coverage = shared.coverage();
     let levels = coverage.unavailable.iter();
     text.family(
         UNAVAILABLE,
         levels.map(|(level, count)| ([("level", level.name())], float(*count as u64))),
     );
-    text.family(SHORT, alone(coverage.short_of_copies()));
-    let lasts = describer.space.lasts_ms(describer.config.disk_free_min);
+    text.family(SHORT, unlabelled(coverage.short_of_copies() as u64));
+    let lasts = shared.space.full_in_ms(shared.config.disk_free_min);
     text.family(DISK_LASTS, lasts.map(|lasts| (Labels::new(), float(lasts) / 1000.0)));
 }
 
-/// How long the node is busy at a time, and with what.
-fn turns(text: &mut Exposition, describer: &Describer) {
-    let turns = describer.profile.turns();
+/// The duration of turns, and the causes of long ones.
+fn turns(text: &mut Exposition, shared: &Shared) {
+    let turns = shared.profile.turns();
     let bounds = BOUNDS_MICROS.map(|bound| float(bound) / 1e6);
     let sum = float(turns.sum()) / 1e6;
     text.histograms(TURNS, &bounds, [(Labels::new(), in_buckets(&turns), sum)]);
-    let long = describer.profile.long();
+    let long = shared.profile.long();
     text.family(TURNS_LONG, long.map(|(by, count)| ([("by", by)], float(count))));
 }
 
 /// What the ledger has measured.
-fn convergence(text: &mut Exposition, describer: &Describer) {
-    let seen = describer.introspect();
+fn convergence(text: &mut Exposition, shared: &Shared) {
+    let seen = shared.introspect();
     let ledger = &seen.ledger;
-    let one = |count: u64| [(Labels::new(), float(count))];
-    text.family(MINTED, one(ledger.minted));
-    text.family(CONVERGED, one(ledger.converged));
+    text.family(MINTED, unlabelled(ledger.minted));
+    text.family(CONVERGED, unlabelled(ledger.converged));
     let bounds = BOUNDS_MICROS.map(|bound| float(bound) / 1e6);
     let times = |histogram: &Histogram| (in_buckets(histogram), float(histogram.sum()) / 1e6);
     let mut whole = |family, histogram| {
@@ -286,19 +283,19 @@ fn convergence(text: &mut Exposition, describer: &Describer) {
     whole(CONVERGENCE, &ledger.everywhere);
     whole(ANSWER, &ledger.answered);
     whole(STALE_AGE, &ledger.reads.age);
-    let here = describer.config.own().datacenter.as_str();
+    let here = shared.config.own().datacenter.as_str();
     let arrivals = ledger.arrivals.iter().map(|(there, arrivals)| {
         let (counts, sum) = times(&arrivals.heard);
         ([("from", here), ("to", there.as_str())], counts, sum)
     });
     text.histograms(ARRIVAL, &bounds, arrivals);
-    text.family(CONFLICTS, one(seen.conflicts));
-    text.family(OVERWRITTEN, one(seen.losers_removed));
-    text.family(COMPARED, one(ledger.reads.compared));
-    text.family(STALE, one(ledger.reads.stale));
+    text.family(CONFLICTS, unlabelled(seen.conflicts));
+    text.family(OVERWRITTEN, unlabelled(seen.losers_removed));
+    text.family(COMPARED, unlabelled(ledger.reads.compared));
+    text.family(STALE, unlabelled(ledger.reads.stale));
 }
 
-/// How many values fell between each two bounds; one more than bounds, the last above all.
+/// The count of each bucket of `BOUNDS_MICROS`, followed by the overflow bucket.
 fn in_buckets(histogram: &Histogram) -> Vec<u64> {
     let mut counts = vec![0; BOUNDS_MICROS.len() + 1];
     for (end, count) in histogram.buckets() {
@@ -307,13 +304,13 @@ fn in_buckets(histogram: &Histogram) -> Vec<u64> {
     counts
 }
 
-fn alone<'a>(count: usize) -> [(Labels<'a>, f64); 1] {
-    [(Labels::new(), float(count as u64))]
+fn unlabelled<'a>(count: u64) -> [(Labels<'a>, f64); 1] {
+    [(Labels::new(), float(count))]
 }
 
-/// Counts beyond 2^53 lose their last digit, which no graph shows.
+/// Counts above 2^53 lose precision, which is harmless in a graph.
 #[expect(clippy::cast_precision_loss, reason = "said above")]
-const fn float(count: u64) -> f64 {
+pub(super) const fn float(count: u64) -> f64 {
     count as f64
 }
 

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! both send       HELLO challenge           and check cluster, id and versions
-//! who connects    HELLO challenge + proof   which the other side checks
-//! who accepts     HELLO challenge + proof   which the first side checks
+//! the dialler     HELLO challenge + proof   which the other side checks
+//! the acceptor    HELLO challenge + proof   which the first side checks
 //! ```
 //!
 //! The acceptor sends its proof only after the dialler's: an attacker could replay it to a third
@@ -27,14 +27,14 @@ use wire::{
 };
 
 use crate::config::Config;
-use crate::socket::{Binding, Socket};
+use crate::net::socket::{Binding, Socket};
 
-/// Greetings and refusals are short.
-const GREETING_LIMIT: FrameLimit = FrameLimit(4096);
+/// The size limit of a frame before authentication.
+const HANDSHAKE_LIMIT: FrameLimit = FrameLimit(4096);
 
-/// What this node says about itself, and which peers it admits.
+/// This node's identity and secret for handshakes.
 #[derive(Clone, Debug)]
-pub(super) struct Introduction {
+pub(super) struct Handshaker {
     me: NodeId,
     pub(super) incarnation: Cell<Incarnation>,
     cluster: ClusterId,
@@ -43,12 +43,12 @@ pub(super) struct Introduction {
 
 /// An authenticated peer, and the two ends of the link to it.
 #[derive(Debug)]
-pub(super) struct Greeted {
+pub(super) struct Established {
     pub(super) node: NodeId,
     pub(super) socket: Socket,
     pub(super) encoder: Encoder,
     pub(super) decoder: Decoder,
-    /// Bytes that came right behind the greeting.
+    /// Bytes that were read past the handshake.
     pub(super) input: Vec<u8>,
 }
 
@@ -59,9 +59,9 @@ pub(super) enum Side {
     Accepts,
 }
 
-/// Why no link was made.
+/// Why a handshake failed.
 #[derive(Debug, Error)]
-pub(super) enum GreetError {
+pub(super) enum HandshakeError {
     #[error("{0}")]
     Socket(#[from] io::Error),
     #[error("it does not speak our protocol: {0}")]
@@ -86,14 +86,14 @@ pub(super) enum GreetError {
     Refused { reason: Reason, text: String },
 }
 
-impl GreetError {
+impl HandshakeError {
     /// Whether the host refused the connection.
     pub(super) fn is_refused_connection(&self) -> bool {
         matches!(self, Self::Socket(error) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
 }
 
-impl Introduction {
+impl Handshaker {
     pub(super) fn new(config: &Config, incarnation: Incarnation) -> Self {
         Self {
             me: config.me,
@@ -107,34 +107,34 @@ impl Introduction {
         !self.secret.is_empty()
     }
 
-    /// Runs the handshake; `expect` says whose link this may be.
-    pub(super) async fn greet(
+    /// Runs the handshake; `expect` checks the peer's id.
+    pub(super) async fn handshake(
         &self,
         socket: Socket,
         side: Side,
-        expect: impl AsyncFnOnce(NodeId) -> Result<(), GreetError>,
-    ) -> Result<Greeted, GreetError> {
-        let mut talk = Talk::new(socket);
-        let greeted = self.exchange(&mut talk, side, expect).await;
-        if let Err(error) = &greeted
+        expect: impl AsyncFnOnce(NodeId) -> Result<(), HandshakeError>,
+    ) -> Result<Established, HandshakeError> {
+        let mut framed = Framed::new(socket);
+        let established = self.exchange(&mut framed, side, expect).await;
+        if let Err(error) = &established
             && let Some(reason) = error.reason()
         {
             let text = error.to_string();
             let request = RequestId::default();
-            // The other side learns why, if it still listens.
-            let _ = talk.say(&Message::Refused { request, reason, text }).await;
+            // Best effort: the peer may have disconnected.
+            let _ = framed.send(&Message::Refused { request, reason, text }).await;
         }
-        let node = greeted?;
-        let Talk { socket, encoder, decoder, input } = talk;
-        Ok(Greeted { node, socket, encoder, decoder, input })
+        let node = established?;
+        let Framed { socket, encoder, decoder, input } = framed;
+        Ok(Established { node, socket, encoder, decoder, input })
     }
 
     async fn exchange(
         &self,
-        talk: &mut Talk,
+        framed: &mut Framed,
         side: Side,
-        expect: impl AsyncFnOnce(NodeId) -> Result<(), GreetError>,
-    ) -> Result<NodeId, GreetError> {
+        expect: impl AsyncFnOnce(NodeId) -> Result<(), HandshakeError>,
+    ) -> Result<NodeId, HandshakeError> {
         let ours = Hello {
             versions: ProtocolRange::SUPPORTED,
             cluster: self.cluster,
@@ -143,31 +143,31 @@ impl Introduction {
             challenge: challenge(),
             proof: Proof::default(),
         };
-        talk.say(&Message::Hello(ours)).await?;
-        let theirs = talk.hear().await?;
+        framed.send(&Message::Hello(ours)).await?;
+        let theirs = framed.receive_hello().await?;
         if theirs.cluster != self.cluster {
-            return Err(GreetError::Cluster);
+            return Err(HandshakeError::Cluster);
         }
         expect(theirs.node).await?;
         let version = ours.versions.agree(theirs.versions)?;
-        let binding = talk.socket.binding();
+        let binding = framed.socket.binding();
         let proof = self.prove(theirs.challenge, self.me, theirs.node, binding);
         let proven = Message::Hello(Hello { proof, ..ours });
         if side == Side::Connects {
-            talk.say(&proven).await?;
+            framed.send(&proven).await?;
         }
         let expected = self.prove(ours.challenge, theirs.node, self.me, binding);
-        if talk.hear().await?.proof != expected {
-            return Err(GreetError::Secret);
+        if framed.receive_hello().await?.proof != expected {
+            return Err(HandshakeError::Secret);
         }
         if side == Side::Accepts {
-            talk.say(&proven).await?;
+            framed.send(&proven).await?;
         }
-        talk.encoder.speak(version);
+        framed.encoder.speak(version);
         Ok(theirs.node)
     }
 
-    /// What `prover` has to say to `verifier` about its challenge.
+    /// Computes the response of `prover` to the challenge of `verifier`.
     fn prove(
         &self,
         challenge: Challenge,
@@ -187,8 +187,8 @@ impl Introduction {
     }
 }
 
-impl GreetError {
-    /// What to tell the other side; nothing when it is gone or refused us itself.
+impl HandshakeError {
+    /// The reason to send to the peer; `None` if no refusal is sent.
     const fn reason(&self) -> Option<Reason> {
         match self {
             Self::Socket(_) | Self::Refused { .. } | Self::Crowded => None,
@@ -201,37 +201,37 @@ impl GreetError {
     }
 }
 
-/// A connection on which only greetings have been said.
-struct Talk {
+/// A connection during its handshake.
+struct Framed {
     socket: Socket,
     encoder: Encoder,
     decoder: Decoder,
     input: Vec<u8>,
 }
 
-impl Talk {
+impl Framed {
     fn new(socket: Socket) -> Self {
         let encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
         Self { socket, encoder, decoder: Decoder::new(), input: Vec::new() }
     }
 
-    async fn say(&mut self, message: &Message) -> Result<(), GreetError> {
+    async fn send(&mut self, message: &Message) -> Result<(), HandshakeError> {
         let mut out = Vec::new();
         self.encoder.message(message, &mut out).expect("greetings are far below the limit");
         Ok(self.socket.write_all(&out).await?)
     }
 
-    async fn hear(&mut self) -> Result<Hello, GreetError> {
+    async fn receive_hello(&mut self) -> Result<Hello, HandshakeError> {
         loop {
-            if let Scan::Complete { frame, size } = scan(&self.input, GREETING_LIMIT)? {
+            if let Scan::Complete { frame, size } = scan(&self.input, HANDSHAKE_LIMIT)? {
                 let message = self.decoder.message(&frame)?;
                 self.input.drain(..size);
                 return match message {
                     Message::Hello(hello) => Ok(hello),
                     Message::Refused { reason, text, .. } => {
-                        Err(GreetError::Refused { reason, text })
+                        Err(HandshakeError::Refused { reason, text })
                     }
-                    _ => Err(GreetError::NoHello),
+                    _ => Err(HandshakeError::NoHello),
                 };
             }
             if self.socket.read_buf(&mut self.input).await? == 0 {

@@ -1,6 +1,6 @@
-//! Figures of one or two loads as a page with plots.
+//! The results of one or two runs as an HTML page with plots.
 
-use ::bench::{Figures, Measured};
+use ::bench::{Results, Statistics};
 use sim::{Line, Page, Plot, Scale};
 
 use super::report::{TITLES, row};
@@ -8,8 +8,8 @@ use super::report::{TITLES, row};
 /// The most lines that a plot can tell apart.
 const LINES_MAX: usize = 6;
 
-/// Writes the page; the name of a run stands before its figures when there are several.
-pub(crate) fn page(runs: &[(&str, &Measured)]) -> String {
+/// Renders the page. Each row is prefixed with the name of its run.
+pub(crate) fn page(runs: &[(&str, &Results)]) -> String {
     let mut plans: Vec<&str> = runs.iter().map(|(_, run)| &*run.plan).collect();
     plans.dedup();
     let mut page = Page::new("Starling, measured", &plans.join("; then "));
@@ -17,7 +17,7 @@ pub(crate) fn page(runs: &[(&str, &Measured)]) -> String {
         let name = move |what: &str| format!("{run} {what}").trim().to_owned();
         measured.figures.iter().map(move |figures| (name(&figures.what), figures))
     });
-    let figures: Vec<(String, &Figures)> = figures.collect();
+    let figures: Vec<(String, &Statistics)> = figures.collect();
     page.table(TITLES, figures.iter().map(|(name, figures)| row(name, figures)));
     page.plot(&latencies(&figures));
     let used = runs.iter().filter_map(|(name, run)| Some((*name, run.server_cpu_us?)));
@@ -26,11 +26,11 @@ pub(crate) fn page(runs: &[(&str, &Measured)]) -> String {
     page.finish()
 }
 
-/// How slow the slowest one of so many requests is.
-fn latencies(figures: &[(String, &Figures)]) -> Plot {
+/// Plots latency by percentile.
+fn latencies(figures: &[(String, &Statistics)]) -> Plot {
     let lines = figures.iter().take(LINES_MAX).map(|(name, figures)| {
         let points = figures.latencies.iter().filter(|point| point.part < 1.0);
-        // Parts are not exact: one in ten thousand must not be a little more.
+        // Round, so that float error does not push 10,000 past the end of the axis.
         let one_in = |part: f64| (100.0 / (1.0 - part)).round() / 100.0;
         let points = points.map(|point| (one_in(point.part), point.us / 1_000.0)).collect();
         Line { name: name.clone(), points, ..Line::default() }

@@ -1,14 +1,13 @@
-//! Faults for a cluster that `starling up` runs: one after another, each with a time of peace after
-//! it, so that what it has left behind can be seen to heal.
+//! Injects faults into a cluster of `starling up`, one at a time, each followed by time to recover.
 
 use std::time::{Duration, Instant};
 
 use super::history::{Op, Outcome, Record};
-use super::workload::{micros_since, now, pause};
+use super::workload::micros_since;
 use crate::address::Endpoint;
-use crate::up::Playground;
+use crate::clock::{now, sleep};
+use crate::up::LocalCluster;
 
-/// What is done to a node.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Cut,
@@ -32,7 +31,7 @@ impl Fault {
         }
     }
 
-    fn begin(self, cluster: &Playground, node: u16) -> anyhow::Result<()> {
+    fn begin(self, cluster: &LocalCluster, node: u16) -> anyhow::Result<()> {
         match self {
             Self::Cut => cluster.cut_off(node),
             Self::Pause => cluster.pause(node),
@@ -40,7 +39,7 @@ impl Fault {
         }
     }
 
-    fn end(self, cluster: &Playground, node: u16) -> anyhow::Result<()> {
+    fn end(self, cluster: &LocalCluster, node: u16) -> anyhow::Result<()> {
         match self {
             Self::Cut => cluster.heal(),
             Self::Pause => cluster.resume(node),
@@ -49,15 +48,15 @@ impl Fault {
     }
 }
 
-/// Does every fault once within `duration`, with peace before, between and after, as long as each.
+/// Injects every fault once within `duration`, with equally long pauses before, between and after.
 pub(super) fn run(
-    cluster: &Playground,
+    cluster: &LocalCluster,
     endpoints: &[Endpoint],
     begun: Instant,
     duration: Duration,
 ) -> anyhow::Result<Vec<Record>> {
     let span = duration / (2 * FAULTS_COUNT + 1);
-    let until = |turn: u32| pause((begun + span * turn).saturating_duration_since(now()));
+    let until = |turn: u32| sleep((begun + span * turn).saturating_duration_since(now()));
     let nodes = (1..).zip(endpoints).cycle();
     let mut records = Vec::new();
     for (turn, (fault, (node, endpoint))) in (1..).step_by(2).zip(FAULTS.into_iter().zip(nodes)) {

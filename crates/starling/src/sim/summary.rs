@@ -1,11 +1,12 @@
-//! What runs came to, for people, programs and pages.
+//! The results of simulation runs as text, JSON or HTML.
 
 use serde_json::{Value, json};
 use sim::{Measures, Path, Plan, Report, Violation, percentile};
 
+use crate::clock::now;
 use crate::table::Table;
 
-/// The shares of a distribution that are shown, in thousandths.
+/// The quantiles that are shown, in thousandths.
 const SHARES: [(u32, &str); 4] = [(500, "p50"), (950, "p95"), (990, "p99"), (1000, "max")];
 
 /// The sum of runs.
@@ -79,7 +80,7 @@ impl Summary {
         &self.violations
     }
 
-    /// Names and values, in the order in which people ask.
+    /// The rows of the report: names and values.
     fn facts(&self) -> Vec<(String, String)> {
         let measures = &self.measures;
         let path = |path: Path| {
@@ -211,11 +212,6 @@ fn shares(sorted: &[u64]) -> Value {
     let mut shares: serde_json::Map<String, Value> = SHARES.into_iter().map(share).collect();
     shares.insert("count".into(), json!(sorted.len()));
     Value::Object(shares)
-}
-
-#[expect(clippy::disallowed_methods, reason = "how long it took is shown, and decides nothing")]
-fn now() -> std::time::Instant {
-    std::time::Instant::now()
 }
 
 #[cfg(test)]

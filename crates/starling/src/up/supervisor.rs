@@ -1,8 +1,7 @@
-//! The process behind `starling up`: starts the nodes, obeys other terminals, stops all cleanly.
+//! The process behind `starling up`: starts the nodes, serves the control socket, and stops them.
 //!
-//! Invariant: nodes are started, ended and paused by this process only, which knows them as its
-//! children; other terminals ask over the control socket. A node that dies is reported and stays
-//! down until someone starts it.
+//! Invariant: only this process starts, kills and pauses nodes, which are its children. A node that
+//! dies is reported, and stays down until it is started explicitly.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -17,7 +16,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
 use super::layout::Layout;
-use super::process::{LOOK_INTERVAL, Process, last_words};
+use super::process::{POLL_INTERVAL, Process, last_log_line};
 use crate::{output, status};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,7 +39,7 @@ impl Supervisor {
         Ok(Self { layout, processes, interrupted, terminated })
     }
 
-    /// Runs the cluster until it is told to stop; `ready` is called once it is.
+    /// Runs the cluster until a stop signal; calls `ready` once all nodes are ready.
     pub(super) async fn run(
         mut self,
         ready: impl FnOnce(&Layout) -> anyhow::Result<()>,
@@ -73,21 +72,21 @@ impl Supervisor {
         self.supervise(control).await
     }
 
-    /// Waits until every node is ready; false when told to stop before.
+    /// Waits until every node is ready; false if a stop signal comes first.
     async fn wait_until_ready(&mut self) -> anyhow::Result<bool> {
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
             for process in &mut self.processes {
                 if process.ended(&self.layout).is_some() {
                     let node = process.node;
-                    bail!("node {node} did not start: {}", last_words(&self.layout, node));
+                    bail!("node {node} did not start: {}", last_log_line(&self.layout, node));
                 }
             }
             if self.layout.nodes().all(|node| is_ready(&self.layout, node)) {
                 return Ok(true);
             }
             ensure!(Instant::now() < deadline, "the nodes did not find each other in time");
-            if timeout(LOOK_INTERVAL, self.told_to_stop()).await.is_ok() {
+            if timeout(POLL_INTERVAL, self.stop_requested()).await.is_ok() {
                 return Ok(false);
             }
         }
@@ -96,16 +95,17 @@ impl Supervisor {
     async fn supervise(&mut self, control: &UnixListener) -> anyhow::Result<()> {
         loop {
             tokio::select! {
-                // First: nodes that end because all are told to stop are no deaths to report.
+                // Signals first: Ctrl-C also stops the nodes, which must not be reported as
+                // crashes.
                 biased;
-                () = told_to_stop(&mut self.interrupted, &mut self.terminated) => return Ok(()),
-                Ok((stream, _)) = control.accept() => self.obey(stream).await,
-                () = tokio::time::sleep(LOOK_INTERVAL) => self.report_deaths(),
+                () = stop_requested(&mut self.interrupted, &mut self.terminated) => return Ok(()),
+                Ok((stream, _)) = control.accept() => self.serve_control(stream).await,
+                () = tokio::time::sleep(POLL_INTERVAL) => self.report_exits(),
             }
         }
     }
 
-    fn report_deaths(&mut self) {
+    fn report_exits(&mut self) {
         for process in &mut self.processes {
             if let Some(how) = process.ended(&self.layout) {
                 let (node, root) = (process.node, self.layout.root.display());
@@ -117,15 +117,15 @@ impl Supervisor {
         }
     }
 
-    /// Answers one request of another terminal; a terminal that is slow or gone is left alone.
-    async fn obey(&mut self, stream: UnixStream) {
+    /// Answers one control request. A slow client is dropped.
+    async fn serve_control(&mut self, stream: UnixStream) {
         let (reading, mut writing) = stream.into_split();
         let mut line = String::new();
         let mut reading = BufReader::new(tokio::io::AsyncReadExt::take(reading, 1024));
         if !matches!(timeout(REQUEST_TIMEOUT, reading.read_line(&mut line)).await, Ok(Ok(_))) {
             return;
         }
-        let answer = match self.carry_out(line.trim()) {
+        let answer = match self.execute(line.trim()) {
             Ok(done) => done,
             Err(error) => json!({ "error": format!("{error:#}") }),
         };
@@ -133,9 +133,9 @@ impl Supervisor {
         let _ = timeout(REQUEST_TIMEOUT, writing.write_all(answer.as_bytes())).await;
     }
 
-    fn carry_out(&mut self, request: &str) -> anyhow::Result<Value> {
-        let words: Vec<&str> = request.split(' ').collect();
-        match words[..] {
+    fn execute(&mut self, request: &str) -> anyhow::Result<Value> {
+        let args: Vec<&str> = request.split(' ').collect();
+        match args[..] {
             ["status"] => return Ok(self.status()),
             ["heal"] => self.heal()?,
             ["cut", a, b] => self.cut(a, b)?,
@@ -168,7 +168,7 @@ impl Supervisor {
         json!({ "nodes": self.processes.iter().map(node).collect::<Vec<_>>() })
     }
 
-    /// Cuts the links between two nodes; each is told about the other.
+    /// Cuts the link between two nodes, at both ends.
     fn cut(&mut self, a: &str, b: &str) -> anyhow::Result<()> {
         let (a, b) = (self.process(a)?.node, self.process(b)?.node);
         ensure!(a != b, "a node cannot be cut off from itself");
@@ -188,7 +188,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Finds a node by its number, or by its number behind an `n`.
+    /// Finds a node by a name such as `1` or `n1`.
     fn process(&mut self, name: &str) -> anyhow::Result<&mut Process> {
         let number = name.strip_prefix('n').unwrap_or(name).parse::<u16>();
         let count = self.layout.nodes_count;
@@ -196,7 +196,7 @@ impl Supervisor {
         found.with_context(|| format!("there is no node `{name}`: nodes are 1 to {count}"))
     }
 
-    /// Stops every node cleanly, and those that will not by force.
+    /// Stops every node gracefully, and kills those that exceed the timeout.
     async fn stop(&mut self) -> anyhow::Result<()> {
         for process in &mut self.processes {
             process.ask_to_stop();
@@ -211,21 +211,21 @@ impl Supervisor {
             {
                 return Ok(());
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         for process in &mut self.processes {
-            // Those that ended in time have nothing to be killed.
+            // This fails for a process that has exited.
             let _ = process.kill(&self.layout);
         }
         bail!("not every node stopped in {} seconds; the rest was killed", STOP_TIMEOUT.as_secs())
     }
 
-    async fn told_to_stop(&mut self) {
-        told_to_stop(&mut self.interrupted, &mut self.terminated).await;
+    async fn stop_requested(&mut self) {
+        stop_requested(&mut self.interrupted, &mut self.terminated).await;
     }
 }
 
-async fn told_to_stop(interrupted: &mut Signal, terminated: &mut Signal) {
+async fn stop_requested(interrupted: &mut Signal, terminated: &mut Signal) {
     tokio::select! {
         _ = interrupted.recv() => {}
         _ = terminated.recv() => {}

@@ -1,0 +1,324 @@
+//! JSON queries between the drivers of nodes, and the status reports gathered with them.
+//!
+//! The dashboard, a terminal and a scraper each ask one node; that node asks the others. So a
+//! client needs one address, a node that cannot be reached is shown as this node sees it, and
+//! nothing is sent while no client watches. Invariants: requests have a timeout; requests in flight
+//! are bounded.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use causality::NodeId;
+use node::MemberStatus;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until, timeout};
+use wire::{Message, RequestId};
+
+use crate::clients::PEER_MESSAGE_TAG;
+use crate::clock;
+use crate::metadata::Answer;
+use crate::shared::Shared;
+
+/// The most requests in flight; further ones get an empty answer.
+const OPEN_COUNT_MAX: usize = 256;
+/// The largest reply that is accepted.
+const ANSWER_SIZE_MAX: usize = 8 * 1024 * 1024;
+/// The timeout of a report; shorter than `REPORT_INTERVAL`.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
+/// The number of round-trip times kept per peer.
+const TRIPS_COUNT: usize = 64;
+/// How often reports are gathered while a client watches.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The queries in flight, and the latest report of each peer.
+pub(crate) struct PeerQueries {
+    shared: Rc<Shared>,
+    open: RefCell<BTreeMap<RequestId, OpenQuery>>,
+    last_request: Cell<u64>,
+    last_reports: RefCell<BTreeMap<NodeId, LastReport>>,
+    trips: RefCell<BTreeMap<NodeId, VecDeque<Duration>>>,
+    watchers_count: Cell<usize>,
+    watched: Notify,
+    /// Wakes all watchers: there are new reports.
+    gathered: Notify,
+}
+
+/// A request in flight.
+struct OpenQuery {
+    asked: Instant,
+    missing: BTreeSet<NodeId>,
+    answers: BTreeMap<NodeId, Value>,
+    changed: Rc<Notify>,
+}
+
+/// A peer's latest report, and when it arrived.
+struct LastReport {
+    at: Instant,
+    report: Value,
+}
+
+/// Counts as a watching client until dropped.
+pub(crate) struct Watcher {
+    peer_queries: Rc<PeerQueries>,
+}
+
+impl fmt::Debug for PeerQueries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Neighbours").field("heard", &self.last_reports.borrow().len()).finish()
+    }
+}
+
+impl PeerQueries {
+    pub(crate) fn new(shared: Rc<Shared>) -> Self {
+        Self {
+            shared,
+            open: RefCell::default(),
+            last_request: Cell::new(0),
+            last_reports: RefCell::default(),
+            trips: RefCell::default(),
+            watchers_count: Cell::new(0),
+            watched: Notify::new(),
+            gathered: Notify::new(),
+        }
+    }
+
+    pub(crate) fn shared(&self) -> Rc<Shared> {
+        Rc::clone(&self.shared)
+    }
+
+    /// Handles a peer's request or reply.
+    pub(crate) fn take(&self, from: NodeId, message: Message) {
+        match message {
+            Message::Describe { bytes, .. } if bytes.first() == Some(&PEER_MESSAGE_TAG) => {
+                if let Some(clients) = self.shared.clients.upgrade() {
+                    clients.on_peer_message(from, &bytes);
+                }
+            }
+            Message::Describe { request, bytes } => {
+                let Ok(query) = serde_json::from_slice(&bytes) else { return };
+                self.shared.peers.send([self.answer(from, request, &query)]);
+            }
+            Message::Described { request, bytes } if bytes.len() <= ANSWER_SIZE_MAX => {
+                let Ok(answer) = serde_json::from_slice::<Value>(&bytes) else { return };
+                let (from, answer) = match (node_of(&answer["for"]), node_of(&answer["of"])) {
+                    (Some(to), Some(of)) if to == self.shared.config.me => {
+                        (of, answer["answer"].clone())
+                    }
+                    (Some(to), Some(_)) => {
+                        self.shared.peers.send([(to, Message::Described { request, bytes })]);
+                        return;
+                    }
+                    _ => (from, answer),
+                };
+                if let Some(open) = self.open.borrow_mut().get_mut(&request)
+                    && open.missing.remove(&from)
+                {
+                    self.note_trip(from, open.asked.elapsed());
+                    open.answers.insert(from, answer);
+                    open.changed.notify_one();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Answers a request, or forwards it to a node that the requester has no link to.
+    fn answer(&self, from: NodeId, request: RequestId, query: &Value) -> (NodeId, Message) {
+        let me = self.shared.config.me;
+        if let Some(to) = node_of(&query["to"]).filter(|to| *to != me) {
+            return (to, Message::Describe { request, bytes: to_bytes(query) });
+        }
+        let mut answer = self.shared.answer_query(query);
+        if query["to"].is_number() {
+            answer = json!({ "for": query["for"], "of": me.0, "answer": answer });
+        }
+        (from, Message::Described { request, bytes: to_bytes(&answer) })
+    }
+
+    /// Kills the running script, on whichever node it runs.
+    pub(crate) async fn end_script(&self, is_function: bool) -> Answer {
+        let query = json!({ "what": "end_script", "function": is_function });
+        let here = self.shared.answer_query(&query);
+        let mut answers = vec![here];
+        if answers[0].is_null() {
+            let is_ended =
+                |answers: &BTreeMap<_, Value>| answers.values().any(|one| !one.is_null());
+            answers.extend(self.ask_until(&query, REPORT_TIMEOUT, is_ended).await.into_values());
+        }
+        match answers.iter().find(|answer| !answer.is_null()) {
+            Some(Value::String(problem)) => Answer::Refused(problem.clone()),
+            Some(_) => Answer::Done,
+            None => Answer::Refused("NOTBUSY No scripts in execution right now.".into()),
+        }
+    }
+
+    /// Queries every reachable peer, and returns the replies that arrive in time.
+    pub(crate) async fn ask(&self, query: &Value, limit: Duration) -> BTreeMap<NodeId, Value> {
+        self.ask_until(query, limit, |_| false).await
+    }
+
+    /// Like [`Self::ask`], but returns as soon as `is_enough` holds.
+    pub(crate) async fn ask_until(
+        &self,
+        query: &Value,
+        limit: Duration,
+        is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
+    ) -> BTreeMap<NodeId, Value> {
+        let reports = self.shared.reports();
+        let linked = reports.iter().filter(|peer| peer.link == "up").map(|peer| peer.id);
+        let linked: BTreeSet<NodeId> = linked.collect();
+        // Live nodes without a direct link are queried through a linked peer.
+        let others = reports.iter().filter(|peer| peer.link != "up").map(|peer| peer.id);
+        let others = others.filter(|id| self.shared.seems_alive(*id));
+        let by = others.zip(linked.iter().cycle());
+        let by: BTreeMap<NodeId, NodeId> = by.map(|(node, by)| (node, *by)).collect();
+        let missing: BTreeSet<NodeId> = linked.iter().chain(by.keys()).copied().collect();
+        if missing.is_empty() || self.open.borrow().len() >= OPEN_COUNT_MAX {
+            return BTreeMap::new();
+        }
+        let request = RequestId(self.last_request.get() + 1);
+        self.last_request.set(request.0);
+        let plain = to_bytes(query);
+        let message = |to: &NodeId| {
+            let Some(by) = by.get(to) else {
+                return (*to, Message::Describe { request, bytes: plain.clone() });
+            };
+            let mut passed = query.clone();
+            (passed["to"], passed["for"]) = (json!(to.0), json!(self.shared.config.me.0));
+            (*by, Message::Describe { request, bytes: to_bytes(&passed) })
+        };
+        let messages: Vec<_> = missing.iter().map(message).collect();
+        let changed = Rc::new(Notify::new());
+        let asked = Instant::now();
+        let open =
+            OpenQuery { asked, missing, answers: BTreeMap::new(), changed: Rc::clone(&changed) };
+        self.open.borrow_mut().insert(request, open);
+        self.shared.peers.send(messages);
+        let is_waiting = || {
+            let open = self.open.borrow();
+            let open = open.get(&request).filter(|open| !open.missing.is_empty());
+            open.is_some_and(|open| !is_enough(&open.answers))
+        };
+        let all = async {
+            while is_waiting() {
+                changed.notified().await;
+            }
+        };
+        // After a timeout, the replies so far are returned.
+        let _ = timeout(limit, all).await;
+        let closed = self.open.borrow_mut().remove(&request);
+        closed.map(|open| open.answers).unwrap_or_default()
+    }
+
+    /// Runs for ever, gathering reports while a client watches.
+    pub(crate) async fn run(self: Rc<Self>) {
+        loop {
+            while self.watchers_count.get() == 0 {
+                self.watched.notified().await;
+            }
+            let next = Instant::now() + REPORT_INTERVAL;
+            self.gather().await;
+            self.gathered.notify_waiters();
+            sleep_until(next).await;
+        }
+    }
+
+    /// Asks every peer for its report.
+    pub(crate) async fn gather(&self) {
+        let answers = self.ask(&json!({ "what": "report" }), REPORT_TIMEOUT).await;
+        let at = Instant::now();
+        let mut last_reports = self.last_reports.borrow_mut();
+        last_reports
+            .extend(answers.into_iter().map(|(id, report)| (id, LastReport { at, report })));
+    }
+
+    fn note_trip(&self, peer: NodeId, trip: Duration) {
+        let mut trips = self.trips.borrow_mut();
+        let trips = trips.entry(peer).or_default();
+        if trips.len() == TRIPS_COUNT {
+            trips.pop_front();
+        }
+        trips.push_back(trip);
+    }
+
+    /// The round trips of the last requests: rows of the peer, the median and the 99th percentile,
+    /// in milliseconds.
+    fn trips(&self) -> Value {
+        let row = |(peer, trips): (&NodeId, &VecDeque<Duration>)| {
+            let mut sorted: Vec<Duration> = trips.iter().copied().collect();
+            sorted.sort_unstable();
+            let at = |percent: usize| {
+                let trip = sorted.get((sorted.len() * percent / 100).min(sorted.len() - 1));
+                trip.map(|trip| trip.as_secs_f64() * 1000.0)
+            };
+            json!([peer.0, at(50), at(99)])
+        };
+        self.trips.borrow().iter().map(row).collect()
+    }
+
+    pub(crate) fn watch(self: &Rc<Self>) -> Watcher {
+        self.watchers_count.set(self.watchers_count.get() + 1);
+        self.watched.notify_one();
+        Watcher { peer_queries: Rc::clone(self) }
+    }
+
+    /// Every member with its latest report and the age of that report.
+    pub(crate) fn snapshot(&self) -> Value {
+        let (now, last_reports) = (Instant::now(), self.last_reports.borrow());
+        let me = self.shared.config.me;
+        let node = |member: &MemberStatus| {
+            let (age_ms, report) = if member.id == me {
+                let mut report = self.shared.report();
+                report["trips"] = self.trips();
+                (Some(0), report)
+            } else {
+                let last = last_reports.get(&member.id);
+                let age = last.map(|last| now.saturating_duration_since(last.at).as_millis());
+                (age, last.map_or(Value::Null, |last| last.report.clone()))
+            };
+            json!({
+                "node": member.id.0,
+                "datacenter": member.datacenter,
+                "rack": member.rack,
+                "redis": member.redis,
+                "http": report["http"],
+                "age_ms": age_ms.map(|age| u64::try_from(age).unwrap_or(u64::MAX)),
+                "report": report,
+            })
+        };
+        let nodes: Vec<Value> = self.shared.active_members().iter().map(node).collect();
+        let config = &self.shared.config;
+        json!({
+            "now_ms": clock::wall().0,
+            "node": me.0,
+            "shard_count": config.shard_count,
+            "replication": config.replication,
+            "nodes": nodes,
+        })
+    }
+}
+
+fn to_bytes(value: &Value) -> Box<[u8]> {
+    value.to_string().into_bytes().into()
+}
+
+fn node_of(value: &Value) -> Option<NodeId> {
+    u32::try_from(value.as_u64()?).ok().map(NodeId)
+}
+
+impl Watcher {
+    /// Waits for new reports.
+    pub(crate) async fn changed(&self) {
+        self.peer_queries.gathered.notified().await;
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        self.peer_queries.watchers_count.set(self.peer_queries.watchers_count.get() - 1);
+    }
+}

@@ -1,0 +1,354 @@
+//! A node's status as JSON: the reply to `STARLING STATUS`.
+
+use api::SessionId;
+use causality::{Instant, NodeId};
+use node::{
+    ClockStatus, Coverage, Introspection, Kept, MemberStatus, PeerStatus, Status,
+    VerificationStatus,
+};
+use redis::Question;
+use resp::Writer;
+use serde_json::{Value, json};
+
+use crate::admin::convergence;
+use crate::clock;
+use crate::config::Member;
+use crate::shared::Shared;
+
+/// A peer's state, combined from the node and from its link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PeerReport {
+    pub(crate) id: NodeId,
+    /// `up`, `down` or `cut`.
+    pub(crate) link: &'static str,
+    pub(crate) liveness: &'static str,
+    /// The time since its last message, if there was one.
+    pub(crate) silence_ms: Option<u64>,
+    pub(crate) shards_differing: usize,
+    pub(crate) dropped_count: u64,
+    /// Writes of this node that the peer is not known to have.
+    pub(crate) writes_behind: u64,
+    /// For how long it has lacked the oldest of them.
+    pub(crate) behind_ms: Option<u64>,
+}
+
+impl Shared {
+    /// Answers a query that needs only the local node.
+    pub(crate) fn answer(&self, session: SessionId, question: &Question, writer: &mut Writer<'_>) {
+        match question {
+            Question::Status => writer.bulk(self.describe().to_string().as_bytes()),
+            Question::Token => {
+                let token = self.node.borrow().session_token(session);
+                writer.bulk(token.to_string().as_bytes());
+            }
+            Question::Members(words) => match self.members(words) {
+                Ok(answer) => writer.bulk(answer.to_string().as_bytes()),
+                Err(error) => writer.error_fmt(format_args!("{error}")),
+            },
+            // The connection answers this itself.
+            Question::Last => writer.null(),
+            Question::AdoptToken(token) => {
+                match self.node.borrow_mut().adopt_token(session, token) {
+                    Ok(()) => writer.ok(),
+                    Err(error) => writer.error_fmt(format_args!("ERR {error}")),
+                }
+            }
+            // Slow requests run in a task of the connection, and are not passed here.
+            Question::Login { .. }
+            | Question::ChangeUsers(_)
+            | Question::AwaitConverged(_)
+            | Question::ChangeConsistency { .. }
+            | Question::EndScript { .. }
+            | Question::Password { .. }
+            | Question::Trace { .. } => writer.error("ERR this request cannot be answered here"),
+        }
+    }
+
+    /// Answers a JSON query from a peer, or from this node.
+    pub(crate) fn answer_query(&self, question: &Value) -> Value {
+        match question["what"].as_str() {
+            Some("report") => self.report(),
+            Some("records") => {
+                self.metadata.request_reload();
+                Value::Bool(true)
+            }
+            Some("end_script") => {
+                let is_function = question["function"] == true;
+                let ended = self.clients.upgrade().and_then(|one| one.end_script(is_function));
+                match ended {
+                    Some(Ok(())) => Value::Bool(true),
+                    Some(Err(text)) => text.into(),
+                    None => Value::Null,
+                }
+            }
+            Some("trace") => self.versions_here(question),
+            Some("applied") => self.applied_here(question),
+            Some("converged") => {
+                question["age_ms"].as_u64().is_some_and(|age_ms| self.has_converged(age_ms)).into()
+            }
+            _ => Value::Null,
+        }
+    }
+
+    /// A compact report of the node, for cluster overviews: peers are rows of their id, link,
+    /// silence, differing shards, dropped messages, liveness, how many writes of this node they
+    /// lack, and for how long.
+    pub(crate) fn report(&self) -> Value {
+        let status = self.status();
+        let row = |peer: PeerReport| {
+            json!([
+                peer.id.0,
+                peer.link,
+                peer.silence_ms,
+                peer.shards_differing,
+                peer.dropped_count,
+                peer.liveness,
+                peer.writes_behind,
+                peer.behind_ms,
+            ])
+        };
+        let seen = self.introspect();
+        let ledger = &seen.ledger;
+        json!({
+            "http": self.config.own().http.as_ref().map(ToString::to_string),
+            "clients": self.clients_count(),
+            "shards": status.shard_count,
+            "elements": status.element_count,
+            "waiting": status.waiting_count,
+            "delivered": delivered(&status),
+            "kept": describe_kept(&status.kept),
+            "verification": describe_verification(&status.verification),
+            "clock": describe_clock(self.clock()),
+            "coverage": describe_coverage(&self.coverage()),
+            "disk": self.describe_disk(),
+            "minted": ledger.minted,
+            "converged": ledger.converged,
+            "conflicts": seen.conflicts,
+            "reads_compared": ledger.reads.compared,
+            "reads_stale": ledger.reads.stale,
+            "peers": self.reports().into_iter().map(row).collect::<Vec<_>>(),
+        })
+    }
+
+    /// The full status of the node.
+    pub(crate) fn describe(&self) -> Value {
+        let (status, own) = (self.status(), self.config.own());
+        let reports = self.reports();
+        let peers = reports.iter().map(|report| self.describe_peer(report));
+        json!({
+            "node": status.id.0,
+            "datacenter": status.datacenter,
+            "rack": own.rack,
+            "redis": own.redis.to_string(),
+            "http": own.http.as_ref().map(ToString::to_string),
+            "clients": self.clients_count(),
+            "shards": status.shard_count,
+            "elements": status.element_count,
+            "waiting": status.waiting_count,
+            "delivered": delivered(&status),
+            "kept": describe_kept(&status.kept),
+            "verification": describe_verification(&status.verification),
+            "clock": describe_clock(self.clock()),
+            "coverage": describe_coverage(&self.coverage()),
+            "disk": self.describe_disk(),
+            "asked": describe_asked(&status),
+            "primaries": describe_primaries(&status),
+            "convergence": convergence::describe(&self.introspect()),
+            "peers": peers.collect::<Vec<_>>(),
+        })
+    }
+
+    pub(crate) fn clock(&self) -> ClockStatus {
+        self.node.borrow().clock_status()
+    }
+
+    /// Returns which shards of the cluster can be reached from here.
+    pub(crate) fn coverage(&self) -> Coverage {
+        self.node.borrow().coverage()
+    }
+
+    fn describe_disk(&self) -> Value {
+        let usage = self.usage();
+        json!({
+            "free_bytes": usage.disk_free_bytes,
+            "used_bytes": usage.log_bytes + usage.table_bytes,
+            "is_low": usage.is_disk_low,
+            "lasts_ms": self.space.full_in_ms(self.config.disk_free_min),
+        })
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.node.borrow().status()
+    }
+
+    /// Returns everything that the node has measured.
+    pub(crate) fn introspect(&self) -> Introspection {
+        self.node.borrow().introspect(clock::now())
+    }
+
+    /// Returns the members that have not left, this node too.
+    pub(crate) fn active_members(&self) -> Vec<MemberStatus> {
+        let mut members = self.node.borrow().members();
+        members.retain(|member| !member.state.is_out());
+        for member in members.iter_mut().filter(|member| member.redis.is_empty()) {
+            let configured = self.member(member.id).map(|member| member.redis.to_string());
+            member.redis = configured.unwrap_or_default();
+        }
+        members
+    }
+
+    /// Returns whether a node can be reached, perhaps through others only.
+    pub(crate) fn seems_alive(&self, id: NodeId) -> bool {
+        self.node.borrow().seems_alive(id)
+    }
+
+    pub(crate) fn clients_count(&self) -> usize {
+        self.clients.upgrade().map_or(0, |clients| clients.count())
+    }
+
+    /// Returns how each peer is seen from here.
+    pub(crate) fn reports(&self) -> Vec<PeerReport> {
+        let (seen, now) = (self.introspect(), clock::now());
+        let report = |peer: &PeerStatus| {
+            let lag = seen.ledger.peers.iter().find(|lag| lag.id == peer.id);
+            PeerReport {
+                writes_behind: lag.map_or(0, |lag| lag.writes_behind),
+                behind_ms: lag.and_then(|lag| lag.behind_micros).map(|micros| micros / 1000),
+                ..self.report_peer(peer, now)
+            }
+        };
+        seen.status.peers.iter().map(report).collect()
+    }
+
+    /// A link counts as up when both the node and the driver have it up.
+    fn report_peer(&self, peer: &PeerStatus, now: Instant) -> PeerReport {
+        let report = self.peers.report(peer.id);
+        let link = match report {
+            Some(report) if report.is_up && peer.is_linked => "up",
+            Some(report) if report.is_cut => "cut",
+            _ => "down",
+        };
+        let is_ever_heard = peer.last_heard > Instant(0);
+        PeerReport {
+            id: peer.id,
+            link,
+            liveness: peer.liveness.name(),
+            silence_ms: is_ever_heard.then(|| now.since(peer.last_heard)),
+            shards_differing: peer.shards_differing,
+            dropped_count: report.map_or(0, |report| report.dropped_count),
+            writes_behind: 0,
+            behind_ms: None,
+        }
+    }
+
+    fn describe_peer(&self, report: &PeerReport) -> Value {
+        let http = self.member(report.id).and_then(|member| member.http.as_ref());
+        json!({
+            "node": report.id.0,
+            "redis": self.redis_of(report.id),
+            "http": http.map(ToString::to_string),
+            "link": report.link,
+            "liveness": report.liveness,
+            "last_heard_ms_ago": report.silence_ms,
+            "shards_differing": report.shards_differing,
+            "writes_behind": report.writes_behind,
+            "behind_ms": report.behind_ms,
+            "dropped": report.dropped_count,
+        })
+    }
+
+    /// A node's advertised Redis address, or else its configured one.
+    fn redis_of(&self, id: NodeId) -> Option<String> {
+        let member = self.active_members().into_iter().find(|member| member.id == id);
+        member.map(|member| member.redis).filter(|address| !address.is_empty())
+    }
+
+    fn member(&self, id: NodeId) -> Option<&Member> {
+        self.config.members.iter().find(|member| member.id() == id)
+    }
+}
+
+/// Hints and fallback replicas.
+fn describe_kept(kept: &Kept) -> Value {
+    json!({
+        "hints": kept.hint_count,
+        "hint_bytes": kept.hint_bytes,
+        "fallback_shards": kept.fallback_count,
+        "fallback_bytes": kept.fallback_bytes,
+        "stored": kept.hints.stored,
+        "replayed": kept.hints.replayed,
+        "covered": kept.hints.covered,
+        "expired": kept.hints.expired,
+        "dropped": kept.hints.dropped,
+    })
+}
+
+/// How many shards cannot be read or written at each level, and how many lack copies.
+fn describe_coverage(coverage: &Coverage) -> Value {
+    let unavailable = coverage.unavailable.iter();
+    let unavailable = unavailable.map(|(level, count)| (level.name().to_owned(), json!(count)));
+    json!({
+        "shards": coverage.shards,
+        "unavailable": Value::Object(unavailable.collect()),
+        "short_of_copies": coverage.short_of_copies(),
+    })
+}
+
+fn describe_clock(status: ClockStatus) -> Value {
+    let ClockStatus { standing, ahead_ms, is_certain } = status;
+    json!({ "standing": standing.name(), "ahead_ms": ahead_ms, "is_certain": is_certain })
+}
+
+fn describe_verification(status: &VerificationStatus) -> Value {
+    let counts = &status.counts;
+    let age = |since: Instant| clock::now().since(since);
+    json!({
+        "pairs": status.pair_count,
+        "pairs_equal": status.verified_count,
+        "oldest_ms_ago": status.oldest.map(age),
+        "verified": counts.verified,
+        "different": counts.different,
+        "mended": counts.mended,
+        "given": counts.given,
+        "refused": counts.refused,
+        "unmended": counts.unmended,
+        "bytes": counts.bytes,
+        "shards_damaged": status.damaged_count,
+        "shards_mending": status.mending_count,
+    })
+}
+
+/// Read repair, hedged reads, relays and late requests.
+fn describe_asked(status: &Status) -> Value {
+    json!({
+        "reads_sampled": status.repairs.sampled,
+        "found_behind": status.repairs.behind,
+        "repaired": status.repairs.moved,
+        "hedged": status.hedges.asked,
+        "hedges_first": status.hedges.won,
+        "copies_saved": status.relays.saved,
+        "copies_resent": status.relays.resent,
+        "left_undone": status.late_count,
+    })
+}
+
+fn describe_primaries(status: &Status) -> Value {
+    json!({
+        "shards_led": status.led_count,
+        "won": status.primaries.won,
+        "lost": status.primaries.lost,
+        "handed_over": status.primaries.handed_over,
+        "calls_waited": status.primaries.waited,
+        "calls_passed_on": status.primaries.passed_on,
+    })
+}
+
+/// Remote operations that were applied here, by delivery path.
+fn delivered(status: &Status) -> Value {
+    json!({
+        "write": status.delivered.by_write,
+        "hint": status.delivered.by_hint,
+        "exchange": status.delivered.by_exchange,
+        "snapshot_sync": status.delivered.snapshot_syncs,
+    })
+}

@@ -1,0 +1,229 @@
+//! Traces a key: which of its versions each owner has.
+//!
+//! Each owner is asked twice: which versions are live at it, and then which of all versions found
+//! it has applied. A version that is applied but not live was superseded there.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api::hexadecimal;
+use causality::{Actor, Dot, Incarnation, NodeId};
+use cells::{Family, KeyAddress, Keyspace};
+use http::text;
+use node::TracedVersion;
+use serde_json::{Value, json};
+
+use crate::admin::peer_queries::PeerQueries;
+use crate::clock;
+use crate::shared::Shared;
+
+/// The timeout of each of the two requests.
+const TIMEOUT: Duration = Duration::from_millis(1500);
+/// The most dots that are asked about at once.
+const DOTS_COUNT_MAX: usize = 1024;
+
+impl Shared {
+    pub(super) fn versions_here(&self, query: &Value) -> Value {
+        let keyspace = query["keyspace"].as_u64().and_then(|number| u32::try_from(number).ok());
+        let key = query["key"].as_str().and_then(hexadecimal::parse);
+        let (Some(keyspace), Some(key)) = (keyspace, key) else { return Value::Null };
+        let address = KeyAddress { keyspace: Keyspace(keyspace), key: &key };
+        let now = clock::now();
+        let trace = self.node.borrow_mut().trace(now, address);
+        let primary = self.node.borrow().primary_of(now, trace.shard);
+        json!({
+            "shard": trace.shard,
+            "owners": trace.owners.iter().map(|owner| owner.0).collect::<Vec<_>>(),
+            "versions": trace.versions.map(|all| all.iter().map(version).collect::<Vec<_>>()),
+            "is_cut_off": trace.is_cut_off,
+            "is_primary": primary == Some(self.config.me),
+        })
+    }
+
+    pub(super) fn applied_here(&self, query: &Value) -> Value {
+        let shard = query["shard"].as_u64().and_then(|shard| u16::try_from(shard).ok());
+        let dots = query["dots"].as_array().into_iter().flatten().take(DOTS_COUNT_MAX);
+        let dots: Option<Vec<Dot>> = dots.map(|dot| parse_dot(dot.as_str()?)).collect();
+        let (Some(shard), Some(dots)) = (shard, dots) else { return Value::Null };
+        json!(self.node.borrow().applied(shard, &dots))
+    }
+}
+
+/// Queries every owner of a key and merges the replies; `None` if no owner replies.
+pub(crate) async fn trace(
+    peer_queries: &PeerQueries,
+    keyspace: Keyspace,
+    key: &[u8],
+) -> Option<Value> {
+    let shared = peer_queries.shared();
+    let query = json!({ "what": "trace", "keyspace": keyspace.0, "key": hexadecimal::encode(key) });
+    let mut replies = peer_queries.ask(&query, TIMEOUT).await;
+    let own = shared.answer_query(&query);
+    let (shard, owners) = (own["shard"].clone(), ids(&own["owners"]));
+    replies.insert(shared.config.me, own);
+    replies.retain(|node, answer| owners.contains(node) && answer["versions"].is_array());
+    if replies.is_empty() {
+        return None;
+    }
+    let versions = all_versions(&replies);
+    let dots: Vec<&str> = versions.values().filter_map(|one| one["dot"].as_str()).collect();
+    let query = json!({ "what": "applied", "shard": shard, "dots": dots });
+    let mut applied = peer_queries.ask(&query, TIMEOUT).await;
+    applied.insert(shared.config.me, shared.answer_query(&query));
+    let traced: Vec<Value> = versions
+        .values()
+        .enumerate()
+        .map(|(index, version)| {
+            let mut version = version.clone();
+            let at = owners.iter().map(|owner| {
+                let state = state(replies.get(owner), &version, applied.get(owner), index);
+                json!({ "node": owner.0, "state": state })
+            });
+            let at: Vec<Value> = at.collect();
+            version["at"] = json!(at);
+            version
+        })
+        .collect();
+    let is_cut_off = replies.values().any(|answer| answer["is_cut_off"] == true);
+    let members = shared.active_members();
+    let owner = |id: &NodeId| {
+        let member = members.iter().find(|member| member.id == *id);
+        let datacenter = member.map(|member| member.datacenter.as_str());
+        let answered = replies.contains_key(id);
+        let is_primary = replies.get(id).is_some_and(|answer| answer["is_primary"] == true);
+        json!({
+            "node": id.0,
+            "datacenter": datacenter,
+            "answered": answered,
+            "is_primary": is_primary,
+        })
+    };
+    Some(json!({
+        "key": text::show(key),
+        "shard": shard,
+        "owners": owners.iter().map(owner).collect::<Vec<_>>(),
+        "versions": traced,
+        "is_cut_off": is_cut_off,
+    }))
+}
+
+/// The versions that are live at any owner, by cell and dot.
+fn all_versions(replies: &BTreeMap<NodeId, Value>) -> BTreeMap<(String, String), Value> {
+    let mut all = BTreeMap::new();
+    for version in replies.values().filter_map(|answer| answer["versions"].as_array()).flatten() {
+        let part = |name: &str| version[name].as_str().unwrap_or_default().to_owned();
+        all.insert((part("place"), part("dot")), version.clone());
+    }
+    all
+}
+
+/// The state of a version at one owner.
+fn state(
+    answer: Option<&Value>,
+    version: &Value,
+    applied: Option<&Value>,
+    index: usize,
+) -> &'static str {
+    let Some(answer) = answer else { return "silent" };
+    let is_same = |one: &Value| one["dot"] == version["dot"] && one["place"] == version["place"];
+    if answer["versions"].as_array().is_some_and(|all| all.iter().any(is_same)) {
+        return "live";
+    }
+    match applied.and_then(|applied| applied[index].as_bool()) {
+        Some(true) => "gone",
+        Some(false) => "missing",
+        None => "silent",
+    }
+}
+
+fn version(version: &TracedVersion) -> Value {
+    json!({
+        "place": place(&version.column),
+        "dot": text::dot(version.dot),
+        "node": version.dot.actor.node().0,
+        "time_ms": version.time.millis().0,
+        "expires_ms": version.expiry.map(|expiry| expiry.0),
+        "value": text::show(&version.value),
+    })
+}
+
+/// A readable name for one of a key's cells.
+pub(crate) fn place(column: &[u8]) -> String {
+    let (family, subkey) =
+        column.split_first().map_or((0, &[][..]), |(first, rest)| (*first, rest));
+    let name = match Family::from_byte(family) {
+        Some(Family::Register) => "string",
+        Some(Family::RegisterCount) => "increments",
+        Some(Family::RegisterFloor | Family::MapFloor | Family::ZsetFloor) => "reset",
+        Some(Family::KeyExpiry) => "expiry",
+        Some(Family::SetMember | Family::ZsetMember) => "member",
+        Some(Family::MapField) => "field",
+        Some(Family::MapCount) => "increments of field",
+        Some(Family::ZsetCount) => "increments of member",
+        Some(Family::ListItem) => "item",
+        Some(Family::Flag) => "flag",
+        Some(Family::Sketch) => "sketch",
+        Some(Family::StreamEntry | Family::StreamState | Family::StreamMark) => {
+            return cells::types::stream::name_cell(column)
+                .unwrap_or_else(|| hexadecimal::encode(column));
+        }
+        Some(Family::Clear) | None => "other",
+    };
+    match (subkey.is_empty(), std::str::from_utf8(subkey)) {
+        (true, _) => name.to_owned(),
+        (false, Ok(text)) if !text.chars().any(char::is_control) => format!("{name} {text}"),
+        (false, _) => format!("{name} {}", hexadecimal::encode(subkey)),
+    }
+}
+
+fn ids(value: &Value) -> Vec<NodeId> {
+    let numbers = value.as_array().into_iter().flatten().filter_map(Value::as_u64);
+    numbers.filter_map(|number| u32::try_from(number).ok()).map(NodeId).collect()
+}
+
+/// Reads a dot as [`text::dot`] writes it.
+fn parse_dot(text: &str) -> Option<Dot> {
+    let (actor, counter) = text.split_once(':')?;
+    let (node, incarnation) = actor.split_once('.')?;
+    let actor = Actor::new(NodeId(node.parse().ok()?), Incarnation(incarnation.parse().ok()?));
+    let counter = counter.parse().ok().filter(|counter| (1..1 << 48).contains(counter))?;
+    Some(Dot::new(actor, counter))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_written_for_peers_is_read_back() {
+        let dot = Dot::new(Actor::new(NodeId(3), Incarnation(7)), 12);
+        assert_eq!(parse_dot(&text::dot(dot)), Some(dot));
+        for wrong in ["", "1:2", "1.2:0", "1.2:x", "a.b:1", "1.2:999999999999999"] {
+            assert_eq!(parse_dot(wrong), None, "{wrong}");
+        }
+        assert_eq!(
+            hexadecimal::parse(&hexadecimal::encode(b"\0key\xff")).as_deref(),
+            Some(&b"\0key\xff"[..])
+        );
+        assert_eq!((hexadecimal::parse("abc"), hexadecimal::parse("zz")), (None, None));
+    }
+
+    #[test]
+    fn places_are_told_in_words() {
+        assert_eq!(place(&Family::Register.column(b"")), "string");
+        assert_eq!(place(&Family::MapField.column(b"name")), "field name");
+        assert_eq!(place(&Family::SetMember.column(b"\x01")), "member 01");
+    }
+
+    #[test]
+    fn an_owner_that_does_not_answer_is_not_one_that_lacks() {
+        let version = json!({ "place": "string", "dot": "1.1:1" });
+        let (has, lacks) = (json!({ "versions": [version.clone()] }), json!({ "versions": [] }));
+        let applied = |is: bool| json!([is]);
+        assert_eq!(state(None, &version, Some(&applied(true)), 0), "silent");
+        assert_eq!(state(Some(&has), &version, None, 0), "live");
+        assert_eq!(state(Some(&lacks), &version, Some(&applied(true)), 0), "gone");
+        assert_eq!(state(Some(&lacks), &version, Some(&applied(false)), 0), "missing");
+        assert_eq!(state(Some(&lacks), &version, Some(&Value::Null), 0), "silent");
+    }
+}

@@ -1,0 +1,92 @@
+//! Expiry and eviction: publishes events for expired keys, and evicts keys when a limit is set.
+//!
+//! Both are done by the node responsible for a shard, so that each key is reported once, and no two
+//! owners evict different ones. An evicted key is deleted as a client would delete it, and is
+//! counted and reported.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use api::{Call, CallOrder, Level, Operation, Outcome};
+use node::KeyOf;
+use redis::{ClientHub, Eviction, KeyEvent};
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+use crate::clients::Clients;
+use crate::clock;
+use crate::turns::caller::Caller;
+
+/// The polling interval; an expiry is reported no sooner.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The most keys that are removed at once.
+const BATCH_MAX: u128 = 256;
+
+/// Polls for expired keys and memory pressure, for ever.
+pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
+    let hub = clients.hub();
+    let node = Rc::clone(&clients.shared().node);
+    let mut from = clients.shared().now().time;
+    loop {
+        sleep(INTERVAL).await;
+        let until = clients.shared().now().time;
+        if hub.publishes_expiries() {
+            let ended = node.borrow_mut().ended(from, until);
+            ended.into_iter().for_each(|key| hub.publish_event(&KeyEvent::expired(key)));
+        }
+        clients.maintain_subscriptions(&mut node.borrow_mut(), clock::now(), (from, until));
+        from = until.max(from);
+        hub.set_held(
+            |keyspace| node.borrow().key_count_of(keyspace),
+            node.borrow().holding().bytes,
+        );
+        while let Some(eviction) = hub.eviction() {
+            let leaving = choose(&clients, eviction);
+            if leaving.is_empty() || remove(&hub, &caller, leaving).await == 0 {
+                break;
+            }
+        }
+        clients.deliver();
+    }
+}
+
+/// Chooses about enough keys to get below the memory limit.
+fn choose(clients: &Clients, eviction: Eviction) -> BTreeSet<KeyOf> {
+    let shared = clients.shared();
+    let mut node = shared.node.borrow_mut();
+    let holding = node.holding();
+    let excess = u128::from(holding.bytes.saturating_sub(eviction.bytes_max));
+    let count = (excess * u128::from(holding.key_count)).div_ceil(u128::from(holding.bytes.max(1)));
+    let count = usize::try_from(count.min(BATCH_MAX)).unwrap_or_default();
+    node.choose_evicted(clock::now(), eviction.leaving, (clock::steady().0, count))
+}
+
+/// Removes keys as a client would; returns how many are gone.
+async fn remove(hub: &ClientHub, caller: &Rc<Caller>, keys: BTreeSet<KeyOf>) -> usize {
+    let removals = keys.into_iter().map(|(keyspace, key)| {
+        let call = Call {
+            keyspace,
+            key: key.clone(),
+            read: Level::One,
+            write: Level::One,
+            session: None,
+            staleness: None,
+            order: CallOrder::Primary,
+            operation: Operation::Delete,
+        };
+        let caller = Rc::clone(caller);
+        let removal = spawn_local(async move { caller.call(call).await });
+        ((keyspace, key), removal)
+    });
+    let mut count = 0;
+    for (key, removal) in removals.collect::<Vec<_>>() {
+        let answered = removal.await.ok().flatten();
+        if answered.is_some_and(|answered| answered.outcome == Outcome::Integer(1)) {
+            hub.note_evicted();
+            hub.publish_event(&KeyEvent::evicted(key));
+            count += 1;
+        }
+    }
+    count
+}

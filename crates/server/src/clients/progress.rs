@@ -1,0 +1,33 @@
+//! The results of starting a command, and of checking a blocked client.
+
+use api::Call;
+use causality::{Instant, Millis};
+use redis::{Awaited, Question};
+
+use super::replies::Ticket;
+
+/// A change in whether a client is blocked.
+#[derive(Debug)]
+pub(super) enum BlockingChange {
+    Same,
+    /// The client has blocked on these keys at this time.
+    Began(Vec<Awaited>, Millis),
+    /// A wake-up came while its keys were checked, so they must be checked again.
+    Retry,
+    /// The client is no longer blocked.
+    Ended,
+}
+
+/// The result of starting a command.
+pub(super) enum Begun {
+    /// Its reply is written.
+    Now,
+    /// It needs these calls.
+    Calls(Ticket, Vec<Call>),
+    /// It waits for a slow request, such as a login.
+    SlowRequest(Question),
+    /// It must be started again once all earlier commands are answered.
+    Later,
+    /// It must be started again at this time, because of `CLIENT PAUSE`.
+    Paused(Instant),
+}

@@ -1,0 +1,241 @@
+//! The data directory: its lock, the node that owns it, and the node's incarnation.
+//!
+//! ```text
+//! DIR/lock            held by the process that serves the directory
+//! DIR/identity.toml   cluster, node, incarnation, and a checksum of all
+//! ```
+//!
+//! Invariant: every start takes a new incarnation, durably, before anything is minted. The store
+//! may be a restored old copy, or have lost its log tail, and no two operations may have the same
+//! dot. Incarnations start from a timestamp, so they do not repeat even if the directory is lost.
+
+use std::fs::{self, File, Permissions, TryLockError};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use causality::{Incarnation, Millis};
+use node::{incarnation_after, incarnation_at};
+use serde::Deserialize;
+use storage::RealDisk;
+use thiserror::Error;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::config::Config;
+
+/// Why a data directory cannot be used. Nothing in it was changed.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum DirectoryError {
+    /// An IO error.
+    #[error("cannot use the data directory {path}: {cause}")]
+    Unusable {
+        /// Which file or directory.
+        path: PathBuf,
+        /// The cause, which the message includes.
+        cause: io::Error,
+    },
+    /// Another process serves it.
+    #[error("the data directory {0} is in use by another process: stop it first")]
+    InUse(PathBuf),
+    /// It belongs to another node or cluster.
+    #[error("the data directory {path} belongs to {owner}: choose another `data_directory`")]
+    Foreign {
+        /// Which directory.
+        path: PathBuf,
+        /// Whose it is.
+        owner: String,
+    },
+    /// It is not empty, but has no identity file.
+    #[error("{0} is not empty and no data directory of Starling: choose another `data_directory`")]
+    Unknown(PathBuf),
+    /// The identity file is corrupt.
+    #[error(
+        "{path} is damaged ({what}): remove the whole data directory to have this node fetch \
+         everything from the other owners"
+    )]
+    Damaged {
+        /// Which file.
+        path: PathBuf,
+        /// What is wrong with it.
+        what: String,
+    },
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Record {
+    cluster: String,
+    node: u32,
+    incarnation: u32,
+    /// Detects corruption, which could cause an incarnation to be reused.
+    checksum: String,
+    /// Written by some earlier releases, and covered by their checksums.
+    #[serde(default)]
+    file: String,
+}
+
+impl Record {
+    fn new(cluster: String, node: u32, incarnation: u32) -> Self {
+        Self { cluster, node, incarnation, checksum: String::new(), file: String::new() }
+    }
+
+    fn expected_checksum(&self) -> String {
+        let Self { cluster, node, incarnation, file, .. } = self;
+        let text = format!("{cluster} {node} {incarnation} {file}");
+        format!("{:016x}", xxh3_64(text.trim_end().as_bytes()))
+    }
+}
+
+/// A data directory in use by this process.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    path: PathBuf,
+    record: Record,
+    is_new: bool,
+    /// Keeps other processes out for as long as it is open.
+    _lock: File,
+}
+
+impl Identity {
+    /// Locks the directory, and creates it if needed. A new one gets no identity until
+    /// [`Identity::begin`], so that a refused join leaves none behind.
+    pub(crate) fn open(config: &Config, now: Millis) -> Result<Self, DirectoryError> {
+        let directory = &config.data;
+        make_private(directory).map_err(unusable(directory))?;
+        let path = directory.join("identity.toml");
+        let known = read(&path)?;
+        if known.is_none() && !is_unused(directory)? {
+            return Err(DirectoryError::Unknown(directory.clone()));
+        }
+        let lock = lock(directory)?;
+        let cluster = format!("{:016x}", config.cluster);
+        let is_new = known.is_none();
+        let incarnation = match known {
+            Some(record) if (&record.cluster, record.node) != (&cluster, config.me.0) => {
+                let path = directory.clone();
+                return Err(DirectoryError::Foreign { path, owner: owner(&record, &cluster) });
+            }
+            Some(record) => incarnation_after(Incarnation(record.incarnation), now),
+            None => incarnation_at(now),
+        };
+        let record = Record::new(cluster, config.me.0, incarnation.0);
+        Ok(Self { path, record, is_new, _lock: lock })
+    }
+
+    /// Persists the identity with its new incarnation.
+    pub(crate) fn begin(&self) -> Result<(), DirectoryError> {
+        self.write()
+    }
+
+    /// Persists an incarnation that the running node has started.
+    pub(crate) fn set_incarnation(
+        &mut self,
+        incarnation: Incarnation,
+    ) -> Result<(), DirectoryError> {
+        let Record { cluster, node, .. } = &self.record;
+        self.record = Record::new(cluster.clone(), *node, incarnation.0);
+        self.write()
+    }
+
+    /// Whether the directory had no identity file.
+    pub(crate) const fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    pub(crate) const fn incarnation(&self) -> Incarnation {
+        Incarnation(self.record.incarnation)
+    }
+
+    /// Replaces the file atomically and durably.
+    fn write(&self) -> Result<(), DirectoryError> {
+        let draft = self.path.with_extension("toml.new");
+        let write = || {
+            let mut file = File::create(&draft)?;
+            let Record { cluster, node, incarnation, .. } = &self.record;
+            let checksum = self.record.expected_checksum();
+            let text = format!(
+                "cluster = \"{cluster}\"\nnode = {node}\nincarnation = {incarnation}\n\
+                 checksum = \"{checksum}\"\n"
+            );
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&draft, &self.path)?;
+            File::open(self.path.parent().unwrap_or(Path::new(".")))?.sync_all()
+        };
+        let is_full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
+        match write() {
+            Err(error) if is_full(&error) && release_reserve(&self.path) => write(),
+            outcome => outcome,
+        }
+        .map_err(unusable(&self.path))
+    }
+}
+
+/// Creates a directory that only its owner can read: it holds passwords and client data.
+fn make_private(directory: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    let mode = fs::metadata(directory)?.permissions().mode();
+    match mode & 0o007 {
+        0 => Ok(()),
+        _ => fs::set_permissions(directory, Permissions::from_mode(mode & !0o007)),
+    }
+}
+
+/// Frees the space that the store next to `path` has reserved for a full disk.
+fn release_reserve(path: &Path) -> bool {
+    let store = path.with_file_name("store");
+    store.is_dir() && RealDisk::open(store).is_ok_and(|mut disk| storage::give_back(&mut disk))
+}
+
+/// Adds the path to an IO error.
+pub(crate) fn unusable(path: &Path) -> impl Fn(io::Error) -> DirectoryError + '_ {
+    move |cause| DirectoryError::Unusable { path: path.into(), cause }
+}
+
+fn read(path: &Path) -> Result<Option<Record>, DirectoryError> {
+    let bytes = match fs::read(path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(unusable(path)(error)),
+    };
+    let damaged = |what: &str| DirectoryError::Damaged { path: path.into(), what: what.into() };
+    let text = String::from_utf8(bytes).map_err(|_| damaged("it is not text"))?;
+    let record: Record = toml::from_str(&text).map_err(|error| damaged(error.message()))?;
+    if record.checksum != record.expected_checksum() {
+        return Err(damaged("its checksum does not fit"));
+    }
+    Ok(Some(record))
+}
+
+/// Whether the directory is empty, except for the files of an interrupted first start.
+fn is_unused(directory: &Path) -> Result<bool, DirectoryError> {
+    for entry in fs::read_dir(directory).map_err(unusable(directory))? {
+        let name = entry.map_err(unusable(directory))?.file_name();
+        if name != "lock" && name != "identity.toml.new" {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn lock(directory: &Path) -> Result<File, DirectoryError> {
+    let path = directory.join("lock");
+    let file = File::create(&path).map_err(unusable(&path))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(DirectoryError::InUse(directory.into())),
+        Err(TryLockError::Error(cause)) => Err(unusable(&path)(cause)),
+    }
+}
+
+fn owner(record: &Record, cluster: &str) -> String {
+    if record.cluster == cluster {
+        format!("node {} of this cluster", record.node)
+    } else {
+        format!("node {} of another cluster", record.node)
+    }
+}
+
+#[cfg(test)]
+mod tests;

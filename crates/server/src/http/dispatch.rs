@@ -1,0 +1,177 @@
+//! Answers each request, by calls to the node or from the driver's state.
+
+use std::time::Duration;
+
+use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, keyspaces};
+use cells::Keyspace;
+use http::{
+    Pending, Problem, Question, Request, Response, SESSION_HEADER, SLOPPY_HEADER, Session, Step,
+    TextFormat, finish,
+};
+
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::access::ClientIdentity;
+use super::key_pages::KeyScan;
+use super::{Http, health, metrics};
+use crate::admin::prediction;
+use crate::admin::trace;
+use crate::http::background_tasks;
+use crate::http::repairs;
+use crate::turns::caller::Answered;
+
+/// Adds the header that marks a sloppy quorum.
+fn marked(response: Response, is_sloppy: bool) -> Response {
+    if is_sloppy { response.with(SLOPPY_HEADER, "true") } else { response }
+}
+
+/// Once a batch's response exceeds this size, its further reads are refused.
+const ANSWER_SIZE_MAX: usize = 16 << 20;
+/// The timeout of a batch. Calls that have not started by then are refused.
+const CALLS_TIMEOUT: Duration = Duration::from_secs(30);
+/// Keeps a token below 3,000 digits: nginx limits response headers to 4 KB by default.
+const TOKEN_CLOCKS_SIZE_MAX: usize = 1_300;
+
+impl Http {
+    /// Answers one request; `None` if it asks for an event stream.
+    pub(super) async fn respond(
+        &self,
+        request: &Request,
+        client: &ClientIdentity,
+    ) -> Option<Response> {
+        let begin = || {
+            http::begin(
+                request,
+                &self.guard,
+                self.shared.now().time,
+                &self.metadata.default_consistency(),
+            )
+        };
+        let mut step = begin();
+        if matches!(step, Step::Calls { .. }) && self.shared.wait_until_started().await {
+            step = begin();
+        }
+        if let Err(problem) = self.admit(request, &mut step, client).await {
+            return Some(problem.response());
+        }
+        Some(match step {
+            Step::Reply(response) => response,
+            Step::Ask(Question::Watch) => return None,
+            Step::Ask(question) => self.answer(question).await,
+            Step::Calls { calls, pending, session: Some(session) } => {
+                self.call_in_session(session, calls, pending).await
+            }
+            Step::Calls { calls, pending, session: None } => {
+                let Some((outcomes, is_sloppy)) = self.call_all(calls).await else {
+                    return Some(Problem::not_ready("the node stops").response());
+                };
+                marked(finish(pending, outcomes), is_sloppy)
+            }
+        })
+    }
+
+    /// Makes calls in a temporary session, and returns its token in the response.
+    async fn call_in_session(
+        &self,
+        session: Session,
+        calls: Vec<Call>,
+        pending: Pending,
+    ) -> Response {
+        let id = SessionId(self.caller.new_id());
+        let node = &self.shared.node;
+        if let Session::Known(token) = session
+            && let Err(error) = node.borrow_mut().adopt_token(id, &token)
+        {
+            return Problem::bad_session(error).response();
+        }
+        let calls = calls.into_iter().map(|call| Call { session: Some(id), ..call });
+        let Some((outcomes, is_sloppy)) = self.call_all(calls).await else {
+            return Problem::not_ready("the node stops").response();
+        };
+        let token = node.borrow().session_token_within(id, TOKEN_CLOCKS_SIZE_MAX);
+        node.borrow_mut().end_session(id);
+        marked(finish(pending, outcomes), is_sloppy).with(SESSION_HEADER, token.to_string())
+    }
+
+    /// Makes calls in sequence. Also returns whether fallback nodes took part in any.
+    async fn call_all(
+        &self,
+        calls: impl IntoIterator<Item = Call>,
+    ) -> Option<(Vec<Outcome>, bool)> {
+        let (mut outcomes, mut is_any_sloppy) = (Vec::new(), false);
+        let (mut size, deadline) = (0, Instant::now() + CALLS_TIMEOUT);
+        for call in calls {
+            if size > ANSWER_SIZE_MAX && call.operation.reads_content() {
+                outcomes.push(Outcome::Failed(CallError::TooLarge { what: "the answer".into() }));
+                continue;
+            }
+            if Instant::now() > deadline {
+                outcomes.push(Outcome::Failed(CallError::Busy));
+                continue;
+            }
+            let Answered { outcome, is_sloppy, .. } = self.caller.call(call).await?;
+            size += outcome.size();
+            outcomes.push(outcome);
+            is_any_sloppy |= is_sloppy;
+        }
+        Some((outcomes, is_any_sloppy))
+    }
+
+    async fn answer(&self, question: Question) -> Response {
+        match question {
+            Question::Live => health::live(),
+            Question::Ready => health::ready(&self.shared, self.is_closing.get()),
+            Question::Metrics(format) => self.metrics(format),
+            Question::Trace { keyspace, key } => {
+                match trace::trace(&self.peer_queries, keyspace, &key).await {
+                    Some(document) => Response::json(200, &document),
+                    None => Problem::busy("no owner of the key answered").response(),
+                }
+            }
+            Question::Predict => {
+                let seen = self.shared.introspect();
+                let members = self.shared.active_members();
+                Response::json(200, &prediction::describe(&self.shared.config, &members, &seen))
+            }
+            Question::Keys { keyspace, level, from, limit } => {
+                self.scan(KeyScan { keyspace, level, from, limit }).await
+            }
+            Question::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
+            Question::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),
+            Question::Repairs => repairs::list(&self.shared),
+            Question::Repair { id } => repairs::get(&self.shared, id),
+            Question::BackgroundTasks => background_tasks::list(&self.shared),
+            Question::Conflicts => background_tasks::conflicts(&self.shared),
+            Question::Cluster => Response::json(200, &self.cluster().await),
+            Question::Convergence | Question::Watch => {
+                Response::json(200, &self.convergence().await)
+            }
+            Question::Node => Response::json(200, &self.shared.describe()),
+            Question::Keyspaces => Response::json(200, &self.keyspaces()),
+        }
+    }
+
+    /// The default consistency of each keyspace.
+    fn keyspaces(&self) -> Value {
+        let describe = |(keyspace, name): (Keyspace, String)| {
+            let Consistency { read, write, staleness, order, streams } =
+                self.metadata.default_consistency().of(keyspace);
+            let staleness = staleness.map(|Staleness(ms)| ms);
+            json!({
+                "name": name,
+                "read": read.name(),
+                "write": write.name(),
+                "max_staleness_ms": staleness,
+                "order": order.name(),
+                "streams": streams.name(),
+            })
+        };
+        json!({ "keyspaces": keyspaces().map(describe).collect::<Vec<_>>() })
+    }
+
+    fn metrics(&self, format: TextFormat) -> Response {
+        let text = metrics::text(format, &self.shared, self.connections_count.get());
+        Response::new(200, format.media(), text.into_bytes())
+    }
+}

@@ -1,0 +1,91 @@
+//! Streams status reports to a client as server-sent events.
+//!
+//! Bound: one event is in flight at a time; a client that does not read it in time is dropped. A
+//! slow client misses reports and never delays others.
+
+use std::io;
+use std::time::Duration;
+
+use http::{Persistence, Request, Response, Shape};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::Http;
+use super::connection::write_all;
+use crate::net::socket::Socket;
+
+/// How long writing an event may take.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Streams to one watcher until it leaves or the node stops.
+pub(super) async fn stream(http: &Http, socket: &Socket, request: &Request) -> io::Result<()> {
+    let is_chunked = request.is_http_1_1;
+    let shape = if is_chunked { Shape::Stream } else { Shape::Endless };
+    let mut head = Vec::new();
+    Response::new(200, "text/event-stream", Vec::new()).encode(
+        shape,
+        Persistence::Close,
+        &mut head,
+    );
+    write_all(socket, &head, Instant::now() + EVENT_TIMEOUT).await?;
+    let send = async |name: &str, data: &Value| {
+        let event = format!("event: {name}\ndata: {data}\n\n");
+        let bytes = match is_chunked {
+            true => format!("{:x}\r\n{event}\r\n", event.len()),
+            false => event,
+        };
+        write_all(socket, bytes.as_bytes(), Instant::now() + EVENT_TIMEOUT).await
+    };
+    let watcher = http.peer_queries.watch();
+    send("history", &http.history.to_json()).await?;
+    send("cluster", &http.now()).await?;
+    loop {
+        let closing = http.closing.notified();
+        if http.is_closing.get() {
+            break;
+        }
+        tokio::select! {
+            () = watcher.changed() => send("cluster", &http.now()).await?,
+            () = closing => break,
+            gone = is_gone(socket) => return gone,
+        }
+    }
+    let end = if is_chunked { b"0\r\n\r\n".as_slice() } else { b"" };
+    write_all(socket, end, Instant::now() + EVENT_TIMEOUT).await
+}
+
+/// Waits until the client disconnects, and discards its input.
+async fn is_gone(socket: &Socket) -> io::Result<()> {
+    loop {
+        socket.readable().await?;
+        match socket.try_read_buf(&mut Vec::new()) {
+            Ok(0) => return Ok(()),
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+impl Http {
+    /// The cluster now, with the last second of this node's history.
+    fn now(&self) -> Value {
+        let mut now = self.peer_queries.snapshot();
+        now["last"] = self.history.last();
+        now
+    }
+
+    /// The cluster after asking all nodes, with all of this node's history.
+    pub(super) async fn convergence(&self) -> Value {
+        self.peer_queries.gather().await;
+        let mut now = self.peer_queries.snapshot();
+        now["history"] = self.history.to_json();
+        now
+    }
+
+    /// The cluster after asking all nodes.
+    pub(super) async fn cluster(&self) -> Value {
+        self.peer_queries.gather().await;
+        self.peer_queries.snapshot()
+    }
+}

@@ -1,0 +1,111 @@
+//! Password hashes, and the comparison, which is slow on purpose.
+//!
+//! ```text
+//! pbkdf2-sha512:ITERATIONS:SALT:HASH     written here; salt and hash in hexadecimal digits
+//! HASH                                   SHA-256 in 64 digits, as Redis keeps it; also accepted
+//! ```
+
+use std::num::NonZeroU32;
+
+use api::hexadecimal;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use ring::{digest, pbkdf2};
+
+/// About a tenth of a second of one core.
+const ITERATIONS: u32 = 210_000;
+/// Keeps an iteration count chosen elsewhere from taking minutes.
+const ITERATIONS_MAX: u32 = 10_000_000;
+const SALT_SIZE: usize = 16;
+const HASH_SIZE: usize = 32;
+const METHOD: &str = "pbkdf2-sha512";
+
+/// Hashes a password with a random salt.
+pub(crate) fn hash(password: &[u8]) -> String {
+    let salt = random::<SALT_SIZE>();
+    let mut hash = [0; HASH_SIZE];
+    let iterations = NonZeroU32::new(ITERATIONS).expect("a constant above zero");
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA512, iterations, &salt, password, &mut hash);
+    format!("{METHOD}:{ITERATIONS}:{}:{}", hexadecimal::encode(&salt), hexadecimal::encode(&hash))
+}
+
+/// Returns whether a password matches a stored one; takes as long when none is stored.
+pub(crate) fn matches_any(hashes: &[String], password: &[u8]) -> bool {
+    if hashes.is_empty() {
+        // Only the time spent matters.
+        let _ = verify(&format!("{METHOD}:{ITERATIONS}:00:00"), password);
+        return false;
+    }
+    hashes.iter().any(|hashes| verify(hashes, password) == Some(true))
+}
+
+/// `None` if the stored hash is malformed.
+fn verify(hashes: &str, password: &[u8]) -> Option<bool> {
+    let parts: Vec<&str> = hashes.split(':').collect();
+    match parts[..] {
+        [METHOD, iterations, salt, hash] => {
+            let iterations: u32 = iterations.parse().ok()?;
+            let iterations = NonZeroU32::new(iterations.min(ITERATIONS_MAX))?;
+            let (salt, hash) = (hexadecimal::parse(salt)?, hexadecimal::parse(hash)?);
+            let algorithm = pbkdf2::PBKDF2_HMAC_SHA512;
+            Some(pbkdf2::verify(algorithm, iterations, &salt, password, &hash).is_ok())
+        }
+        [sha] => {
+            let known = hexadecimal::parse(sha)?;
+            let given = digest::digest(&digest::SHA256, password);
+            let pairs = known.iter().zip(given.as_ref());
+            // A constant-time comparison.
+            let differences = pairs.fold(0, |all, (known, given)| all | (known ^ given));
+            Some(known.len() == given.as_ref().len() && differences == 0)
+        }
+        _ => None,
+    }
+}
+
+/// Unpredictable bytes.
+pub(crate) fn random<const SIZE: usize>() -> [u8; SIZE] {
+    let mut bytes = [0; SIZE];
+    SystemRandom::new().fill(&mut bytes).expect("the system has randomness");
+    bytes
+}
+
+/// Returns `count` random hexadecimal digits, 1024 at most.
+pub(crate) fn random_digits(count: usize) -> String {
+    let mut digits = hexadecimal::encode(&random::<512>());
+    digits.truncate(count);
+    digits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_recognised_and_others_are_not() {
+        let hashes = vec![hash(b"correct horse")];
+        assert!(matches_any(&hashes, b"correct horse"));
+        for wrong in [&b""[..], b"correct hors", b"correct horse "] {
+            assert!(!matches_any(&hashes, wrong));
+        }
+        assert!(!matches_any(&[], b""));
+        assert_ne!(hashes[0], hash(b"correct horse"), "salted");
+        assert!(!hashes[0].contains("correct"));
+    }
+
+    #[test]
+    fn what_redis_keeps_is_understood() {
+        // printf foobared | sha256sum
+        let hashes = "1b58ee375b42e41f0e48ef2ff27d10a5b1f6924a9acdcdba7cae868e7adce6bf";
+        assert!(matches_any(&[hashes.into()], b"foobared"));
+        assert!(!matches_any(&[hashes.into()], b"foobare"));
+        for odd in ["", "zz", "pbkdf2-sha512:0:00:00", "pbkdf2-sha512:x:y:z", "other:1:00:00"] {
+            assert!(!matches_any(&[odd.into()], b""), "{odd}");
+        }
+    }
+
+    #[test]
+    fn made_passwords_are_as_long_as_asked_and_never_the_same() {
+        assert_eq!(random_digits(7).len(), 7);
+        assert_eq!(random_digits(1024).len(), 1024);
+        assert_ne!(random_digits(64), random_digits(64));
+    }
+}

@@ -1,0 +1,65 @@
+//! Divides the limit of open files between the ports, with a reserve for the store and for peers.
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::config::Config;
+use crate::log::Log;
+
+/// The most HTTP connections, if the limit allows.
+const HTTP_COUNT: u64 = 1024;
+/// For the store's files and peers.
+const OWN_COUNT: u64 = 256;
+
+/// The connection limit of each port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Connections {
+    pub(crate) clients: usize,
+    pub(crate) http: usize,
+}
+
+impl Connections {
+    /// Raises the soft limit of open files if needed, and divides it.
+    pub(crate) fn claim(config: &Config) -> Self {
+        let wanted = config.clients_count_max;
+        let Rlimit { mut current, maximum } = getrlimit(Resource::Nofile);
+        let all = wanted as u64 + HTTP_COUNT + OWN_COUNT;
+        let more = Rlimit { current: maximum, maximum };
+        if current.is_some_and(|current| current < all) && setrlimit(Resource::Nofile, more).is_ok()
+        {
+            current = maximum;
+        }
+        let shared = Self::share(wanted, current.unwrap_or(u64::MAX));
+        if shared.clients < wanted {
+            Log::new(config.log).warn(format_args!(
+                "{} clients may connect, not {wanted}: the system allows {} open files (`ulimit \
+                 -n`, or `LimitNOFILE=` of a service)",
+                shared.clients,
+                current.unwrap_or_default()
+            ));
+        }
+        shared
+    }
+
+    fn share(wanted: usize, files: u64) -> Self {
+        let http = HTTP_COUNT.min(files / 8);
+        let clients = files.saturating_sub(http + OWN_COUNT.min(files / 4));
+        let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+        Self { clients: wanted.min(count(clients)), http: count(http) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_store_keeps_files_for_itself_however_few_there_are() {
+        let plenty = Connections::share(10_000, 1 << 20);
+        assert_eq!(plenty, Connections { clients: 10_000, http: 1024 });
+        for files in [64, 256, 1024, 4096] {
+            let Connections { clients, http } = Connections::share(10_000, files);
+            let left = files - (clients + http) as u64;
+            assert!(left >= OWN_COUNT.min(files / 4), "{files}: {clients} and {http}");
+        }
+    }
+}

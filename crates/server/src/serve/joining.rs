@@ -1,0 +1,194 @@
+//! Joining a cluster: one request to the client port of any of its nodes.
+//!
+//! The secret is not sent: the request carries a proof made with it.
+
+use std::io::{self, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::time::Duration;
+
+use api::hexadecimal;
+use causality::Incarnation;
+use resp::{Replies, Reply, ReplyLimits};
+use serde_json::{Value, json};
+use thiserror::Error;
+use wire::Roster;
+
+use crate::admin::members::{TRY_AGAIN, cluster_name, proof};
+use crate::config::Config;
+use crate::log::Log;
+use crate::tls::{ClientTls, ClientsTls, TlsError};
+
+/// How long connecting and the answer may take, each.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The retries while the cluster is busy with another membership change.
+const ATTEMPTS: usize = 120;
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Where to ask to join, and which member to replace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Join {
+    /// The Redis address of any member, as host:port.
+    pub address: String,
+    /// The member to replace, if any.
+    pub replaces: Option<u32>,
+}
+
+/// Why a node could not join. Nothing was changed here.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum JoinError {
+    /// No node answers at the address.
+    #[error("no node answers at {address}: {cause}")]
+    Unreachable {
+        /// Where.
+        address: String,
+        /// The cause, which the message includes.
+        cause: io::Error,
+    },
+    /// The certificates cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The cluster has refused the request.
+    #[error("the cluster does not let this node in: {0}")]
+    Refused(String),
+    /// The reply is malformed.
+    #[error(
+        "{0} does not answer as a node of this release does: give the address of one for clients, \
+         as in `redis-cli`"
+    )]
+    Unexpected(String),
+    /// The configuration does not fit the cluster.
+    #[error("the cluster has `{key} = {theirs}`: set it so here too")]
+    Settings {
+        /// Which setting.
+        key: &'static str,
+        /// Its value there.
+        theirs: u64,
+    },
+}
+
+/// Builds a join request and its proof for a dry run.
+#[must_use]
+pub fn join_request(config: &Config, replaces: Option<u32>) -> [String; 2] {
+    request(config, Incarnation(0), replaces)
+}
+
+/// Builds a join request and its proof.
+fn request(config: &Config, incarnation: Incarnation, replaces: Option<u32>) -> [String; 2] {
+    let own = config.own();
+    let request = json!({
+        "cluster": cluster_name(config), "id": own.id, "incarnation": incarnation.0,
+        "datacenter": own.datacenter, "rack": own.rack, "weight": 100,
+        "redis": own.redis.to_string(), "peers": own.peers.to_string(), "replaces": replaces,
+    });
+    let request = request.to_string();
+    let proof = proof(&config.context_key(), &request);
+    [request, proof]
+}
+
+/// Sends the join request, with retries, and returns the cluster's roster.
+pub(crate) fn ask(
+    config: &Config,
+    incarnation: Incarnation,
+    join: &Join,
+) -> Result<Roster, JoinError> {
+    let [request, proof] = request(config, incarnation, join.replaces);
+    let unexpected = || JoinError::Unexpected(join.address.clone());
+    let args: [&[u8]; 5] = [b"STARLING", b"NODE", b"ADMIT", request.as_bytes(), proof.as_bytes()];
+    let unreachable = |cause| JoinError::Unreachable { address: join.address.clone(), cause };
+    let tls = client_tls(config)?;
+    let mut reply = call(&join.address, tls.as_ref(), &args);
+    let mut told = None;
+    for _ in 0..ATTEMPTS {
+        let Some(reason) = reason_to_wait(&reply) else { break };
+        if told.as_ref() != Some(&reason) {
+            Log::new(config.log).info(format_args!("waiting to be let in: {reason}"));
+            told = Some(reason);
+        }
+        #[expect(clippy::disallowed_methods, reason = "nothing else runs before a node starts")]
+        std::thread::sleep(PAUSE);
+        reply = call(&join.address, tls.as_ref(), &args);
+    }
+    let text = match reply.map_err(unreachable)? {
+        Some(Reply::Error(text)) => {
+            return Err(JoinError::Refused(String::from_utf8_lossy(&text).into_owned()));
+        }
+        Some(reply) => reply.as_bytes().map(<[u8]>::to_vec).unwrap_or_default(),
+        None => return Err(unexpected()),
+    };
+    let answer: Value = serde_json::from_slice(&text).unwrap_or_default();
+    for (key, ours) in
+        [("shards", u64::from(config.shard_count)), ("replication", u64::from(config.replication))]
+    {
+        let theirs = answer[key].as_u64().ok_or_else(unexpected)?;
+        if theirs != ours {
+            let key = if key == "shards" { "shard_count" } else { "replication" };
+            return Err(JoinError::Settings { key, theirs });
+        }
+    }
+    let roster = answer["roster"].as_str().and_then(hexadecimal::parse);
+    let roster = roster.and_then(|bytes| Roster::decode(&bytes).ok());
+    roster.ok_or_else(unexpected)
+}
+
+/// Returns the reason if a failure is temporary: the cluster is busy or still starting.
+fn reason_to_wait(reply: &io::Result<Option<Reply>>) -> Option<String> {
+    match reply {
+        Ok(Some(Reply::Error(text))) => {
+            let reason = text.strip_prefix(TRY_AGAIN.as_bytes())?;
+            Some(String::from_utf8_lossy(reason).trim().to_owned())
+        }
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            Some("no node listens there yet".to_owned())
+        }
+        _ => None,
+    }
+}
+
+/// Assumes that the other node's client port has the same TLS mode as ours.
+fn client_tls(config: &Config) -> Result<Option<ClientTls>, TlsError> {
+    match &config.tls {
+        Some(tls) if tls.clients != ClientsTls::Off => {
+            ClientTls::new(&tls.ca, Some((&tls.certificate, &tls.key))).map(Some)
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Sends one command; `None` if no valid reply comes.
+fn call(address: &str, tls: Option<&ClientTls>, args: &[&[u8]]) -> io::Result<Option<Reply>> {
+    let first = address.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound)?;
+    let socket = TcpStream::connect_timeout(&first, TIMEOUT)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    socket.set_write_timeout(Some(TIMEOUT))?;
+    match tls {
+        None => exchange(socket, args),
+        Some(tls) => exchange(tls.connect(host(address), socket)?, args),
+    }
+}
+
+/// The name or the IP address in front of the port.
+fn host(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_start_matches('[').trim_end_matches(']')
+}
+
+fn exchange(mut socket: impl Read + Write, args: &[&[u8]]) -> io::Result<Option<Reply>> {
+    let mut request = Vec::new();
+    resp::encode_command(&mut request, args);
+    socket.write_all(&request)?;
+    let mut replies = Replies::new(ReplyLimits::default());
+    let mut buffer = [0; 16 * 1024];
+    loop {
+        match replies.take() {
+            Ok(Some(reply)) => return Ok(Some(reply)),
+            Ok(None) => {}
+            Err(_) => return Ok(None),
+        }
+        match socket.read(&mut buffer)? {
+            0 => return Ok(None),
+            count => replies.receive(&buffer[..count]),
+        }
+    }
+}

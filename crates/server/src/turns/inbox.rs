@@ -1,0 +1,176 @@
+//! The queue of events for the node's next turn.
+//!
+//! Bound: a socket reader waits for room first, so that a busy node slows its clients and peers
+//! down instead of growing.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::mem::{replace, take};
+
+use node::{Event, Micros};
+use tokio::sync::Notify;
+
+use crate::clock;
+
+/// Events that may wait before reading stops; one read may go over it.
+const EVENTS_COUNT_MAX: usize = 65_536;
+
+/// Bytes of events that may wait before reading stops; one read may go over it.
+const BYTES_MAX: usize = 64 << 20;
+
+/// Events, each with when it arrived.
+pub(crate) type Arrivals = Vec<(Micros, Event)>;
+
+/// A queue of events from many tasks of one thread to its node.
+#[derive(Debug, Default)]
+pub(crate) struct Inbox {
+    events: RefCell<VecDeque<(Micros, Event)>>,
+    /// How many bytes were read for the events, and for those taken last, which may be put back.
+    bytes: Cell<usize>,
+    taken_bytes: Cell<usize>,
+    arrived: Notify,
+    emptied: Notify,
+}
+
+impl Inbox {
+    /// Adds an event; the node's next turn sees it.
+    pub(crate) fn push(&self, event: Event) {
+        self.push_at(clock::steady(), event);
+    }
+
+    /// Adds an event with an explicit arrival time.
+    pub(crate) fn push_at(&self, arrived: Micros, event: Event) {
+        let mut events = self.events.borrow_mut();
+        // The consumer waits only when the queue is empty.
+        if events.is_empty() {
+            self.arrived.notify_one();
+        }
+        events.push_back((arrived, event));
+    }
+
+    /// Notes how many bytes were read for events that were added.
+    pub(crate) fn note_read(&self, bytes: usize) {
+        self.bytes.set(self.bytes.get() + bytes);
+    }
+
+    /// Moves at most `count` events, oldest first, into the empty `taken`. Swaps the buffers if all
+    /// events fit.
+    pub(crate) fn take(&self, count: usize, taken: &mut Arrivals) {
+        assert!(taken.is_empty(), "what was taken before is done");
+        let mut events = self.events.borrow_mut();
+        if events.len() <= count {
+            *taken = replace(&mut *events, take(taken).into()).into();
+            self.taken_bytes.set(self.bytes.take());
+        } else {
+            taken.extend(events.drain(..count));
+        }
+        if self.has_room(events.len()) {
+            self.emptied.notify_waiters();
+        }
+    }
+
+    /// Returns unprocessed events to the front of the queue.
+    pub(crate) fn put_back(&self, rest: impl DoubleEndedIterator<Item = (Micros, Event)>) {
+        let mut events = self.events.borrow_mut();
+        rest.rev().for_each(|event| events.push_front(event));
+        if !events.is_empty() {
+            // The size of each event is unknown, so the whole batch counts until it is done.
+            self.note_read(self.taken_bytes.take());
+            self.arrived.notify_one();
+        }
+    }
+
+    fn has_room(&self, count: usize) -> bool {
+        count < EVENTS_COUNT_MAX && self.bytes.get() < BYTES_MAX
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.events.borrow().is_empty()
+    }
+
+    /// Waits for something to arrive.
+    pub(crate) async fn arrived(&self) {
+        while self.is_empty() {
+            self.arrived.notified().await;
+        }
+    }
+
+    /// Waits until more may be added.
+    pub(crate) async fn room(&self) {
+        loop {
+            // Register before checking, so that no wake-up is missed.
+            let emptied = self.emptied.notified();
+            if self.has_room(self.events.borrow().len()) {
+                return;
+            }
+            emptied.await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+
+    use super::*;
+
+    fn taken(inbox: &Inbox, count: usize) -> usize {
+        let mut taken = Vec::new();
+        inbox.take(count, &mut taken);
+        taken.len()
+    }
+
+    fn runtime() -> (tokio::runtime::Runtime, tokio::task::LocalSet) {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        (runtime, tokio::task::LocalSet::new())
+    }
+
+    #[test]
+    fn a_full_inbox_makes_readers_wait_until_it_is_emptied() {
+        let (runtime, local) = runtime();
+        local.block_on(&runtime, async {
+            let inbox = Rc::new(Inbox::default());
+            for _ in 0..EVENTS_COUNT_MAX {
+                inbox.push(Event::Woken);
+            }
+            let waiting = tokio::task::spawn_local({
+                let inbox = Rc::clone(&inbox);
+                async move { inbox.room().await }
+            });
+            tokio::task::yield_now().await;
+            assert!(!waiting.is_finished());
+            assert_eq!(taken(&inbox, 10), 10);
+            waiting.await.unwrap();
+        });
+    }
+
+    #[test]
+    fn large_events_make_readers_wait_until_none_is_left() {
+        let inbox = Inbox::default();
+        inbox.push(Event::Woken);
+        inbox.push(Event::Woken);
+        inbox.note_read(BYTES_MAX);
+        assert!(!inbox.has_room(2));
+        let mut events = Vec::new();
+        inbox.take(9, &mut events);
+        inbox.put_back(events.drain(1..));
+        assert!(!inbox.has_room(1));
+        inbox.take(9, &mut Vec::new());
+        assert!(inbox.has_room(0));
+    }
+
+    #[test]
+    fn what_arrived_before_anyone_waited_is_not_missed() {
+        let (runtime, local) = runtime();
+        local.block_on(&runtime, async {
+            let inbox = Inbox::default();
+            inbox.push(Event::Woken);
+            inbox.push(Event::Woken);
+            inbox.arrived().await;
+            assert_eq!(taken(&inbox, 1), 1);
+            inbox.arrived().await;
+            assert_eq!(taken(&inbox, 9), 1);
+            assert!(inbox.is_empty());
+        });
+    }
+}
