@@ -1,29 +1,29 @@
-//! Several operations on keys of one shard, carried out together by one coordinator.
+//! Several operations on keys of one shard, executed together by one coordinator.
 
 use cells::Keyspace;
 
 use crate::Operation;
 
-/// Operations that nothing comes between at their coordinator. Coordinators elsewhere may carry
-/// out others at the same time: what is promised is order and isolation at one node.
+/// Operations that run in order and in isolation at their coordinator. Other coordinators may write
+/// the same keys concurrently.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// What must hold, or nothing is done.
+    /// Preconditions; if one fails, nothing is executed.
     pub checks: Vec<Check>,
     /// What to do, in order.
     pub parts: Vec<Part>,
-    /// Names the batch among those on its call's key: repeated, it is answered and not carried out.
+    /// Identifies the batch among those on its call's key, so that a retry is not executed again.
     pub idempotency_key: Option<Vec<u8>>,
 }
 
-/// A key that must be as it was.
+/// A precondition: the key has not changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
     /// Its keyspace.
     pub keyspace: Keyspace,
     /// The key, of the shard that the batch is about.
     pub key: Vec<u8>,
-    /// What [`Operation::Version`] said about it.
+    /// The expected result of [`Operation::Version`].
     pub version: i64,
 }
 codec::coded_struct!(Check { keyspace, key, version });
@@ -35,7 +35,7 @@ pub struct Part {
     pub keyspace: Keyspace,
     /// The key, of the shard that the batch is about.
     pub key: Vec<u8>,
-    /// What to do; no batch and nothing on a shard.
+    /// The operation; neither a nested batch nor a shard operation.
     pub operation: Operation,
 }
 
@@ -46,7 +46,7 @@ impl Batch {
         Self { parts, ..Self::default() }
     }
 
-    /// Says whether the batch may change anything.
+    /// Returns whether the batch may change anything.
     #[must_use]
     pub fn is_write(&self) -> bool {
         self.parts.iter().any(|part| part.operation.is_write())

@@ -21,7 +21,7 @@ pub struct Call {
     pub read: Level,
     /// The level for writing.
     pub write: Level,
-    /// The session that asks: its own writes and what it has read stay visible to it.
+    /// The calling session, for read-your-writes and monotonic reads.
     pub session: Option<SessionId>,
     /// How stale a read may be; without it, as stale as the level allows.
     pub staleness: Option<Staleness>,
@@ -34,7 +34,7 @@ pub struct Call {
 /// Which node executes a call, and so which other calls it is ordered with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CallOrder {
-    /// The primary of the key's shard in the datacenter, which carries out one call after another.
+    /// The primary of the key's shard in the datacenter, which executes one call after another.
     #[default]
     Primary,
     /// The nearest owner, whatever others do meanwhile; writes are merged.
@@ -51,7 +51,7 @@ impl CallOrder {
         }
     }
 
-    /// Finds an order by its name, in any case.
+    /// Finds an order by its name, ignoring case.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let mut all = [Self::Primary, Self::Near].into_iter();
@@ -62,9 +62,9 @@ impl CallOrder {
 /// What can be done with a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// A command about several keys, or in several rounds, as a surface writes it: the node that is
-    /// primary of everything carries it out in one turn. `Value` is the reply, as the surface
-    /// writes that; the key is any of the command's.
+    /// A multi-key or multi-round command, encoded by the client protocol. The node that is primary
+    /// of all its keys executes it in one turn. `Value` is the encoded reply; the call's key is any
+    /// of the command's.
     Atomic {
         /// The command.
         command: Vec<u8>,
@@ -79,9 +79,9 @@ pub enum Operation {
     Set {
         /// The value.
         value: Vec<u8>,
-        /// What becomes of its expiry.
+        /// How the expiry changes.
         lifetime: Lifetime,
-        /// When to write at all.
+        /// The condition for writing.
         condition: SetCondition,
     },
     /// Adds to the integer that the string is: `Integer`.
@@ -93,23 +93,23 @@ pub enum Operation {
     Delete,
     /// `Integer` 1 or 0.
     Exists,
-    /// The type's name as Redis says it: `Text`.
+    /// The Redis type name: `Text`.
     Type,
     /// Sets the key's expiry: `Integer` 1, or 0 when there is no such key.
     ExpireAt {
-        /// From when on the key is gone.
+        /// The expiry time.
         at: Millis,
     },
-    /// Sets the key's expiry if it compares: `Integer` 1, or 0 when nothing was set.
+    /// Sets the key's expiry if the conditions hold: `Integer` 1, or 0 when nothing was set.
     ExpireIf {
-        /// From when on the key is gone.
+        /// The expiry time.
         at: Millis,
         /// Whether it must have an expiry, or must not.
         presence: Presence,
-        /// How the new one must compare; having none is the latest.
+        /// How the new expiry must compare to the current one; no expiry counts as infinite.
         comparison: Comparison,
     },
-    /// Takes the expiry away: `Integer` 1 or 0.
+    /// Removes the expiry: `Integer` 1 or 0.
     Persist,
     /// `Expiry`, or `Nothing` when there is no such key.
     ExpiryOf,
@@ -146,7 +146,7 @@ pub enum Operation {
     SetPop {
         /// How many at most.
         limit: u64,
-        /// What the choice is made from.
+        /// The random seed.
         seed: u64,
     },
     /// Writes fields: `Integer` of those that were not there.
@@ -199,20 +199,20 @@ pub enum Operation {
     Page {
         /// What the key must hold.
         of: Paged,
-        /// Behind which name to begin; at the first one without it.
+        /// Resume after this name; `None` starts at the beginning.
         after: Option<Vec<u8>>,
         /// How many at most.
         limit: u64,
     },
-    /// Does something else with a string.
+    /// Any other string operation.
     String(StringOperation),
-    /// Does something with a list.
+    /// A list operation.
     List(ListOperation),
-    /// Does something with a sorted set.
+    /// A sorted set operation.
     Zset(ZsetOperation),
-    /// Does something with the expiry of fields of a map.
+    /// An operation on the expiry of map fields.
     Fields(Box<FieldsOperation>),
-    /// Does something with a stream.
+    /// A stream operation.
     Stream(Box<StreamOperation>),
     /// Adds elements to a `HyperLogLog`: `Integer` 1 when the estimate may have changed, or 0.
     SketchAdd {
@@ -221,7 +221,7 @@ pub enum Operation {
     },
     /// The registers of a `HyperLogLog`: `Value`, or `Nothing`.
     SketchGet,
-    /// Takes other `HyperLogLog`s in: `Done`.
+    /// Merges other `HyperLogLog`s into this one: `Done`.
     SketchMerge {
         /// Their registers.
         sketches: Vec<Vec<u8>>,
@@ -236,24 +236,24 @@ pub enum Operation {
     /// Several operations on keys of the key's shard, with nothing between them: `Batch`, or
     /// `Nothing` when a check failed.
     Batch(Batch),
-    /// Something about a whole shard.
+    /// An operation on a whole shard.
     OnShard {
-        /// Which.
+        /// The shard.
         shard: u16,
-        /// What.
+        /// The operation.
         operation: ShardOperation,
     },
 }
 
 impl Operation {
-    /// Returns what it does with a stream, if it is about one.
+    /// Returns the stream operation, if this is one.
     #[must_use]
     pub fn on_stream(&self) -> Option<&StreamOperation> {
         if let Self::Stream(operation) = self { Some(operation) } else { None }
     }
 
-    /// Says whether the operation is a blind write: its effect does not depend on stored data, so
-    /// no other owner is read first. Every other write acts on what it sees.
+    /// Returns whether the operation is a blind write: its effect does not depend on stored data,
+    /// so no other owner is read first. Every other write acts on what it sees.
     #[must_use]
     pub fn is_blind(&self) -> bool {
         match self {
@@ -277,8 +277,8 @@ impl Operation {
         }
     }
 
-    /// Says whether the operation needs room: a write that does more than take away. A node that is
-    /// short of memory or disk refuses it; what takes away is how room is made.
+    /// Returns whether the operation may add data. A node that is short of memory or disk refuses
+    /// such writes, but still accepts removals.
     #[must_use]
     pub fn needs_room(&self) -> bool {
         match self {
@@ -299,8 +299,8 @@ impl Operation {
         }
     }
 
-    /// Says whether the outcome tells what the key holds: more than whether it is there, of which
-    /// type, how large, and whether a given member is among its own.
+    /// Returns whether the outcome reveals the key's content, beyond its existence, type, size and
+    /// the presence of a given member.
     #[must_use]
     pub fn reads_content(&self) -> bool {
         match self {
@@ -349,7 +349,7 @@ impl Operation {
         }
     }
 
-    /// Says whether the operation may change the key.
+    /// Returns whether the operation may change the key.
     #[must_use]
     pub fn is_write(&self) -> bool {
         match self {
@@ -410,7 +410,7 @@ pub enum Paged {
     Zset,
 }
 
-/// What a call came to.
+/// The result of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// It was done.
@@ -419,7 +419,7 @@ pub enum Outcome {
     Nothing,
     /// A string.
     Value(Vec<u8>),
-    /// A word.
+    /// A fixed string, such as a type name.
     Text(&'static str),
     /// A number.
     Integer(i64),
@@ -431,13 +431,13 @@ pub enum Outcome {
     Optionals(Vec<Option<Vec<u8>>>),
     /// Fields and values.
     Pairs(Vec<(Vec<u8>, Vec<u8>)>),
-    /// Numbers among bits; absent where one did not fit.
+    /// `BITFIELD` results; `None` on overflow.
     Fields(Vec<Option<i64>>),
     /// Scores that may be absent, one for each thing asked about.
     Scores(Vec<Option<Score>>),
     /// Members with their scores.
     Scored(Vec<(Vec<u8>, Score)>),
-    /// How many come before a member, and its score.
+    /// A member's rank and score.
     Rank(u64, Score),
     /// When the key expires; absent when never.
     Expiry(Option<Millis>),
@@ -445,14 +445,14 @@ pub enum Outcome {
     Keys {
         /// Key and name of its type.
         keys: Vec<(Vec<u8>, &'static str)>,
-        /// Where to go on; nothing at the end of the shard.
+        /// The next scan position; `None` at the end of the shard.
         next: Option<Position>,
     },
-    /// What the operations of a batch came to.
+    /// The outcome of each operation of a batch.
     Batch(Vec<Self>),
     /// A string with every live version of it.
     Siblings(Siblings),
-    /// Something of a stream.
+    /// The result of a stream operation.
     Stream(Box<StreamOutcome>),
     /// It failed.
     Failed(CallError),

@@ -1,16 +1,16 @@
-//! When a value is written, and what becomes of its expiry.
+//! Conditions and expiry options of a write.
 
 use causality::Millis;
 use codec::coded_enum;
 
-/// What becomes of an expiry when a value is written.
+/// How a write changes the expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lifetime {
-    /// It has none afterwards.
+    /// Clears the expiry.
     Forever,
-    /// It stays as it was.
+    /// Keeps the expiry.
     Keep,
-    /// It is this.
+    /// Sets the expiry.
     Until(Millis),
 }
 coded_enum!(Lifetime { 0 => Forever, 1 => Keep, 2 => Until(at) });
@@ -40,7 +40,7 @@ impl Lifetime {
 }
 
 impl SetCondition {
-    /// Says whether the write happens.
+    /// Returns whether the write happens.
     #[must_use]
     pub const fn holds(self, is_present: bool) -> bool {
         match self {

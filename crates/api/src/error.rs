@@ -1,4 +1,4 @@
-//! Why a request was not carried out, in words a client can act on.
+//! The errors that a call returns to the client.
 
 use thiserror::Error;
 
@@ -21,7 +21,7 @@ pub enum CallError {
     /// The value is not a number. Nothing was written.
     #[error("value is not a valid float")]
     NotANumber,
-    /// A sum of infinities is no score. Nothing was written.
+    /// The resulting score would be NaN. Nothing was written.
     #[error("resulting score is not a number (NaN)")]
     NotAScore,
     /// The key holds a string where a `HyperLogLog` is wanted. Nothing was written.
@@ -42,10 +42,10 @@ pub enum CallError {
     /// The index is outside the list. Nothing was written.
     #[error("index out of range")]
     NoSuchIndex,
-    /// The place in the list has been split too often. Nothing was written.
+    /// Repeated inserts at one spot have made the list position too long. Nothing was written.
     #[error("this place of the list has been split too often: write the list anew")]
     PositionTooLong,
-    /// So many concurrent values that one more would drown the register. Nothing was written.
+    /// The write would exceed the sibling limit. Nothing was written.
     #[error("{count} concurrent values, at most {limit}: resolve them with their context")]
     TooManySiblings {
         /// How many it would have.
@@ -60,7 +60,8 @@ pub enum CallError {
     /// Another request on the key had this idempotency key. Nothing was written.
     #[error("the idempotency key was used for another request")]
     IdempotencyKeyReused,
-    /// A request was done, now or before it was repeated, and only once.
+    /// The request was executed exactly once, now or in an earlier attempt, but its reply was not
+    /// kept.
     #[error("the request was done, and its answer was too large to keep")]
     AnswerNotKept,
     /// Too few owners answered in time. A write may still spread: the state is unknown, not
@@ -81,10 +82,10 @@ pub enum CallError {
     /// The key is empty, which names a whole keyspace. Nothing was written.
     #[error("the key is empty")]
     EmptyKey,
-    /// The node has as much to do as it may take on. Nothing was written.
+    /// The node is overloaded. Nothing was written.
     #[error("the node is busy; try again")]
     Busy,
-    /// A script runs for long, and whatever needs its keys has to wait. Nothing was written.
+    /// A long-running script blocks the key. Nothing was written.
     #[error("Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")]
     HeldUp,
     /// A size is over its limit. Nothing was written.
@@ -93,16 +94,16 @@ pub enum CallError {
         /// Key or value.
         what: String,
     },
-    /// No owner of the key can be reached, and this node is none. Nothing was written.
+    /// No owner of the key can be reached, and this node is not an owner. Nothing was written.
     #[error("no owner of the key can be reached")]
     NoOwner,
     /// The owners have no primary for the key at the moment. Nothing was written.
     #[error("the key has no primary at the moment; try again")]
     NoPrimary,
-    /// The session has seen or written what no owner that answers holds. Nothing was written.
+    /// No responding owner has all that the session has read or written. Nothing was written.
     #[error("this session has seen operations that no owner in reach holds yet; try again")]
     SessionAhead,
-    /// An owner is out of reach, and what it wrote until lately may be missing here.
+    /// An owner is unreachable, and its recent writes may be missing here.
     #[error(
         "the answer could be staler than {bound_ms} ms: some owner has not been heard of for longer"
     )]
@@ -118,13 +119,13 @@ pub enum CallError {
         /// Memory or disk.
         what: String,
     },
-    /// The owner that the call was handed to did not answer. A write may have been done.
+    /// The forwarded call got no answer. A write may have been applied.
     #[error("the owner that was asked did not answer; a write may have been done")]
     Unanswered,
-    /// The owner that the call was handed to refused it, in these words.
+    /// The forwarded call was refused with this error message.
     #[error("{0}")]
     Elsewhere(String),
-    /// The store failed; the node's log says more.
+    /// The store failed; the node's log has details.
     #[error("storage failed: {0}")]
     Storage(String),
 }

@@ -1,12 +1,12 @@
-//! Which keys go first when there is no room.
+//! Eviction policies.
 
-/// Which keys go first when there is no room.
+/// Which keys are evicted first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionPolicy {
-    /// Any, by chance.
+    /// A random key.
     Any,
-    /// Of so many by chance, the one that was written longest ago.
+    /// The least recently written key in a random sample of this size.
     Oldest(usize),
-    /// Of those that end, the next one; others stay.
+    /// The key that expires next; keys without an expiry are never evicted.
     Ending,
 }

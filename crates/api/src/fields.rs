@@ -5,9 +5,9 @@ use codec::{coded_enum, coded_struct};
 
 use crate::{Comparison, Lifetime, Presence, SetCondition};
 
-/// What is answered for a field that is not there, and for one without an expiry.
+/// The reply for a missing field.
 pub const NO_FIELD: i64 = -2;
-/// See [`NO_FIELD`].
+/// The reply for a field without an expiry.
 pub const NO_EXPIRY: i64 = -1;
 
 /// One thing to do with each of some fields, in order.
@@ -24,9 +24,10 @@ coded_struct!(FieldsOperation { fields, action });
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are described with their variants")]
 pub enum FieldAction {
-    /// Sets the expiry if it compares: `Integers`, 0 where not, 1 where set, 2 where removed.
+    /// Sets the expiry if the conditions hold: `Integers`, 0 where not, 1 where set, 2 where
+    /// removed.
     Expire { at: Millis, presence: Presence, comparison: Comparison },
-    /// Takes the expiry away: `Integers`, 1 where there was one.
+    /// Removes the expiry: `Integers`, 1 where there was one.
     Persist,
     /// `Integers` of the expiries.
     ExpiryOf,

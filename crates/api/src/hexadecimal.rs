@@ -1,4 +1,4 @@
-//! Bytes as hexadecimal digits: how what only nodes can read travels through clients.
+//! Hexadecimal encoding of the opaque tokens that clients carry.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ pub(crate) fn write(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
     bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
 }
 
-/// Reads the bytes back; nothing for a text that is not such digits.
+/// Decodes hexadecimal text; `None` if it is malformed.
 pub(crate) fn parse(text: &str) -> Option<Vec<u8>> {
     let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
     let digit = |digit: u8| char::from(digit).to_digit(16);

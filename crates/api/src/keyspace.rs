@@ -1,4 +1,4 @@
-//! Keyspaces as clients know them, `db0` to `db15`, and how calls on each are made.
+//! The client keyspaces, `db0` to `db15`, and their default consistency.
 
 use std::cell::Cell;
 use std::fmt;
@@ -28,14 +28,14 @@ pub fn keyspaces() -> impl Iterator<Item = (Keyspace, String)> {
     (0..KEYSPACE_COUNT).map(|number| (Keyspace(number + 1), format!("db{number}")))
 }
 
-/// How calls are made whose client says nothing about it.
+/// The consistency options of calls that do not set their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Consistency {
     /// How many owners take part in a read.
     pub read: Level,
     /// How many owners must have applied a write before it is answered.
     pub write: Level,
-    /// How stale an answer may be; nothing when it may be as stale as the level allows.
+    /// How stale an answer may be; `None` when it may be as stale as the level allows.
     pub staleness: Option<Staleness>,
     /// Which node executes calls.
     pub order: CallOrder,
@@ -43,10 +43,10 @@ pub struct Consistency {
     pub streams: StreamReads,
 }
 
-/// Why a consistency cannot be changed so.
+/// Why a consistency option was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConsistencyError {
-    /// No such word.
+    /// No such option.
     #[error("expected READ, WRITE, STALENESS, ORDER or STREAMS, and a value after each")]
     Unknown,
     /// No such level.
@@ -80,10 +80,10 @@ impl Default for Consistency {
 }
 
 impl Consistency {
-    /// Changes one thing: `read`, `write`, `staleness`, `order` or `streams`, in any case.
+    /// Sets one option: `read`, `write`, `staleness`, `order` or `streams`, ignoring case.
     ///
     /// # Errors
-    /// Says what is wrong with it; nothing was changed.
+    /// The option or its value is invalid; nothing was changed.
     pub fn set(&mut self, what: &str, value: &str) -> Result<(), ConsistencyError> {
         match what.to_ascii_lowercase().as_str() {
             "read" => match value.parse()? {
@@ -136,13 +136,13 @@ impl fmt::Debug for KeyspaceConsistency {
 }
 
 impl KeyspaceConsistency {
-    /// Returns how calls on a keyspace are made.
+    /// Returns a keyspace's consistency options.
     #[must_use]
     pub fn of(&self, keyspace: Keyspace) -> Consistency {
         self.cell(keyspace).map_or_else(Consistency::default, Cell::get)
     }
 
-    /// Changes how calls on a keyspace are made from now on.
+    /// Sets a keyspace's consistency options.
     pub fn set(&self, keyspace: Keyspace, consistency: Consistency) {
         if let Some(cell) = self.cell(keyspace) {
             cell.set(consistency);

@@ -1,7 +1,7 @@
-//! What a client may ask and be told: typed operations, levels, outcomes.
+//! The client API: typed operations, consistency levels and outcomes.
 //!
-//! Surfaces translate to and from these types and decide nothing; nodes carry them out. Nothing
-//! here knows a protocol, a peer or a socket.
+//! The Redis and HTTP layers translate to and from these types; nodes execute them. This crate does
+//! not depend on protocols, peers or sockets.
 
 mod batch;
 mod call;

@@ -23,7 +23,7 @@ pub enum PushRule {
 pub enum ListSide {
     /// Just before it.
     Before,
-    /// Just behind it.
+    /// Just after it.
     Behind,
 }
 
@@ -106,7 +106,7 @@ pub enum ListOperation {
         value: Vec<u8>,
         /// From which end.
         end: ListEnd,
-        /// How many to pass over.
+        /// How many matches to skip.
         skip: u64,
         /// How many at most.
         limit: u64,
@@ -121,20 +121,20 @@ pub enum ListOperation {
 }
 
 impl ListOperation {
-    /// Says whether the operation is a write that does more than take away.
+    /// Returns whether the operation may add data.
     #[must_use]
     pub const fn needs_room(&self) -> bool {
         let takes_away = matches!(self, Self::Pop { .. } | Self::Remove { .. } | Self::Trim { .. });
         self.is_write() && !takes_away
     }
 
-    /// Says whether the operation is a blind write, independent of stored data.
+    /// Returns whether the operation is a blind write, independent of stored data.
     #[must_use]
     pub const fn is_blind(&self) -> bool {
         matches!(self, Self::Push { rule: PushRule::Always, .. })
     }
 
-    /// Says whether the outcome tells what the list holds.
+    /// Returns whether the outcome tells what the list holds.
     #[must_use]
     pub const fn reads_content(&self) -> bool {
         match self {
@@ -153,7 +153,7 @@ impl ListOperation {
         }
     }
 
-    /// Says whether the operation may change the key.
+    /// Returns whether the operation may change the key.
     #[must_use]
     pub const fn is_write(&self) -> bool {
         match self {

@@ -78,7 +78,7 @@ impl<'a> PointOperation<'a> {
         }
     }
 
-    /// Says whether it changes the value.
+    /// Returns whether it changes the value.
     #[must_use]
     pub const fn is_write(self) -> bool {
         !matches!(self, Self::Read(_))

@@ -1,4 +1,4 @@
-//! Sessions: what a client has seen and written must not vanish for it, nor be older than it asks.
+//! Session guarantees: read-your-writes, monotonic reads and bounded staleness.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,11 +11,11 @@ use crate::hexadecimal;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
 
-/// An answer lacks no write that is older than so many milliseconds, by the clocks of the nodes.
+/// A staleness bound: a read reflects all writes older than this many milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Staleness(pub u64);
 
-/// What a session has seen, as it travels: hexadecimal digits that only nodes can read.
+/// A serialized session, opaque to clients and displayed in hexadecimal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token(pub Vec<u8>);
 
@@ -33,11 +33,11 @@ impl FromStr for Token {
     }
 }
 
-/// Why a token was not taken. The session is as it was.
+/// Why a token was rejected. The session is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// The bytes are no token.
+    /// The token cannot be parsed.
     #[error("this is not a session token")]
     Malformed,
     /// The token is of another cluster, or was changed.

@@ -1,28 +1,28 @@
-//! What can be asked of one shard of a keyspace instead of one key.
+//! Operations on a whole shard of a keyspace.
 //!
-//! Keys are walked in the order of their hashes, which is the same on every owner: a walk that goes
-//! on elsewhere, or while others write, meets every key that is there all the time, and none twice.
+//! Keys are scanned in hash order, which is the same on every owner. A scan returns each key that
+//! exists throughout exactly once, even if it moves to another owner or races with writes.
 
 use cells::Keyspace;
 
-/// A place in the walk over a shard: the upper 48 bits of a key's hash. Keys that share them are
-/// given together.
+/// A scan position in a shard: the upper 48 bits of a key's hash. Keys at the same position are
+/// returned together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position(u64);
 
 impl Position {
     const BITS: u32 = 48;
 
-    /// The first place.
+    /// The first position.
     pub const START: Self = Self(0);
 
-    /// Returns the place of a number; nothing when it is too large for one.
+    /// Converts a number; `None` if it exceeds 48 bits.
     #[must_use]
     pub fn new(number: u64) -> Option<Self> {
         (number >> Self::BITS == 0).then_some(Self(number))
     }
 
-    /// Returns the place of a hash.
+    /// Returns the position of a hash.
     #[must_use]
     pub const fn of_hash(hash: u64) -> Self {
         Self(hash >> (u64::BITS - Self::BITS))
@@ -34,7 +34,7 @@ impl Position {
         self.0 << (u64::BITS - Self::BITS)
     }
 
-    /// Returns the next place, if there is one.
+    /// Returns the next position, if there is one.
     #[must_use]
     pub fn next(self) -> Option<Self> {
         Self::new(self.0 + 1)
@@ -54,20 +54,20 @@ pub enum ShardOperation {
     Keys {
         /// Where to begin.
         from: Position,
-        /// Looks at this many keys, and at those that share the last one's place.
+        /// Looks at this many keys, and at those that share the last one's position.
         count_max: u32,
     },
     /// How many keys there are: `Integer`.
     Count,
     /// Removes every key that the coordinator holds: `Done`.
     Clear {
-        /// Of which keyspaces; that of the call does not count.
+        /// The keyspaces to clear; the call's own keyspace is ignored.
         keyspaces: Vec<Keyspace>,
     },
 }
 
 impl ShardOperation {
-    /// Says whether the operation may change the shard.
+    /// Returns whether the operation may change the shard.
     #[must_use]
     pub const fn is_write(&self) -> bool {
         matches!(self, Self::Clear { .. })

@@ -1,4 +1,4 @@
-//! The concurrent values of a string, and the context that says which of them a client was shown.
+//! The concurrent values of a string, and the causal context of a read.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,7 +11,7 @@ use crate::hexadecimal;
 /// A string as one owner holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Siblings {
-    /// The value that is shown: the last writer's, with what was added to it.
+    /// The resolved value: the last write, plus any increments.
     pub value: Option<Vec<u8>>,
     /// When it expires; absent when never.
     pub expiry: Option<Millis>,
@@ -26,17 +26,17 @@ pub struct Siblings {
 pub struct Sibling {
     /// The operation that wrote it.
     pub dot: Dot,
-    /// When.
+    /// The time of the write.
     pub time: HybridTime,
     /// The value.
     pub value: Vec<u8>,
 }
 
-/// Which versions of a key a client was shown, as it travels: bytes that only nodes can read.
+/// The versions of a key that a client has read, as an opaque token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SealedContext(pub Vec<u8>);
 
-/// The text is no context.
+/// The text is not a valid context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("this is not a context")]
 pub struct NotAContext;

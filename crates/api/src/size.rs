@@ -1,4 +1,4 @@
-//! How much memory an outcome takes, about: answers are bounded by it.
+//! Estimates the memory size of an outcome, to bound replies.
 
 pub use cells::types::ANSWER_SIZE_MAX;
 

@@ -1,4 +1,4 @@
-//! What can be done with a stream, what it comes to, and both as nodes send them to each other.
+//! Stream operations, their outcomes, and the wire encoding of both.
 
 use causality::{Clock, NodeId};
 pub use cells::types::stream::{
@@ -14,7 +14,7 @@ use codec::{coded_enum, coded_struct};
 pub enum StreamOperation {
     /// Appends fields and values, and trims: `Added`; `Nothing` without a stream unless it creates.
     Add { id: NewId, fields: Vec<Vec<u8>>, trim: Option<Trim>, creates: bool },
-    /// `Integer` of the entries that went.
+    /// `Integer` of the removed entries.
     Trim(Trim),
     /// `Integer` of the entries that were there.
     Delete(Vec<StreamId>),
@@ -91,7 +91,7 @@ coded_enum!(StreamOperation {
     24 => Replace(copy),
 });
 
-/// Where a reader goes on.
+/// Where a read starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadFrom {
     /// After an id.
@@ -106,7 +106,7 @@ coded_enum!(ReadFrom { 0 => After(id), 1 => End, 2 => LastEntry });
 /// Which entries a reader is given.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StreamReads {
-    /// Those before which no other can come any more, so that it misses none.
+    /// Only entries up to the watermark, so that the reader misses none.
     #[default]
     Complete,
     /// All that are here. It misses those that arrive later with lower ids.
@@ -124,7 +124,7 @@ pub struct Fences {
 }
 coded_struct!(Fences { beside, clock });
 
-/// What an operation on a stream came to.
+/// The result of a stream operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each is described by its operation")]
 pub enum StreamOutcome {
@@ -160,7 +160,7 @@ impl StreamReads {
         }
     }
 
-    /// Finds one by its name, in any case.
+    /// Finds one by its name, ignoring case.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         [Self::Complete, Self::Fast].into_iter().find(|one| name.eq_ignore_ascii_case(one.name()))
@@ -168,8 +168,8 @@ impl StreamReads {
 }
 
 impl StreamOperation {
-    /// Returns the operations that a replica needs before it carries this out. Only a reader's
-    /// bookkeeping has them, which changes nothing that a client can see.
+    /// Returns the clock that a replica must reach before executing this. Only fences and
+    /// watermarks have one, and they change nothing that a client can see.
     #[must_use]
     pub const fn awaited_clock(&self) -> Option<&Clock> {
         match self {
@@ -194,7 +194,7 @@ impl StreamOperation {
         )
     }
 
-    /// Consumers go on while the disk is short: that is how a stream gets shorter.
+    /// Consumer operations are allowed when space is short, so that a stream can be drained.
     pub(crate) const fn needs_room(&self) -> bool {
         matches!(
             self,

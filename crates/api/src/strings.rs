@@ -9,9 +9,9 @@ pub enum StringOperation {
     Exchange {
         /// The value.
         value: Vec<u8>,
-        /// What becomes of its expiry.
+        /// How the expiry changes.
         lifetime: Lifetime,
-        /// When to write at all.
+        /// The condition for writing.
         condition: SetCondition,
     },
     /// Writes over exactly the versions that a client was shown, or removes them: `Done`. Versions
@@ -19,9 +19,9 @@ pub enum StringOperation {
     Resolve {
         /// The value; none removes.
         value: Option<Vec<u8>>,
-        /// What becomes of its expiry.
+        /// How the expiry changes.
         lifetime: Lifetime,
-        /// What it was shown.
+        /// The context of the client's read.
         context: SealedContext,
     },
     /// Deletes the string: `Value` of what was there, or `Nothing`.
@@ -36,7 +36,7 @@ pub enum StringOperation {
     },
     /// Changes the expiry: `Value`, or `Nothing`.
     Touch {
-        /// What becomes of it.
+        /// How the expiry changes.
         lifetime: Lifetime,
     },
     /// Some of the bytes: `Value`, empty when there are none.
@@ -84,14 +84,14 @@ pub enum StringOperation {
     FindBit {
         /// Which kind.
         bit: Bit,
-        /// Where to look; without an end, bits behind the string are clear.
+        /// The first offset. Without `end`, bits past the string count as clear.
         start: Option<i64>,
-        /// The last place to look at.
+        /// The last offset.
         end: Option<i64>,
-        /// What places count.
+        /// The unit of the offsets.
         unit: BitUnit,
     },
-    /// Reads and writes numbers among the bits: `Fields`.
+    /// Reads and writes bit fields: `Fields`.
     BitFields {
         /// What to do, in order.
         steps: Vec<FieldStep>,
@@ -107,7 +107,7 @@ pub enum Bit {
     Set,
 }
 
-/// What places in a string of bits count.
+/// The unit of bitmap offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BitUnit {
     /// Bytes.
@@ -123,11 +123,11 @@ pub struct BitRange {
     pub start: i64,
     /// The last.
     pub end: i64,
-    /// What they count.
+    /// The unit of both offsets.
     pub unit: BitUnit,
 }
 
-/// A number among the bits: so many bits from an offset on, the highest first.
+/// An integer bit field, most significant bit first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field {
     /// Whether it has a sign.
@@ -141,13 +141,13 @@ pub struct Field {
 /// Whether a number has a sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
-    /// It has.
+    /// Two's complement.
     Signed,
-    /// It has none.
+    /// Non-negative.
     Unsigned,
 }
 
-/// One step of an operation on numbers among the bits.
+/// One subcommand of `BITFIELD`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldStep {
     /// Reads.
@@ -158,7 +158,7 @@ pub enum FieldStep {
     Add(Field, i64, BitOverflow),
 }
 
-/// What becomes of a number that does not fit.
+/// How a bit field overflows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BitOverflow {
     /// It loses its highest bits.
@@ -170,7 +170,7 @@ pub enum BitOverflow {
 }
 
 impl StringOperation {
-    /// Says whether the operation needs room: a write that does more than take away.
+    /// Returns whether the operation may add data.
     #[must_use]
     pub fn needs_room(&self) -> bool {
         match self {
@@ -181,7 +181,7 @@ impl StringOperation {
         }
     }
 
-    /// Says whether the outcome tells what the string holds.
+    /// Returns whether the outcome tells what the string holds.
     #[must_use]
     pub const fn reads_content(&self) -> bool {
         match self {
@@ -200,7 +200,7 @@ impl StringOperation {
         }
     }
 
-    /// Says whether the operation may change the key.
+    /// Returns whether the operation may change the key.
     #[must_use]
     pub fn is_write(&self) -> bool {
         match self {

@@ -2,38 +2,38 @@
 
 use std::cmp::Ordering;
 
-/// Which way through what has an order.
+/// A sort direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// From the least on.
+    /// Ascending.
     Rising,
-    /// From the greatest down.
+    /// Descending.
     Falling,
 }
 
-/// A score: never "not a number", so scores have an order. Both zeros are one.
+/// A score. It is never NaN and -0 equals 0, so scores are totally ordered.
 #[derive(Clone, Copy, Debug)]
 pub struct Score(f64);
 
 /// One operation on a sorted set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ZsetOperation {
-    /// Gives members scores: `Integer` of what `counted` says.
+    /// Sets scores: `Integer` of the members selected by `counted`.
     Add {
-        /// Scores and members; of a member named twice, all count in turn.
+        /// Scores and members; duplicates are applied in order.
         members: Vec<(Score, Vec<u8>)>,
-        /// When to write at all.
+        /// The condition for writing.
         rule: ScoreRule,
         /// What is counted.
         counted: Counted,
     },
-    /// Adds to a member's score: `Scores` of the new one; of nothing when the rule forbids.
+    /// Adds to a member's score: `Scores` of the new one; `None` if the rule forbids it.
     Increment {
         /// The member.
         member: Vec<u8>,
         /// How much.
         by: Score,
-        /// When to write at all.
+        /// The condition for writing.
         rule: ScoreRule,
     },
     /// Removes members: `Integer` of those that were there.
@@ -71,7 +71,7 @@ pub enum ZsetOperation {
         range: ZsetRange,
         /// From which end; ranks count from there as well.
         order: Order,
-        /// How many to pass over.
+        /// How many to skip.
         skip: u64,
         /// How many to answer at most.
         limit: u64,
@@ -121,7 +121,7 @@ pub enum ZsetRange {
     },
     /// By member, among members of one score.
     Lex {
-        /// The least; nothing for no bound.
+        /// The least.
         min: LexBound,
         /// The greatest.
         max: LexBound,
@@ -142,7 +142,7 @@ pub enum Bound<T> {
 pub enum LexBound {
     /// Before every member.
     Lowest,
-    /// Behind every member.
+    /// After every member.
     Highest,
     /// At a member.
     At(Bound<Vec<u8>>),
@@ -181,7 +181,7 @@ pub enum Comparison {
     Less,
 }
 
-/// What adding counts.
+/// Which members the reply of `ZADD` counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Counted {
     /// Members that were not there.
@@ -190,26 +190,26 @@ pub enum Counted {
     Changed,
 }
 
-/// How many elements to choose at random, and by which chance.
+/// A random selection of elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pick {
     /// How many.
     pub amount: Amount,
-    /// What the choice is made from, so that it can be made again.
+    /// The random seed, which makes the choice reproducible.
     pub seed: u64,
 }
 
 /// How many elements to choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Amount {
-    /// So many different ones, or all when there are fewer.
+    /// This many distinct elements, or all if there are fewer.
     Distinct(u64),
-    /// So many, each chosen on its own.
+    /// This many elements, with repetition.
     Repeated(u64),
 }
 
 impl Score {
-    /// Takes a number; nothing for what is none.
+    /// Makes a score; `None` for NaN.
     #[must_use]
     pub fn new(value: f64) -> Option<Self> {
         // Adding zero turns the negative zero into the positive one.
@@ -244,7 +244,7 @@ impl Ord for Score {
 }
 
 impl ZsetOperation {
-    /// Says whether the operation is a write that does more than take away.
+    /// Returns whether the operation may add data.
     #[must_use]
     pub const fn needs_room(&self) -> bool {
         let takes_away =
@@ -252,7 +252,7 @@ impl ZsetOperation {
         self.is_write() && !takes_away
     }
 
-    /// Says whether the outcome tells what the sorted set holds.
+    /// Returns whether the outcome tells what the sorted set holds.
     #[must_use]
     pub const fn reads_content(&self) -> bool {
         match self {
@@ -273,7 +273,7 @@ impl ZsetOperation {
         }
     }
 
-    /// Says whether the operation is a blind write, independent of stored data.
+    /// Returns whether the operation is a blind write, independent of stored data.
     #[must_use]
     pub fn is_blind(&self) -> bool {
         match self {
@@ -282,7 +282,7 @@ impl ZsetOperation {
         }
     }
 
-    /// Says whether the operation may change the key.
+    /// Returns whether the operation may change the key.
     #[must_use]
     pub const fn is_write(&self) -> bool {
         match self {
