@@ -1,12 +1,11 @@
-//! Where one message ends and the next begins in a stream of bytes.
+//! Framing of messages in a byte stream.
 //!
 //! ```text
 //! length 4 B, little-endian: of all that follows | version 1 B | kind 1 B | body
 //! ```
 //!
-//! Invariants: nothing here allocates, so a stated length costs nothing; a frame that this node
-//! will refuse is refused as soon as its six bytes of header are there, before its body is waited
-//! for. Bodies are the business of the layouts.
+//! Invariants: nothing here allocates, whatever length a header claims. An invalid header is
+//! rejected without waiting for the body. Bodies are parsed in `layout`.
 
 use codec::DecodeError;
 use thiserror::Error;
@@ -40,7 +39,7 @@ pub struct Frame<'a> {
 pub enum Scan<'a> {
     /// Not yet a frame.
     Incomplete {
-        /// How many more bytes it takes, at least, to know more.
+        /// The minimum number of additional bytes needed.
         missing: usize,
     },
     /// A frame.
@@ -52,8 +51,7 @@ pub enum Scan<'a> {
     },
 }
 
-/// Why bytes from a peer are not a message. The link must be closed: what follows on it has no
-/// meaning. Nothing was changed but the link's own decoder.
+/// Why a peer's bytes cannot be decoded. The link must be closed. Only its decoder was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum WireError {
@@ -76,12 +74,12 @@ pub enum WireError {
     /// The frame is of a kind that its version does not have.
     #[error("a frame of the unknown kind {0}")]
     Kind(u8),
-    /// The body is not what the kind says.
+    /// The body is malformed.
     #[error("a malformed {kind:?} message")]
     Body {
-        /// What it should have been.
+        /// The kind in the header.
         kind: Kind,
-        /// Why it is not.
+        /// The cause.
         source: DecodeError,
     },
     /// An earlier frame of the link was malformed.
@@ -112,8 +110,8 @@ impl FrameLimit {
 }
 
 impl Default for FrameLimit {
-    /// 256 MiB: the largest value that a replica takes has to reach the others, and so has a batch
-    /// of them. Memory is taken as bytes arrive, and only authenticated peers send that much.
+    /// 256 MiB, enough for a batch of the largest values. Memory is allocated as bytes arrive, and
+    /// only authenticated peers get this limit.
     fn default() -> Self {
         Self(256 << 20)
     }
@@ -146,8 +144,8 @@ fn checked_length(found: u32, limit: FrameLimit) -> Result<usize, WireError> {
     if VERSION_AND_KIND_SIZE <= length && found <= limit.0 { Ok(length) } else { Err(refused) }
 }
 
-/// Reads version and kind, nothing while they have not come. A hello may be of any version, or
-/// two nodes could never tell each other which versions they speak.
+/// Reads version and kind; `None` if they have not arrived. A hello may have any version, since it
+/// is used to negotiate one.
 fn checked_header(rest: &[u8]) -> Result<Option<(ProtocolVersion, Kind)>, WireError> {
     let [version, kind, ..] = *rest else { return Ok(None) };
     let found = ProtocolVersion(version);
@@ -175,7 +173,7 @@ pub(crate) struct Opened {
 }
 
 impl Opened {
-    /// Ends the frame with `out`; one that is too long is taken out again.
+    /// Fills in the length, or removes the frame from `out` if it is too long.
     pub(crate) fn seal(self, out: &mut Vec<u8>, limit: FrameLimit) -> Result<(), TooLong> {
         let size = out.len() - self.start - LENGTH_SIZE;
         assert!(VERSION_AND_KIND_SIZE <= size, "the header was written on opening");

@@ -1,4 +1,4 @@
-//! The names and units of messages: no bare number crosses a module boundary.
+//! Newtypes for the ids and hashes in messages.
 
 /// A run of slots: the unit of placement, replication and repair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -8,7 +8,7 @@ pub struct ShardId(pub u16);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// Names the cluster, so that two clusters whose addresses got mixed up stay two.
+/// Identifies the cluster, so that a wrong address cannot merge two clusters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub u64);
 
@@ -33,7 +33,7 @@ pub struct RootHash(pub u64);
 pub struct ClockHash(u64);
 
 impl ClockHash {
-    /// How many bytes of it travel.
+    /// Its size on the wire.
     pub(crate) const SIZE: usize = 6;
 
     /// Keeps the low 48 bits of a hash.

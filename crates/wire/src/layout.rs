@@ -24,7 +24,7 @@ pub(crate) use message::{read_message, read_ops, write_message, write_ops};
 pub(crate) use reader::BodyReader;
 pub(crate) use writer::BodyWriter;
 
-/// A value that has one layout wherever it stands.
+/// A value with a wire encoding.
 pub(crate) trait Layout: Sized {
     /// The fewest bytes that a value takes, for values in lists: a count that the rest of a body
     /// cannot hold is refused before anything is allocated for it.
@@ -61,8 +61,8 @@ macro_rules! fields {
 }
 use fields;
 
-/// What the values already in a frame make known, so that later ones need not say it again. Both
-/// ends keep the same.
+/// The previous values in a frame, against which later ones are delta-encoded. Both ends keep the
+/// same state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Trail {
     /// The index of the actor last named.
@@ -81,7 +81,7 @@ pub(crate) struct Trail {
 /// one actor, and low enough that no sum over a clock can overflow.
 pub(crate) const COUNTER_MAX: u64 = (1 << 48) - 1;
 
-/// Folds a difference so that small ones of either sign become small numbers.
+/// Zigzag-encodes a difference, so that small magnitudes become small numbers.
 const fn zigzag(difference: u64) -> u64 {
     (difference << 1) ^ ((difference.cast_signed() >> 63).cast_unsigned())
 }

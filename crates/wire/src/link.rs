@@ -1,8 +1,8 @@
 //! The two ends of one link: messages to bytes, and bytes to messages.
 //!
 //! Invariants: an encoder and the decoder at the other end see the same frames in the same order,
-//! from the first frame of a connection on; both are made anew with it. So a frame that was
-//! encoded must be sent, a frame that was received must be decoded, and after an error nothing
+//! from the first frame of a connection on; both are recreated for each connection. So a frame that
+//! was encoded must be sent, a frame that was received must be decoded, and after an error nothing
 //! more is decoded.
 
 use causality::Dots;
@@ -22,7 +22,7 @@ use crate::version::ProtocolVersion;
 pub struct Batch {
     /// Their shard.
     pub shard: ShardId,
-    /// Names the batch.
+    /// Identifies the batch.
     pub request: RequestId,
 }
 
@@ -49,7 +49,7 @@ impl Encoder {
         Self { version, limit, actors: ActorsByName::default() }
     }
 
-    /// Speaks another version from the next frame on, once the two ends have agreed.
+    /// Switches to the negotiated version from the next frame on.
     pub const fn speak(&mut self, version: ProtocolVersion) {
         self.version = version;
     }

@@ -15,43 +15,44 @@ use crate::shard::{
 };
 use crate::version::ProtocolRange;
 
-/// What one node says to another.
+/// A message between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// Opens a link, and proves that the sender knows the cluster's secret.
     Hello(Hello),
-    /// Says that a request is not answered, and why.
+    /// Rejects a request.
     Refused {
         /// The request.
         request: RequestId,
-        /// Why, for programs.
+        /// The machine-readable reason.
         reason: Reason,
-        /// Why, for people; what exceeds [`TEXT_SIZE_MAX`] is cut off on sending.
+        /// The human-readable reason, truncated to [`TEXT_SIZE_MAX`] when sent.
         text: String,
     },
-    /// News of membership and liveness, written by the gossip machine's own layout.
+    /// An encoded [`News`](crate::News): membership, liveness and other control traffic.
     Gossip(Box<[u8]>),
     /// The primaries of shards, in the node's own encoding.
     Primaries(Box<[u8]>),
     /// A client's request, passed on to a node that can coordinate it.
     Forward {
-        /// Names it.
+        /// Identifies the request.
         request: RequestId,
-        /// The request, as the surfaces write it.
+        /// The request, in an encoding opaque to this crate.
         bytes: Box<[u8]>,
     },
     /// The answer to [`Message::Forward`].
     Forwarded {
         /// The request.
         request: RequestId,
-        /// The answer, as the surfaces write it; empty while the request waits for a script.
+        /// The answer, in an encoding opaque to this crate; empty while the request waits for a
+        /// script.
         bytes: Box<[u8]>,
     },
     /// Operations to apply: live replication, or hints.
     Replicate {
         /// Their shard.
         shard: ShardId,
-        /// Names the batch.
+        /// Identifies the batch.
         request: RequestId,
         /// The operations; the messages to all owners share them.
         ops: Ops,
@@ -68,23 +69,23 @@ pub enum Message {
         shard: ShardId,
         /// The batch.
         request: RequestId,
-        /// What became of it.
+        /// The result.
         outcome: Outcome,
-        /// Everything the sender has applied, when it is worth telling.
+        /// Optionally, the sender's applied clock.
         clock: Option<Clock>,
     },
     /// Asks "are we equal?" for all shared shards at once.
     RootDigest {
-        /// When.
+        /// The sender's current time.
         now: HybridTime,
-        /// The sender keeps no operation for an owner that was written before this.
+        /// The sender holds no hint written before this time.
         handed_over: Millis,
         /// The hash of the clocks of all shared shards.
         root: RootHash,
     },
-    /// Details a round whose root differed.
+    /// Per-shard hashes, sent when the root hashes differed.
     ShardDigests {
-        /// The moment of the round it details.
+        /// The time of that round.
         now: HybridTime,
         /// One hash per shared shard, by shard.
         shards: Vec<ShardHash>,
@@ -105,7 +106,7 @@ pub enum Message {
         shard: ShardId,
         /// Identifies the request.
         request: RequestId,
-        /// What the receiver does about what it misses itself.
+        /// The read repair mode for the receiver.
         repair: Repair,
         /// For how many milliseconds the sender waits.
         timeout_ms: u64,
@@ -159,7 +160,7 @@ pub enum Message {
         /// The cells.
         cells: StateCells,
     },
-    /// Says that a snapshot is no longer needed.
+    /// Releases a snapshot.
     StateClosed {
         /// The shard.
         shard: ShardId,
@@ -192,7 +193,7 @@ pub enum Message {
     Summary {
         /// The shard.
         shard: ShardId,
-        /// Names the comparison.
+        /// Identifies the comparison.
         request: RequestId,
         /// What the sender holds.
         summary: Summary,
@@ -201,17 +202,17 @@ pub enum Message {
     Reinstate {
         /// The shard.
         shard: ShardId,
-        /// Names the gift.
+        /// Identifies the request.
         request: RequestId,
         /// The version.
         reinstate: Reinstate,
     },
-    /// Operations to keep for an owner that is absent, until they can be handed to it in a message
-    /// of the same kind.
+    /// Hints to store for an unreachable owner. They are later delivered in a message of the same
+    /// kind.
     Keep {
         /// Their shard.
         shard: ShardId,
-        /// Names the batch; answered like [`Message::Replicate`].
+        /// Identifies the batch; answered like [`Message::Replicate`].
         request: RequestId,
         /// The owner they are for.
         target: NodeId,
@@ -222,7 +223,7 @@ pub enum Message {
     Relay {
         /// Their shard.
         shard: ShardId,
-        /// Names the batch; every owner answers the sender as if it had come directly.
+        /// Identifies the batch; every owner answers the sender as if it had come directly.
         request: RequestId,
         /// The owners to forward it to.
         targets: Vec<NodeId>,
@@ -233,7 +234,7 @@ pub enum Message {
     Relayed {
         /// Their shard.
         shard: ShardId,
-        /// Names the batch.
+        /// Identifies the batch.
         request: RequestId,
         /// The node that waits for the answer, which is that of [`Message::Replicate`].
         origin: NodeId,
@@ -244,24 +245,23 @@ pub enum Message {
     Sealing {
         /// The shard.
         shard: ShardId,
-        /// Names the step.
+        /// Identifies the step.
         request: RequestId,
         /// The step.
         sealing: Sealing,
     },
-    /// Asks for something that the receiver knows about itself, for people to see. Drivers speak
-    /// this; it changes nothing.
+    /// Requests status information. It is handled by the driver and changes nothing.
     Describe {
         /// Identifies the request.
         request: RequestId,
-        /// The request, as the surfaces write it.
+        /// The request, in an encoding opaque to this crate.
         bytes: Box<[u8]>,
     },
     /// The answer to [`Message::Describe`].
     Described {
         /// The request that this answers.
         request: RequestId,
-        /// The answer, as the surfaces write it.
+        /// The answer, in an encoding opaque to this crate.
         bytes: Box<[u8]>,
     },
     /// The answer to [`Message::Summary`].
@@ -273,7 +273,7 @@ pub enum Message {
         /// How the receiver's replica compares with the summary.
         comparison: Comparison,
     },
-    /// The answer to [`Message::CellsWanted`] when no snapshot was asked but the replica as it is.
+    /// The answer to [`Message::CellsWanted`] for the live replica instead of a snapshot.
     Names {
         /// The shard.
         shard: ShardId,
@@ -293,11 +293,11 @@ pub enum Message {
     },
 }
 
-/// The first words on a link, from both sides. Each sends its challenge, and again with the
-/// answer once it has heard the other's. Its layout is the same in all protocol versions.
+/// The handshake. Each side sends its challenge, then a second hello with the proof for the
+/// other's. The layout is the same in all protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// What the sender speaks.
+    /// The versions that the sender supports.
     pub versions: ProtocolRange,
     /// The cluster it belongs to.
     pub cluster: ClusterId,
@@ -307,7 +307,7 @@ pub struct Hello {
     pub incarnation: Incarnation,
     /// What the receiver has to answer.
     pub challenge: Challenge,
-    /// The answer to the receiver's challenge; 0 before that was heard.
+    /// The answer to the receiver's challenge; 0 before that was received.
     pub proof: Proof,
 }
 
@@ -316,7 +316,7 @@ pub struct Hello {
 pub struct ShardOps {
     /// The shard.
     pub shard: ShardId,
-    /// Names the batch.
+    /// Identifies the batch.
     pub request: RequestId,
     /// The operations.
     pub ops: Ops,
@@ -338,12 +338,12 @@ pub struct ShardHash {
 }
 
 numbered! {
-    /// What became of a batch of operations. The numbers are part of the format.
+    /// The result of replicating a batch of operations. The numbers are part of the format.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Outcome {
         /// All of it is applied, as durably as the sender's policy promises.
         Applied = 0,
-        /// Nothing of it is promised: the sender has too much to do.
+        /// The sender is overloaded and promises nothing.
         Busy = 1,
         /// Some of it can never be applied here.
         Refused = 2,
@@ -361,7 +361,7 @@ numbered! {
         Version = 0,
         /// The sender is of another cluster, or does not know the secret.
         Cluster = 1,
-        /// Too much to do; try again later.
+        /// Overloaded; try again later.
         Busy = 2,
         /// The shard has no replica here.
         NotOwner = 3,
@@ -375,7 +375,7 @@ numbered! {
         Invalid = 7,
         /// The node is about to stop.
         Closing = 8,
-        /// Another process is linked, and answers, as the node that the sender says it is.
+        /// Another live process is already connected under the sender's node id.
         InUse = 9,
     }
 }

@@ -1,8 +1,8 @@
-//! News of membership and liveness: the payload of [`Message::Gossip`](crate::Message::Gossip).
+//! Control messages, mostly about membership and liveness: the payload of
+//! [`Message::Gossip`](crate::Message::Gossip).
 //!
 //! Drawn byte by byte in `docs/formats/wire.md`. Invariants: decoding is total and its memory is a
-//! small multiple of its input; whatever decodes can be encoded, and decodes to the same. What the
-//! news mean is for nodes and their gossip machines to know.
+//! small multiple of its input; whatever decodes can be encoded, and decodes to the same.
 
 mod fields;
 mod rumours;
@@ -15,10 +15,10 @@ use crate::ids::ShardId;
 use fields::Field;
 pub use views::{Contact, MintedIn, Roster, RosterHash, ShardReport, Standing};
 
-/// The most bytes of one piece of news.
+/// The maximum size of a control message.
 pub const NEWS_SIZE_MAX: usize = gossip::MESSAGE_BYTES_HARD_MAX;
 
-/// Numbers news and lists their fields.
+/// Defines the control messages with their tags and fields.
 macro_rules! news {
     (
         $($(#[$whole_doc:meta])* $whole_number:literal $whole:ident($value:ty))+;
@@ -26,7 +26,7 @@ macro_rules! news {
             $($(#[$field_doc:meta])* $field:ident: $kind:ty),+ $(,)?
         })+
     ) => {
-        /// One piece of news.
+        /// A control message.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum News {
             $($(#[$whole_doc])* $whole($value),)+
@@ -67,8 +67,7 @@ news! {
     1 Rumours(gossip::Message)
     /// Everything the sender knows of the members.
     3 Roster(Roster);
-    /// By what members the sender acts from now on: what it says on this link afterwards, it says
-    /// by these.
+    /// The sender's current view. It applies to all later messages on this link.
     2 Views {
         /// The hash of its view.
         view: ViewHash,
@@ -89,25 +88,25 @@ news! {
         /// Each shard.
         reports: Vec<ShardReport>,
     }
-    /// Asks what the receiver's clocks show.
+    /// Requests the receiver's time.
     6 ClockWanted {
         /// When it was asked, by the requester's clock; the answer repeats it.
         asked: u64,
     }
-    /// What the sender's clocks show.
+    /// The sender's time.
     7 Clock {
         /// Which request it answers.
         asked: u64,
         /// Cluster time, in milliseconds since 1970.
         time: u64,
-        /// What its wall clock shows, in milliseconds since 1970.
+        /// Its wall clock, in milliseconds since 1970.
         wall: u64,
         /// How far it trusts that time: 0 it is its own, 1 and 2 others agree on it.
         trust: u32,
     }
     /// Asks what the receiver knows of the sender, which has just started.
     8 KnownWanted {
-        /// The incarnation that the sender takes itself for.
+        /// The incarnation that the sender has assumed.
         incarnation: u32,
     }
     /// What the sender knows of the receiver.
@@ -117,9 +116,9 @@ news! {
         /// What it has minted, by shards.
         minted: Vec<MintedIn>,
     }
-    /// News of a node for one to which it has no link; the receiver passes them on.
+    /// A message to relay between two nodes that have no direct link.
     10 Passed {
-        /// Whose news they are.
+        /// The original sender.
         from: u32,
         /// The recipient.
         to: u32,
@@ -150,7 +149,7 @@ impl News {
     /// Reads news.
     ///
     /// # Errors
-    /// The bytes are none.
+    /// The bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         if bytes.len() > NEWS_SIZE_MAX {
             return Err(DecodeError::Limit("news"));
@@ -163,7 +162,7 @@ impl News {
 }
 
 impl Roster {
-    /// Writes the roster, for keeping it.
+    /// Encodes the roster for storage.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -174,7 +173,7 @@ impl Roster {
     /// Reads a roster.
     ///
     /// # Errors
-    /// The bytes are none.
+    /// The bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let roster = Field::get(&mut reader)?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cells::OwnedOp;
 use smallvec::SmallVec;
 
-/// Some operations, nearly always one; a copy costs nothing.
+/// A list of operations, nearly always one; cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ops(Arc<SmallVec<[OwnedOp; 1]>>);
 

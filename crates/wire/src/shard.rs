@@ -1,4 +1,4 @@
-//! What two replicas of one shard say to each other.
+//! Messages between two replicas of one shard.
 
 use causality::{Actor, Clock, Counters, Dot, Dots, HybridTime, Millis, Sealed};
 use cells::{KeyAddress, Keyspace, OwnedBody, OwnedCellAddress};
@@ -25,7 +25,7 @@ pub enum SealedPart {
     Whole(Sealed),
 }
 
-/// A key of which a reader wants to know everything, and what it holds around it.
+/// A key to fetch, with the requester's digest of the subtree that contains it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySum {
     /// The keyspace.
@@ -47,14 +47,14 @@ impl KeySum {
 }
 
 numbered! {
-    /// What an owner does that a read finds behind. The numbers are part of the format.
+    /// The read repair mode for a stale owner. The numbers are part of the format.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Repair {
-        /// Nothing.
+        /// No repair.
         No = 0,
-        /// It answers, and then takes what it misses of the keys from the requester.
+        /// The owner answers, then fetches its missing operations from the requester.
         Later = 1,
-        /// It takes that first, and then answers.
+        /// The owner fetches them before it answers.
         First = 2,
     }
 }
@@ -100,7 +100,7 @@ pub struct Group {
 /// One operation of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its name.
+    /// Its dot.
     pub dot: Dot,
     /// When it was minted.
     pub time: HybridTime,
@@ -131,25 +131,25 @@ pub enum Comparison {
     /// They are, but this replica knows that it has lost rows: a loss on both sides goes
     /// undetected.
     EqualWithLosses,
-    /// The clocks or the horizons differ, which says nothing about the rows.
+    /// The clocks or the horizons differ, so the rows cannot be compared.
     Apart {
         /// Expired versions are dropped up to here at the answering replica.
         horizon: Millis,
     },
     /// Clocks and horizons are equal and the rows are not: one of the two has lost some.
     Different,
-    /// The replica cannot say: it is in a snapshot sync, damaged or absent.
+    /// The replica cannot compare: it is in a snapshot sync, damaged or absent.
     Unable,
 }
 
-/// What is live in a range of a replica as it is.
+/// The current live versions in a range of a replica, without values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Names {
     /// Everything applied when the cells were read, retired actors included.
     pub clock: Clock,
     /// Expired versions are dropped up to here.
     pub horizon: Millis,
-    /// Where to continue; nothing when the range is done.
+    /// Where to continue; `None` when the range is done.
     pub next: Option<OwnedCellAddress>,
     /// The cells, in the order of the store, without values.
     pub cells: Vec<StateCell>,
@@ -164,19 +164,19 @@ pub struct LostVersion {
     pub dot: Dot,
 }
 
-/// Names a state exchange at its source; 0 names no snapshot but the replica as it is.
+/// Identifies a snapshot at its source; 0 means the live replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StateSession(pub u64);
 
 impl StateSession {
-    /// No snapshot: the replica as it is.
+    /// The live replica instead of a snapshot.
     pub const PRESENT: Self = Self(0);
 }
 
 /// The source's answer to a request for its state: a frozen snapshot is ready to be walked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateOpened {
-    /// How to name the snapshot.
+    /// The snapshot's id.
     pub session: StateSession,
     /// The clock of the snapshot, retired actors apart.
     pub applied: Clock,
@@ -184,7 +184,7 @@ pub struct StateOpened {
     pub sealed: Sealed,
     /// Expired versions are dropped up to here in the snapshot.
     pub horizon: Millis,
-    /// Clears that may still meet what they cover.
+    /// Clears whose covered operations may still arrive.
     pub clears: Vec<StateClear>,
     /// The sum over the snapshot's live versions.
     pub digest: u128,
@@ -219,9 +219,9 @@ pub struct StateCell {
 pub struct StateVersion {
     /// The operation that inserted it.
     pub dot: Dot,
-    /// When.
+    /// The time of the write.
     pub time: HybridTime,
-    /// Until when it is there.
+    /// When it expires.
     pub expiry: Option<Millis>,
     /// The value; absent when only names were asked for.
     pub payload: Option<Box<[u8]>>,
@@ -260,7 +260,7 @@ pub struct StateCells {
     pub session: StateSession,
     /// Its cells, in the source's order.
     pub cells: Vec<StateCell>,
-    /// Where to continue; nothing when the range is done.
+    /// Where to continue; `None` when the range is done.
     pub next: Option<OwnedCellAddress>,
     /// The sum over the whole range, by the snapshot's tree and not by its rows: the receiver sums
     /// what it was sent, so that a row lost under way is noticed.
@@ -281,7 +281,7 @@ pub struct Reinstate {
 /// The steps by which all replicas of a shard agree what a retired actor has minted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sealing {
-    /// Accept no more new dots of the actor, and say which you have.
+    /// Accept no more new dots of the actor, and report which you have.
     Freeze {
         /// The retiring actor.
         actor: Actor,

@@ -1,8 +1,8 @@
-//! Which versions of the peer protocol two nodes can speak, and which they choose.
+//! Version negotiation of the peer protocol.
 //!
-//! Invariant: a release speaks its own version and the one before it, so a cluster is upgraded
-//! one node after the other, one version at a time. Two nodes speak the newest version that both
-//! know. What differs between versions is the business of the layouts.
+//! Invariant: a release speaks its own version and the one before it, so a cluster is upgraded one
+//! node after the other, one version at a time. Two nodes speak the newest version that both know.
+//! Differences between versions belong in `layout`.
 
 use std::fmt;
 
@@ -47,7 +47,7 @@ impl ProtocolRange {
         Self { oldest, newest }
     }
 
-    /// Builds a range that a peer stated; nothing when it is empty or names a version 0.
+    /// Builds a range that a peer stated; `None` when it is empty or names a version 0.
     #[must_use]
     pub fn stated(oldest: ProtocolVersion, newest: ProtocolVersion) -> Option<Self> {
         (ProtocolVersion(1) <= oldest && oldest <= newest).then_some(Self { oldest, newest })
@@ -66,7 +66,7 @@ impl ProtocolRange {
         }
     }
 
-    /// Says whether a version is in the range.
+    /// Returns whether a version is in the range.
     #[must_use]
     pub fn contains(self, version: ProtocolVersion) -> bool {
         self.oldest <= version && version <= self.newest

@@ -1,12 +1,11 @@
-//! The actors that a link has named, so that a frame names one in a byte or two.
+//! The per-link dictionary of actors, which encodes an actor in one or two bytes.
 //!
-//! Both ends hold the same list in the same order. The first frame that uses an actor spells it;
-//! from then on its index is enough. The list is bounded: an actor that no longer finds room is
-//! spelled each time. For each actor the list keeps the counter last written in the current
-//! frame, from which the next one is counted.
+//! Both ends hold the same list. An actor is written as a literal the first time and as an index
+//! afterwards. Once the list is full, new actors are always literals. Each entry also keeps the
+//! actor's last counter in the current frame, for delta encoding.
 //!
-//! Invariant: a spelling carries the index it takes, so an end that missed a frame notices at the
-//! next spelling, before any index means two things.
+//! Invariant: a literal carries its new index, so a receiver that missed a frame notices at the
+//! next literal, before any index is ambiguous.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +15,7 @@ use codec::DecodeError;
 /// The actors a link keeps at most: the distance between any two fits in two bytes.
 pub(crate) const ACTORS_MAX: u16 = 8191;
 
-/// An actor's place in the list; nothing when it found no room.
+/// An actor's index; `None` if the list was full.
 pub(crate) type Slot = Option<u16>;
 
 /// The list, as both ends hold it.
@@ -26,7 +25,7 @@ pub(crate) struct Actors {
     frame: u64,
 }
 
-/// The list with a way back, for the end that writes.
+/// The encoder's list, with a reverse index.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ActorsByName {
     list: Actors,
@@ -47,7 +46,7 @@ impl Actors {
         self.frame += 1;
     }
 
-    /// Adds an actor that was spelled; nothing when there is no room.
+    /// Adds an actor; `None` if the list is full.
     fn add(&mut self, actor: Actor) -> Slot {
         let index = self.next_index();
         if index == ACTORS_MAX {
@@ -57,7 +56,7 @@ impl Actors {
         Some(index)
     }
 
-    /// Adds an actor that the other end has spelled under an index.
+    /// Adds a received literal, checking its index.
     pub(crate) fn add_at(&mut self, index: u64, actor: Actor) -> Result<Slot, DecodeError> {
         if index != u64::from(self.next_index()) {
             return Err(DecodeError::Inconsistent("index of an actor"));
@@ -91,12 +90,11 @@ impl Actors {
 }
 
 impl ActorsByName {
-    /// Looks an actor up.
     pub(crate) fn find(&self, actor: Actor) -> Slot {
         self.by_name.get(&actor).copied()
     }
 
-    /// Adds an actor that is about to be spelled; nothing when there is no room.
+    /// Adds an actor; `None` if the list is full.
     pub(crate) fn add(&mut self, actor: Actor) -> Slot {
         let slot = self.list.add(actor);
         if let Some(index) = slot {
@@ -106,19 +104,17 @@ impl ActorsByName {
         slot
     }
 
-    /// Takes back the actors from an index on: the frame that spelled them is not sent.
+    /// Removes the actors from `index` on, because the frame that introduced them is not sent.
     pub(crate) fn forget_from(&mut self, index: u16) {
         for entry in self.list.entries.drain(usize::from(index)..) {
             self.by_name.remove(&entry.actor);
         }
     }
 
-    /// Returns the list.
     pub(crate) const fn list(&self) -> &Actors {
         &self.list
     }
 
-    /// Returns the list for change of its counters.
     pub(crate) const fn list_mut(&mut self) -> &mut Actors {
         &mut self.list
     }

@@ -1,13 +1,13 @@
-//! The address of a cell, without what the cell before it has already said.
+//! A cell address, omitting the parts that it shares with the previous one.
 //!
 //! ```text
 //! head varint = extra * 4 + (same keyspace) * 2 + (same key)
 //!   | [keyspace, unless same keyspace] [key, unless same key] | column
 //! ```
 //!
-//! `extra` is a small number of whatever the cell belongs to. The elements of one collection
-//! follow one another and share their key. Keys above a bound are always written out, so that a
-//! few bytes can never stand for a long key many times over.
+//! `extra` is a small number defined by the enclosing value. Consecutive elements of a collection
+//! share their key. Long keys are always written out, which bounds how much a frame can expand when
+//! decoded.
 
 use causality::Dot;
 use cells::{CellAddress, Keyspace, OwnedCellAddress};
@@ -103,7 +103,7 @@ impl Layout for OwnedCellAddress {
     }
 }
 
-/// A dot that is mentioned, wherever one is part of a list.
+/// A reference to a dot, without its time.
 impl Layout for Dot {
     const SIZE_MIN: usize = 2;
 

@@ -15,7 +15,7 @@ use codec::DecodeError;
 use super::reader::checked_counter;
 use super::{BodyReader, BodyWriter, COUNTER_MAX, Layout};
 
-/// Says that the count of runs is written out.
+/// Marks an explicit count of runs.
 const COUNTED: u64 = 3;
 
 impl Layout for Clock {
@@ -34,7 +34,7 @@ impl Layout for Clock {
     }
 }
 
-/// Unlike a clock it may hold an actor of which nothing counts.
+/// Unlike a clock, it may hold an actor with no counters.
 impl Layout for Sealed {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         writer.varint(self.len() as u64);

@@ -1,4 +1,4 @@
-//! The log exchange: what is wanted, and the groups that are given.
+//! Requests and responses of the log exchange.
 //!
 //! ```text
 //! wanted = sealed form 1 B (0 hash, 1 whole) | hash 8 B or sealed | horizon | budget | clock

@@ -28,7 +28,7 @@ const CLEAR: u8 = 3;
 const BODY_MASK: u8 = 3;
 const HAS_EXPIRY: u8 = 1 << 2;
 const REMOVED_SHIFT: u32 = 3;
-/// Says that the count of removed dots is written out.
+/// Marks an explicit count of removed dots.
 const REMOVED_COUNTED: u8 = 3;
 
 /// A head and a time.

@@ -1,4 +1,4 @@
-//! Reads what the layouts are made of; mirrors the writer function by function.
+//! Decodes the primitives of a body; mirrors the writer function by function.
 //!
 //! Invariants: any bytes give a value or an error; what is borrowed is borrowed from the body;
 //! a list is allocated only when the rest of the body can hold it.
@@ -57,7 +57,6 @@ impl<'a, 'l> BodyReader<'a, 'l> {
         if is_held { Ok(count) } else { Err(DecodeError::Truncated) }
     }
 
-    /// Reads the name of an actor.
     pub(super) fn actor(&mut self) -> Result<(Actor, Slot), DecodeError> {
         match self.bytes.varint()? {
             0 => self.spelled_actor(),
@@ -65,7 +64,7 @@ impl<'a, 'l> BodyReader<'a, 'l> {
         }
     }
 
-    /// Reads a dot that is only mentioned.
+    /// Reads a dot without a time.
     pub(super) fn mention(&mut self) -> Result<Dot, DecodeError> {
         let (actor, slot) = self.actor()?;
         Ok(Dot { actor, counter: self.counter(slot)? })
@@ -92,7 +91,6 @@ impl<'a, 'l> BodyReader<'a, 'l> {
         Ok(Stamp { dot: Dot { actor, counter }, time })
     }
 
-    /// Reads an expiry.
     pub(super) fn expiry(&mut self) -> Result<Millis, DecodeError> {
         Ok(Millis(self.trail.millis.wrapping_add(unzigzag(self.bytes.varint()?))))
     }

@@ -1,4 +1,4 @@
-//! Writes what the layouts are made of: bytes, numbers, actors, dots and stamps.
+//! Encodes the primitives of a body: bytes, numbers, actors, dots and stamps.
 //!
 //! Assertions here guard our own mistakes: a value that a peer would refuse is not sent.
 
@@ -20,7 +20,7 @@ pub(crate) struct BodyWriter<'a> {
     actors: &'a mut ActorsByName,
 }
 
-/// The name and the time of an operation.
+/// The dot and the time of an operation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stamp {
     pub(super) dot: Dot,
@@ -75,7 +75,7 @@ impl<'a> BodyWriter<'a> {
         }
     }
 
-    /// Names an actor: by its distance from the actor named before, or by spelling it.
+    /// Writes an actor, as an index delta or as a literal.
     pub(super) fn actor(&mut self, actor: Actor) -> Slot {
         match self.actors.find(actor) {
             Some(index) => {
@@ -88,13 +88,13 @@ impl<'a> BodyWriter<'a> {
         }
     }
 
-    /// Writes a dot that is only mentioned: its counter is told from the last stamp of its actor.
+    /// Writes a dot without a time. Its counter is relative to its actor's last stamp.
     pub(super) fn mention(&mut self, dot: Dot) {
         let slot = self.actor(dot.actor);
         self.counter(dot.counter, self.actors.list().base(slot));
     }
 
-    /// Writes a head byte, then a stamp in as few bytes as what came before allows.
+    /// Writes a head byte, then a delta-encoded stamp.
     pub(super) fn stamp(&mut self, own_bits: u8, stamp: Stamp) {
         assert_eq!(own_bits & stamp_bits::ALL, 0, "these bits are the stamp's");
         let Stamp { dot: Dot { actor, counter }, time } = stamp;
@@ -126,7 +126,7 @@ impl<'a> BodyWriter<'a> {
         self.trail.millis = millis;
     }
 
-    /// Writes an expiry, told from the wall part of the last stamp.
+    /// Writes an expiry, relative to the wall part of the last stamp.
     pub(super) fn expiry(&mut self, expiry: Millis) {
         self.varint(zigzag(expiry.0.wrapping_sub(self.trail.millis)));
     }

@@ -1,4 +1,4 @@
-//! Messages of gossip machines: digests, deltas, probes, and the rumours that ride along.
+//! Messages of gossip machines: digests, deltas, probes, and piggybacked rumours.
 
 use codec::{DecodeError, Reader, put_varint};
 use gossip::{
@@ -95,7 +95,7 @@ impl Field for Claim {
     }
 }
 
-/// Numbers bodies and lists their fields.
+/// Encodes each body as its tag and its fields.
 macro_rules! bodies {
     ($($number:literal $name:ident { $($field:ident),* })+) => {
         impl Field for Body {

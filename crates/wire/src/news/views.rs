@@ -1,4 +1,4 @@
-//! Membership views, and what owners tell each other while shards move.
+//! Membership views, and the reports that owners exchange while shards move.
 
 use causality::Clock;
 use causality::format::{put_clock, read_clock};
@@ -14,12 +14,12 @@ use crate::ids::ShardId;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RosterHash(pub u64);
 
-/// Where a member is reached, as it said itself last.
+/// The addresses that a member last advertised.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Contact {
-    /// When it said so, by its own clock; the latest counts.
+    /// When they were advertised, by the member's clock; the latest wins.
     pub stamp: u64,
-    /// Which of its incarnations said so.
+    /// The incarnation that advertised them.
     pub incarnation: u32,
     /// Where clients connect.
     pub redis: String,
@@ -32,11 +32,11 @@ pub struct Contact {
 pub struct Roster {
     /// The members.
     pub view: View,
-    /// Where they are reached, by rising id; those that never said are missing.
+    /// Their advertised addresses, if any, sorted by id.
     pub contacts: Vec<(MemberId, Contact)>,
 }
 
-/// What one node knows of one shard, for another that waits for it or gives it up.
+/// A node's state for one shard, reported to a node that bootstraps it or hands it off.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardReport {
     /// The shard.
@@ -54,7 +54,7 @@ pub struct ShardReport {
 pub struct MintedIn {
     /// The shard.
     pub shard: ShardId,
-    /// The operations, under all its names.
+    /// The operations of all its actors.
     pub clock: Clock,
 }
 
