@@ -1,4 +1,4 @@
-//! The settings of a gossiping node: intervals, counts and bounds, checked once at birth.
+//! The settings of a gossiping node: intervals, counts and bounds, checked once at startup.
 //!
 //! Bounds on keys and values should be equal in a whole cluster: a record above the bounds of its
 //! receiver is refused there.
@@ -8,7 +8,7 @@ use thiserror::Error;
 use crate::ids::{ClusterHash, Millis};
 use crate::message;
 
-/// No message above this is ever looked at, whatever the sender's settings say.
+/// Larger messages are dropped, whatever the sender's settings.
 pub const MESSAGE_BYTES_HARD_MAX: usize = 1 << 20;
 
 /// How a node gossips. [`Config::new`] gives the defaults; all fields may be changed.
@@ -30,7 +30,7 @@ pub struct Config {
     pub probe_timeout: Millis,
     /// How many other peers are asked.
     pub relay_count: usize,
-    /// How many probes a node carries out for others at one time.
+    /// How many probes a node executes for others at one time.
     pub relay_open_max: usize,
     /// How far bad local health may stretch the two times above: up to this many times more.
     pub health_max: u32,
@@ -46,7 +46,7 @@ pub struct Config {
 
     /// The bound of every message sent.
     pub message_bytes_max: usize,
-    /// How many rumours ride on one message.
+    /// The maximum number of rumours piggybacked on a message.
     pub rumor_count_max: usize,
 
     /// How many peers are known at most.
@@ -82,8 +82,8 @@ impl Config {
             suspicion_stretch: 2,
             confirmation_count: 3,
             message_bytes_max: 16 << 10,
-            // Under heavy loss there is a rumour about every node, and the one that refutes a death
-            // must not wait for its turn. They take a quarter of a message, when there are any.
+            // Under heavy loss there is a rumour about every node, and the one that refutes a
+            // failure must not be delayed. They take a quarter of a message, when there are any.
             rumor_count_max: 64,
             node_count_max: 8_192,
             removed_count_max: 1 << 16,
@@ -120,13 +120,13 @@ impl Config {
         Ok(())
     }
 
-    /// What deltas and digests may fill of a message, header and rumours taken off.
+    /// The bytes left for deltas and digests after the header and rumours.
     pub(crate) const fn body_bytes_max(&self) -> usize {
         self.message_bytes_max - self.overhead_bytes_max()
     }
 
     const fn overhead_bytes_max(&self) -> usize {
-        // One rumour more than configured: what the receiver must know about itself rides free.
+        // One extra rumour: a claim about the receiver does not count against the limit.
         message::HEADER_BYTES
             + message::BODY_FIXED_BYTES_MAX
             + (self.rumor_count_max + 1) * message::RUMOR_BYTES_MAX
@@ -146,10 +146,10 @@ pub enum ConfigError {
     /// A round or probe interval of zero would never let time pass.
     #[error("round and probe intervals must not be zero")]
     IntervalZero,
-    /// Others must be asked before the probe ends.
+    /// The timeout must be positive and leave time for indirect probes.
     #[error("the probe timeout must be between zero and the probe interval")]
     ProbeTimeout,
-    /// No peers, or no keys, is no gossip.
+    /// The fanout, the peer limit or the key limit is zero.
     #[error("fanout, node count and key count must not be zero")]
     CountZero,
     /// The stretch is a factor, and an accuser list must hold all confirming nodes.

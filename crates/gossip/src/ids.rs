@@ -1,4 +1,4 @@
-//! The names and units of gossip: no bare number crosses a module boundary.
+//! Newtypes for the ids and units of gossip.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ macro_rules! number {
 }
 
 number! {
-    /// One server process for its whole life in a cluster; assigned at join, never reused.
+    /// Identifies a node; assigned at join, never reused.
     NodeId(u32)
 }
 
@@ -47,7 +47,7 @@ number! {
 }
 
 number! {
-    /// Names the cluster, so that two clusters whose addresses got mixed up stay two.
+    /// Identifies the cluster, so that a wrong address cannot merge two clusters.
     ClusterHash(u64)
 }
 
@@ -69,7 +69,7 @@ impl Version {
 }
 
 impl Millis {
-    /// The moment a span later; stays at the end of time rather than wrapping.
+    /// Adds a duration, saturating.
     #[must_use]
     pub const fn plus(self, span: Self) -> Self {
         Self(self.0.saturating_add(span.0))
@@ -81,7 +81,7 @@ impl Millis {
         Self(self.0.saturating_sub(earlier.0))
     }
 
-    /// The span repeated.
+    /// Multiplies a duration, saturating.
     #[must_use]
     pub const fn times(self, count: u64) -> Self {
         Self(self.0.saturating_mul(count))

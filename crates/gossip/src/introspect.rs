@@ -1,4 +1,4 @@
-//! What can be seen of a gossiping node from outside; reading it changes nothing.
+//! Read-only status and counters of a gossiping node.
 
 use crate::ids::{
     Generation, Heartbeat, Identity, Incarnation, Millis, NodeId, StateHash, Version,
@@ -31,9 +31,9 @@ pub struct Snapshot {
 pub struct NodeReport {
     /// The peer.
     pub node: NodeId,
-    /// Its latest start; nothing while it was never met.
+    /// Its latest generation, if one is known.
     pub generation: Option<Generation>,
-    /// How it seems to be.
+    /// Its liveness as seen from this node.
     pub liveness: Liveness,
     /// Since when.
     pub since: Millis,
@@ -56,9 +56,9 @@ pub struct NodeReport {
 pub struct Counters {
     /// Gossip rounds run.
     pub rounds: u64,
-    /// Openings received from peers that held the same.
+    /// `Syn` messages received with a matching hash.
     pub exchanges_equal: u64,
-    /// Openings received from peers that did not.
+    /// `Syn` messages received with a different hash.
     pub exchanges_different: u64,
     /// Messages sent.
     pub messages_sent: u64,
@@ -82,7 +82,7 @@ pub struct Counters {
     pub deltas_refused: u64,
     /// Deltas that brought nothing new or did not fit.
     pub deltas_ignored: u64,
-    /// Records that had to begin afresh.
+    /// Records that needed a full resync.
     pub resets: u64,
     /// Unanswered probes.
     pub probes_failed: u64,

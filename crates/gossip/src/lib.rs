@@ -8,9 +8,9 @@
 //! event and pushes what must be done into an [`Outbox`]; [`Gossip::next_deadline`] says when it
 //! wants to be woken. The same seed and the same events give the same outputs.
 //!
-//! Invariants: only a node writes its own map; one generation per node, the newest, is kept; what
-//! was removed from the cluster is never met again; a node that was never heard is not alive;
-//! liveness never changes membership; every table, queue and message is bounded.
+//! Invariants: only a node writes its own map; one generation per node, the newest, is kept; a
+//! removed node is never added again; a node without heartbeats is not alive; liveness never
+//! changes membership; every table, queue and message is bounded.
 //!
 //! Left to others: addresses, bytes on the wire, what the values mean, and membership itself.
 

@@ -1,6 +1,6 @@
 //! Failure detection: the table of peers, suspicion, local health, and rumours about it.
 //!
-//! All of it is opinion. It guides routing and hints, and never decides membership.
+//! Liveness is a local estimate. It guides routing and hints, and never changes membership.
 
 mod health;
 mod peers;
@@ -14,10 +14,10 @@ pub(crate) use probes::{Probe, Relayed, Relays};
 pub(crate) use rumors::Rumors;
 pub(crate) use suspicion::{Suspicion, SuspicionTimes};
 
-/// How a node seems to be.
+/// A node's liveness as seen from this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Liveness {
-    /// Never heard in this generation, or only once: treat it as down.
+    /// Fewer than two increasing heartbeats were seen in this generation: treat it as down.
     Unknown,
     /// It answers.
     Alive,

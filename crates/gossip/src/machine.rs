@@ -1,8 +1,7 @@
 //! The machine: state, deadlines and the one entry for events.
 //!
-//! Each concern has its file: `receive` takes messages apart, `reconcile` runs rounds and
-//! exchanges, `detect` probes and judges. None of them touches anything but this state and the
-//! outbox.
+//! Each concern has its file: `receive` dispatches messages, `reconcile` runs rounds and exchanges,
+//! `detect` detects failures. None of them touches anything but this state and the outbox.
 
 mod detect;
 mod receive;
@@ -41,9 +40,9 @@ pub struct Gossip {
     health: Health,
     probe: Option<Probe>,
     relays: Relays,
-    /// Before this, urgent news waits for the next messages that leave anyway.
+    /// Rate limit: until this time, urgent rumours are only piggybacked.
     urgent_after: Millis,
-    /// The highest generation of this node seen elsewhere that it never was; reported once.
+    /// The highest conflicting generation seen under this node's id; reported once.
     taken: Option<Generation>,
     counters: Counters,
 }
@@ -74,7 +73,7 @@ impl Gossip {
             counters: Counters::default(),
             config,
         };
-        // Nodes that start together must not speak together for ever.
+        // Jitter, so that nodes that start together do not stay in lockstep.
         let round_in = gossip.rng.u64(..gossip.config.round_interval.0);
         let probe_in = gossip.rng.u64(..gossip.config.probe_interval.0);
         gossip.timers.set(Timer::Round, now.plus(Millis(round_in)));
@@ -82,7 +81,7 @@ impl Gossip {
         Ok(gossip)
     }
 
-    /// Takes in an event, runs every deadline that has come, and says what must be done.
+    /// Handles an event, fires the due timers, and pushes the outputs to `out`.
     ///
     /// Time that goes backwards is taken as standing still.
     pub fn handle(&mut self, now: Millis, event: Event, out: &mut Outbox) {
@@ -94,7 +93,7 @@ impl Gossip {
             Event::PeerAdded(node) => self.add_peer(node, out),
             Event::PeerRemoved(node) => self.remove_peer(node, out),
         }
-        // Firing sets new deadlines later than now, save at the end of time: hence the count.
+        // Bounded by the count, since a saturated deadline would be due again at once.
         for _ in 0..self.timers.count() {
             let Some(timer) = self.timers.pop_due(self.now) else { break };
             self.fire(timer, out);
@@ -109,7 +108,7 @@ impl Gossip {
         self.store.set(key, value)
     }
 
-    /// Deletes a key of this node's own map; nothing when it was not there. The next deadline may
+    /// Deletes a key of this node's own map; `None` when it was not there. The next deadline may
     /// be an earlier one afterwards.
     pub fn delete(&mut self, now: Millis, key: &str) -> Option<Version> {
         self.now = self.now.max(now);
@@ -130,7 +129,7 @@ impl Gossip {
         self.me
     }
 
-    /// How a node seems to be; this node itself is alive.
+    /// Returns a node's liveness; this node itself is always alive.
     #[must_use]
     pub fn liveness(&self, node: NodeId) -> Liveness {
         if node == self.me.node {
@@ -209,8 +208,8 @@ impl Gossip {
         }
     }
 
-    /// A node that slept past its deadlines knows nothing about that time: the answers may wait in
-    /// a socket. It suspects no peer for that, and extends every deadline by the stall.
+    /// After a local pause, answers may still wait in a socket. Extends every deadline by the
+    /// pause, so that no peer is suspected because of it.
     fn absorb_stall(&mut self) {
         let late = self.now.since(self.next_deadline());
         if late <= self.config.probe_interval {
@@ -224,7 +223,7 @@ impl Gossip {
         self.counters.stalls += 1;
     }
 
-    /// Sends a message, with news, and with what is claimed of the receiver, if anything.
+    /// Sends a message with piggybacked rumours, including any claim against the receiver.
     fn send(&mut self, to: NodeId, body: Body, out: &mut Outbox) {
         let mut rumors: Vec<_> = self.claim_against(to).into_iter().collect();
         let node_count = self.node_count();
@@ -244,8 +243,8 @@ impl Gossip {
         out.push(Output::Send { to, message });
     }
 
-    /// Tells some peers at once what cannot wait for the next round; not more often than a probe's
-    /// timeout, so that neither a mass failure nor a liar makes a storm of it.
+    /// Sends urgent rumours to a few peers immediately. At most once per probe timeout, so that a
+    /// mass failure or a faulty peer cannot cause a message storm.
     fn tell_at_once(&mut self, out: &mut Outbox) {
         if self.now < self.urgent_after {
             return;
@@ -256,12 +255,12 @@ impl Gossip {
         }
     }
 
-    /// Live nodes, this one included: what logarithms are taken of.
+    /// The number of reachable nodes, including this one.
     fn node_count(&self) -> usize {
         self.peers.reachable().len() + 1
     }
 
-    /// Reports once that this node's id is used, or known, in a way that it never was.
+    /// Reports a conflicting use of this node's id, once per generation.
     fn report_taken(&mut self, seen: Identity, out: &mut Outbox) {
         if self.taken < Some(seen.generation) {
             self.taken = Some(seen.generation);

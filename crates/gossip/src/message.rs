@@ -1,4 +1,4 @@
-//! What gossiping nodes say to each other: closed enums and an estimate of their size.
+//! Gossip messages and estimates of their size.
 //!
 //! One exchange, started by A; nothing but hashes travels while two nodes agree:
 //!
@@ -50,7 +50,7 @@ pub struct Message {
     pub incarnation: Incarnation,
     /// The sender's rounds so far: every message is evidence of life.
     pub heartbeat: Heartbeat,
-    /// News about liveness, carried along.
+    /// Piggybacked liveness updates.
     pub rumors: Vec<Rumor>,
     /// What the message is for.
     pub body: Body,
@@ -78,12 +78,12 @@ pub enum Body {
         /// What the receiver asked for.
         deltas: Vec<Delta>,
     },
-    /// Asks for a sign of life.
+    /// A direct probe.
     Ping {
         /// To be repeated in the answer.
         probe: ProbeId,
     },
-    /// The sign of life.
+    /// The answer to a ping.
     Pong {
         /// Of the ping.
         probe: ProbeId,
@@ -95,7 +95,7 @@ pub enum Body {
         /// The node to ping.
         target: NodeId,
     },
-    /// Answers a relay: the target gave a sign of life.
+    /// Answers a relay: the target responded.
     Relayed {
         /// Of the relay.
         probe: ProbeId,
@@ -106,12 +106,12 @@ pub enum Body {
         /// The target's rounds.
         heartbeat: Heartbeat,
     },
-    /// Answers a relay: no sign of life in time, but the relay itself is well.
+    /// Answers a relay: the target did not respond in time (Lifeguard's nack).
     Unreached {
         /// Of the relay.
         probe: ProbeId,
     },
-    /// Nothing but the rumours; tells a node what is claimed of it, so that it can refute.
+    /// Carries only rumours, for example so that a suspect can refute.
     Notice,
 }
 
@@ -171,7 +171,7 @@ pub struct Delta {
 pub enum Start {
     /// Right after this version, which the receiver must have reached.
     After(Version),
-    /// From nothing: the receiver may hold what was deleted and forgotten since.
+    /// A full resync: the receiver may have missed deletions whose tombstones were purged.
     Afresh,
 }
 
@@ -182,7 +182,7 @@ pub struct Entry {
     pub key: Key,
     /// When, in the owner's count of writes.
     pub version: Version,
-    /// The bytes; nothing when the key was deleted.
+    /// The bytes; `None` when the key was deleted.
     pub value: Option<Value>,
 }
 

@@ -1,10 +1,10 @@
-//! The boundary of the machine: what happens to it, and what it wants done.
+//! The inputs and outputs of the gossip state machine.
 
 use crate::ids::{Identity, NodeId};
 use crate::liveness::Liveness;
 use crate::message::{Key, Message};
 
-/// What happened.
+/// An input.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A deadline has passed.
@@ -13,24 +13,24 @@ pub enum Event {
     Received(Message),
     /// Membership, or the operator, names a peer.
     PeerAdded(NodeId),
-    /// Membership has removed a peer: it is forgotten, and never met again.
+    /// Membership has removed a peer: it is forgotten, and never added again.
     PeerRemoved(NodeId),
 }
 
-/// What must be done, or is worth knowing.
+/// An action for the driver, or a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Send this; losing it is no harm.
+    /// Send a message; delivery is best effort.
     Send {
         /// The recipient.
         to: NodeId,
-        /// What.
+        /// The message.
         message: Message,
     },
-    /// A node was met for the first time, or in a new generation; an older generation's values
-    /// are gone.
+    /// A node was seen for the first time, or in a new generation; an older generation's values are
+    /// gone.
     Met(Identity),
-    /// A node seems to be in another state than before.
+    /// A node's liveness has changed.
     LivenessChanged {
         /// Which node.
         identity: Identity,

@@ -3,7 +3,7 @@
 //! Invariants: one generation per node; `hash` is the sum of the fingerprints of all records;
 //! `recency` names every record exactly once.
 //!
-//! A removed node has no record, so nothing about it is listed, wanted, taught or hashed.
+//! A removed node has no record, so nothing about it is listed, requested, sent or hashed.
 
 mod exchange;
 mod own;
@@ -21,13 +21,13 @@ use record::{Bounds, Record};
 /// What a delta did.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Applied {
-    /// It broke the rules of the sender's role; nothing changed.
+    /// It was malformed or exceeded a limit; nothing changed.
     Refused,
     /// It did not fit what is held, or brought nothing new; nothing changed.
     Ignored,
-    /// The record moved on; these keys have other values now.
+    /// The record advanced; these keys changed.
     Extended(Vec<Key>),
-    /// The record begins afresh, because deletions were missed; these keys have other values.
+    /// The record was replaced, because deletions were missed; these keys changed.
     Reset(Vec<Key>),
 }
 
@@ -82,7 +82,7 @@ impl Store {
         }
     }
 
-    /// Takes in what a peer sent about another node than this one.
+    /// Applies a delta to another node's record.
     pub(crate) fn apply(&mut self, delta: &Delta) -> Applied {
         assert_ne!(delta.identity.node, self.me.node, "only this node writes its own map");
         let bounds = self.bounds;
@@ -94,7 +94,7 @@ impl Store {
         StateHash(self.hash)
     }
 
-    /// What is held of a node and may be shown and passed on.
+    /// Returns a node's published map.
     pub(crate) fn contents(&self, node: NodeId) -> Option<&Contents> {
         self.records.get(&node).map(|record| &record.published)
     }

@@ -1,4 +1,4 @@
-//! Local health: how much this node should doubt itself before it accuses others.
+//! The local health multiplier, which slows probing when this node may be the faulty one.
 //!
 //! Lifeguard, section IV-A: a node that misses answers is more often slow itself than surrounded
 //! by failures. The score counts recent signs of that, and stretches probes accordingly.

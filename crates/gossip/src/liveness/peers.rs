@@ -10,9 +10,9 @@
 //!                      +------------------------------------------+
 //! ```
 //!
-//! A single heartbeat of a node never heard before may be an old message, or a memory that peers
-//! teach each other; a second, higher one shows that the node ran on. Claims about a later
-//! incarnation win; at the same one the worse wins, so only the subject itself can refute.
+//! A single heartbeat of an unknown node may be a delayed message or stale gossip; a second, higher
+//! one shows that the node kept running. Claims about a later incarnation win. At the same
+//! incarnation the worse status wins, so only the subject itself can refute.
 //!
 //! Invariant: `reachable`, `unknown` and `down` split the table by status, each in order of id.
 
@@ -27,7 +27,7 @@ use crate::ids::{Generation, Heartbeat, Identity, Incarnation, Millis, NodeId};
 pub(crate) enum Origin {
     /// Membership or the operator named it: it stays until removed.
     Told,
-    /// Gossip mentioned it: it gives way when the table is full.
+    /// Discovered by gossip: it may be evicted when the table is full.
     Discovered,
 }
 
@@ -43,11 +43,11 @@ pub(crate) enum Status {
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) origin: Origin,
-    /// Nothing until the node is met.
+    /// `None` until a message mentions the node.
     pub(crate) generation: Option<Generation>,
     pub(crate) status: Status,
     pub(crate) incarnation: Incarnation,
-    /// The highest heard, by whatever way; nothing until one was heard.
+    /// The highest seen, directly or by gossip.
     pub(crate) heartbeat: Option<Heartbeat>,
     /// The latest announcement that was passed on.
     pub(crate) announced: Option<(Incarnation, Heartbeat)>,
@@ -93,7 +93,7 @@ impl Peer {
         }
     }
 
-    /// Takes in a sign of life; whether the peer is alive because of it and was not before.
+    /// Records a heartbeat. Returns whether the peer should now become alive.
     pub(crate) fn hear(&mut self, incarnation: Incarnation, heartbeat: Heartbeat) -> bool {
         let is_rising = self.heartbeat.is_some_and(|known| heartbeat > known);
         let is_refuting = incarnation > self.incarnation;
@@ -106,7 +106,7 @@ impl Peer {
         }
     }
 
-    /// Lets an open suspicion begin later, as if the span had not passed.
+    /// Extends an open suspicion by `span`.
     pub(crate) fn delay_suspicion(&mut self, span: Millis) {
         if let Status::Suspect(suspicion) = &mut self.status {
             suspicion.delay(span);
@@ -133,14 +133,14 @@ impl Peers {
         Some(peer)
     }
 
-    /// Starts a known peer over in a newer generation: nothing of the older one holds any more.
+    /// Resets a peer's state for a newer generation.
     pub(crate) fn restart(&mut self, node: NodeId, generation: Generation, now: Millis) {
         let older = self.remove(node).expect("callers restart peers of the table");
         assert!(older.generation < Some(generation), "generations only rise");
         self.insert(node, older.origin, Some(generation), now);
     }
 
-    /// Changes a status; whether the liveness is another one now.
+    /// Sets a status. Returns whether the liveness changed.
     pub(crate) fn set_status(
         &mut self,
         node: NodeId,
@@ -158,7 +158,7 @@ impl Peers {
         list_remove(self.list(before), node);
         list_insert(self.list(after), node);
         let is_new_target = !is_reachable(before) && is_reachable(after);
-        // A peer that comes and goes keeps the place it has: the order stays bounded.
+        // A flapping peer keeps its position, so the list stays bounded.
         if is_new_target && !self.probe_order.contains(&node) {
             self.probe_order.insert(rng.usize(..=self.probe_order.len()), node);
         }
@@ -184,7 +184,7 @@ impl Peers {
                 rng.shuffle(&mut self.probe_order);
                 continue;
             };
-            // Those that left since the shuffle are skipped; the others are all in the next one.
+            // Skip peers that have become unreachable since the shuffle.
             if let Some(identity) = self.reachable_identity(node) {
                 return Some(identity);
             }

@@ -1,4 +1,4 @@
-//! The probe in flight, and the probes carried out for others.
+//! The probe in flight, and the probes executed for others.
 //!
 //! The table of relays is bounded: what does not fit is not relayed, and the origin counts that
 //! as a relay which did not answer.

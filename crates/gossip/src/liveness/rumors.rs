@@ -1,5 +1,5 @@
-//! Rumours waiting to be passed on: one per subject, verdicts before announcements, then the least
-//! told first, each a bounded number of times.
+//! The broadcast queue, with one rumour per subject. Status changes go before announcements, then
+//! the least transmitted first. Each is sent a bounded number of times.
 //!
 //! Invariant: `order` and `queued` hold the same subjects; so the queue is bounded by the peers.
 
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::ids::NodeId;
 use crate::message::{Claim, Rumor};
 
-/// How often a rumour is told per doubling of the cluster; more makes losses rarer.
+/// How often a rumour is transmitted per doubling of the cluster; more makes losses rarer.
 const TOLD_PER_DOUBLING: u32 = 2;
 
 #[derive(Debug, Default)]
@@ -24,8 +24,7 @@ struct Rank {
     told_count: u32,
 }
 
-/// A thousand nodes that start at once announce themselves for a while; a death among them must
-/// not wait behind that.
+/// When many nodes start at once, their announcements must not delay the report of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     Verdict,
@@ -33,7 +32,7 @@ enum Urgency {
 }
 
 impl Rumors {
-    /// Starts telling a rumour, in place of an older one about the same node.
+    /// Queues a rumour, replacing an older one about the same node.
     pub(crate) fn tell(&mut self, rumor: Rumor) {
         self.forget(rumor.subject.node);
         self.put(Rank { urgency: urgency(&rumor), told_count: 0 }, rumor);
@@ -45,7 +44,7 @@ impl Rumors {
         }
     }
 
-    /// Picks rumours for a message to one of so many nodes; none about the recipient.
+    /// Picks rumours to piggyback on a message, none of them about the recipient.
     pub(crate) fn pick(&mut self, to: NodeId, count_max: usize, node_count: usize) -> Vec<Rumor> {
         let others = self.order.iter().map(|(_, node)| *node).filter(|node| *node != to);
         let chosen: Vec<NodeId> = others.take(count_max).collect();

@@ -109,7 +109,7 @@ impl Gossip {
         let id = self.new_probe_id();
         let relayed = Relayed { origin: origin.node, origin_probe, target };
         if self.relays.open(id, relayed) {
-            // Earlier than the origin's own end, so that it hears at least from its relay.
+            // Shorter than the origin's timeout, so that the negative answer arrives in time.
             let timeout = Millis(self.config.probe_timeout.0 * 4 / 5);
             self.timers.set(Timer::Relay(id), self.now.plus(timeout));
             self.send(target, Body::Ping { probe: id }, out);
@@ -130,7 +130,7 @@ impl Gossip {
         }
     }
 
-    /// Takes in that some nodes got no answer from a peer in this incarnation.
+    /// Handles a suspicion against one incarnation of a peer.
     pub(super) fn suspect(
         &mut self,
         subject: Identity,
@@ -208,7 +208,7 @@ impl Gossip {
         }
     }
 
-    /// What is claimed of a peer here, if it is accused of anything.
+    /// The rumour that a peer is suspect or down, if it is.
     pub(super) fn claim_against(&self, node: NodeId) -> Option<Rumor> {
         let peer = self.peers.get(node)?;
         let subject = Identity { node, generation: peer.generation? };

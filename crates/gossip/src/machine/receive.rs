@@ -1,6 +1,6 @@
 //! Handles incoming messages: their sender, claims and requests.
 //!
-//! A message is from outside: whatever it holds, it is taken in, ignored or counted as dropped.
+//! Messages are untrusted: each is applied, ignored or counted as dropped.
 
 use super::Gossip;
 use super::roster::Standing;
@@ -28,7 +28,7 @@ impl Gossip {
         let is_notice = message.body == Body::Notice;
         match self.answer(sender, message.body, out) {
             Some(reply) => self.send(sender.node, reply, out),
-            // Any message refutes by its header: the sooner it leaves, the slower a node may be.
+            // The header of any message carries the refutation, so send one at once.
             None if has_refuted => self.send(sender.node, Body::Notice, out),
             // An accused node must learn of it to refute; never in answer to a notice, or two nodes
             // that cannot refute would talk for ever.
@@ -39,7 +39,7 @@ impl Gossip {
         }
     }
 
-    /// Whether a message is worth reading; counts why not.
+    /// Returns whether to process a message, and counts drops by reason.
     fn admit(&mut self, message: &Message, out: &mut Outbox) -> bool {
         let bytes = message.size_estimate();
         self.counters.messages_received += 1;
@@ -101,7 +101,7 @@ impl Gossip {
         }
     }
 
-    /// Takes in a sign of life of a peer in its current generation.
+    /// Handles a heartbeat of a peer's current generation.
     pub(super) fn hear(
         &mut self,
         identity: Identity,

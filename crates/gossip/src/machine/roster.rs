@@ -1,7 +1,7 @@
 //! The table of peers: added by membership or gossip, dropped on removal.
 //!
-//! Gossip never adds to or removes from the membership: a node it discovers is reported, gets an
-//! opinion, and gives way to the nodes that membership names.
+//! Gossip never changes membership. A discovered node is reported and monitored, and may be evicted
+//! to make room for a member.
 
 use super::Gossip;
 use crate::ids::{Identity, NodeId};
@@ -9,12 +9,12 @@ use crate::liveness::{Liveness, Origin};
 use crate::outbox::{Outbox, Output, Refusal};
 use crate::timers::Timer;
 
-/// What a mention of a node amounts to.
+/// The result of looking up an identity from a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// It is the generation in the table, now if not before.
+    /// It is in the table with this generation, possibly just added.
     Current,
-    /// An older generation than the one in the table: a memory, or a ghost.
+    /// The table has a newer generation.
     Stale,
     /// It was removed from the cluster.
     Removed,
@@ -71,7 +71,7 @@ impl Gossip {
         self.probe = self.probe.take().filter(|probe| probe.target.node != node);
     }
 
-    /// Makes sure that a mentioned node is known in the generation mentioned, if it may be.
+    /// Adds a node to the table or advances its generation, if allowed.
     pub(super) fn meet(&mut self, identity: Identity, out: &mut Outbox) -> Standing {
         let Identity { node, generation } = identity;
         assert_ne!(node, self.me.node, "a node does not meet itself");
@@ -90,7 +90,7 @@ impl Gossip {
         Standing::Current
     }
 
-    /// The node has started again: its older generation is over, and it is not alive until heard.
+    /// Resets a restarted node. Its liveness is unknown until new heartbeats arrive.
     fn meet_anew(&mut self, identity: Identity, out: &mut Outbox) {
         let before = self.liveness(identity.node);
         self.peers.restart(identity.node, identity.generation, self.now);
@@ -101,7 +101,7 @@ impl Gossip {
         }
     }
 
-    /// Whether a node, mentioned in whatever generation, could be met.
+    /// Whether a node is in the table or could be added.
     pub(super) fn may_meet(&self, node: NodeId) -> bool {
         let has_room = self.peers.len() < self.config.node_count_max;
         let is_known = node == self.me.node || self.peers.get(node).is_some();

@@ -77,7 +77,7 @@ impl Store {
         (pack(candidates, rng, bytes_left), wanted)
     }
 
-    /// Brings a peer on where it asked for it.
+    /// Returns the deltas that a peer requested.
     pub(crate) fn serve(
         &self,
         wanted: &[Digest],

@@ -1,9 +1,8 @@
 //! The one record this node may write: its own.
 //!
-//! A deletion is a write without a value. It is kept for a while, so that peers learn of it
-//! cheaply, and then forgotten by the owner alone: it raises the floor and takes a version for
-//! that, so that all copies, the hash included, move together. A peer that keeps up holds every
-//! deletion before it is forgotten and never begins afresh.
+//! A deletion is a tombstone, kept for a while so that peers learn of it cheaply. Only the owner
+//! purges it: it raises the floor under a new version, so that all copies and their hashes change
+//! together. A peer that keeps up never needs a full resync.
 
 use thiserror::Error;
 
@@ -19,23 +18,23 @@ pub enum WriteError {
     /// The key is above the bound.
     #[error("the key has {bytes} bytes, {bytes_max} are allowed")]
     KeyTooLong {
-        /// Of the key.
+        /// The key's size.
         bytes: usize,
-        /// By the settings.
+        /// The configured limit.
         bytes_max: usize,
     },
     /// The value is above the bound.
     #[error("the value has {bytes} bytes, {bytes_max} are allowed")]
     ValueTooLarge {
-        /// Of the value.
+        /// The value's size.
         bytes: usize,
-        /// By the settings.
+        /// The configured limit.
         bytes_max: usize,
     },
     /// There are too many keys, and none of them is a deleted one that could be forgotten.
     #[error("all {count_max} keys are taken")]
     KeysFull {
-        /// By the settings.
+        /// The configured limit.
         count_max: usize,
     },
 }
@@ -53,7 +52,7 @@ impl Store {
         Ok(self.put_own(Key::from(key), Some(Value::from(value))))
     }
 
-    /// Deletes a key of the own map; nothing when it was not there.
+    /// Deletes a key of the own map; `None` when it was not there.
     pub(crate) fn delete(&mut self, now: Millis, key: &str) -> Option<Version> {
         self.own().get(key)?;
         let version = self.put_own(Key::from(key), None);

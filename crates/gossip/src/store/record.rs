@@ -1,7 +1,7 @@
-//! What is held of one node's map, and the rules by which it grows.
+//! The local copy of one node's map, and how deltas apply to it.
 //!
 //! A position is (version V, floor F): complete up to V, and every deletion up to F is known even
-//! if forgotten. The owner forgets deletions and says so by raising F; no other node may.
+//! if forgotten. The owner forgets deletions by raising F; no other node may.
 //!
 //! What is published is the owner's exact map at one of its versions. A delta that was cut to fit
 //! its message leads to a state the owner never had: a key that the source knows rewritten beyond
@@ -9,9 +9,10 @@
 //! the version of every source it was built from. (Plain Scuttlebutt shows it at once, and two
 //! copies at one version may differ for ever when the owner is lost.)
 //!
-//! A node at V may have missed a deletion that a source at floor F > V has forgotten, so it begins
-//! afresh, staged likewise; until it reaches F only sources at that floor can continue it. What was
-//! published stays readable meanwhile, and a staged state that no source continues is given up.
+//! A node at V may have missed a deletion that a source at floor F > V has forgotten, so it needs a
+//! full resync, staged likewise; until it reaches F only sources at that floor can continue it.
+//! What was published stays readable meanwhile, and a staged state that no source continues is
+//! given up.
 //!
 //! Invariants: entries are in order of version, one per key; the published V is never below the
 //! published F, and neither ever falls within a generation.
@@ -22,7 +23,7 @@ use super::Applied;
 use crate::ids::{Generation, Identity, NodeId, Version};
 use crate::message::{DELTA_FIXED_BYTES, Delta, Digest, Entry, Key, Start, Value};
 
-/// What no record may exceed.
+/// The size limits of a record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) key_count_max: usize,
@@ -109,7 +110,7 @@ impl Record {
         self.settle(Staged { contents, start, target, listed_count: 0 })
     }
 
-    /// Publishes a state that is the owner's, stages any other.
+    /// Publishes the state if it has reached its target version, and stages it otherwise.
     fn settle(&mut self, staged: Staged) -> Applied {
         if staged.contents.version < staged.target {
             self.staged = Some(Box::new(staged));
@@ -126,7 +127,7 @@ impl Record {
         }
     }
 
-    /// The position from which this record wants to go on.
+    /// The position from which this record needs deltas.
     pub(super) fn digest(&self, node: NodeId) -> Digest {
         let contents = match self.staged.as_deref() {
             Some(staged) => &staged.contents,
@@ -136,8 +137,8 @@ impl Record {
         Digest { identity, version: contents.version, floor: contents.floor }
     }
 
-    /// Notes that its position was asked to be brought on: a staged state whose sources are lost
-    /// is given up after a while, so that what is published can catch up with other sources.
+    /// Counts a request for more deltas. A staged state that makes no progress is eventually
+    /// dropped, so that the published state can catch up from other sources.
     pub(super) fn note_listed(&mut self) {
         if let Some(staged) = &mut self.staged {
             staged.listed_count += 1;
@@ -161,7 +162,7 @@ impl Record {
         (is_ahead && !is_staged_above).then_some(Start::After(theirs.version))
     }
 
-    /// As much of the published map as fits; nothing when not even one entry does.
+    /// As much of the published map as fits; `None` when not even one entry does.
     pub(super) fn delta(&self, node: NodeId, start: Start, bytes_max: usize) -> Option<Delta> {
         let base = match start {
             Start::After(version) => version,
