@@ -151,7 +151,7 @@ impl<'a> Matching<'a> {
         self.loads[index] < self.limits.capacities[index].saturating_add(raise)
     }
 
-    /// Whether a candidate may be added to the owners of a shard, were `without` none of them.
+    /// Whether a candidate may be added to the owners of a shard, ignoring the owner `without`.
     fn fits(&self, shard: ShardId, index: usize, without: Option<usize>) -> bool {
         let owners = self.taken[usize::from(shard.0)].iter().map(|(_, owner)| *owner);
         let owners = owners.filter(|owner| Some(*owner) != without);

@@ -1,5 +1,4 @@
-//! One member of the cluster: which node, in which of its incarnations, how far on its way in or
-//! out.
+//! A cluster member: its id, incarnation and lifecycle state.
 //!
 //! Two reports of one member merge to the one that takes precedence. The order is total, so that
 //! merging is commutative, associative and idempotent, whatever was reported.
@@ -16,7 +15,7 @@ impl fmt::Display for MemberId {
     }
 }
 
-/// Which incarnation of a node: the number of its incarnation. It only grows.
+/// A node's incarnation number. It only grows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u32);
 
@@ -27,13 +26,13 @@ pub struct Incarnation(pub u32);
 pub struct Weight(pub u32);
 
 impl Default for Weight {
-    /// 100: lighter and heavier can both be said.
+    /// 100, which leaves room for lower and higher weights.
     fn default() -> Self {
         Self(100)
     }
 }
 
-/// How far a member is on its way through the cluster; within one incarnation it only advances.
+/// A member's lifecycle state; within one incarnation it only advances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MemberState {
     /// It will own shards, and is fetching them.
@@ -91,13 +90,13 @@ impl MemberState {
         matches!(self, Self::Active | Self::Leaving)
     }
 
-    /// Whether such a member takes part no longer, and never will again.
+    /// Whether the member is permanently removed.
     #[must_use]
     pub const fn is_out(self) -> bool {
         matches!(self, Self::Removed | Self::GivenUp)
     }
 
-    /// Whether such a member is on its way in or out: what it owns will change.
+    /// Whether the member is joining or leaving.
     #[must_use]
     pub const fn is_on_its_way(self) -> bool {
         self.owns_now() != self.owns_in_future()
@@ -117,11 +116,11 @@ pub struct Member {
     pub id: MemberId,
     /// Which of its incarnations.
     pub incarnation: Incarnation,
-    /// How far it is on its way.
+    /// Its lifecycle state.
     pub state: MemberState,
-    /// The datacenter it stands in.
+    /// Its datacenter.
     pub datacenter: String,
-    /// The rack it stands in; rack names count within one datacenter.
+    /// Its rack; rack names are local to a datacenter.
     pub rack: String,
     /// How much it owns, relative to others.
     pub weight: Weight,
@@ -130,9 +129,9 @@ pub struct Member {
 impl Member {
     /// Whether this report replaces `other`, a report of the same member.
     ///
-    /// Removal absorbs everything. Then the newer incarnation counts, then the later state. Where
-    /// a node stands and what it weighs is settled per incarnation; should two reports of one
-    /// incarnation differ in that, the greater wins: for no better reason than that all agree.
+    /// Removal always wins, then the newer incarnation, then the later state. Location and weight
+    /// are fixed per incarnation; if two reports differ anyway, the greater wins as a deterministic
+    /// tie-break.
     #[must_use]
     pub fn takes_precedence_over(&self, other: &Self) -> bool {
         self.precedence() > other.precedence()

@@ -10,7 +10,7 @@ use crate::{MemberId, Placement, ShardCount, ShardId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum PlanError {
-    /// They deal the slots differently: nothing in one is a shard of the other.
+    /// Their shard counts differ.
     #[error("{} shards cannot become {}", .0.get(), .1.get())]
     ShardCountsDiffer(ShardCount, ShardCount),
 }

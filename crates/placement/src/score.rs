@@ -1,4 +1,4 @@
-//! How much a node wants a shard: the weighted rendezvous score, in integers only.
+//! The weighted rendezvous score of a node for a shard, in integer arithmetic.
 //!
 //! Thaler and Ravishankar (1998) let each node draw a number per shard by hashing, and the
 //! highest own it. With weights (Schindelhauer and Schomaker, 2005) the number `u` in (0, 1)
@@ -20,8 +20,8 @@ use crate::{MemberId, ShardId, Weight};
 
 /// Which function computes placements.
 ///
-/// It is agreed upon in the view: two builds that computed different tables from one view would
-/// each be sure of their own. A build that does not know a version refuses to compute.
+/// It is part of the view, so that all builds compute the same table. A build refuses a version
+/// that it does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PlacementVersion(pub u16);
 
@@ -42,7 +42,7 @@ impl fmt::Display for PlacementVersion {
     }
 }
 
-/// How little a node wants a shard: the lowest cost comes first.
+/// The cost of a shard on a node; the lowest is preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Cost(u64);
 
@@ -60,14 +60,14 @@ impl Cost {
     }
 }
 
-/// Bits behind the point of a logarithm: 64 has seven bits before it.
+/// Bits after the point of a logarithm: 64 has seven bits before it.
 const FRACTION_BITS: u32 = 57;
 /// Bits of the mantissa that choose a table entry.
 const INDEX_BITS: u32 = 8;
 /// Bits of the mantissa that place a value between two entries.
 const BETWEEN_BITS: u32 = 63 - INDEX_BITS;
 
-/// Returns `-log2(hash / 2^64)` with [`FRACTION_BITS`] behind the point; zero counts as one.
+/// Returns `-log2(hash / 2^64)` with [`FRACTION_BITS`] after the point; zero counts as one.
 fn minus_log2(hash: u64) -> u64 {
     let hash = hash.max(1);
     let exponent = u64::from(hash.ilog2());
@@ -80,7 +80,7 @@ fn minus_log2(hash: u64) -> u64 {
     (64 << FRACTION_BITS) - ((exponent << FRACTION_BITS) + LOG2_TABLE[index] + above)
 }
 
-/// `log2(1 + index / 256)` with [`FRACTION_BITS`] behind the point, rounded down.
+/// `log2(1 + index / 256)` with [`FRACTION_BITS`] after the point, rounded down.
 const LOG2_TABLE: [u64; (1 << INDEX_BITS) + 1] = log2_table();
 
 const fn log2_table() -> [u64; (1 << INDEX_BITS) + 1] {
@@ -94,7 +94,7 @@ const fn log2_table() -> [u64; (1 << INDEX_BITS) + 1] {
     table
 }
 
-/// The logarithm of a number in [1, 2) with 63 bits behind the point, bit by bit: squaring a
+/// The logarithm of a number in [1, 2) with 63 bits after the point, bit by bit: squaring a
 /// number doubles its logarithm, and where that passes 1 the next bit is set.
 const fn log2_of_mantissa(mut mantissa: u64) -> u64 {
     let mut log = 0;

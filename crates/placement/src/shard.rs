@@ -27,7 +27,7 @@ pub struct ShardCount(u16);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ShardCountError {
-    /// The slots cannot be dealt evenly to so many shards.
+    /// The slots cannot be divided evenly among this many shards.
     #[error("{0} shards: not a power of two from 1 to 16384")]
     NotAPowerOfTwo(u32),
 }

@@ -2,14 +2,14 @@
 //!
 //! A fair share is proportional to weight as far as the copies of a shard can be apart: a member
 //! holds at most one copy of each shard, and a rack at most [`Limits::per_rack`]. What a heavy
-//! member or a small rack cannot hold is shared among the others, as water that finds its level:
-//! without that, three racks of 1, 1 and 8 members would leave the eight idle at the limit and
-//! the two far above it.
+//! member or a small rack cannot hold is shared among the others (water-filling). Without that,
+//! three racks of 1, 1 and 8 members would leave the eight idle at the limit and the two far above
+//! it.
 
 use crate::matching::Candidate;
 use crate::{ShardCount, Weight};
 
-/// What a matching of shards and members must keep to.
+/// The constraints on a matching of shards and members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Limits {
     /// How many members own each shard.
@@ -20,12 +20,12 @@ pub(crate) struct Limits {
     pub(crate) capacities: Vec<u32>,
 }
 
-/// A number of shards with [`FRACTION_BITS`] behind the point.
+/// A number of shards with [`FRACTION_BITS`] after the point.
 pub(crate) type Share = u64;
 
-/// Bits behind the point of a [`Share`].
+/// Bits after the point of a [`Share`].
 pub(crate) const FRACTION_BITS: u32 = 32;
-/// Bits behind the point of a level: of the shards due to each unit of weight.
+/// Bits after the point of a level: of the shards due to each unit of weight.
 const LEVEL_BITS: u32 = 64;
 
 impl Limits {

@@ -1,4 +1,4 @@
-//! A transition: the owners of before and of after, while members join and leave.
+//! A transition: the old and new owners while members join and leave.
 //!
 //! A write satisfies its level among the old owners and again among the new, and not "one more":
 //! otherwise a write that only a leaving owner holds is lost with it. With no join or leave in
@@ -16,7 +16,7 @@ use crate::{
     ShardCount, ShardId, View,
 };
 
-/// The owners of before and of after.
+/// The old and new placement.
 #[derive(Clone, Debug)]
 pub struct Transition {
     old: Arc<Placement>,
@@ -56,13 +56,13 @@ impl Transition {
         Ok(Self { old, new })
     }
 
-    /// Returns the table of before.
+    /// Returns the old placement.
     #[must_use]
     pub const fn old_table(&self) -> &Arc<Placement> {
         &self.old
     }
 
-    /// Returns the table of after.
+    /// Returns the new placement.
     #[must_use]
     pub const fn new_table(&self) -> &Arc<Placement> {
         &self.new

@@ -38,17 +38,17 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// Whether something made a difference.
+/// Whether an update changed the view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Change {
-    /// All of it was known.
+    /// The view is unchanged.
     Nothing,
-    /// The view is another one now.
+    /// The view changed.
     Changed,
 }
 
-/// Why a view refused a change; it is as it was.
+/// Why a change was rejected. The view is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ViewError {
@@ -191,13 +191,13 @@ impl View {
         self.members.values()
     }
 
-    /// Says whether no member is joining or leaving.
+    /// Returns whether no member is joining or leaving.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
         !self.members.values().any(|member| member.state.is_on_its_way())
     }
 
-    /// Says whether any member owns shards after all joins and leaves.
+    /// Returns whether any member owns shards after all joins and leaves.
     #[must_use]
     pub fn has_future_owners(&self) -> bool {
         self.members.values().any(|member| member.state.owns_in_future())
@@ -272,7 +272,7 @@ impl View {
 }
 
 impl Epoch {
-    /// A forged epoch stops at the end instead of starting anew.
+    /// Saturates, so that a forged epoch cannot wrap around.
     const fn after(self, change: Change) -> Self {
         match change {
             Change::Nothing => self,

@@ -1,8 +1,8 @@
-//! Places for the shards that the order of costs left over, by passing other copies on.
+//! Places the shards that the greedy pass left over, by moving other copies.
 //!
-//! A left over shard asks its candidates, best first. One that is full passes a shard on, the one
-//! it wants least of those for which another candidate with room will do. So no capacity is
-//! exceeded, and as few copies as possible are not where their cost would have them.
+//! A leftover shard tries its candidates, best first. A full candidate gives up its highest-cost
+//! shard that fits another candidate with room. No capacity is exceeded, and few copies leave their
+//! preferred owner.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::score::Cost;
 /// What each candidate holds, by cost.
 type Holdings = Vec<BTreeSet<(Cost, ShardId)>>;
 
-/// One copy that is passed on to make room.
+/// One copy that is moved to make room.
 struct Passing {
     shard: ShardId,
     from: Ranked,
@@ -46,7 +46,7 @@ impl Matching<'_> {
         holdings
     }
 
-    /// Finds a place for one copy of a shard; tells whether there was one.
+    /// Places one copy of a shard. Returns whether it succeeded.
     fn place(&mut self, shard: ShardId, raise: u32, holdings: &mut Holdings) -> bool {
         let mut ranking: Vec<Ranked> = ranked(self.candidates, shard).collect();
         ranking.sort_unstable();
@@ -65,7 +65,7 @@ impl Matching<'_> {
         false
     }
 
-    /// What a full candidate can pass on, and to which candidates.
+    /// Finds a copy to move off a full candidate, and its new owner.
     fn passing(&self, from: usize, raise: u32, holdings: &Holdings) -> Option<Passing> {
         let with_room: Vec<usize> =
             (0..self.candidates.len()).filter(|&index| self.has_room(index, raise)).collect();
