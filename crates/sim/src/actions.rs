@@ -1,6 +1,5 @@
-//! What clients do, in three models that every data type is mapped to, so that one checker serves
-//! all types: items that are put in once and perhaps taken out, sums that are added to, and numbers
-//! that only rise.
+//! Client actions. Every data type maps to one of three models, so that one checker serves all:
+//! unique items that are inserted and removed, counters, and registers with increasing values.
 
 mod command;
 mod draw;
@@ -15,7 +14,7 @@ pub(crate) use command::{as_a_whole, command, found_nothing, look, seen};
 pub(crate) use draw::draw;
 pub(crate) use script::{outcome_of, scripted};
 
-/// Where something is kept: a key, or a part of one.
+/// The target of an action: a key, or a part of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
     /// A string that is counted up and down.
@@ -30,7 +29,7 @@ pub(crate) enum Place {
     Set(u8),
     /// The fields of a map.
     Map(u8),
-    /// A key of its own.
+    /// A key that holds a single item.
     Key(Kind, u64),
     /// The members of a sorted set.
     Zset(u8),
@@ -44,7 +43,7 @@ pub(crate) enum Place {
     Pair(u8),
 }
 
-/// What a key of its own holds: one item, in a value of some type.
+/// The data type of a single-item key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     String,
@@ -56,7 +55,6 @@ pub(crate) enum Kind {
     Sketch,
 }
 
-/// One thing a client does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     /// Adds to a sum.
@@ -77,7 +75,7 @@ pub(crate) enum Action {
     LookWide { place: Place },
 }
 
-/// What a read showed.
+/// The result of a read, in terms of its model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Seen {
     Sum(i64),
@@ -90,9 +88,9 @@ pub(crate) enum Seen {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mix {
     weights: [u32; KINDS.len()],
-    /// Whether items are given other ends.
+    /// Whether expiries are changed after a write.
     extends: bool,
-    /// Whether keys of their own hold values of every type, and not strings alone.
+    /// Whether single-item keys use every data type, or only strings.
     varies: bool,
     /// How many places of a kind there are.
     places: u8,
@@ -114,8 +112,8 @@ const KINDS: [Place; 12] = [
     Place::Pair(0),
 ];
 
-/// How many of them there were when the first seeds were given names: those seeds still draw the
-/// same worlds from them.
+/// The kinds that existed when the first regression seeds were recorded. They are drawn separately,
+/// so that those seeds still reproduce their runs.
 const FIRST_KINDS: usize = 7;
 
 impl Action {
@@ -132,7 +130,7 @@ impl Action {
         }
     }
 
-    /// The same with ends that lie so much later.
+    /// Returns the action with its expiry shifted by `by_ms`.
     pub(crate) fn later(&self, by_ms: i64) -> Self {
         let later = |at: Millis| Millis(at.0.saturating_add_signed(by_ms));
         match *self {

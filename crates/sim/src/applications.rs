@@ -27,10 +27,10 @@ const CHECKER: &str = "applications are right";
 /// How often a blocked command retries before it times out.
 const LOOKS_COUNT: u32 = 3;
 
-/// How often each reader may read in the end, to get what it has not seen.
+/// How many reads each reader gets to catch up at the end of a run.
 const LAST_READS_COUNT: u32 = 50;
 
-/// The clients, and what they have been told.
+/// The application clients and their history.
 #[derive(Default)]
 pub(crate) struct Applications {
     connections: BTreeMap<u32, Connection>,
@@ -70,7 +70,7 @@ impl Applications {
 }
 
 impl World<'_> {
-    /// A client begins a job at a node, or looks again if it is blocked.
+    /// Starts a job at a node, or retries the client's blocked command.
     pub(crate) fn run_application(&mut self, client: u32, at: usize, rng: &mut Rng) {
         let Some(connection) = self.applications.connections.get_mut(&client) else {
             let job = Job::draw(rng, self.applications.promises.begun_count, self.setup);
@@ -190,7 +190,7 @@ impl World<'_> {
         let who = self.name(at);
         let words: Vec<Vec<String>> = replies.iter().map(promises::words).collect();
         self.trace.tell(self.now, &who, || format!("client {client}: {commands:?} -> {words:?}"));
-        // Messages are lost until the end. What is claimed has arrived, whatever failed before.
+        // Message loss never stops, so recovery needs only its last reply to succeed.
         let mut needed =
             replies.iter().skip(if job == Job::Recover { commands.len() - 1 } else { 0 });
         if replies.len() == commands.len() && !needed.any(is_error) {

@@ -1,5 +1,4 @@
-//! The checkers: one file for each kind of promise, each with its own memory. They see everything
-//! that happens and change nothing.
+//! The checkers, one file per guarantee. They observe every event and change only their own state.
 
 mod converged;
 mod equal;
@@ -31,32 +30,31 @@ use crate::world::World;
 pub(crate) use converged::{digest, is_settled, what_is_left};
 pub(crate) use staleness::behind_ms;
 
-/// How often a read is tried in the end.
+/// The number of attempts for each final read.
 const TRIES: u32 = 20;
 
-/// At how many nodes a place is read in the end: in bigger clusters, each at others.
+/// The maximum number of nodes at which each place is read at the end.
 const READERS: usize = 32;
 
-/// Whether a promise holds.
 pub(crate) type Checking = Result<(), Violation>;
 
-/// One kind of promise.
+/// Checks one guarantee.
 trait Checker {
-    /// What it is called in reports.
+    /// The name used in reports.
     fn name(&self) -> &'static str;
 
-    /// Looks at something that has just happened.
+    /// Checks an event during the run.
     fn observe(&mut self, _: &World<'_>, _: &Observed<'_>) -> Result<(), String> {
         Ok(())
     }
 
-    /// Looks at what a place shows at a node when all is over.
+    /// Checks a read made after the cluster has converged.
     fn end(&mut self, _: &World<'_>, _: &Shown) -> Result<(), String> {
         Ok(())
     }
 }
 
-/// What a place shows at a node when all is over.
+/// A read of one place at one node after the cluster has converged.
 pub(crate) struct Shown {
     pub(crate) at: usize,
     pub(crate) place: Place,
@@ -68,7 +66,6 @@ pub(crate) struct Shown {
     pub(crate) answered: Millis,
 }
 
-/// All of them.
 #[derive(Default)]
 pub(crate) struct Checkers {
     list: Vec<Box<dyn Checker>>,
@@ -123,7 +120,7 @@ impl Checkers {
     }
 }
 
-/// Reads a place, more often than once if messages get lost.
+/// Reads a place, retrying if messages are lost.
 fn look(world: &mut World<'_>, at: usize, place: Place) -> Result<Shown, Violation> {
     let mut outcome = None;
     for _ in 0..TRIES {

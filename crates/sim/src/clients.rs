@@ -1,4 +1,4 @@
-//! Clients: what they ask, of which node, and what becomes of the answers.
+//! Simulated clients: they send calls and record the replies.
 
 use api::{Call, Level, Outcome};
 use fastrand::Rng;
@@ -44,7 +44,7 @@ impl World<'_> {
         let bound =
             (action.is_read() && !bounds.is_empty()).then(|| bounds[rng.usize(0..bounds.len())]);
         let staleness = bound.flatten();
-        // Clients say how long something lasts, and the node what moment that is.
+        // Clients send a TTL, so the expiry is relative to the node's clock.
         let ahead_ms = self.machines[at].time_ahead_ms(self.now);
         let call = actions::command(&action.later(ahead_ms), levels, staleness);
         let plain = Call { session, ..call };
@@ -70,7 +70,7 @@ impl World<'_> {
         self.event(at, Event::Called { request, call });
     }
 
-    /// A checker asks a node and waits.
+    /// Runs a checker's call and waits for the outcome.
     pub(crate) fn look(&mut self, at: usize, call: Call) -> Result<Option<Outcome>, String> {
         self.checked = None;
         let request = RequestId(CHECK_BIT | self.event_count);
@@ -108,7 +108,7 @@ impl World<'_> {
         self.observe(&Observed::Answered { record: open.record });
     }
 
-    /// Says whether a command is still to be answered.
+    /// Returns whether a command is still to be answered.
     pub(crate) fn is_asked(&self) -> bool {
         !self.open.is_empty() || self.applications.is_asked()
     }

@@ -1,9 +1,8 @@
-//! A machine's clocks: one that only runs, and one that shows the date. Both are fast or slow by
-//! some; the date is off by some too, and is set by hand now and then.
+//! A machine's monotonic and wall clocks. Both drift; the wall clock also has a skew and may jump.
 
 use causality::{Instant, Millis};
 
-/// What the running clock shows when a machine is started.
+/// The monotonic reading at boot.
 const BASE: u64 = 1 << 40;
 
 #[derive(Clone, Debug)]
@@ -21,19 +20,19 @@ impl Clock {
         Self { start, booted: start, ahead_ms, drift_ppm, moved_ms: 0 }
     }
 
-    /// What the clock with the date shows at a true moment.
+    /// The wall clock at a true time.
     pub(crate) fn shows(&self, now: Millis) -> Millis {
         let ahead_ms = self.ahead_ms + self.moved_ms + self.gained_ms(self.start, now);
         Millis(now.0.saturating_add_signed(ahead_ms))
     }
 
-    /// What the running clock shows at a true moment.
+    /// The monotonic clock at a true time.
     pub(crate) fn runs(&self, now: Millis) -> Instant {
         let passed_ms = now.0 - self.booted.0;
         Instant((BASE + passed_ms).saturating_add_signed(self.gained_ms(self.booted, now)))
     }
 
-    /// The first true moment, not before now, at which the running clock shows so much.
+    /// The earliest true time from `now` on at which the monotonic clock reaches `shown`.
     pub(crate) fn moment_of(&self, shown: Instant, now: Millis) -> Millis {
         let mut moment = now;
         loop {
@@ -50,22 +49,21 @@ impl Clock {
         moment
     }
 
-    /// Sets the date by hand, from what it would be without.
+    /// Offsets the wall clock, replacing any earlier jump.
     pub(crate) const fn jump(&mut self, by_ms: i64) {
         self.moved_ms = by_ms;
     }
 
-    /// Whether the date is not what it would be.
+    /// Whether a jump is in effect.
     pub(crate) const fn is_set_wrong(&self) -> bool {
         self.moved_ms != 0
     }
 
-    /// When the machine was started.
     pub(crate) const fn booted(&self) -> Millis {
         self.booted
     }
 
-    /// The machine is started again: what only runs begins anew.
+    /// Resets the monotonic clock, as a reboot does.
     pub(crate) const fn boot(&mut self, now: Millis) {
         self.booted = now;
     }

@@ -1,6 +1,6 @@
-//! Every level, in every state of a cluster: with three owners in each of two datacenters, so many
-//! of them up here and so many there, a call is carried out exactly when its level can be met.
-//! What was answered is on as many disks as the level says; what was refused was not written.
+//! Tests every level against every count of live owners, with three owners in each of two
+//! datacenters. A call succeeds exactly when its level can be met. An acknowledged write is on as
+//! many disks as its level requires, and a refused one on none.
 
 use api::{CallError, Level, Outcome};
 use storage::Crash;
@@ -27,7 +27,7 @@ fn setup() -> Setup {
     }
 }
 
-/// Whether a level can be met with so many owners here and there.
+/// Whether a level can be met with these counts of live owners.
 fn can_be_met(level: Level, local: usize, remote: usize) -> bool {
     match level {
         Level::Any => true,
@@ -67,7 +67,7 @@ impl<'a> Demonstration<'a> {
         assert_eq!(self.world.violation, None);
     }
 
-    /// Lets only so many owners be up in the first datacenter, and in the second.
+    /// Crashes all but `local` owners in the first datacenter and `remote` in the second.
     fn leave(&mut self, local: usize, remote: usize) {
         let mut left = [local, remote];
         for index in 0..self.owners.len() {
@@ -87,7 +87,7 @@ impl<'a> Demonstration<'a> {
         self.world.look(at, call).expect("nodes start").expect("every call is answered")
     }
 
-    /// On how many disks it is, of owners that are up.
+    /// Counts the live owners that have the write.
     fn copies(&mut self) -> usize {
         let up: Vec<usize> =
             self.owners.iter().zip(&self.is_up).filter(|(_, up)| **up).map(|(at, _)| *at).collect();
@@ -123,7 +123,7 @@ fn is_refused(outcome: &Outcome) -> bool {
     let Outcome::Failed(error) = outcome else { return false };
     match error {
         CallError::NotEnoughReplicas { .. } | CallError::NoOwner => true,
-        // Handed to an owner, which says it in words.
+        // A forwarded call returns its error as text.
         CallError::Elsewhere(text) => text.starts_with("level "),
         _ => false,
     }

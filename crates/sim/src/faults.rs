@@ -1,5 +1,4 @@
-//! What goes wrong: one file per fault. A fault strikes, lasts for a while, and ends; several may
-//! overlap, even two of a kind on one node.
+//! Fault injection, one file per fault. Faults may overlap, even two of a kind on one node.
 
 mod clog;
 mod crash;
@@ -30,25 +29,23 @@ pub(crate) use crash::kill;
 pub(crate) use cut::cut_off;
 pub(crate) use jump::JUMP_MS_MAX;
 
-/// Something that goes wrong for a while. Its debug text is its line in the trace.
+/// A temporary fault. Its debug text is its line in the trace.
 pub(crate) trait Fault: fmt::Debug {
-    /// How long it lasts.
     fn span_ms(&self) -> u64;
 
-    /// It begins. An error is a cluster that does not come back.
+    /// Starts the fault. An error fails the run, for example if a node cannot restart.
     fn strike(&self, world: &mut World<'_>) -> Result<(), String>;
 
-    /// It is over.
     fn end(&self, world: &mut World<'_>) -> Result<(), String>;
 }
 
-/// A fault on the menu.
+/// A named generator of faults.
 struct Offer {
     name: &'static str,
     draw: fn(&mut Rng, &Setup) -> Rc<dyn Fault>,
 }
 
-/// Every fault there is.
+/// The faults that are enabled by default.
 const MENU: [Offer; 13] = [
     Offer { name: "cut", draw: cut::draw },
     Offer { name: "crash", draw: crash::draw },
@@ -65,15 +62,15 @@ const MENU: [Offer; 13] = [
     Offer { name: "flush", draw: flush::draw },
 ];
 
-/// What only some worlds have: an operator who changes the members, dates that are hours off, and
-/// processes that are killed on machines that stay up.
+/// Opt-in faults: membership changes, wall clocks that are hours off, and process kills without a
+/// reboot.
 const SPECIAL: [Offer; 3] = [
     Offer { name: "members", draw: members::draw },
     Offer { name: "date", draw: date::draw },
     Offer { name: "kill", draw: crash::draw_kill },
 ];
 
-/// The names of all faults.
+/// The names of the default faults.
 pub(crate) fn names() -> Vec<&'static str> {
     MENU.iter().map(|offer| offer.name).collect()
 }
@@ -86,7 +83,7 @@ pub(crate) fn draw(rng: &mut Rng, setup: &Setup) -> Rc<dyn Fault> {
     (offer.draw)(rng, setup)
 }
 
-/// How long most faults last: sometimes hardly, sometimes until the end.
+/// Draws a duration, from a few milliseconds to the whole run.
 fn span(rng: &mut Rng, setup: &Setup) -> u64 {
     match rng.u8(0..8) {
         0 => rng.u64(1..50),
@@ -95,7 +92,7 @@ fn span(rng: &mut Rng, setup: &Setup) -> u64 {
     }
 }
 
-/// Where the nodes of an outage stand in the world.
+/// The machine indices of an outage's nodes.
 pub(crate) fn indices(outage: &Outage) -> Vec<usize> {
     outage.nodes.iter().map(|number| *number as usize - 1).collect()
 }

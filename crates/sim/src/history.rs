@@ -1,8 +1,8 @@
-//! What clients asked and were told, and how many copies stand for each promise.
+//! The history of client calls, with the number of copies of each acknowledged write.
 //!
-//! A write answered at a level is on so many owners' disks. A disk that loses what it had (wiped,
-//! an old copy, a power failure between flushes) takes its copy with it; a promise none of whose
-//! copies is left is no promise any more. When the owners have become equal, every one has it.
+//! A write acknowledged at a level is on that many disks. Data loss on a disk (a wipe, a restored
+//! backup, a power failure between flushes) subtracts a copy; with none left, the write is no
+//! longer guaranteed. Once the owners are equal, each has a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,11 +14,10 @@ use fastrand::Rng;
 use crate::actions::{self, Action, Kind, Place};
 use crate::setup::Setup;
 
-/// Names a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RecordId(pub(crate) usize);
 
-/// One command and what became of it.
+/// One command and its result.
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
     /// The node that was asked.
@@ -29,11 +28,11 @@ pub(crate) struct Record {
     /// How stale a read may be.
     pub(crate) staleness: Option<Staleness>,
     pub(crate) asked: Millis,
-    /// Fallback nodes took part: it is kept, and promised to no reader.
+    /// Fallback nodes took part: a write is durable, but reads need not see it.
     pub(crate) is_sloppy: bool,
     /// When and what was answered.
     pub(crate) answer: Option<(Millis, Outcome)>,
-    /// On how many owners it was at least when it was promised; 0 when it was not.
+    /// The minimum number of owners that have it; 0 unless it was acknowledged.
     copies: u32,
     /// Nodes that have lost theirs since.
     lost_by: Vec<usize>,
@@ -75,24 +74,23 @@ impl Record {
         u32::try_from(lost.count()).unwrap_or(u32::MAX)
     }
 
-    /// Says whether it must not be lost.
+    /// Returns whether it must not be lost.
     pub(crate) fn is_promised(&self) -> bool {
         self.copies() > 0
     }
 
-    /// Says whether it was surely over before another was begun.
+    /// Returns whether it was surely over before another was begun.
     pub(crate) fn is_before(&self, other: &Self) -> bool {
         self.answered_well().is_some_and(|at| at < other.asked)
     }
 
-    /// Says whether owners, not fallback nodes, held it at the time of a request.
+    /// Returns whether owners, not fallback nodes, held it at the time of a request.
     pub(crate) fn is_at_owners(&self, asked: Millis) -> bool {
         let is_by_now = self.settled.first().is_some_and(|(since, _)| *since <= asked);
         is_by_now || !self.is_sloppy && self.levels.1 != Level::Any
     }
 
-    /// Says whether what others kept for its owners may be over its time to live: then it is kept
-    /// no longer than no owner is known to have it.
+    /// Returns whether a sloppy write's hints may have expired, which leaves only one sure copy.
     fn may_have_expired(&self, now: Millis, setup: &Setup) -> bool {
         let lasts_ms = setup.coordination.hint_ttl_ms.saturating_sub(setup.clock_error_ms(now));
         let answered = self.answered_well();
@@ -156,7 +154,7 @@ impl History {
         id
     }
 
-    /// Takes an answer down.
+    /// Records a reply.
     pub(crate) fn answered(
         &mut self,
         id: RecordId,
@@ -169,7 +167,7 @@ impl History {
         record.is_sloppy = is_sloppy;
         record.copies = match (&record.action, &outcome) {
             (_, Outcome::Failed(_)) => 0,
-            // What acts on what is there, and found nothing, promises nothing.
+            // A removal or expiry change that found no item guarantees nothing.
             (Action::Take { .. } | Action::Clear { .. } | Action::Extend { .. }, found)
                 if actions::found_nothing(found) =>
             {
@@ -180,13 +178,13 @@ impl History {
         record.answer = Some((now, outcome));
     }
 
-    /// A node has lost what it had, as far as it may not have been durable.
+    /// Records that a node may have lost its copies.
     pub(crate) fn wound(&mut self, node: usize, setup: &Setup) {
         for record in &mut self.records {
             if record.may_have_expired(self.now, setup) {
                 record.copies = record.copies.min(1);
             }
-            // What is still to be answered may count a copy that is gone by then.
+            // A pending write may count this copy when it is acknowledged.
             let may_count = record.copies > 0 || record.answer.is_none();
             if may_count && !record.lost_by.contains(&node) {
                 record.lost_by.push(node);
@@ -229,10 +227,10 @@ impl History {
         self.by_place.get(&place).into_iter().flatten().map(|id| self.record(*id))
     }
 
-    /// Says whether a client tried to remove an inserted item.
+    /// Returns whether a client tried to remove an inserted item.
     pub(crate) fn may_be_out(&self, put: &Record) -> bool {
         let Action::Put { place, item, .. } = put.action else { return false };
-        // Asked before, a clear may still have been done after.
+        // A clear that was sent earlier may still execute later.
         self.taken.contains(&(place, item))
             || self.clears_of(place).any(|clear| !clear.is_before(put))
     }
@@ -247,7 +245,7 @@ impl History {
         self.ends.get(&item).into_iter().flatten().map(|id| self.record(*id))
     }
 
-    /// When an item is over: at the earliest, and at the latest, which may be never.
+    /// The earliest and latest possible expiry of an item; `None` means never.
     pub(crate) fn ends_of(&self, put: &Record) -> (Option<Millis>, Option<Millis>) {
         let Action::Put { item, until, .. } = put.action else { return (None, None) };
         let others = self.extensions(item).filter_map(|record| match record.action {
@@ -280,7 +278,7 @@ impl History {
         (!items.is_empty()).then(|| items[rng.usize(0..items.len())])
     }
 
-    /// Some key that was put, most likely one of the last.
+    /// One of the most recent single-item keys, at random.
     pub(crate) fn key_of_its_own(&self, rng: &mut Rng) -> Option<Place> {
         let last = self.keys.len().checked_sub(1)?;
         let back = rng.usize(0..=last.min(20));

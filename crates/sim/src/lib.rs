@@ -1,11 +1,11 @@
 //! Virtual time, network, disks and clocks around the production node; workloads and checkers.
 //!
 //! A run is a function of its seed. The seed draws a [`Setup`] (how many nodes, which faults, which
-//! commands, how disks flush) and a [`Plan`] (what happens when); the plan is then carried out on
-//! production nodes over the durable store on simulated disks, and checkers hold the cluster to
-//! what its clients were told. A plan that fails can be shrunk, told line by line, and run again.
+//! commands, how disks flush) and a [`Plan`] (what happens when); the plan is then executed on
+//! production nodes over the durable store on simulated disks, and checkers verify the replies to
+//! clients. A plan that fails can be shrunk, traced, and run again.
 //!
-//! To add a fault: one file in `faults/` and one line in its menu. To add a checker: one file in
+//! To add a fault: one file in `faults/` and one line in its list. To add a checker: one file in
 //! `check/` and one line in its list.
 
 mod actions;

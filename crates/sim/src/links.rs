@@ -1,5 +1,5 @@
-//! Links: which nodes are connected, as the nodes believe. A link breaks when a node dies or a way
-//! is cut, its ends hear of it when the setup says, and it comes back when nothing stands between.
+//! Connection state as the nodes see it. A link breaks on a crash or a cut, its ends notice after a
+//! configured delay, and it reconnects once the fault is over.
 
 use std::collections::BTreeSet;
 
@@ -10,20 +10,20 @@ use crate::world::{Due, World};
 /// How long it takes to connect again.
 const CONNECT_MS: u64 = 20;
 
-/// How often nodes that do not know each other try.
+/// The retry interval for nodes that do not know each other yet.
 const ACQUAINT_MS: u64 = 200;
 
 /// The links believed to be up, as (node, peer).
 pub(crate) type Believed = BTreeSet<(usize, usize)>;
 
 impl World<'_> {
-    /// Cuts the way from one node to another.
+    /// Cuts a link in one direction.
     pub(crate) fn cut(&mut self, from: usize, to: usize) {
         self.network.cut(self.way(from, to));
         self.notice_later(from, to);
     }
 
-    /// Takes a cut away.
+    /// Removes one cut.
     pub(crate) fn mend(&mut self, from: usize, to: usize) {
         self.network.mend(self.way(from, to));
         self.after(CONNECT_MS, Due::Connect(from, to));
@@ -56,7 +56,7 @@ impl World<'_> {
         }
     }
 
-    /// Makes the link between two nodes, anew if only one of them believes in it.
+    /// Connects two nodes, resetting a half-open link first.
     pub(crate) fn connect(&mut self, left: usize, right: usize) {
         let ends = [(left, right), (right, left)];
         if self.is_whole(left, right) && !self.are_acquainted(left, right) {

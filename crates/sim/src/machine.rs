@@ -17,29 +17,29 @@ use crate::surface::Surface;
 /// The store that simulated nodes run on.
 pub(crate) type Body = DurableStore;
 
-/// Background work of one turn: little, so that it is cut off in many places.
+/// The background work per turn; small, so that crashes interrupt it at many points.
 const WORK_SIZE: usize = 4 << 10;
 
-/// What is wrong with a disk, so that its process may end, and need not start.
+/// Injected disk faults, which excuse a crash or a failed start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Ailment {
     /// How many faults keep it from writing.
     pub(crate) refuses: u32,
     /// Some of its bytes were changed.
     pub(crate) is_rotten: bool,
-    /// A process has ended over that: the next one would too.
+    /// A process has failed on the corruption, and the next one would too.
     pub(crate) is_ruined: bool,
 }
 
 /// Why a process did not start.
 #[derive(Debug)]
 pub(crate) enum Unable {
-    /// The disk does not take what it must write.
+    /// The disk rejects writes.
     Refused,
     /// Its data is damaged beyond what a checkpoint covers, as it may be on such a disk: the
     /// operator has to give it an empty one.
     Damaged,
-    /// It should have started.
+    /// No injected fault explains the failure.
     Broken(String),
 }
 
@@ -47,26 +47,25 @@ pub(crate) struct Machine {
     pub(crate) id: NodeId,
     pub(crate) process: Option<Node<Body>>,
     pub(crate) clock: Clock,
-    /// What the last process has kept of the time; it is of no use once the machine was down.
+    /// The cluster time saved by the last process; invalid after a reboot.
     kept_time: Option<KeptTime>,
     /// It is lost for good.
     pub(crate) is_lost: bool,
     /// How many faults keep it down.
     pub(crate) held: u32,
-    /// How many faults keep it from doing anything; what arrives waits.
+    /// How many faults pause it; events queue up meanwhile.
     pub(crate) paused: u32,
     pub(crate) waiting: Vec<Event>,
     pub(crate) ailment: Ailment,
     surface: Surface,
     disk: SimDisk,
-    /// Tells the store of itself, in another file of the same directory.
+    /// Holds the store's identity file.
     identity: SimDisk,
     /// The incarnation that the directory names; 0 when it is empty.
     incarnation: u32,
-    /// The files of the directory are copies, as a process can tell.
     datacenter: String,
     members: Vec<MemberConfig>,
-    /// What the cluster said when it let this machine's node in.
+    /// The roster that this node received when it was admitted.
     roster: Option<Roster>,
     seed: u64,
     opened: u64,
@@ -77,7 +76,7 @@ pub(crate) struct Backup {
     data: SimDisk,
     identity: SimDisk,
     incarnation: u32,
-    /// With the start of the machine that it counts from.
+    /// With the boot time that it is relative to.
     kept_time: Option<(Millis, KeptTime)>,
     is_rotten: bool,
 }
@@ -126,7 +125,7 @@ impl Machine {
     pub(crate) fn start(&mut self, now: Millis, setup: &Setup) -> Result<(), Unable> {
         let outcome = self.open(now, setup);
         if outcome.is_err() {
-            // What the attempt has locked is free again.
+            // Releases the locks of the failed attempt.
             self.crash(Crash::Process);
         }
         outcome
@@ -199,7 +198,7 @@ impl Machine {
         self.identity.crash(crash);
     }
 
-    /// The machine is started again: its monotonic clock begins anew.
+    /// Reboots the machine, which resets its monotonic clock.
     pub(crate) fn boot(&mut self, now: Millis) {
         self.clock.boot(now);
         self.kept_time = None;
@@ -221,8 +220,7 @@ impl Machine {
         self.kept_time = None;
     }
 
-    /// Copies the directory as it is now, as a backup does; nothing while there is no process to
-    /// tell what is there.
+    /// Copies the directory; `None` while the process is down.
     pub(crate) fn backup(&self) -> Option<Backup> {
         let (data, identity) = (self.disk.copy(self.seed), self.identity.copy(!self.seed));
         for disk in [&data, &identity] {
@@ -252,7 +250,7 @@ impl Machine {
         self.ailment.is_rotten |= backup.is_rotten;
     }
 
-    /// Tries to start a second process on the directory. True when it was let.
+    /// Tries to start a second process on the directory. Returns whether it succeeded.
     pub(crate) fn starts_twice(&mut self, setup: &Setup) -> bool {
         let options = self.options(setup);
         DurableStore::open(self.disk.process(), self.identity.process(), options).is_ok()
@@ -269,7 +267,7 @@ impl Machine {
         }
     }
 
-    /// The disk stops taking bytes soon.
+    /// Leaves only `room` free bytes on the disk.
     pub(crate) fn fill(&mut self, room: u64) {
         self.ailment.refuses += 1;
         self.disk.set_capacity(self.disk.used() + room);
@@ -281,7 +279,7 @@ impl Machine {
         self.disk.set_sync_fault(SyncFault::Failing);
     }
 
-    /// The disk does what it should again.
+    /// Ends one disk fault.
     pub(crate) fn mend(&mut self) {
         self.ailment.refuses = self.ailment.refuses.saturating_sub(1);
         if self.ailment.refuses == 0 {
@@ -290,19 +288,18 @@ impl Machine {
         }
     }
 
-    /// Whether clients are served: what they say waits while the process starts.
+    /// Whether the process is up and has finished starting.
     pub(crate) fn serves(&self) -> bool {
         self.process.as_ref().is_some_and(|process| !process.is_starting())
     }
 
-    /// One turn: the event is handled, then the disk gets its due, then the outbox may leave. A
-    /// disk that fails ends the process, and nothing of the turn leaves.
+    /// One turn: handles the event, commits the store and returns the outbox. A disk error kills
+    /// the process and discards the outbox.
     pub(crate) fn turn(&mut self, now: Millis, event: Event, setup: &Setup) -> Option<Outbox> {
         self.act(now, setup, |node, clock, out| node.handle(clock, event, out))
     }
 
-    /// Gives the process an order of the operator's, and returns what it answers: what is known of
-    /// the members when it has taken the order.
+    /// Submits a membership change. Returns the outbox, and the new roster or the error.
     pub(crate) fn order(
         &mut self,
         now: Millis,
@@ -317,7 +314,7 @@ impl Machine {
         (out, answer)
     }
 
-    /// Accepts a shard's remaining rows, as an operator's last resort, and says whether they are
+    /// Accepts a shard's remaining rows, as an operator's last resort, and returns whether they are
     /// readable.
     pub(crate) fn accept(
         &mut self,
@@ -360,13 +357,13 @@ impl Machine {
         }
     }
 
-    /// How far the time by which the process goes is ahead of the true one.
+    /// How far the node's cluster time is ahead of true time.
     pub(crate) fn time_ahead_ms(&self, now: Millis) -> i64 {
         let time = self.process.as_ref().map_or(now, |node| node.time(self.clock.runs(now)));
         time.0.wrapping_sub(now.0).cast_signed()
     }
 
-    /// Tells this process from those before it.
+    /// Distinguishes this process from earlier ones.
     pub(crate) const fn opened(&self) -> u64 {
         self.opened
     }
@@ -375,7 +372,7 @@ impl Machine {
         self.process.is_some()
     }
 
-    /// Whether a process runs here that knows the time, whatever the date shows.
+    /// Whether a running process here is certain of cluster time.
     pub(crate) fn knows_time(&self) -> bool {
         let process = self.process.as_ref().filter(|_| self.paused == 0);
         process.is_some_and(|node| node.clock_status().is_certain)
@@ -431,7 +428,7 @@ const fn with_wrong_rule(process: Node<Body>, _: &Setup) -> Node<Body> {
     process
 }
 
-/// What the server's turn does too, in the same order.
+/// Mirrors the end of the server's turn, in the same order.
 fn end_turn(
     process: &mut Node<Body>,
     now: Instant,
@@ -444,7 +441,7 @@ fn end_turn(
         process.store_mut().checkpoint().map_err(text)?;
         process.note_kept();
     }
-    // Now and then it is done all the same: what is never written is never found missing.
+    // The mutation still commits occasionally, so that flushes are late and not absent.
     if !setup.is_broken(Mutation::FlushLate) || now.0.is_multiple_of(8) {
         process.store_mut().commit_turn(storage::Millis(now.0)).map_err(text)?;
     }

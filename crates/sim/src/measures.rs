@@ -1,5 +1,4 @@
-//! What a run shows beside its checks: how long every write took to reach every owner and by which
-//! way it came there, what was sent, how long clients waited, what stood open over time.
+//! Measurements of a run: convergence times, delivery paths, traffic, latency and backlog.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,11 +29,11 @@ pub enum Path {
 }
 
 impl Path {
-    /// Every way, in the order in which they are told.
+    /// Every path, in report order.
     pub const ALL: [Self; 6] =
         [Self::Write, Self::Relay, Self::Hint, Self::Read, Self::Exchange, Self::SnapshotSync];
 
-    /// What it is called.
+    /// Returns the name used in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -57,7 +56,7 @@ pub struct Sent {
     pub bytes: u64,
 }
 
-/// How things stood at a moment.
+/// One sample of the run's time series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
     /// Since the start.
@@ -75,7 +74,7 @@ pub struct Moment {
 pub struct Measures {
     /// For every write that reached every owner: how long that took, in milliseconds.
     pub converged_ms: Vec<u64>,
-    /// For each of them: how many rounds of comparing clocks that took, none when it reached all
+    /// For each of them: how many rounds of comparing clocks that took, 0 when it reached all
     /// owners as it was written.
     pub rounds: Vec<u64>,
     /// How long reads took that were answered.
@@ -83,7 +82,7 @@ pub struct Measures {
     /// How long writes took that were answered.
     pub write_ms: Vec<u64>,
     /// For every read that was answered: the age of the oldest write that it lacked, of those that
-    /// were answered before it was asked; none when it lacked none.
+    /// were answered before it was asked; 0 when it lacked none.
     pub behind_ms: Vec<u64>,
     /// Copies of operations at owners, by how they came.
     pub paths: BTreeMap<Path, u64>,
@@ -97,9 +96,9 @@ pub struct Measures {
     pub failed_reads: u64,
     /// The run over time.
     pub moments: Vec<Moment>,
-    /// What broke when, until when, in words.
+    /// The start, end and description of each fault.
     pub faults: Vec<(u64, u64, String)>,
-    /// What each node that was up said of itself when the last command had been asked.
+    /// The status of each live node at the end of the workload.
     pub nodes: Vec<Introspection>,
 }
 
@@ -231,14 +230,13 @@ impl Meter {
         self.answered += u64::from(!matches!(outcome, Outcome::Failed(_)));
     }
 
-    /// Ends the measuring.
     pub(crate) fn finish(mut self, lost_messages: u64) -> Measures {
         self.measures.lost_messages = lost_messages;
         self.measures.sort();
         self.measures
     }
 
-    /// Takes down how things stand.
+    /// Appends a sample to the time series.
     pub(crate) fn sample(&mut self, at_ms: u64) {
         let answered = std::mem::take(&mut self.answered);
         let failed = std::mem::take(&mut self.failed);
@@ -248,7 +246,7 @@ impl Meter {
 }
 
 impl Measures {
-    /// Adds another run's numbers, unsorted; how things stood over time stays that of the first.
+    /// Adds another run's values, unsorted. The time series remains that of the first run.
     pub fn add(&mut self, other: Self) {
         self.converged_ms.extend(other.converged_ms);
         self.rounds.extend(other.rounds);
@@ -274,7 +272,7 @@ impl Measures {
         }
     }
 
-    /// Sorts what [`percentile`] is asked about: once, when the last run has been added.
+    /// Sorts the values for [`percentile`]; call it after adding the last run.
     pub fn sort(&mut self) {
         let Self { converged_ms, rounds, read_ms, write_ms, behind_ms, .. } = self;
         [converged_ms, rounds, read_ms, write_ms, behind_ms]
@@ -283,7 +281,7 @@ impl Measures {
     }
 }
 
-/// The value that so many thousandths of sorted values do not exceed.
+/// The quantile `permille / 1000` of sorted values.
 #[must_use]
 pub fn percentile(sorted: &[u64], permille: u32) -> Option<u64> {
     let rank = (sorted.len() * permille as usize).div_ceil(1000).max(1);

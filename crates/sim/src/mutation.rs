@@ -1,7 +1,7 @@
-//! Known-wrong variants of what a driver owes its node, beside the node's own, each behind a
-//! switch that only test suites can set: the checkers must catch each of them.
+//! Deliberate bugs in the driver or the node, which only test suites can enable. The checkers must
+//! catch each of them.
 //!
-//! Without the feature `mutation` nothing is ever wrong.
+//! They are compiled in only with the feature `mutation`.
 
 use crate::setup::Setup;
 
@@ -32,7 +32,7 @@ impl Mutation {
     pub(crate) const fn of_node(self) -> Option<node::Mutation> {
         match self {
             Self::Node(mutation) => Some(mutation),
-            // Its peers know more than the old clocks say: a node that follows them repairs it.
+            // Rollback detection would repair the stale clocks and hide the bug, so disable it.
             Self::CheckpointWithoutClocks => Some(node::Mutation::PastIgnored),
             _ => None,
         }
@@ -40,13 +40,13 @@ impl Mutation {
 }
 
 impl Setup {
-    /// Says whether a rule is broken in this world.
+    /// Returns whether a rule is broken in this world.
     #[cfg(feature = "mutation")]
     pub(crate) fn is_broken(&self, mutation: Mutation) -> bool {
         self.mutation == Some(mutation)
     }
 
-    /// Says whether a rule is broken in this world.
+    /// Returns whether a rule is broken in this world.
     #[cfg(not(feature = "mutation"))]
     #[expect(clippy::unused_self, reason = "the same calls as with the feature")]
     pub(crate) const fn is_broken(&self, _: Mutation) -> bool {

@@ -1,5 +1,4 @@
-//! Messages under way: delayed, lost, doubled and overtaking each other as the setup says; lost in
-//! cuts, held in clogs, late on slow links.
+//! The simulated network: it delays, drops, duplicates and reorders messages.
 //!
 //! A cut is of one direction. Cuts, clogs and slowness are counted, so that faults may overlap.
 
@@ -11,10 +10,10 @@ use wire::Message;
 
 use crate::setup::{Delay, Noise};
 
-/// The way from one node to another.
+/// One direction of a link: (sender, receiver).
 pub(crate) type Way = (NodeId, NodeId);
 
-/// A message under way.
+/// A message in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct Arrival {
     pub(crate) from: NodeId,
@@ -22,7 +21,6 @@ pub(crate) struct Arrival {
     pub(crate) message: Message,
 }
 
-/// What happened to messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fates {
     pub(crate) lost: u64,
@@ -33,7 +31,7 @@ pub(crate) struct Network {
     rng: Rng,
     noise: Noise,
     under_way: BTreeMap<(Millis, u64), Arrival>,
-    /// How many of them are on each way: of hundreds of nodes, all links are new in one moment.
+    /// The count in flight per link, so that resetting an idle link needs no scan.
     on_way: BTreeMap<Way, u32>,
     last_arrival: BTreeMap<Way, Millis>,
     cuts: BTreeMap<Way, u32>,
@@ -61,7 +59,6 @@ impl Network {
         }
     }
 
-    /// Sends a message.
     pub(crate) fn send(&mut self, now: Millis, delay: &Delay, arrival: Arrival) {
         let way = (arrival.from, arrival.to);
         if self.cuts.contains_key(&way) || self.is_drawn(self.noise.lost_permille) {
@@ -72,7 +69,7 @@ impl Network {
             self.held.push(arrival);
             return;
         }
-        // A forwarded request is carried out once: links count their frames.
+        // A forwarded request is executed once: links count their frames.
         let may_double = !matches!(arrival.message, Message::Forward { .. });
         if may_double && self.is_drawn(self.noise.doubled_permille) {
             self.put_under_way(now, delay, arrival.clone());
@@ -111,7 +108,7 @@ impl Network {
         self.under_way.keys().next().map(|(at, _)| *at)
     }
 
-    /// Cuts a way; what is on it is lost.
+    /// Cuts a link in one direction, dropping its messages in flight.
     pub(crate) fn cut(&mut self, way: Way) {
         *self.cuts.entry(way).or_default() += 1;
         self.lose(|other| other == way);
@@ -145,13 +142,13 @@ impl Network {
         }
     }
 
-    /// Makes a way slower, or, by less than nothing, quicker again.
+    /// Adds latency to a link; a negative amount removes it.
     pub(crate) fn slow(&mut self, way: Way, by_ms: i64) {
         let held = self.slow_ms.entry(way).or_default();
         *held = held.saturating_add_signed(by_ms);
     }
 
-    /// A link between two nodes is new: what was under way on an old one is lost.
+    /// Drops the messages in flight between two nodes that reconnect.
     pub(crate) fn reset(&mut self, left: NodeId, right: NodeId) {
         let ways = [(left, right), (right, left)];
         if !self.held.is_empty() || ways.iter().any(|way| self.on_way.contains_key(way)) {

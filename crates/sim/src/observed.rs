@@ -1,24 +1,23 @@
-//! What checkers are told while a run goes on.
+//! The events that checkers observe during a run.
 
 use wire::Message;
 
 use crate::history::{Record, RecordId};
 use crate::world::World;
 
-/// Something that happened in the world.
 #[derive(Debug)]
 pub(crate) enum Observed<'a> {
     /// A node has handled an event.
     Turned { at: usize },
     /// A node sends a message.
     Sent { at: usize, message: &'a Message },
-    /// A node takes a message.
+    /// A node receives a message.
     Arrived { from: usize, at: usize, message: &'a Message },
     /// A client got its answer.
     Answered { record: RecordId },
     /// All owners have what is promised on their disks.
     Settled,
-    /// A node's disk lost what it may have promised.
+    /// A node's disk may have lost acknowledged writes.
     Wounded { at: usize },
 }
 

@@ -16,10 +16,10 @@ use crate::clock::Clock;
 use crate::machine::{Body, Machine};
 use crate::world::{Due, RESTART_MS, START, World};
 
-/// How long it takes until a refused order is given again.
+/// The delay before a refused change is retried.
 const AGAIN_MS: u64 = 500;
 
-/// What the operator has in mind.
+/// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// A new node joins.
@@ -75,7 +75,7 @@ impl World<'_> {
         }
     }
 
-    /// Orders what has to happen to the lost machine's member, until a node accepts the order.
+    /// Removes or replaces the lost machine's member, retrying until a node accepts the change.
     pub(crate) fn bury(&mut self) -> Result<(), String> {
         let Some((lost, is_replaced)) = self.orders.lost else { return Ok(()) };
         let (id, present) = (self.machines[lost].id, self.present());
@@ -88,7 +88,7 @@ impl World<'_> {
             let members = process.map(|node| node.members()).unwrap_or_default();
             let state = members.iter().find(|member| member.id == id).map(|member| member.state);
             if state.is_some_and(|state| state == MemberState::Leaving || state.is_out()) {
-                // A node accepted the order and died before it could say so.
+                // A node accepted the order and died before it replied.
                 self.orders.dismissed.insert(id);
             } else if is_replaced && state != Some(MemberState::Joining) {
                 let seed = u64::from(id.0) << 40;
@@ -141,7 +141,7 @@ impl World<'_> {
             let (out, is_accepted) = self.machines[at].accept(self.now, shard, self.setup);
             self.turned(at, out, true);
             if !is_accepted {
-                // What is left cannot be read: then an empty disk is all that helps.
+                // The remaining rows are unreadable, so wipe the disk.
                 self.crash(at, Crash::Process);
                 self.machines[at].wipe();
                 self.wound(at);
@@ -150,8 +150,7 @@ impl World<'_> {
         }
     }
 
-    /// A machine that is lost may have been the only one to know what others wait for. That is for
-    /// a person to give up.
+    /// Force-removes a lost member, which may have had the only copy of data that others wait for.
     pub(crate) fn accept_losses(&mut self) {
         let present = self.present();
         let Some(by) = present.first() else { return };
@@ -167,7 +166,7 @@ impl World<'_> {
         }
     }
 
-    /// What of the last changes is still to be done; nothing when members are at rest.
+    /// Describes an unfinished membership change, if any.
     pub(crate) fn change_under_way(&self) -> Option<String> {
         if let Some((lost, _)) = self.orders.lost {
             return Some(format!("n{} is lost and still a member", lost + 1));
@@ -195,13 +194,13 @@ impl World<'_> {
         None
     }
 
-    /// Says whether a machine's node takes part, as far as it knows.
+    /// Returns whether a machine's node takes part, as far as it knows.
     pub(crate) fn is_member(&self, at: usize) -> bool {
         let process = self.machines[at].process.as_ref();
         process.is_some_and(|process| !process.own_state().is_out())
     }
 
-    /// Says whether one of two nodes knows the other, so that they link.
+    /// Returns whether one of two nodes knows the other, so that they link.
     pub(crate) fn are_acquainted(&self, left: usize, right: usize) -> bool {
         let knows = |one: usize, other: usize| {
             let process = self.machines[one].process.as_ref();
@@ -210,12 +209,12 @@ impl World<'_> {
         !self.setup.has_changes() || knows(left, right) || knows(right, left)
     }
 
-    /// The members that are up and take part.
+    /// The running members that are active.
     fn present(&self) -> Vec<usize> {
         self.standing_at(MemberState::Active)
     }
 
-    /// The members that are up and so far on their way, as far as they know.
+    /// The running members that consider themselves in this state.
     fn standing_at(&self, wanted: MemberState) -> Vec<usize> {
         let is_present = |at: &usize| {
             let machine = &self.machines[*at];
@@ -237,8 +236,8 @@ impl World<'_> {
         (0..self.machines.len()).filter(is_beside).count()
     }
 
-    /// One owner of three may be lost for good, when no earlier one has still to be replaced: two
-    /// would be a loss, not a test.
+    /// Allows losing one owner of three, and only after any earlier loss is repaired. Losing two
+    /// could destroy acknowledged writes.
     fn may_lose(&self, at: usize) -> bool {
         let mut present = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let is_missed = |process: &node::Node<Body>| {
@@ -289,8 +288,8 @@ impl World<'_> {
         }
     }
 
-    /// Gives an order to a node; returns what it knows of the members when it takes it. One that
-    /// dies while it is told may have kept it all the same.
+    /// Submits a change to a node and returns its roster if accepted. A node that crashes meanwhile
+    /// may still have stored the change.
     fn order(&mut self, by: usize, change: &MemberChange) -> Option<Roster> {
         let who = self.name(by);
         let (out, answer) = self.machines[by].order(self.now, change, self.setup);

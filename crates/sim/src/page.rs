@@ -1,4 +1,4 @@
-//! Reports as one page of HTML that needs nothing else.
+//! Reports as a self-contained HTML page.
 
 use std::fmt::Write as _;
 
@@ -18,12 +18,12 @@ code { font-size: 13px; }
 svg { width: 100%; height: auto; margin: 1rem 0; }
 ";
 
-/// A page that grows from top to bottom.
+/// A builder for an HTML page.
 #[derive(Clone, Debug)]
 pub struct Page(String);
 
 impl Page {
-    /// Begins with a title, and what led to the page.
+    /// Starts a page with a title and the command that produced it.
     #[must_use]
     pub fn new(title: &str, command: &str) -> Self {
         let (title, command) = (escape(title), escape(command));
@@ -34,7 +34,7 @@ impl Page {
         ))
     }
 
-    /// Adds a table whose first column names what the others tell; nothing when it has no rows.
+    /// Adds a table whose first column labels the rows. An empty table is omitted.
     pub fn table<const COLUMNS: usize>(
         &mut self,
         titles: [&str; COLUMNS],
@@ -73,7 +73,7 @@ impl Page {
     }
 }
 
-/// Writes the page: what was run, what it came to, and how it went.
+/// Renders the report of a run.
 #[must_use]
 pub fn page(command: &str, facts: &[(String, String)], measures: &Measures) -> String {
     let mut page = Page::new("Starling, simulated", command);
@@ -145,7 +145,7 @@ fn plots(measures: &Measures) -> Vec<Plot> {
     ]
 }
 
-/// Which share of the values is at most how large; the largest thousandth is left out.
+/// The cumulative distribution of the values, up to the 99.9th percentile.
 fn shares(name: &str, sorted: &[u64]) -> Line {
     let point = |permille: u32| {
         let value = percentile(sorted, permille).unwrap_or(0);

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use crate::faults::{self, Fault};
 use crate::setup::Setup;
 
-/// One thing that happens.
+/// A scheduled action.
 #[derive(Clone, Debug)]
 pub(crate) struct Step {
     /// When, since the start.
@@ -15,12 +15,11 @@ pub(crate) struct Step {
     pub(crate) act: Act,
 }
 
-/// What happens.
 #[derive(Clone, Debug)]
 pub(crate) enum Act {
-    /// A client asks; the seed says what.
+    /// A client sends a command drawn from the seed.
     Ask { client: u32, seed: u64 },
-    /// Something breaks, for a while.
+    /// A fault starts.
     Strike(Rc<dyn Fault>),
 }
 
@@ -35,7 +34,7 @@ pub struct Outage {
     pub nodes: Vec<u32>,
 }
 
-/// A whole run, before it has happened.
+/// The schedule of a whole run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Seeds everything that is not a step: delays, what survives a power failure.
@@ -139,7 +138,7 @@ fn strikes(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
     moments.into_iter().map(strike).collect()
 }
 
-/// Moments with a mean distance, within a span.
+/// Random times with a given mean interval.
 fn moments(rng: &mut fastrand::Rng, every_ms: u64, within_ms: u64) -> Vec<u64> {
     let mut moments = Vec::new();
     let mut at_ms = 0;

@@ -11,10 +11,10 @@ const TOP: f64 = 72.0;
 const BOTTOM: f64 = 44.0;
 /// About how many marks an axis has.
 const MARKS: f64 = 6.0;
-/// What a letter takes of the width, generously.
+/// An upper estimate of a character's width.
 const LETTER: f64 = 6.4;
 
-/// How a plot looks; a page has it once, a picture of its own always.
+/// The CSS of plots, included once per page and in every standalone SVG.
 pub(crate) const STYLE: &str = "\
 svg { --ink: #1c2430; --paper: #ffffff; --soft: #d9dee6; --shade: #f4c7c3; --c0: #1f6feb;
   --c1: #c2410c; --c2: #15803d; --c3: #8b3fc7; --c4: #0e7490; --c5: #a16207; }
@@ -38,18 +38,17 @@ pub struct Line {
     pub name: String,
     /// Its points, from left to right.
     pub points: Vec<(f64, f64)>,
-    /// Whether it is drawn with gaps, as what was expected beside what was measured.
+    /// Whether it is dashed, as predictions are.
     pub is_dashed: bool,
 }
 
 /// How an axis is divided.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scale {
-    /// Equal steps add the same; begins at zero.
+    /// Starts at zero.
     #[default]
     Linear,
-    /// Equal steps multiply by the same; begins at a power of ten. What is not above zero stands
-    /// at its beginning.
+    /// Starts at a power of ten. Values of zero or less are clamped to the start.
     Logarithmic,
 }
 
@@ -130,7 +129,7 @@ impl Axis {
 }
 
 impl Plot {
-    /// Draws the plot as a picture of its own.
+    /// Renders a standalone SVG.
     #[must_use]
     pub fn picture(&self) -> String {
         let style = format!("<style>\n{STYLE}</style>\n");
@@ -182,7 +181,7 @@ impl Plot {
         svg
     }
 
-    /// What each line shows, below the title from left to right.
+    /// Draws the legend below the title.
     fn draw_names(&self, svg: &mut String) {
         let mut left = LEFT;
         for (index, line) in self.lines.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! Profiles: families of worlds. The seed draws one world of the family, by swarm testing: every
-//! world leaves some faults, commands and levels out, so that each can be alone with few others.
+//! Profiles generate a setup from a seed. As in swarm testing, each setup enables only a random
+//! subset of faults, commands and levels.
 
 use api::{Level, Staleness};
 use fastrand::Rng;
@@ -10,16 +10,16 @@ use crate::actions::Mix;
 use crate::faults;
 use crate::setup::{Delay, Noise, Setup};
 
-/// A family of worlds.
+/// A generator of setups.
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
-    /// What it is called.
+    /// Its name.
     pub name: &'static str,
     draw: fn(&mut Rng) -> Setup,
 }
 
 impl Profile {
-    /// Every family.
+    /// Every profile.
     pub const ALL: [Self; 12] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
@@ -35,13 +35,13 @@ impl Profile {
         Self { name: "applications", draw: applications },
     ];
 
-    /// Finds a family by its name.
+    /// Finds a profile by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|profile| profile.name == name)
     }
 
-    /// The world that a seed draws from the family.
+    /// Draws the setup for a seed.
     #[must_use]
     pub fn setup(&self, seed: u64) -> Setup {
         (self.draw)(&mut Rng::with_seed(seed ^ 0x5e7_0b5e_ed5e_7000))
@@ -54,7 +54,7 @@ fn mixed(rng: &mut Rng) -> Setup {
     widened(setup, rng)
 }
 
-/// What later drawing must not disturb: the seeds that were given names draw these worlds.
+/// Do not change the order of draws here: regression seeds depend on it.
 fn narrow(rng: &mut Rng) -> Setup {
     let datacenters = match rng.u8(0..8) {
         0..=2 => vec![3],
@@ -129,7 +129,7 @@ fn coordination(rng: &mut Rng) -> CoordinationConfig {
     }
 }
 
-/// Three nodes that own everything, few keys, every level a quorum: where most is promised.
+/// Three nodes that own everything, few keys, every level a quorum: the strongest guarantees.
 fn small(rng: &mut Rng) -> Setup {
     Setup {
         sessions: *pick(rng, &[0, 4]),
@@ -158,7 +158,7 @@ fn members(rng: &mut Rng) -> Setup {
     };
     let others = ["cut", "crash", "tear", "pause", "slow", "clog", "double"];
     let mut faults = swarm(rng, &others);
-    // About every second change is one of the operator's.
+    // About half of the faults are membership changes.
     faults.extend(std::iter::repeat_n("members", faults.len()));
     let setup = Setup {
         datacenters,
@@ -213,9 +213,9 @@ fn behind(rng: &mut Rng) -> Setup {
     Setup { coordination: CoordinationConfig { ops_given_max, ..setup.coordination }, ..setup }
 }
 
-/// Dates are hours off, at one node or at all, and clocks run fast or slow, while keys of every
-/// type end. Machines stay up, so that the time goes on; what a cluster makes of a wrong date with
-/// which all machines come up is for tests of the clock alone.
+/// Wall clocks drift and are hours off, at one node or all, while keys of every type expire.
+/// Machines never reboot, so cluster time is preserved; a cold start with wrong clocks is tested
+/// separately.
 fn clocks(rng: &mut Rng) -> Setup {
     let mut faults = swarm(rng, &["kill", "pause", "cut", "restore", "wipe"]);
     faults.extend(std::iter::repeat_n("date", faults.len()));
@@ -232,7 +232,7 @@ fn clocks(rng: &mut Rng) -> Setup {
     }
 }
 
-/// One owner in each datacenter carries out the calls on a key, in worlds of several families.
+/// Enables primaries on top of several other profiles.
 fn ordered(rng: &mut Rng) -> Setup {
     let setup = match rng.u8(0..4) {
         // Many clients, few keys, and nothing that could excuse an old value.
@@ -281,7 +281,7 @@ fn applications(rng: &mut Rng) -> Setup {
     }
 }
 
-/// No faults at all: everything that is asked is promised.
+/// No faults.
 fn calm(rng: &mut Rng) -> Setup {
     Setup {
         fault_every_ms: None,
@@ -333,7 +333,7 @@ fn levels(rng: &mut Rng) -> Vec<(Level, Level)> {
     }
 }
 
-/// Some of them, at least one.
+/// A random non-empty subset.
 fn swarm(rng: &mut Rng, names: &[&'static str]) -> Vec<&'static str> {
     let sure = *pick(rng, names);
     names.iter().copied().filter(|name| *name == sure || rng.u8(0..3) == 0).collect()

@@ -1,4 +1,4 @@
-//! One run: a while of work and faults, then peace, then the checks.
+//! One run: the workload with faults, recovery without faults, then the final checks.
 
 use std::fmt;
 
@@ -9,10 +9,10 @@ use crate::profile::Profile;
 use crate::trace::Trace;
 use crate::world::{START, World};
 
-/// What was found wrong.
+/// A violated guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which promise.
+    /// The checker that found it.
     pub checker: &'static str,
     /// When it was noticed, since the start.
     pub at_ms: u64,
@@ -20,7 +20,7 @@ pub struct Violation {
     pub text: String,
 }
 
-/// What a run came to.
+/// The summary of a successful run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// Commands that were answered with success.
@@ -29,22 +29,22 @@ pub struct Report {
     pub attempted_count: usize,
     /// Events that nodes handled.
     pub event_count: u64,
-    /// How long the run took in its own time.
+    /// How long the run took in virtual time.
     pub span_ms: u64,
     /// How long after the last fault all nodes were equal.
     pub converged_after_ms: u64,
-    /// Sums what every node holds at the end: equal runs have equal ones.
+    /// A digest of the final data, for checking determinism.
     pub digest: u128,
-    /// Sums every event: equal runs have equal ones.
+    /// A hash of all events, for checking determinism.
     pub trace_hash: u64,
 }
 
 /// A seed that failed, and everything that is needed to see it again.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The family of worlds.
+    /// The profile's name.
     pub profile: &'static str,
-    /// What happened.
+    /// The plan that failed.
     pub plan: Plan,
     /// What was broken.
     pub violation: Violation,
@@ -72,35 +72,35 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Runs one seed of a family.
+/// Runs one seed of a profile.
 ///
 /// # Errors
-/// The first promise that was broken, and how to see it again.
+/// The first violation, and how to reproduce it.
 pub fn run(seed: u64, profile: Profile) -> Result<Report, Box<Failure>> {
     let plan = Plan::draw(seed, profile.setup(seed));
     carry_out(&plan)
         .map_err(|violation| Box::new(Failure { profile: profile.name, plan, violation }))
 }
 
-/// Carries a plan out.
+/// Executes a plan.
 ///
 /// # Errors
-/// The first promise that was broken.
+/// The first violation.
 pub fn carry_out(plan: &Plan) -> Result<Report, Violation> {
     follow(plan, Trace::new(START, None), None)
 }
 
-/// Carries a plan out and measures it, as far as it goes.
+/// Executes a plan and measures it, even if it fails.
 pub fn measure(plan: &Plan) -> (Result<Report, Violation>, Measures) {
     let mut measures = Measures::default();
     let outcome = follow(plan, Trace::new(START, None), Some(&mut measures));
     (outcome, measures)
 }
 
-/// Carries a plan out and tells every event, one line each.
+/// Executes a plan and traces each event as a line.
 ///
 /// # Errors
-/// The first promise that was broken.
+/// The first violation.
 pub fn replay(plan: &Plan, lines: impl FnMut(&str)) -> Result<Report, Violation> {
     follow(plan, Trace::new(START, Some(Box::new(lines))), None)
 }
@@ -169,7 +169,7 @@ fn calm(world: &mut World<'_>) -> Result<u64, Violation> {
         let outcome = world.run_for(250);
         outcome.map_err(|text| world.violation("nodes start", text))?;
         broken(world)?;
-        // What is under way, and what is asked, is over first.
+        // Pending calls must finish first.
         left = match world.is_asked() {
             true => Some("a command is not answered".into()),
             false => check::what_is_left(world),

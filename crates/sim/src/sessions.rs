@@ -12,7 +12,7 @@ use crate::world::World;
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     open: BTreeMap<u32, Session>,
-    /// How often sessions began anew.
+    /// How often all sessions were reset.
     generation: u64,
 }
 
@@ -43,7 +43,7 @@ impl World<'_> {
         Some(id)
     }
 
-    /// Takes what a client's session has seen, once a node has answered it.
+    /// Saves a client's session token after a reply.
     pub(crate) fn keep_session(&mut self, client: u32, at: usize) {
         if client >= self.setup.sessions {
             return;
@@ -60,7 +60,7 @@ impl Sessions {
         SessionId(self.generation << 32 | u64::from(client))
     }
 
-    /// Every client begins anew.
+    /// Gives every client a new session.
     pub(crate) fn begin_anew(&mut self) {
         self.generation += 1;
         self.open.clear();

@@ -1,4 +1,4 @@
-//! What a run is made of: the cluster, the world around it, what clients do, what may go wrong.
+//! The parameters of a run: cluster, network, workload and faults.
 
 use std::ops::Range;
 
@@ -10,10 +10,10 @@ use storage::FlushPolicy;
 use crate::actions::Mix;
 use crate::world::START;
 
-/// How far nodes may differ that have agreed on the time, whatever their dates.
+/// The tolerated difference in cluster time when wall clocks are wrong.
 const AGREED_WITHIN_MS: u64 = 600;
 
-/// How long a message takes on its way.
+/// A latency distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delay {
     /// The least.
@@ -26,7 +26,7 @@ pub struct Delay {
     pub late_permille: u32,
 }
 
-/// What the network does to messages on whole links.
+/// Random loss, duplication and reordering on healthy links.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Noise {
     /// How many of a thousand messages are lost.
@@ -50,19 +50,19 @@ pub struct Setup {
     pub clients: u32,
     /// How many of them have sessions.
     pub sessions: u32,
-    /// How long clients ask and faults strike.
+    /// How long the workload and the faults run.
     pub duration_ms: u64,
     /// The mean time between two commands, all clients together.
     pub ask_every_ms: u64,
-    /// The mean time between two faults; nothing for a world without any.
+    /// The mean time between two faults; `None` for a world without any.
     pub fault_every_ms: Option<u64>,
-    /// The way between two nodes of one datacenter.
+    /// The latency within a datacenter.
     pub near: Delay,
-    /// The way between two datacenters.
+    /// The latency between datacenters.
     pub far: Delay,
     /// What happens to messages.
     pub noise: Noise,
-    /// After how long the ends of a broken link know that it is.
+    /// How long nodes take to notice a broken link.
     pub notice_ms: u64,
     /// How far clocks differ from the start.
     pub skew_ms: u64,
@@ -74,7 +74,7 @@ pub struct Setup {
     pub request_timeout_ms: u64,
     /// How often clocks are compared with each peer.
     pub exchange_interval_ms: u64,
-    /// The names of the faults that may strike.
+    /// The names of the enabled faults.
     pub faults: Vec<&'static str>,
     /// What clients do.
     pub mix: Mix,
@@ -86,7 +86,7 @@ pub struct Setup {
     pub levels: Vec<(Level, Level)>,
     /// How stale reads may be; each read takes one of these, or none if there are none.
     pub staleness: Vec<Option<Staleness>>,
-    /// How calls are coordinated, and the bounds of what that takes.
+    /// The nodes' coordination settings.
     pub coordination: CoordinationConfig,
     /// How long the cluster has to converge once all faults have ended.
     pub timeout_ms: u64,
@@ -98,7 +98,7 @@ pub struct Setup {
 }
 
 impl Delay {
-    /// Between two bounds, each moment as likely as any other.
+    /// A uniform distribution.
     #[must_use]
     pub const fn between(least_ms: u64, most_ms: u64) -> Self {
         Self { least_ms, usual_ms: most_ms, most_ms, late_permille: 0 }
@@ -134,14 +134,14 @@ impl Setup {
         self.datacenters.iter().map(|count| (*count).min(u32::from(self.replication))).sum()
     }
 
-    /// Says whether every node owns every shard.
+    /// Returns whether every node owns every shard.
     #[must_use]
     pub fn owns_all(&self) -> bool {
         let is_full = |count: &u32| *count <= u32::from(self.replication);
         !self.has_changes() && self.datacenters.iter().all(is_full)
     }
 
-    /// Says whether members come and go.
+    /// Returns whether members come and go.
     #[must_use]
     pub fn has_changes(&self) -> bool {
         self.faults.contains(&"members")
@@ -167,14 +167,14 @@ impl Setup {
         }
     }
 
-    /// The nodes of a datacenter that there are from the first.
+    /// The founding nodes of a datacenter.
     pub(crate) fn nodes_of(&self, datacenter: usize) -> Range<usize> {
         let first: u32 = self.datacenters[..datacenter].iter().sum();
         first as usize..(first + self.datacenters[datacenter]) as usize
     }
 
-    /// How many owners in one datacenter a level takes in at least, when a node coordinates; all
-    /// nodes own everything.
+    /// The minimum number of owners in a datacenter that a level involves when `node` coordinates.
+    /// Assumes that every node owns every shard.
     pub(crate) fn copies_in(&self, datacenter: usize, level: Level, node: usize) -> u32 {
         let owners = self.datacenters[datacenter];
         let is_local = self.nodes_of(datacenter).contains(&node);

@@ -3,7 +3,7 @@
 use crate::plan::{Act, Plan};
 use crate::run::{Violation, carry_out};
 
-/// Leaves out what the failure does not need; at most so many runs are spent on it.
+/// Removes the steps that the failure does not need, using at most `runs_max` runs.
 #[must_use]
 pub fn shrink(plan: &Plan, violation: &Violation, runs_max: u32) -> (Plan, Violation) {
     let mut shrinking =

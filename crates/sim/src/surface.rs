@@ -1,5 +1,4 @@
-//! The part of a machine that carries out whole commands: the production surface, as a driver runs
-//! it.
+//! Executes atomic commands through the production Redis layer, as the server does.
 
 use std::fmt;
 use std::rc::Rc;
@@ -44,7 +43,7 @@ impl World for Here<'_> {
 }
 
 impl Surface {
-    /// Carries out what the node has handed out in this turn.
+    /// Executes the commands in the outbox.
     pub(crate) fn carry_out(
         &self,
         (me, setup): (NodeId, &Setup),

@@ -1,4 +1,4 @@
-//! Looks at the world from outside: whether all owners are equal, and how things stand.
+//! Periodic sampling and convergence checks across all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use crate::measures::Meter;
 use crate::observed::Observed;
 use crate::world::{Due, START, World};
 
-/// How many times it is taken down how things stand.
+/// The number of samples during the workload.
 const SAMPLE_COUNT: u64 = 200;
 
 impl World<'_> {
@@ -32,7 +32,7 @@ impl World<'_> {
         }
     }
 
-    /// Asks every node that is up what it has seen: the end of the run starts them anew.
+    /// Collects the status of each live node, before the end of the run restarts them.
     pub(crate) fn question(&mut self) {
         if let Some(meter) = &mut self.meter {
             let up = self.machines.iter().filter_map(|machine| {

@@ -1,4 +1,4 @@
-//! Events and messages in words, for the trace.
+//! Formats events and messages for the trace.
 
 use causality::{Actor, Clock, Counters};
 use cells::OwnedOp;
@@ -6,7 +6,7 @@ use node::{Event, Outbox};
 use wire::Message;
 use wire::shard::GroupsGiven;
 
-/// A number that tells kinds of events apart.
+/// A tag for the kind of event, for the trace hash.
 pub(crate) const fn number(event: &Event) -> u64 {
     match event {
         Event::Called { .. } => 1,
@@ -18,7 +18,7 @@ pub(crate) const fn number(event: &Event) -> u64 {
     }
 }
 
-/// An event; nothing for one that is told elsewhere.
+/// Describes an event; `None` for one that is traced elsewhere.
 pub(crate) fn event(event: &Event) -> Option<String> {
     match event {
         Event::Called { .. } => None,

@@ -20,7 +20,7 @@ impl<'a> Trace<'a> {
         Self { start, hash: 0, lines }
     }
 
-    /// Notes numbers that tell this run from others.
+    /// Mixes numbers into the trace hash.
     pub(crate) fn sum(&mut self, numbers: &[u64]) {
         for number in numbers {
             let mixed = (self.hash ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -34,10 +34,10 @@ pub(crate) const START: Millis = Millis(1_700_000_000_000);
 /// How long a process that died is down.
 pub(crate) const RESTART_MS: u64 = 300;
 
-/// How often it is looked whether all owners are equal.
+/// The interval between convergence checks.
 const SURVEY_MS: u64 = 1_000;
 
-/// Something that is due at a moment.
+/// A scheduled event.
 #[derive(Clone, Debug)]
 pub(crate) enum Due {
     /// A fault is over.
@@ -50,9 +50,9 @@ pub(crate) enum Due {
     Restart(usize),
     /// The member of a lost machine is to be dismissed.
     Bury,
-    /// It is looked whether all owners are equal.
+    /// Check whether all owners are equal.
     Survey,
-    /// It is taken down how things stand.
+    /// Take a measurement sample.
     Sample,
 }
 
@@ -69,9 +69,9 @@ pub(crate) struct World<'a> {
     pub(crate) event_count: u64,
     /// What is measured, if anything is.
     pub(crate) meter: Option<Meter>,
-    /// The first promise that was found broken.
+    /// The first violation.
     pub(crate) violation: Option<Violation>,
-    /// Whose disks have lost something.
+    /// The nodes that have lost data.
     pub(crate) wounded: BTreeSet<NodeId>,
     datacenters: Vec<usize>,
     checkers: Checkers,
@@ -132,12 +132,11 @@ impl<'a> World<'a> {
         Ok(world)
     }
 
-    /// Lets a span of time pass, or less when a promise is broken.
+    /// Advances time, stopping events at the first violation.
     pub(crate) fn run_for(&mut self, span_ms: u64) -> Result<(), String> {
         self.run_until(self.now.plus(span_ms))
     }
 
-    /// Lets time pass.
     pub(crate) fn run_until(&mut self, end: Millis) -> Result<(), String> {
         while self.violation.is_none()
             && let Some(due) = self.next_due()
@@ -219,7 +218,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// A disk has lost what it may have promised.
+    /// Records that a disk may have lost acknowledged writes.
     pub(crate) fn wound(&mut self, at: usize) {
         self.history.wound(at, self.setup);
         self.wounded.insert(self.machines[at].id);
@@ -228,13 +227,13 @@ impl<'a> World<'a> {
         self.observe(&Observed::Wounded { at });
     }
 
-    /// Lets something happen later.
+    /// Schedules an event.
     pub(crate) fn after(&mut self, span_ms: u64, due: Due) {
         self.agenda_count += 1;
         self.agenda.insert((self.now.plus(span_ms), self.agenda_count), due);
     }
 
-    /// Ends every fault that is going on, and what it has begun.
+    /// Ends all active faults and restarts every node.
     pub(crate) fn end_all_faults(&mut self) -> Result<(), String> {
         let is_end = |due: &Due| matches!(due, Due::End(_));
         let ends = self.agenda.iter().filter(|(_, due)| is_end(due));
@@ -244,14 +243,14 @@ impl<'a> World<'a> {
             self.now_due(due)?;
         }
         for at in 0..self.machines.len() {
-            // A death that was still to come must not come any more.
+            // The restart cancels any torn write that is still armed.
             self.crash(at, Crash::Process);
             self.boot(at)?;
         }
         Ok(())
     }
 
-    /// The true time at which a machine must be looked after has changed.
+    /// Reschedules a machine's next wake-up.
     pub(crate) fn wake_again(&mut self, at: usize) {
         let wake = self.machines[at].wakes_at(self.now);
         if wake == self.wake_of[at] {
@@ -269,7 +268,6 @@ impl<'a> World<'a> {
         self.datacenters[at]
     }
 
-    /// There is one machine more.
     pub(crate) fn add_machine(&mut self, machine: Machine, datacenter: usize) {
         self.machines.push(machine);
         self.datacenters.push(datacenter);
@@ -359,7 +357,7 @@ impl<'a> World<'a> {
         self.turned(at, out, was_up);
     }
 
-    /// A node has done something: what it says leaves, or it has died.
+    /// Finishes a turn: delivers the outbox, or handles the node's crash.
     pub(crate) fn turned(&mut self, at: usize, out: Option<Outbox>, was_up: bool) {
         match out {
             Some(out) => self.deliver(at, out),
@@ -408,7 +406,7 @@ impl<'a> World<'a> {
         outcome
     }
 
-    /// A process is gone: its clients know, its peers will.
+    /// Handles a crash: disconnects the clients and notifies the peers.
     fn died(&mut self, at: usize, crash: Crash) {
         let who = self.name(at);
         self.trace.tell(self.now, &who, || format!("is gone: {crash:?}"));

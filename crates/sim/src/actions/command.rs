@@ -1,4 +1,4 @@
-//! Actions as calls, and outcomes as what was seen.
+//! Translates actions to calls, and outcomes to model values.
 
 use std::collections::BTreeSet;
 
@@ -170,7 +170,7 @@ fn both(action: &Action, key: &[u8]) -> Batch {
     Batch::of(vec![part(b'a'), part(b'b')])
 }
 
-/// The key of one set of a pair: what is in braces says which shard.
+/// The key of one set of a pair; a hash tag keeps both in one shard.
 fn half(key: &[u8], which: u8) -> Vec<u8> {
     [b"{", key, b"}", &[which]].concat()
 }
@@ -193,14 +193,14 @@ fn text(number: u64) -> Vec<u8> {
     number.to_string().into_bytes()
 }
 
-/// An outcome as a whole: a batch of which a part failed has failed, and may be done in part.
+/// Treats a batch as failed if any part failed; it may be partly applied.
 pub(crate) fn as_a_whole(outcome: Outcome) -> Outcome {
     let Outcome::Batch(parts) = &outcome else { return outcome };
     let failed = parts.iter().find(|part| matches!(part, Outcome::Failed(_)));
     failed.cloned().unwrap_or(outcome)
 }
 
-/// Says whether a removal found nothing to remove.
+/// Returns whether a removal found nothing to remove.
 pub(crate) fn found_nothing(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Integer(count) => *count == 0,
@@ -209,10 +209,10 @@ pub(crate) fn found_nothing(outcome: &Outcome) -> bool {
     }
 }
 
-/// What an outcome of a read shows; nothing when it makes no sense.
+/// Converts a read's outcome to a model value; `None` if it is malformed.
 pub(crate) fn seen(place: Place, outcome: &Outcome) -> Option<Seen> {
     if let (Place::Pair(_), Outcome::Batch(parts)) = (place, outcome) {
-        // What is in one set only is half there: it need not be shown, and may be.
+        // An item counts only if it is in both sets.
         let mut halves = parts.iter().map(|part| unsigned(&numbers(part)?));
         let (left, right) = (halves.next()??, halves.next()??);
         return Some(Seen::Items(left.intersection(&right).copied().collect()));

@@ -1,14 +1,14 @@
-//! Making up the next action.
+//! Random generation of actions.
 
 use fastrand::Rng;
 
 use super::{Action, FIRST_KINDS, KINDS, Kind, Mix, Place};
 use crate::history::History;
 
-/// How many places of a kind there are, if nothing else is said.
+/// The default number of places of each kind.
 const PLACES: u8 = 3;
 
-/// How long items last that do not last for ever.
+/// The range of TTLs.
 const LIFE_MS: std::ops::Range<u64> = 1_000..20_000;
 
 impl Mix {
@@ -29,14 +29,13 @@ impl Mix {
         self
     }
 
-    /// Keys of their own alone, with values of every type, many of which end.
+    /// Only single-item keys, of every type, many with an expiry.
     pub(crate) fn ending() -> Self {
         let weights = KINDS.map(|kind| u32::from(matches!(kind, Place::Key(..))));
         Self { weights, extends: true, varies: true, places: PLACES }
     }
 
-    /// Only values of which one hides the others, in so many places of each kind: the fewer, the
-    /// more often writes meet.
+    /// Only registers, with `places` of each kind. Fewer places mean more conflicts.
     #[must_use]
     pub fn values(places: u8) -> Self {
         let is_value =
@@ -67,7 +66,7 @@ impl Default for Mix {
     }
 }
 
-/// Makes up the action with a number of its own.
+/// Draws an action; `number` is unique in the run.
 pub(crate) fn draw(rng: &mut Rng, mix: &Mix, history: &History, number: u64) -> Action {
     let at = rng.u8(0..mix.places);
     let dice = rng.u8(0..10);

@@ -1,4 +1,4 @@
-//! The same actions as scripts: what they come to must be the same, under all faults.
+//! Runs actions as Lua scripts, which must give the same results under all faults.
 
 use api::{Call, CallError, ListEnd, ListOperation, Operation, Outcome, PushRule};
 use resp::{ParsedReply, Reply, ReplyLimits, ReplyParser};
@@ -12,7 +12,7 @@ end
 if #KEYS == 1 then return replies[1] end
 return replies";
 
-/// The script that does what a call does; nothing when there is none that is answered alike.
+/// The script equivalent to a call, if one gives the same reply.
 pub(crate) fn scripted(call: &Call, only_shard: bool, shard_count: u16) -> Option<Call> {
     let (keys, words) = match &call.operation {
         Operation::Batch(batch) => {
@@ -60,7 +60,7 @@ fn words(operation: &Operation) -> Option<Vec<Vec<u8>>> {
     }
 }
 
-/// What the reply of a script says, as the outcome of the call that it stands for.
+/// Converts a script's reply to the outcome of the equivalent call.
 pub(crate) fn outcome_of(outcome: Outcome) -> Outcome {
     let Outcome::Value(reply) = &outcome else { return outcome };
     match ReplyParser::new(ReplyLimits::default()).parse(reply) {

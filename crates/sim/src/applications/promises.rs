@@ -12,7 +12,7 @@ use resp::Reply;
 use super::jobs::Job;
 use crate::setup::Setup;
 
-/// What clients have been told.
+/// The replies that clients have received.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
     pub(super) begun_count: usize,
@@ -20,7 +20,7 @@ pub(super) struct Promises {
     /// All nodes are equal, and no fault follows.
     pub(super) is_over: bool,
     is_audited: bool,
-    /// What only one client may get, in words.
+    /// Descriptions of the results that only one client may get.
     given: BTreeSet<String>,
     /// The values of the entries whose `XADD` was answered, and of those that the group delivered.
     appended: BTreeSet<String>,
@@ -31,7 +31,7 @@ pub(super) struct Promises {
     unacknowledged: BTreeMap<u32, String>,
 }
 
-/// A reply as a flat list of words; nulls are left out.
+/// A reply as a flat list of strings; nulls are left out.
 pub(super) fn words(reply: &Reply) -> Vec<String> {
     match reply {
         Reply::Array(replies) => replies.iter().flat_map(words).collect(),
@@ -43,7 +43,7 @@ pub(super) fn words(reply: &Reply) -> Vec<String> {
     }
 }
 
-/// The ids and values of the entries in a reply, which has one word before them.
+/// The ids and values of the entries in a reply, which has one string before them.
 fn entries(words: &[String]) -> impl Iterator<Item = (&String, &String)> {
     words.get(1..).unwrap_or_default().as_chunks().0.iter().map(|[id, _, value]| (id, value))
 }
@@ -53,7 +53,7 @@ fn sum(words: &[String]) -> i64 {
 }
 
 impl Promises {
-    /// Takes the replies to a job that had no error.
+    /// Checks the replies to a job that had no error.
     pub(super) fn check(
         &mut self,
         (client, job): (u32, Job),
@@ -98,7 +98,7 @@ impl Promises {
         }
     }
 
-    /// What has not happened yet and has to: the client and the job that see to it, and in words.
+    /// The outstanding obligations: the client and job to run, and the message if they stay unmet.
     pub(super) fn left(&self, setup: &Setup) -> Vec<(u32, Job, String)> {
         let missed = |seen| self.appended.difference(seen).next();
         let readers = self.read.iter().filter_map(|(client, (_, seen))| {

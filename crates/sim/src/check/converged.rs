@@ -9,7 +9,7 @@ use crate::machine::Body;
 use crate::tell;
 use crate::world::World;
 
-/// What has still to happen before all is over; nothing when it is.
+/// Describes why the cluster has not settled yet; `None` once it has.
 pub(crate) fn what_is_left(world: &World<'_>) -> Option<String> {
     if let Some(change) = world.change_under_way() {
         return Some(change);
@@ -23,9 +23,8 @@ pub(crate) fn what_is_left(world: &World<'_>) -> Option<String> {
     fallback_actors::traces(world).or_else(|| ledger::unreported(world))
 }
 
-/// Says whether all nodes are up and equal. Replicas that have dropped expired versions up to
-/// different moments may differ in what they still hold, not in what they know. What is kept for
-/// absent owners has still to come.
+/// Returns whether all nodes are up and equal, and no fallback replica remains. Digests are
+/// compared only at equal expiry horizons.
 fn is_converged(world: &World<'_>) -> bool {
     let mut first = BTreeMap::new();
     present(world).all(|(_, process)| {
@@ -40,13 +39,13 @@ fn is_converged(world: &World<'_>) -> bool {
     })
 }
 
-/// Says whether all nodes are equal, and every owner will keep what it says it has: one with
-/// damaged rows is emptied and fetches them anew.
+/// Returns whether all nodes are equal and serve their shards. A damaged replica does not count,
+/// since it will be emptied and rebuilt.
 pub(crate) fn is_settled(world: &World<'_>) -> bool {
     is_converged(world) && unserved(world).is_none()
 }
 
-/// What it is that keeps the owners from being equal, in words.
+/// Describes a difference between owners.
 fn difference(world: &World<'_>) -> String {
     let mut first = BTreeMap::new();
     for (id, process) in present(world) {
@@ -69,7 +68,7 @@ fn difference(world: &World<'_>) -> String {
     "the owners are not equal".into()
 }
 
-/// A shard that its owner has and does not answer for.
+/// Describes a shard that an owner does not serve.
 fn unserved(world: &World<'_>) -> Option<String> {
     present(world).find_map(|(id, process)| {
         let process = process?;
@@ -91,7 +90,7 @@ fn present<'a>(world: &'a World<'_>) -> impl Iterator<Item = (u32, Option<&'a No
     machines.map(|machine| (machine.id.0, machine.process.as_ref()))
 }
 
-/// Sums what all nodes hold.
+/// A digest of all nodes' data.
 pub(crate) fn digest(world: &World<'_>) -> u128 {
     let processes = world.machines.iter().filter_map(|machine| machine.process.as_ref());
     let summaries = processes.flat_map(|node| node.shard_summaries());

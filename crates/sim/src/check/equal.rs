@@ -1,6 +1,6 @@
 //! Equal clocks mean equal state: two owners that have applied the same operations, and dropped
 //! what expired up to the same moment, hold the same versions, except where an owner itself knows
-//! that it has lost some. Looked at now and then.
+//! that it has lost some. Checked periodically.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::Checker;
 use crate::observed::Observed;
 use crate::world::World;
 
-/// How many turns pass at least between two looks; in a big cluster, a quarter of its pairs.
+/// The minimum number of turns between checks; it grows with the cluster.
 const EVERY: usize = 32;
 
 #[derive(Default)]

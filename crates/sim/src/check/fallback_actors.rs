@@ -21,7 +21,7 @@ impl Checker for FallbackActors {
     }
 }
 
-/// What is still kept for others, or still counted of it; nothing when all is over.
+/// Describes a remaining fallback replica or actor, if any.
 pub(super) fn traces(world: &World<'_>) -> Option<String> {
     world.machines.iter().find_map(|machine| traces_at(world, machine))
 }

@@ -1,6 +1,6 @@
-//! The ledger tells the truth: while a node says that a peer has a write, the peer has it, and when
-//! all is over, every write has been reported. A disk that loses what it had makes true reports
-//! false; then nothing is claimed until all owners have become equal.
+//! The ledger is accurate: a peer has every write that the ledger records for it, and every write
+//! is eventually reported. After data loss on a disk, the check is suspended until all owners are
+//! equal again.
 
 use causality::{Clock, NodeId};
 
@@ -9,7 +9,7 @@ use crate::machine::Body;
 use crate::observed::Observed;
 use crate::world::World;
 
-/// How many turns pass at least between two looks; in a big cluster, as many as it has pairs.
+/// The minimum number of turns between checks; it grows with the cluster.
 const EVERY: usize = 64;
 
 #[derive(Default)]
@@ -78,7 +78,7 @@ fn lacking((process, mine): &Held<'_>, (peer, theirs): &Held<'_>) -> u64 {
     count
 }
 
-/// Writes that a node has not reported; nothing when all are.
+/// Writes that a node has not reported; `None` when all are.
 pub(super) fn unreported(world: &World<'_>) -> Option<String> {
     let mut processes = world.machines.iter().filter_map(|machine| machine.process.as_ref());
     let open = processes.find(|process| process.open_writes() > 0)?;

@@ -21,7 +21,7 @@ impl Checker for Levels {
     }
 }
 
-/// Says whether a command that looks at so many owners finds one that has a write.
+/// Returns whether the owners read at `level` must include one that has the write.
 pub(super) fn overlaps(
     world: &World<'_>,
     (asker, level): (&Record, Level),
@@ -49,8 +49,8 @@ pub(super) fn overlaps(
         })
 }
 
-/// Says whether nothing is promised because one side was cut off while members changed: a level
-/// that rests on a single owner does not hold across a node that is passed over.
+/// Returns whether two nodes have different views and a level relies on a single owner. Nothing is
+/// guaranteed in that case.
 fn are_apart(world: &World<'_>, (asker, level): (&Record, Level), write: &Record) -> bool {
     let view = |at: usize| world.machines[at].process.as_ref().map(|node| node.view_hash());
     let is_single = |level| matches!(level, Level::Any | Level::One | Level::LocalOne);

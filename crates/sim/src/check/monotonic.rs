@@ -54,7 +54,7 @@ impl Checker for Monotonic {
             }
             observed => observed.read(world),
         };
-        // Fallback nodes show what they keep, which promises nothing of what they do not.
+        // Sloppy reads give no guarantee.
         let Some(record) = record.filter(|record| !record.is_sloppy) else { return Ok(()) };
         let Some((_, outcome)) = &record.answer else { return Ok(()) };
         let place = record.action.place();
@@ -78,13 +78,12 @@ impl Checker for Monotonic {
 }
 
 impl Monotonic {
-    /// Expects nothing more of what a node has shown.
     fn forget(&mut self, at: usize) {
         self.shown.retain(|(viewer, _), _| *viewer != Viewer::Node(at));
     }
 }
 
-/// Whether a node hands reads of some of its shards on.
+/// Whether a node forwards reads for some of its shards.
 fn is_fetching(world: &World<'_>, at: usize) -> bool {
     world.machines[at].process.as_ref().is_some_and(|process| {
         let is_held = |shard: &u16| process.soundness(*shard).is_some();
@@ -92,7 +91,7 @@ fn is_fetching(world: &World<'_>, at: usize) -> bool {
     })
 }
 
-/// Everything that is no longer shown was perhaps taken out, or may be over.
+/// Checks that each missing item may have been removed or may have expired.
 fn check_gone(world: &World<'_>, at: (Viewer, Place), gone: &[u64]) -> Result<(), String> {
     let lasts_until = world.now.plus(world.setup.clock_error_ms(world.now));
     for item in gone {

@@ -1,5 +1,5 @@
-//! One name, one operation: while any node has an operation, no other one with its dot reaches any
-//! node. What was lost with every directory that held it has left its name free.
+//! Dots are unique: while any node has an operation, no other operation with its dot reaches any
+//! node. A dot may be reused once every copy is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +12,13 @@ use super::Checker;
 use crate::observed::Observed;
 use crate::world::World;
 
-/// What all copies of an operation have in common, whatever became of what it inserted.
+/// The fields that all copies of an operation share, even after it is superseded.
 type Said = (HybridTime, OwnedCellAddress, Vec<Dot>);
 
 struct Known {
     said: Said,
     body: OwnedBody,
-    /// Whose directories may hold it.
+    /// The nodes that may have it on disk.
     holders: BTreeSet<usize>,
 }
 

@@ -1,13 +1,13 @@
-//! Quotas: what waits at a node, and what it keeps for others, stays within its bounds.
+//! Quotas: pending calls, hints and fallback replicas stay within their limits.
 
 use super::Checker;
 use crate::observed::Observed;
 use crate::world::World;
 
-/// What one turn may add after a bound was last looked at: one command's operations.
+/// What one turn may add after a bound was last checked: one command's operations.
 const SLACK_BYTES: u64 = 4 << 10;
 
-/// How many turns pass between two looks.
+/// The number of turns between checks.
 const EVERY: u32 = 8;
 
 #[derive(Default)]

@@ -45,7 +45,7 @@ impl Checker for Removal {
     }
 }
 
-/// Says whether a write that acts on what is there must see another one.
+/// Returns whether a read-modify-write must see an earlier write.
 fn sees(world: &World<'_>, actor: &Record, write: &Record) -> bool {
     let is_own = actor.session.is_some() && actor.session == write.session;
     write.is_promised()
@@ -54,7 +54,7 @@ fn sees(world: &World<'_>, actor: &Record, write: &Record) -> bool {
         && (is_own || overlaps(world, (actor, actor.levels.1), write))
 }
 
-/// Says whether a removed item stays removed: a concurrent change of its expiry rewrites it.
+/// Returns whether a removed item stays removed: a concurrent change of its expiry rewrites it.
 pub(super) fn is_final(world: &World<'_>, take: &Record) -> bool {
     let Action::Take { place: Place::Key(..), item } = take.action else { return true };
     world.history.extensions(item).all(|extension| sees(world, take, extension))

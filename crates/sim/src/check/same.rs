@@ -20,7 +20,7 @@ impl Checker for Same {
 
     fn end(&mut self, _: &World<'_>, shown: &Shown) -> Result<(), String> {
         let Shown { at, place, seen, outcome, .. } = shown;
-        // What ends by itself may do so between two looks.
+        // These keys may expire between two reads.
         if matches!(place, Place::Key(..)) {
             return Ok(());
         }

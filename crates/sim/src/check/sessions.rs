@@ -41,8 +41,8 @@ impl Checker for Sessions {
 }
 
 impl Sessions {
-    /// A session asks one thing after the other: what it knows now, it knew when it asked next.
-    /// What a fallback node took is kept beside what the session knew.
+    /// A session is sequential, so each write replaces all that it has seen. A write taken by a
+    /// fallback node replaces nothing.
     fn note(&mut self, session: SessionId, record: &Record, is_strict: bool) {
         let place = record.action.place();
         let known = self.known.entry((session, place)).or_default();

@@ -1,4 +1,4 @@
-//! Nothing is left behind: when all is over, no node waits for anything or differs from a peer.
+//! No call is still pending at the end of a run.
 
 use super::{Checker, Shown};
 use crate::world::World;

@@ -1,4 +1,4 @@
-//! What a read shows of the writes that it must see, whichever promise says that it must.
+//! Checks a read against the writes that it must see; shared by several checkers.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use crate::actions::{self, Action, Seen};
 use crate::history::Record;
 use crate::world::World;
 
-/// Holds an answered read to the writes that it must see.
+/// Checks that a read reflects every earlier durable write that `must_see` selects.
 pub(super) fn check(
     world: &World<'_>,
     read: &Record,
@@ -74,9 +74,8 @@ fn check_items(
     Ok(())
 }
 
-/// For numbers, all concurrent versions are looked at: whatever replaced a version was minted
-/// after it. What is shown of them is decided by time, so a plain read is held to it only while
-/// all clocks are right.
+/// A register must show each such write or a later one. A plain read picks among siblings by
+/// timestamp, so it is checked only when clocks are exact.
 fn check_numbers(
     world: &World<'_>,
     read: &Record,

@@ -8,8 +8,7 @@ use crate::history::Record;
 use crate::observed::Observed;
 use crate::world::{START, World};
 
-/// How long ago the oldest write was answered that a command does not show; none for a write, and
-/// when nothing is missing. A promise of no staleness at all would be broken by so much.
+/// The age of the oldest acknowledged write that a read misses; 0 for a write or a fresh read.
 pub(crate) fn behind_ms(world: &World<'_>, read: &Record) -> u64 {
     let lacks_older = |age_ms: u64| {
         let then = read.asked.minus(age_ms);

@@ -17,10 +17,9 @@ use crate::world::World;
 pub(super) struct Transfers {
     /// What each node held last, by shard.
     held: BTreeMap<usize, BTreeMap<u16, Clock>>,
-    /// What each node had of the shards that it gave up, or lost with its disk, and has not held
-    /// since. What it gave up others were proven to have.
+    /// The clocks of the shards that each node has dropped or lost and not held since.
     passed_on: BTreeMap<(usize, u16), Clock>,
-    /// By which view each node acted at the end of its last turn.
+    /// Each node's view at the end of its last turn.
     views: BTreeMap<usize, (ViewHash, View)>,
     is_checked: bool,
 }
@@ -35,7 +34,7 @@ impl Checker for Transfers {
             return Ok(());
         }
         match observed {
-            // What a machine had that is lost for good, others may have heard of before.
+            // A permanently lost machine keeps its entry: peers may act on its earlier reports.
             Observed::Wounded { at } if !world.machines[*at].is_lost => {
                 // Until it is back, no peer can know that it has less now.
                 let lost = self.held.remove(at).unwrap_or_default().into_iter();
@@ -81,8 +80,8 @@ impl Checker for Transfers {
 }
 
 impl Transfers {
-    /// Every owner of when all is settled, by the view of the node that gave a shard up, has what
-    /// it gave up. Where its turn brought another view, it may have gone by the one before.
+    /// Checks that every future owner, in the dropping node's view, has the dropped data. If the
+    /// view changed in this turn, the previous one is accepted too.
     fn check_given_up(
         &self,
         world: &World<'_>,
@@ -110,10 +109,10 @@ impl Transfers {
         for owner in owners(world, &view.settled(), shard)? {
             let at = world.index(owner);
             let held = self.held.get(&at).and_then(|held| held.get(&shard));
-            // It may have passed it on before this node heard that there are others.
+            // The owner may already have handed the shard off under a newer view.
             let held = held.or_else(|| self.passed_on.get(&(at, shard)));
             let missing = clock.difference(held.unwrap_or(&Clock::new()));
-            // What of a retired actor was not known has another name now.
+            // Late operations of a retired actor are minted again under new dots.
             let is_renamed = |actor| {
                 let process = world.machines[at].process.as_ref();
                 process.is_none_or(|process| process.has_retired(shard, actor))
@@ -130,7 +129,7 @@ impl Transfers {
     }
 }
 
-/// The owners of a shard by a view; computed anew, not taken from a node.
+/// The owners of a shard by a view; computed independently of the nodes.
 fn owners(world: &World<'_>, view: &View, shard: u16) -> Result<Vec<NodeId>, String> {
     let copies = Replication::Same(world.setup.replication);
     let count =

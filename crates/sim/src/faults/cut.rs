@@ -11,7 +11,7 @@ use crate::world::World;
 
 #[derive(Debug)]
 struct Cut {
-    /// The ways that are cut.
+    /// The directed links that are cut.
     ways: Vec<(usize, usize)>,
     span_ms: u64,
 }

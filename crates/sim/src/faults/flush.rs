@@ -1,4 +1,4 @@
-//! Disks that do not flush, and say so.
+//! Disks whose `fsync` returns an error.
 
 use std::rc::Rc;
 

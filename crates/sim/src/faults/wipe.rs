@@ -28,7 +28,7 @@ impl Fault for Wipe {
     }
 
     fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
-        // No node could say what time it is if a wrong date were all that is left.
+        // Skip the wipe if only wrong wall clocks would be left to restore cluster time from.
         let others = world.machines.iter().enumerate().filter(|(at, _)| *at != self.node);
         let is_time_known = others.into_iter().any(|(_, machine)| machine.knows_time());
         if !is_time_known && world.machines.iter().any(|machine| machine.clock.is_set_wrong()) {
