@@ -1,8 +1,8 @@
-//! Time, as it passes.
+//! Real time: sleeping and polling.
 
 use std::time::{Duration, Instant};
 
-/// How often conditions are looked at.
+/// The polling interval.
 const INTERVAL: Duration = Duration::from_millis(20);
 
 #[expect(clippy::disallowed_methods, reason = "real processes take real time")]
@@ -19,7 +19,7 @@ pub(crate) fn seconds(span: u64) -> Duration {
     Duration::from_secs(span)
 }
 
-/// Waits until `probe` gives something; an error names what was waited for in vain.
+/// Polls until `probe` returns a value; the timeout error names `what`.
 pub(crate) fn until<T>(
     what: &str,
     timeout: Duration,

@@ -24,10 +24,10 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long shards may take to move.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What is under way between nodes that have caught up, in milliseconds.
+/// The replication lag that still counts as caught up, in milliseconds.
 const LAG_MS_MAX: u64 = 1_000;
 
-/// What a cluster is like.
+/// The topology and settings of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     pub(crate) nodes: usize,
@@ -35,7 +35,7 @@ pub(crate) struct Shape {
     /// Nodes of one machine share a rack, so that no two copies are in it.
     pub(crate) nodes_per_machine: usize,
     pub(crate) world: World,
-    /// Lines of every node's configuration; bytes are made durable at once.
+    /// Extra lines for every node's configuration.
     pub(crate) settings: &'static str,
 }
 
@@ -59,7 +59,7 @@ struct Node {
     redis: SocketAddr,
     peers: SocketAddr,
     child: Option<Child>,
-    /// It was told to leave, or is lost for good.
+    /// It has left, or is permanently lost.
     is_gone: bool,
 }
 
@@ -85,7 +85,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Finds a node a place.
+    /// Allocates a node's addresses.
     fn add(&mut self, node: usize) {
         let [redis, peers] = match &self.hosts {
             Some(hosts) => [7001, 9001].map(|port| hosts.address(node, port)),
@@ -120,8 +120,7 @@ impl Cluster {
         Ok(fs::write(config(&self.directory, node), text)?)
     }
 
-    /// Has one more node join, in the place of a lost one or for itself. Returns its number when
-    /// it answers.
+    /// Joins a new node, optionally replacing a lost one. Returns its index once it responds.
     pub(crate) fn join(&mut self, replaced: Option<usize>) -> anyhow::Result<usize> {
         let (node, contact) = (self.len(), self.members().next().context("somebody is there")?);
         self.add(node);
@@ -136,7 +135,7 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Has a node leave, and stops it when it has given everything away.
+    /// Decommissions a node and stops it.
     pub(crate) fn leave(&mut self, node: usize) -> anyhow::Result<()> {
         let number = (node + 1).to_string();
         self.nodes[node].is_gone = true;
@@ -151,7 +150,7 @@ impl Cluster {
         until("members are at rest", MEMBERS_TIMEOUT, is_over)
     }
 
-    /// Runs the command line against a member; says whether all is well.
+    /// Runs the CLI against a member; returns whether it succeeded.
     fn order(&self, words: &[&str]) -> anyhow::Result<bool> {
         let contact = self.members().next().context("somebody is there")?;
         let address = self.nodes[contact].redis.to_string();
@@ -254,7 +253,7 @@ impl Cluster {
         Ok(command.stdout(Stdio::null()).stderr(log).spawn()?)
     }
 
-    /// Starts a second process over a node's directory; returns how it ended and what it said.
+    /// Starts a second process over a node's directory; returns its exit status and the log.
     pub(crate) fn start_again(&self, node: usize) -> anyhow::Result<(ExitStatus, String)> {
         let mut child = self.spawn(node, &[])?;
         let ended = until("the second process ends", TIMEOUT, || child.try_wait().ok().flatten());
@@ -266,7 +265,7 @@ impl Cluster {
         Ok((status, self.log(node)))
     }
 
-    /// Tries to start a node that is down; returns what it says when it does not start.
+    /// Tries to start a node that is down; returns its log if that fails.
     pub(crate) fn try_start(&mut self, node: usize) -> anyhow::Result<Result<(), String>> {
         match self.start_one(node) {
             Ok(()) => Ok(Ok(())),
@@ -288,7 +287,7 @@ impl Cluster {
         Ok(self.nodes[node].child.is_some())
     }
 
-    /// Ends a node as a crash would.
+    /// Sends SIGKILL.
     pub(crate) fn kill(&mut self, node: usize) -> anyhow::Result<()> {
         let mut child = self.nodes[node].child.take().context("the node is down already")?;
         child.kill()?;
@@ -296,7 +295,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends a node in order.
+    /// Shuts a node down gracefully.
     pub(crate) fn stop(&mut self, node: usize) -> anyhow::Result<()> {
         self.signal(node, Signal::TERM)?;
         let mut child = self.nodes[node].child.take().context("the node is down already")?;
@@ -372,7 +371,6 @@ impl Cluster {
         (linked + 1 >= self.members().count()).then_some(())
     }
 
-    /// Returns what a node says about itself.
     pub(crate) fn status(&self, node: usize) -> anyhow::Result<Value> {
         let mut client = Client::connect(self.nodes[node].redis, seconds(2))?;
         let reply = client.call(&["STARLING", "STATUS"])?;
@@ -380,7 +378,7 @@ impl Cluster {
         Ok(serde_json::from_slice(text)?)
     }
 
-    /// Where a node keeps everything.
+    /// A node's data directory.
     pub(crate) fn data(&self, node: usize) -> PathBuf {
         self.directory.path().join(format!("n{node}"))
     }
@@ -407,7 +405,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for child in self.nodes.iter_mut().filter_map(|node| node.child.as_mut()) {
-            // A paused process dies as well; one that has ended is what the report is about.
+            // This also kills a paused process. Errors for one that has exited are ignored.
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -1,4 +1,4 @@
-//! Writers: each at its pace, through one node until it fails, then through the next.
+//! Rate-limited writers, each of which fails over to the next node on an error.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,18 +13,17 @@ use crate::promises::{Ending, Promises};
 const WRITERS_COUNT: usize = 4;
 /// How long a writer waits for a reply before it goes elsewhere.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// How long a writer pauses before it tries the next node: longer than clocks need to tell writes
-/// apart.
+/// The pause before a failover; long enough for the next write to get a later timestamp.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// What the writers did.
 pub(crate) struct Load {
     pub(crate) promises: Vec<Promises>,
-    /// The longest time in which some writer was not acknowledged anything though it tried.
+    /// The longest time that any writer went without a successful write.
     pub(crate) unavailable: Duration,
 }
 
-/// Writes until told to stop, while `during` runs.
+/// Runs the writers until `during` returns.
 pub(crate) fn run<T>(
     nodes: &[SocketAddr],
     rate: u64,

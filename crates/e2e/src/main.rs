@@ -1,9 +1,8 @@
-//! `faults`: real nodes, real sockets, real files, real crashes; every promise counted.
+//! `faults`: fault tests with real processes, sockets and files.
 //!
 //! Each scenario starts a cluster of processes, writes to it while something breaks, and then reads
 //! everything back from every node. What was acknowledged must be there, what was deleted must stay
-//! gone, and all nodes must say the same. The simulator does this a million times in a world of its
-//! own; here it is done in ours.
+//! gone, and all nodes must agree.
 
 mod client;
 mod clock;
@@ -25,14 +24,14 @@ use clap::Parser;
 use report::Report;
 use scenario::Scenario;
 
-/// Run fault scenarios against real processes and count what they lose: nothing, or it says so
+/// Run fault scenarios against real processes and report any lost data
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  cargo run --release -p e2e -- kill-one wipe-one\n  \
                         cargo run --release -p e2e -- --table docs/reliability.md")]
 struct Arguments {
     /// The scenarios to run; all of them when none is named
     names: Vec<String>,
-    /// Say which scenarios there are
+    /// List the scenarios
     #[arg(long)]
     list: bool,
     /// How long writers write while things break, in seconds
@@ -41,7 +40,7 @@ struct Arguments {
     /// Writes a second, all writers together
     #[arg(long, default_value_t = 1000)]
     rate: u64,
-    /// What scenarios choose by
+    /// The random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Print JSON

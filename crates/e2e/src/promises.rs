@@ -1,4 +1,4 @@
-//! What one writer was promised, and what a node may therefore say.
+//! One writer's history, which bounds the values that a node may return.
 //!
 //! A writer owns its keys, so each has one history: a string that only grows, members that are only
 //! added, keys that are deleted for ever. The counters are shared: their sum must lie between what
@@ -35,7 +35,7 @@ pub(crate) struct Number {
     pub(crate) attempted: u64,
 }
 
-/// Everything one writer was promised.
+/// One writer's acknowledged and in-doubt writes.
 #[derive(Debug, Default)]
 pub(crate) struct Promises {
     pub(crate) writer: usize,
@@ -96,7 +96,7 @@ impl Promises {
                 held.attempted += 1;
                 held.acknowledged += u64::from(is_acknowledged);
             }
-            // A write in doubt may be carried out after its deletion: such keys prove nothing.
+            // A write in doubt may be executed after its deletion: such keys prove nothing.
             Action::Raise { key } => self.raised = is_acknowledged.then_some(*key),
             Action::Delete { key } if is_acknowledged => {
                 self.deleted.insert(*key);

@@ -1,4 +1,4 @@
-//! What came of the scenarios: for a terminal, for programs, for the documentation.
+//! Scenario results as text, JSON or a Markdown table.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -13,7 +13,7 @@ use crate::scenario::{self, Outcome, Scenario, Settings};
 const BEGIN: &str = "<!-- faults: begin -->";
 const END: &str = "<!-- faults: end -->";
 
-/// A scenario and what came of it.
+/// A scenario and its result.
 pub(crate) struct Report {
     scenario: &'static Scenario,
     end: End,
@@ -35,7 +35,7 @@ impl Report {
         Self { scenario, end }
     }
 
-    /// Whether every promise was kept, of a scenario that was played.
+    /// Whether the scenario passed or was skipped.
     pub(crate) fn is_kept(&self) -> bool {
         match &self.end {
             End::Played(Outcome { findings: found, .. }) => {
@@ -85,7 +85,7 @@ impl Report {
     }
 }
 
-/// How what was missing came to the nodes that missed it.
+/// Describes how missed writes were repaired.
 fn path(outcome: &Outcome) -> String {
     match (outcome.by_exchange, outcome.snapshot_syncs) {
         (0, 0) => "writes alone".into(),

@@ -29,7 +29,7 @@ pub(crate) struct Scenario {
 pub(crate) struct Stage<'a> {
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) rng: fastrand::Rng,
-    /// How long all of it takes, waiting for nodes apart.
+    /// The scenario's duration, excluding waits for nodes.
     pub(crate) span: Duration,
 }
 
@@ -50,18 +50,17 @@ impl Stage<'_> {
     }
 }
 
-/// What came of a scenario.
+/// The result of a scenario.
 pub(crate) struct Outcome {
     pub(crate) acknowledged: u64,
     pub(crate) in_doubt: u64,
     pub(crate) unavailable: Duration,
     pub(crate) findings: verify::Findings,
-    /// Operations that nodes got otherwise than by the write itself.
+    /// Operations delivered by anti-entropy.
     pub(crate) by_exchange: u64,
     pub(crate) snapshot_syncs: u64,
 }
 
-/// Plays a scenario.
 pub(crate) fn play(scenario: &Scenario, settings: &Settings) -> anyhow::Result<Outcome> {
     let mut cluster = Cluster::start(&settings.binary, scenario.shape)?;
     let addresses = cluster.addresses();

@@ -16,21 +16,20 @@ const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Keys asked for in one go.
 const BATCH: usize = 500;
 
-/// What was found.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) lost: Vec<String>,
     pub(crate) resurrected: Vec<String>,
     /// Nodes still disagree.
     pub(crate) diverged: Vec<String>,
-    /// How long it took until all nodes said the same.
+    /// How long it took until all nodes agreed.
     pub(crate) converged_after: Duration,
 }
 
-/// What one node says about every key.
+/// One node's reply for every key.
 type Said = BTreeMap<String, Reply>;
 
-/// Waits until all nodes say the same, and holds that against the promises.
+/// Waits until all nodes agree, and checks their data against the writers' histories.
 pub(crate) fn check(nodes: &[SocketAddr], promises: &[Promises]) -> anyhow::Result<Findings> {
     let commands = commands(promises);
     let start = clock::now();

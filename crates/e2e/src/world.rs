@@ -1,5 +1,5 @@
-//! What nodes live in, and what can be done to it: a network of their own, small disks, clocks that
-//! can be moved. Each needs something of the machine; a scenario is left out where that is missing.
+//! Test environments: network namespaces, small disks and adjustable clocks. A scenario is skipped
+//! if the machine lacks what its environment needs.
 
 mod clocks;
 mod disks;
@@ -13,14 +13,14 @@ pub(crate) use clocks::Clocks;
 pub(crate) use disks::Disk;
 pub(crate) use hosts::Hosts;
 
-/// What the nodes of a cluster live in.
+/// The environment that a cluster runs in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum World {
     /// This machine as it is.
     Plain,
-    /// A host for each node, with links that can be made bad.
+    /// A network namespace for each node.
     Hosts,
-    /// A disk for each node that is soon full.
+    /// A small tmpfs for each node.
     SmallDisks,
     /// A clock for each node that can be moved.
     Clocks,
@@ -46,7 +46,7 @@ fn has(program: &str) -> bool {
     Command::new(program).arg("--version").output().is_ok()
 }
 
-/// Runs a program of the system; what it says is the error when it fails.
+/// Runs a system command; on failure the error has its stderr.
 fn run(program: &str, words: &[&str]) -> anyhow::Result<()> {
     let output = Command::new(program).args(words).output();
     let output = output.with_context(|| format!("cannot run {program}"))?;

@@ -1,4 +1,4 @@
-//! Clients that mean harm, or do it without meaning to.
+//! Malicious and misbehaving clients.
 
 use std::io::{ErrorKind, Write as _};
 use std::net::{SocketAddr, TcpStream};

@@ -1,4 +1,4 @@
-//! Processes that end, stop and stand still.
+//! Process crashes, restarts and pauses.
 
 use crate::cluster::Shape;
 use crate::scenario::{Scenario, Stage};
@@ -105,7 +105,7 @@ pub(crate) const PAUSE: Scenario = Scenario {
     during: pause,
 };
 
-/// Kills nodes at once and starts them again: parts of the time pass before, meanwhile and after.
+/// Kills and restarts nodes. The fractions give the time before, during and after the outage.
 fn kill_for_a_while(
     stage: &mut Stage<'_>,
     nodes: &[usize],

@@ -62,7 +62,7 @@ fn damage(stage: &mut Stage<'_>) -> anyhow::Result<()> {
         flip(&file, &mut stage.rng)?;
     }
     if let Err(said) = stage.cluster.try_start(node)? {
-        // It refuses, says what is wrong, and what to do: what an operator would do then.
+        // The node must report the damage. Then wipe it, as an operator would.
         ensure!(said.contains("damaged"), "the node does not say what is wrong: {said}");
         fs::remove_dir_all(&data)?;
         stage.cluster.start_one(node)?;

@@ -1,4 +1,4 @@
-//! One thing after another.
+//! A random sequence of the other scenarios.
 
 use std::time::Duration;
 
@@ -58,8 +58,8 @@ const CRASH_BESIDE_A_PAUSE: Scenario = Scenario {
     },
 };
 
-/// What may come next: whatever breaks a cluster of this shape, leaves its nodes in place and fills
-/// nothing for those that follow; and two faults at once.
+/// The scenarios for this cluster shape that change no members and add no bulk data, plus the
+/// double faults.
 fn episodes() -> Vec<&'static Scenario> {
     let left_out = [&crashes::CALM, &MIXED, &overload::FLOOD, &overload::HOT_KEY];
     let left_out = left_out.into_iter().chain(members::ALL);

@@ -1,5 +1,4 @@
-//! More than a cluster can take: what is accepted is kept, the rest is refused, and it ends with
-//! the load.
+//! Overload: accepted writes are kept, the rest are refused, and the cluster recovers afterwards.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,7 +14,7 @@ use crate::scenario::{Scenario, Stage};
 
 /// What a node may hold in memory however much is asked of it.
 const MEMORY_MAX: u64 = 1 << 30;
-/// Clients that ask as fast as they are answered, and how much each has on its way.
+/// The number of closed-loop clients, and their pipeline depth.
 const CLIENTS_COUNT: usize = 48;
 const PIPELINE: usize = 64;
 
@@ -45,7 +44,7 @@ pub(crate) const HOT_KEY: Scenario = Scenario {
             anyhow::bail!("the counter is gone")
         };
         let sum: u64 = String::from_utf8_lossy(&text).parse()?;
-        // What was cut off at the end may have counted and not been answered.
+        // Requests in flight at the end may be applied but unanswered.
         let doubtful = (CLIENTS_COUNT * PIPELINE) as u64;
         ensure!((done..=done + doubtful).contains(&sum), "{sum} after {done} increments");
         Ok(())

@@ -81,7 +81,7 @@ pub(crate) const FAR: Scenario = Scenario {
     },
 };
 
-/// Chooses a node; the others come with it.
+/// Returns a random node and the two others.
 fn alone(stage: &mut Stage<'_>) -> (usize, [usize; 2]) {
     let alone = stage.any_node();
     (alone, [(alone + 1) % 3, (alone + 2) % 3])

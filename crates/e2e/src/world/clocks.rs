@@ -1,5 +1,5 @@
-//! Clocks that can be moved: nodes read the wall time through libfaketime, which adds what a file
-//! says. Time that only passes is left alone.
+//! Adjustable wall clocks: libfaketime adds an offset from a file. The monotonic clock is
+//! unaffected.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,12 +23,12 @@ impl Clocks {
         self.0.join(format!("n{node}.clock"))
     }
 
-    /// Has a node's clock stand so many seconds ahead, or behind.
+    /// Sets a node's clock offset.
     pub(crate) fn shift(&self, node: usize, seconds: i64) -> anyhow::Result<()> {
         Ok(fs::write(self.file(node), format!("{seconds:+}"))?)
     }
 
-    /// Has a program read its node's clock.
+    /// Preloads libfaketime for a node's process.
     pub(crate) fn put_before(&self, node: usize, command: &mut Command) -> anyhow::Result<()> {
         let library = library().context("libfaketime was there a moment ago")?;
         command

@@ -1,4 +1,4 @@
-//! A disk for a node that is soon full: a file system of a few megabytes in memory.
+//! A small tmpfs, for disk-full tests.
 
 use std::fs;
 use std::io::{ErrorKind, Write as _};
@@ -23,7 +23,7 @@ impl Disk {
         self.0.join("filler")
     }
 
-    /// Takes all the room there is.
+    /// Uses up all free space.
     pub(crate) fn fill(&self) -> anyhow::Result<()> {
         let mut file = fs::File::create(self.filler())?;
         loop {
@@ -34,7 +34,7 @@ impl Disk {
         }
     }
 
-    /// Gives the room back.
+    /// Frees that space again.
     pub(crate) fn clear(&self) -> anyhow::Result<()> {
         Ok(fs::remove_file(self.filler())?)
     }

@@ -1,5 +1,5 @@
-//! A host for each node: network namespaces on a bridge of this machine, and bad weather between
-//! them. Clients stand outside and are not troubled by it.
+//! A network namespace for each node, on one bridge, with packet loss and rate limits between them.
+//! Clients connect from outside, and their packets are not dropped.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use super::run;
 
-/// Where the rules for what a host hears stand.
+/// The nftables family, table and input chain.
 const TABLE: [&str; 3] = ["inet", "weather", "heard"];
 
 pub(crate) struct Hosts {
@@ -63,12 +63,12 @@ impl Hosts {
         command
     }
 
-    /// What some hosts send to a host is lost.
+    /// Drops all packets that `node` receives from these hosts.
     pub(crate) fn deafen(&self, node: usize, to: &[usize]) -> anyhow::Result<()> {
         self.drop_from(node, to, &[])
     }
 
-    /// Of what some hosts send to a host, so many of a hundred packets are lost.
+    /// Drops a percentage of the packets that `node` receives from these hosts.
     pub(crate) fn lose(&self, node: usize, from: &[usize], percent: u8) -> anyhow::Result<()> {
         let percent = percent.to_string();
         self.drop_from(node, from, &["numgen", "random", "mod", "100", "<", &percent])
@@ -81,14 +81,14 @@ impl Hosts {
         self.rule(node, &[&["add", "rule"], &TABLE[..], &source, which, &["drop"]].concat())
     }
 
-    /// What a host sends goes out at a megabit a second.
+    /// Limits a host's outgoing traffic to 1 Mbit/s.
     pub(crate) fn slow_down(&self, node: usize) -> anyhow::Result<()> {
         let rate = ["tbf", "rate", "1mbit", "burst", "16kb", "latency", "400ms"];
         let device = ["-n", &self.names[node], "qdisc", "replace", "dev", "eth0", "root"];
         run("tc", &[&device[..], &rate[..]].concat())
     }
 
-    /// The weather is good again.
+    /// Removes all network faults.
     pub(crate) fn clear_up(&self) -> anyhow::Result<()> {
         (0..self.names.len()).try_for_each(|node| {
             // Fails harmlessly if the host was not slowed down.
@@ -104,9 +104,10 @@ impl Hosts {
 
 impl Drop for Hosts {
     fn drop(&mut self) {
-        // What cannot be taken away now is gone with the machine's next start.
+        // Best effort: leftovers disappear at the next reboot.
         for name in &self.names {
-            // A link goes with its host too, but only later, and the next may want its name.
+            // Deleting the namespace frees the link only later, and the next cluster needs its
+            // name.
             let _ = run("ip", &["link", "delete", name]);
             let _ = run("ip", &["netns", "delete", name]);
         }
