@@ -1,5 +1,4 @@
-//! How long it takes until every owner has a write: one factor changed at a time, and by how many
-//! nodes there are and how far apart; beside what `starling predict` says.
+//! Convergence time by factor, cluster size and latency, compared with `starling predict`.
 
 pub(crate) mod levels;
 mod model;
@@ -18,7 +17,7 @@ const DRAIN_MS: u64 = 1_000;
 /// The percentiles in the tables: name, thousandths.
 const SHARES: [(&str, u32); 3] = [("p50", 500), ("p95", 950), ("p99", 990)];
 
-/// A world that differs from the usual one in one thing.
+/// A setup that differs from the baseline in one factor.
 struct Case {
     factor: &'static str,
     setup: Setup,
@@ -26,7 +25,7 @@ struct Case {
     crashes: Vec<Outage>,
 }
 
-/// What was measured, and what was to be expected.
+/// The measurements and the prediction.
 struct Found {
     measures: Measures,
     predicted: Histogram,
@@ -87,7 +86,7 @@ fn by_extent(size: Size, section: &mut Section) {
     let mut rows = Vec::new();
     for (place, datacenters, far) in places {
         for count in counts {
-            // Hundreds of nodes have much to tell each other: a few seconds are enough.
+            // Hundreds of nodes are slow to simulate, and a few seconds are enough.
             let mut setup = usual(Size::Small);
             setup.datacenters = vec![count / datacenters; datacenters as usize];
             // Enough that every node owns some.
@@ -103,13 +102,13 @@ fn by_extent(size: Size, section: &mut Section) {
     section.table(&titles(&["where", "nodes"], &[]), &rows);
 }
 
-/// The titles of a table with times; before them, what was run, and after them, what else is told.
+/// The titles of the latency columns, between `before` and `after`.
 fn titles<'a>(before: &[&'a str], after: &[&'a str]) -> Vec<&'a str> {
     let times = SHARES.iter().flat_map(|(name, _)| [*name, "predicted"]);
     before.iter().copied().chain(["writes"]).chain(times).chain(after.iter().copied()).collect()
 }
 
-/// The world from which the others differ in one thing.
+/// The baseline setup.
 fn usual(size: Size) -> Setup {
     Setup {
         shards: 16,
@@ -139,7 +138,7 @@ fn cases(size: Size) -> Vec<Case> {
         case(factor, setup)
     };
     let lost = |permille| Noise { lost_permille: permille, ..Noise::default() };
-    // Longer ways and more commands: there are many writes under way that may meet.
+    // Higher latency and load, so that more writes conflict.
     let busy = |one: &mut Setup, places| {
         one.near = Delay::between(10, 20);
         one.ask_every_ms = 1;
@@ -177,7 +176,7 @@ impl Case {
             plan.ask_when_ready();
             self.outages.iter().for_each(|outage| plan.cut(outage));
             self.crashes.iter().for_each(|outage| plan.crash(outage));
-            // The end of a run starts all nodes anew: what is under way arrives before.
+            // Let messages arrive before the end of the run restarts all nodes.
             plan.setup.duration_ms += DRAIN_MS;
             let (outcome, measured) = sim::measure(&plan);
             outcome.unwrap_or_else(|broken| panic!("{}, seed {seed}: {broken}", self.factor));
@@ -202,12 +201,12 @@ impl Found {
         cells
     }
 
-    /// The slowest, and what else became of the writes.
+    /// The maximum time, and the shares of repaired and of conflicting writes.
     fn ways(&self, owners: u32) -> [String; 3] {
         let Measures { converged_ms, rounds, nodes, .. } = &self.measures;
         let writes = converged_ms.len().max(1) as f64;
         let late = rounds.iter().filter(|rounds| **rounds > 0).count();
-        // Each owner counts the values that it sees meet.
+        // Every owner counts each conflict.
         let met = nodes.iter().map(|node| node.conflicts).sum::<u64>() as f64 / f64::from(owners);
         let percent = |part: f64| format!("{} %", number(part * 100.0 / writes));
         [whole(percentile(converged_ms, 1_000).unwrap_or(0)), percent(late as f64), percent(met)]
@@ -217,7 +216,7 @@ impl Found {
         self.predicted.quantile(f64::from(permille) / 1_000.0) as f64 / 1_000.0
     }
 
-    /// Which share of the writes took at most how long.
+    /// The cumulative distribution of convergence times.
     fn line(&self, name: &str) -> Line {
         let held = &self.measures.converged_ms;
         line(name, |permille| percentile(held, permille).unwrap_or(0) as f64)

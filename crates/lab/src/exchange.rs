@@ -40,7 +40,7 @@ pub(crate) fn run(size: Size) -> Section {
     section
 }
 
-/// Makes so many values differ and repairs them, by the trees first without keeping it.
+/// Changes values at the source, then measures a dry-run repair by tree and a real one by clock.
 fn measure(pair: &mut Pair, differences: u64) -> Row {
     pair.differ(differences);
     let by_tree = pair.compare_trees();
@@ -124,7 +124,7 @@ fn judge(rows: &[Row], section: &mut Section) {
     );
 }
 
-/// The field's table: how the cost grows with the number of keys.
+/// How the cost grows with the number of keys.
 fn by_size(sizes: &[u64], section: &mut Section) {
     let mut rows = Vec::new();
     for &keys in sizes {
@@ -149,7 +149,7 @@ fn by_size(sizes: &[u64], section: &mut Section) {
     section.table(&["", "by clock", "messages", "by tree", "messages"], &rows);
 }
 
-/// The least bytes that tell which of the keys have which new values.
+/// The information-theoretic minimum, in bytes, to identify the changed keys and their values.
 fn limit(keys: u64, differences: u64) -> f64 {
     let (keys, differences) = (keys as f64, differences as f64);
     let ways = ln_factorial(keys) - ln_factorial(differences) - ln_factorial(keys - differences);

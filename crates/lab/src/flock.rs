@@ -1,7 +1,7 @@
 //! Many production gossip machines over one simulated network, in virtual time.
 //!
-//! Built for thousands: a millisecond costs what happens in it, and what all think of all is one
-//! table of bytes. The same seed gives the same flight.
+//! Scales to thousands of nodes: the cost is per event, and all liveness states are one byte
+//! matrix. The same seed gives the same run.
 
 mod opinions;
 mod traffic;
@@ -38,13 +38,13 @@ impl Default for Links {
 struct Bird {
     gossip: Gossip,
     is_up: bool,
-    /// It does nothing before.
+    /// The end of its pause.
     asleep_until: u64,
     /// What has arrived meanwhile.
     inbox: Vec<Message>,
-    /// Added to the way of every message to and from it.
+    /// Extra latency for all its messages.
     slow_ms: u64,
-    /// The earliest time for which a waking is in the wheel.
+    /// Its earliest wake-up in the timer wheel.
     wakes_at: u64,
 }
 
@@ -54,7 +54,6 @@ enum Due {
     Arrive(usize, Box<Message>),
 }
 
-/// All nodes.
 #[derive(Debug)]
 pub(crate) struct Flock {
     now: u64,
@@ -64,13 +63,13 @@ pub(crate) struct Flock {
     wheel: Wheel<Due>,
     pub(crate) opinions: Opinions,
     pub(crate) traffic: Traffic,
-    /// Whose changes are waited for, and when each other node learned of one.
+    /// The watched writer, and when each other node learned of its change.
     watched: Option<(NodeId, Vec<u64>)>,
     outbox: Outbox,
 }
 
 impl Flock {
-    /// Starts so many nodes that have just met: each has heard each of the others.
+    /// Starts `count` nodes that already see each other as alive.
     pub(crate) fn warm(seed: u64, count: usize, config: &Config) -> Self {
         let mut flock = Self {
             now: START_MS,
@@ -104,10 +103,10 @@ impl Flock {
         flock
     }
 
-    /// Lets one node hear two rising signs of life of each of the others, as it would at a start.
+    /// Gives one node two increasing heartbeats from every other, as at startup.
     ///
-    /// Of thousands, what all hold of all is the memory that an experiment takes. A B-tree that is
-    /// filled in order is half empty; this order fills the gaps, too.
+    /// Peer tables dominate memory use. A B-tree filled in key order is half empty; this order
+    /// packs it better.
     fn introduce(&mut self, at: usize) {
         let is_first = |other: &usize| other % 12 < 7;
         let first = (0..self.birds.len()).filter(is_first);
@@ -132,14 +131,13 @@ impl Flock {
         }
     }
 
-    /// Lets time pass.
     pub(crate) fn run(&mut self, span_ms: u64) {
         let end = self.now + span_ms;
         self.run_until(end, |_| false);
     }
 
-    /// Lets time pass until something holds, looked at each millisecond, or the end comes; whether
-    /// it held.
+    /// Runs until the condition holds or until `end_ms`, checking every millisecond. Returns
+    /// whether it held.
     pub(crate) fn run_until(&mut self, end_ms: u64, mut holds: impl FnMut(&Self) -> bool) -> bool {
         while self.now < end_ms {
             self.pass_millisecond();
@@ -259,13 +257,11 @@ impl Flock {
         self.watched.as_ref().map_or(&[], |(_, learned)| learned)
     }
 
-    /// Ends a node.
     pub(crate) fn kill(&mut self, at: usize) {
         self.birds[at].is_up = false;
         self.opinions.forget_observer(at);
     }
 
-    /// Lets a node do nothing for a while.
     pub(crate) fn pause(&mut self, at: usize, span_ms: u64) {
         let bird = &mut self.birds[at];
         bird.asleep_until = self.now + span_ms;
@@ -273,7 +269,7 @@ impl Flock {
         self.schedule(at);
     }
 
-    /// Makes every way to and from a node longer.
+    /// Adds latency to all messages to and from a node.
     pub(crate) fn slow_down(&mut self, at: usize, slow_ms: u64) {
         self.birds[at].slow_ms = slow_ms;
     }
@@ -287,7 +283,7 @@ impl Flock {
         self.birds.iter().filter(|bird| bird.is_up).count()
     }
 
-    /// Whether all that is held is the same on all nodes.
+    /// Whether all live nodes have the same state hash.
     pub(crate) fn is_equal(&self) -> bool {
         let mut hashes = self.birds.iter().filter(|b| b.is_up).map(|b| b.gossip.state_hash());
         let first = hashes.next();
@@ -295,12 +291,11 @@ impl Flock {
     }
 }
 
-/// The settings that every node has if nothing else is said.
 pub(crate) fn defaults() -> Config {
     Config::new(CLUSTER)
 }
 
-/// One key of each node's map has changed or will: nodes are numbered from one.
+/// Node ids start at 1.
 fn node(at: usize) -> NodeId {
     NodeId(u32::try_from(at + 1).expect("experiments are smaller"))
 }

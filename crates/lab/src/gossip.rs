@@ -1,4 +1,4 @@
-//! Gossip at scale: the production machine alone, thousands of it.
+//! Gossip experiments with thousands of production state machines.
 
 pub(crate) mod deaths;
 pub(crate) mod spread;

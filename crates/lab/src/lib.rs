@@ -1,12 +1,11 @@
 //! The laboratory: experiments with the production code at scale, in virtual time.
 //!
 //! Each experiment is a file that measures and returns a [`Section`]: what it found as tables and
-//! plots, and for every bar it is held to whether it was met. `cargo run --release -p lab -- all`
-//! runs them all and writes the figures into `docs/scale.md`, between marks that name the
-//! experiment; the prose around them is written by hand.
+//! plots, and whether each target was met. `cargo run --release -p lab -- all` runs them all and
+//! writes the figures into `docs/scale.md`, between marks that name the experiment; the prose
+//! around them is written by hand.
 //!
-//! Everything drawn comes from a seed that stands in the experiment. Only times of this machine
-//! and memory differ from run to run, and are named as such.
+//! Each experiment has a fixed seed. Only CPU times and memory vary between runs.
 
 mod convergence;
 mod exchange;
@@ -28,7 +27,7 @@ pub use section::{Bar, Picture, Section};
 pub enum Size {
     /// As published: seconds to minutes each.
     Full,
-    /// The same code over little, so that the tests can run it.
+    /// Scaled down for tests.
     Small,
 }
 

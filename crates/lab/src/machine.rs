@@ -1,14 +1,14 @@
-//! What this machine spends: time, the one figure that is not the same everywhere, and memory.
+//! Measures real CPU time and memory.
 
 use std::time::{Duration, Instant};
 
 use peak_alloc::PeakAlloc;
 
-/// Counts what is in use.
+/// Counts allocated bytes.
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Time that passes here, not in the experiment.
+/// Measures real time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stopwatch(Instant);
 
@@ -23,8 +23,7 @@ impl Stopwatch {
     }
 }
 
-/// The time for which a core has worked for this thread; the time of the wall where the system does
-/// not tell, which is the same on a machine with nothing else to do.
+/// This thread's CPU time, or the elapsed time if the system does not report it.
 pub(crate) fn worked(since: Stopwatch) -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok();
     let nanos = text.and_then(|text| text.split(' ').next()?.parse().ok());
@@ -41,7 +40,7 @@ pub(crate) fn memory_peak() -> u64 {
     MEMORY.peak_usage() as u64
 }
 
-/// Forgets how much was in use at most so far.
+/// Resets the peak.
 pub(crate) fn watch_memory() {
     MEMORY.reset_peak_usage();
 }

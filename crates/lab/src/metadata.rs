@@ -1,4 +1,4 @@
-//! What a node must know of a large cluster before it serves: the placement, and its peers.
+//! The startup time, memory and idle cost of one node in a large cluster.
 
 use causality::{Instant, Millis, NodeId};
 use node::{Clocks, Config, Event, MemberConfig, Node, Outbox};
@@ -13,7 +13,7 @@ const START: Millis = Millis(1_700_000_000_000);
 const DATACENTERS: u32 = 3;
 const RACKS: u32 = 4;
 
-/// What one node of a cluster takes.
+/// One node's resource use.
 struct Taken {
     shards_here: usize,
     start_ms: f64,

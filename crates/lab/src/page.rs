@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-/// Why a page was left as it was.
+/// A marker is missing; the page is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageError {
     /// The mark that is missing, or that does not follow the other one.

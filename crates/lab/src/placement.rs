@@ -109,7 +109,7 @@ impl Case {
         let in_each = self.nodes / self.datacenters;
         for datacenter in 0..self.datacenters {
             for place in 0..in_each {
-                // Ids from anywhere: nothing may rest on their being one after the other.
+                // Random ids, so that nothing depends on consecutive ones.
                 while view.admit(self.member(rng.u32(..), datacenter, place)).is_err() {}
             }
         }

@@ -1,4 +1,4 @@
-//! What an experiment found: text, pictures, and the bars it was held to.
+//! The results of an experiment: text, plots and targets.
 
 use std::fmt::{Display, Write as _};
 
@@ -15,25 +15,25 @@ pub struct Section {
 /// A plot with the name of its file.
 #[derive(Debug)]
 pub struct Picture {
-    /// The name, without an ending.
+    /// The file name, without its extension.
     pub name: String,
     /// What is drawn.
     pub plot: Plot,
 }
 
-/// A promise about a measured number.
+/// A target for a measurement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bar {
-    /// What is promised.
+    /// The target.
     pub promise: String,
     /// What was measured.
     pub measured: String,
-    /// Whether that keeps the promise.
+    /// Whether the target is met.
     pub is_met: bool,
 }
 
 impl Section {
-    /// One that says nothing yet.
+    /// An empty section.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -67,12 +67,12 @@ impl Section {
         self.pictures.push(Picture { name: name.to_owned(), plot });
     }
 
-    /// Adds a promise and what was measured.
+    /// Adds a target and its measurement.
     pub fn bar(&mut self, is_met: bool, promise: impl Into<String>, measured: impl Into<String>) {
         self.bars.push(Bar { promise: promise.into(), measured: measured.into(), is_met });
     }
 
-    /// The section in Markdown: what was found, then the bars.
+    /// Renders the results, then the targets, as Markdown.
     #[must_use]
     pub fn markdown(&self) -> String {
         let mut text = self.text.clone();
@@ -92,7 +92,7 @@ impl Section {
         &self.pictures
     }
 
-    /// The bars.
+    /// The targets.
     #[must_use]
     pub fn bars(&self) -> &[Bar] {
         &self.bars
@@ -116,7 +116,7 @@ pub(crate) fn whole(number: u64) -> String {
     text
 }
 
-/// A number with as many digits as say something.
+/// Formats a number with about three significant digits.
 pub(crate) fn number(value: f64) -> String {
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "not below zero")]
     match value {

@@ -1,4 +1,4 @@
-//! The settings that a node has if nothing else is said.
+//! The default node configuration for experiments.
 
 use causality::{ContextKey, Incarnation, NodeId};
 use node::{Config, CoordinationConfig, GossipConfig, MemberConfig, Origin, VerificationConfig};

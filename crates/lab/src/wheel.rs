@@ -1,4 +1,4 @@
-//! What happens when: a ring of milliseconds, each with its events in the order they were put.
+//! A timer wheel with one FIFO slot per millisecond.
 //!
 //! A heap of millions of events would cost more than the machines that cause them.
 
@@ -17,18 +17,18 @@ impl<T> Wheel<T> {
         Self { slots: (0..SPAN).map(|_| Vec::new()).collect(), now }
     }
 
-    /// Puts an event at a time, at the end of the ring if that is nearer.
+    /// Schedules an event, clamping its time to the wheel's range.
     pub(crate) fn put(&mut self, at: u64, event: T) {
         let at = at.clamp(self.now, self.now + SPAN - 1);
         self.slots[slot(at)].push(event);
     }
 
-    /// Whether an event at that time keeps it.
+    /// Whether a time is within the wheel's range.
     pub(crate) const fn reaches(&self, at: u64) -> bool {
         at < self.now + SPAN
     }
 
-    /// Takes the events of now; those that are put to now meanwhile are for the next call.
+    /// Takes the events that are due now.
     pub(crate) fn take(&mut self) -> Vec<T> {
         std::mem::take(&mut self.slots[slot(self.now)])
     }

@@ -15,7 +15,7 @@ const LEVELS: [Level; 6] =
 /// How many nodes each of the two datacenters has.
 const NODES: u32 = 5;
 
-/// What is not there for the whole run.
+/// The failure that lasts for the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Failure {
     OneDown,

@@ -1,8 +1,7 @@
-//! What `starling predict` says of a run: the same model, over what the nodes of the run measured.
+//! Applies the model of `starling predict` to the measurements of a simulated run.
 //!
-//! The model draws every way independently, as half of a round trip that a node has measured with
-//! its own writes, and takes the longest. So it knows of losses and outages what the nodes have
-//! seen of them, and takes a half of that, as if the way back had waited as long.
+//! The model draws each one-way delay independently, as half of a measured round trip, and takes
+//! the maximum. Delays from loss and outages are halved too, as if both directions had them.
 
 use node::pbs::{Datacenter, Peer, Prediction, Question, Quorum, predict};
 use node::{Histogram, Introspection};
@@ -29,7 +28,7 @@ pub(super) fn predicted(setup: &Setup, nodes: &[Introspection], seed: u64) -> Op
     predict(question, DRAWS, &mut fastrand::Rng::with_seed(seed))
 }
 
-/// All round trips from nodes to datacenters that stand to them in some way.
+/// Merges the round trips of the selected (node, datacenter) pairs.
 fn trips(nodes: &[Introspection], is_wanted: impl Fn(&Introspection, &str) -> bool) -> Histogram {
     let mut trips = Histogram::new();
     for node in nodes {

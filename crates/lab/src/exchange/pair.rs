@@ -20,7 +20,7 @@ const REQUEST: RequestId = RequestId(77);
 /// What nodes ask for at a time.
 const BUDGET: u32 = 1 << 20;
 
-/// A replica with its store and the link it speaks on.
+/// A replica with its store and encoder.
 struct Side {
     replica: Replica,
     store: MemoryStore,
@@ -64,7 +64,7 @@ impl Pair {
         }
     }
 
-    /// Repairs by clock: the receiver says what it has, the source sends what is missing.
+    /// Repairs by clock: the receiver sends its clock, the source sends what is missing.
     pub(super) fn compare_clocks(&mut self, missing: u64) -> Cost {
         let (shard, request) = (SHARD, REQUEST);
         self.start();

@@ -1,10 +1,9 @@
-//! What every node thinks of every other, kept as one table, and when a judgement began.
+//! The matrix of each node's liveness as seen by every other node.
 //!
 //! Invariant: `suspects` and `downs` are the column sums of the table over the observers that run.
 
 use gossip::Liveness;
 
-/// All opinions.
 #[derive(Debug)]
 pub(crate) struct Opinions {
     count: usize,
@@ -26,7 +25,7 @@ enum Opinion {
 }
 
 impl Opinions {
-    /// All think well of all.
+    /// All nodes start as alive.
     pub(crate) fn new(count: usize) -> Self {
         Self {
             count,
@@ -81,7 +80,7 @@ impl Opinions {
         }
     }
 
-    /// Whether as many nodes as run take another one for down.
+    /// Whether all running nodes consider the subject down.
     pub(crate) fn is_down_for_all(&self, subject: usize, up_count: usize) -> bool {
         self.downs[subject] as usize >= up_count
     }

@@ -8,9 +8,9 @@ use wire::{HEADER_SIZE, News};
 pub(crate) struct Traffic {
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
-    /// Of them: rumours that ride along on messages of any kind.
+    /// The part that is piggybacked rumours.
     pub(crate) rumor_bytes: u64,
-    /// Of them: lists and differences of what is held, their rumours apart.
+    /// The part that is digests and deltas, excluding their rumours.
     pub(crate) exchange_messages: u64,
     pub(crate) exchange_bytes: u64,
 }
@@ -44,13 +44,13 @@ impl Traffic {
         }
     }
 
-    /// What would be sent if nothing ever happened: openings and signs of life.
+    /// The baseline traffic: hashes and probes.
     pub(crate) const fn idle_bytes(&self) -> u64 {
         self.bytes - self.rumor_bytes - self.exchange_bytes
     }
 }
 
-/// Whether a message says more than that all is equal, or that a node is up.
+/// Whether a message carries digests or deltas.
 const fn is_exchange(body: &Body) -> bool {
     match body {
         Body::Syn { page, .. } => page.is_some(),

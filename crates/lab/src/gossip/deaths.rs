@@ -10,12 +10,12 @@ const SEED: u64 = 43;
 const TIMEOUT_MS: u64 = 60_000;
 const BOUND_MS: u64 = 15_000;
 
-/// What the deaths of one flock came to.
+/// The detection times in one cluster.
 struct Deaths {
     /// Milliseconds until the first node knew, and until all did; sorted.
     first: Vec<u64>,
     all: Vec<u64>,
-    /// How many were declared down that lived.
+    /// The number of live nodes wrongly declared down.
     wrongly: usize,
 }
 

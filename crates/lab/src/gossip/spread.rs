@@ -14,20 +14,20 @@ use crate::section::{Section, bytes, number, whole};
 
 const SEED: u64 = 41;
 const CHANGES: u32 = 10;
-/// The fanout of every node if nothing else is said.
+/// The default fanout.
 const USUAL: usize = 3;
 const ROUND_MS: u64 = 1_000;
 /// How long a change may take before it counts as lost.
 const TIMEOUT_MS: u64 = 120_000;
 
-/// What the changes of one flock came to.
+/// The dissemination results in one cluster.
 struct Spread {
     /// Rounds until 99.9 % of the nodes knew, and until all did, per change.
     nearly: Vec<f64>,
     all: Vec<f64>,
-    /// Lists and differences, per node and change.
+    /// Bytes of digests and deltas, per node and change.
     exchange: f64,
-    /// Openings and signs of life, per node and second.
+    /// Bytes of hashes and probes, per node and second.
     idle: f64,
 }
 
@@ -165,7 +165,7 @@ fn by_loss(size: Size, section: &mut Section) {
     );
 }
 
-/// Every node writes in the same moment: the most that gossip can ever have to tell.
+/// The worst case: every node writes at once.
 fn all_at_once(size: Size, section: &mut Section) {
     let counts: &[usize] = if size == Size::Full { &[10, 100, 1_000] } else { &[10, 40] };
     let mut rows = Vec::new();

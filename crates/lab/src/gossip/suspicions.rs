@@ -1,5 +1,4 @@
-//! How often nodes are suspected, or even declared down, that live: under loss, when they are slow,
-//! and when they pause.
+//! False positives of the failure detector under loss, latency and pauses.
 
 use std::time::Duration;
 
@@ -92,7 +91,7 @@ fn under_loss(size: Size, section: &mut Section) {
     );
 }
 
-/// The one bar about this machine.
+/// Checks the CPU time and memory of the experiment itself.
 fn judge_cost(size: Size, took: Duration, section: &mut Section) {
     if size == Size::Small {
         return;
