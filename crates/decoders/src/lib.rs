@@ -1,9 +1,8 @@
-//! One body per decoder that takes arbitrary bytes: run by this crate's tests on stable, and by the
-//! targets under `fuzz/` for any length of time.
+//! One fuzz target per decoder: run by this crate's tests on stable, and by the harnesses under
+//! `fuzz/` for any length of time.
 //!
-//! Invariant: a body panics if and only if the code under test is wrong: it panicked itself, or
-//! what it decoded does not encode to what it came from. Errors are what most inputs give.
-//! Leaves to others: where the bytes come from.
+//! Invariant: a target panics only if the code under test panics or fails a round trip. Decoding
+//! errors are expected.
 
 mod link;
 mod plain;
@@ -13,10 +12,10 @@ mod stored;
 
 pub use script::{Script, put_part};
 
-/// A body by its name, which is also the name of the fuzz target.
+/// A fuzz target and its name.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// Every body.
+/// Every fuzz target.
 pub const TARGETS: &[Target] = &[
     ("codec_values", plain::codec_values),
     ("client_context", plain::client_context),
@@ -33,10 +32,10 @@ pub const TARGETS: &[Target] = &[
     ("cell_views", shard::cell_views),
 ];
 
-/// Runs the body of a name.
+/// Runs a target by name.
 ///
 /// # Panics
-/// There is none, or the code under test is wrong.
+/// There is no such target, or it found a bug.
 pub fn run(name: &str, input: &[u8]) {
     let found = TARGETS.iter().find(|(known, _)| *known == name);
     let (_, body) = found.unwrap_or_else(|| panic!("no body is called {name}"));

@@ -14,7 +14,7 @@ pub(crate) fn decode(kind: Kind, body: &[u8]) -> Option<Message> {
     Decoder::new().message(&frame).ok()
 }
 
-/// Whatever decodes is a message like any other: it can be sent on and arrives the same.
+/// Asserts that a decoded message survives a round trip.
 fn assert_whole(message: &Message) {
     let limit = FrameLimit::default();
     let mut bytes = Vec::new();
@@ -27,7 +27,7 @@ fn assert_whole(message: &Message) {
     assert_eq!(Decoder::new().message(&frame).as_ref(), Ok(message));
 }
 
-/// A stream of frames; the first of them while the peer may send a handshake only.
+/// A stream of frames, the first under the handshake's size limit.
 pub(crate) fn wire_stream(input: &[u8]) {
     let mut decoder = Decoder::new();
     let mut limit = FrameLimit::HANDSHAKE;
@@ -47,8 +47,8 @@ pub(crate) fn wire_stream(input: &[u8]) {
     }
 }
 
-/// The body of one message; the first byte says of which kind. Operations are read alike whether
-/// they are owned or borrowed.
+/// The body of one message; the first byte selects its kind. Operations are read alike whether they
+/// are owned or borrowed.
 pub(crate) fn wire_message(input: &[u8]) {
     let mut script = Script::new(input);
     let kind = Kind::ALL[usize::from(script.byte()) % Kind::ALL.len()];
@@ -67,7 +67,7 @@ pub(crate) fn wire_message(input: &[u8]) {
     }
 }
 
-/// News of membership and liveness: what decodes can be passed on and arrives the same.
+/// Control messages must survive a round trip.
 pub(crate) fn wire_news(input: &[u8]) {
     if let Ok(news) = News::decode(input) {
         assert_eq!(News::decode(&news.encode()), Ok(news));
@@ -77,7 +77,7 @@ pub(crate) fn wire_news(input: &[u8]) {
 const ROUNDS_MAX: usize = 200;
 const NODES_MAX: NonZeroUsize = NonZeroUsize::new(8).expect("not zero");
 
-/// A walk whose other side answers and asks whatever it likes: it ends, and so does the answer.
+/// A tree walk must terminate, whatever the peer sends.
 pub(crate) fn merkle_walk(input: &[u8]) {
     let mut script = Script::new(input);
     let mut tree = Tree::for_count(u64::from(script.byte()) * 1000);

@@ -1,5 +1,4 @@
-//! Decoders that need nothing but their bytes: numbers, contexts of clients, and what a Redis
-//! client or server says.
+//! Stateless decoders: numbers, client contexts, and RESP requests and replies.
 
 use causality::{Context, ContextError, ContextKey, ContextScope};
 use codec::{Reader, put_slice, put_varint, varint_len};
@@ -7,7 +6,7 @@ use resp::{Limits, Parsed, ParsedReply, Parser, ReplyLimits, ReplyParser};
 
 use crate::script::Script;
 
-/// Each number and slice that is read was written in exactly the bytes that were taken for it.
+/// Each decoded number and slice encodes to exactly the bytes that were read.
 pub(crate) fn codec_values(input: &[u8]) {
     let mut reader = Reader::new(input);
     while !reader.is_empty() {
@@ -46,7 +45,7 @@ pub(crate) fn client_context(input: &[u8]) {
     }
 }
 
-/// The hash that a context's body must bear: an attacker who has the secret.
+/// Computes a valid MAC, as an attacker with the secret could.
 fn mac_of(key: &ContextKey, body: &[u8]) -> u64 {
     let mut bound = Vec::new();
     bound.extend_from_slice(&SCOPE.cluster.to_le_bytes());
@@ -56,7 +55,7 @@ fn mac_of(key: &ContextKey, body: &[u8]) -> u64 {
     key.mac("context", &bound)
 }
 
-/// Commands of a client, the input cut in two: the same come out as from the whole.
+/// Parsing requests in two chunks must give the same commands as parsing them whole.
 pub(crate) fn resp_requests(input: &[u8]) {
     let mut script = Script::new(input);
     let cut = usize::from(u16::from_le_bytes(script.array()));
@@ -65,7 +64,7 @@ pub(crate) fn resp_requests(input: &[u8]) {
     assert_eq!(commands(&[cut.min(stream.len()), stream.len()], stream), whole);
 }
 
-/// The commands of a stream that arrives up to each of some ends; `None` stands for its failure.
+/// Parses a stream that arrives in chunks ending at `ends`; `None` marks a parse error.
 fn commands(ends: &[usize], stream: &[u8]) -> Vec<Option<Vec<Vec<u8>>>> {
     let mut parser = Parser::new(Limits::default());
     let mut found = Vec::new();

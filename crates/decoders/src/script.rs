@@ -57,7 +57,7 @@ impl<'a> Script<'a> {
         self.rest
     }
 
-    /// Says whether everything was read.
+    /// Returns whether everything was read.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.rest.is_empty()

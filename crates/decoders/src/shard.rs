@@ -1,5 +1,4 @@
-//! What peers and clients may make a sound replica do: exchange, state exchange, sealing, and
-//! cells whose payloads are of no known form.
+//! Fuzzes a healthy replica with peer messages and with malformed cell payloads.
 
 use causality::{Dots, Millis};
 use cells::{Change, Family};
@@ -101,7 +100,7 @@ fn take(
     Ok(())
 }
 
-/// The input is cells of one key: as every data type would write them, or none would.
+/// The input is cells of one key, well-formed or not.
 pub(crate) fn cell_views(input: &[u8]) {
     let mut script = Script::new(input);
     let mut store = MemoryStore::new();

@@ -1,8 +1,7 @@
-//! What a store may hand back: the formats of replicas are private, so they are decoded by
-//! opening a replica over them and asking it everything that can be asked.
+//! Fuzzes the stored formats. They are private, so a replica is opened over the input and
+//! exercised.
 //!
-//! A store that is damaged without noticing it (checksums and the disk agree on nonsense) must
-//! lead to errors, and to nothing else.
+//! Corruption that passes the checksums must cause errors, never panics.
 
 use causality::{Actor, Clock, Dot, HybridTime, Incarnation, Millis, NodeId};
 use cells::types::zset::{self, Toward};
@@ -22,7 +21,7 @@ pub(crate) const NOW: Millis = Millis(1_760_000_000_000);
 pub(crate) const KEY: KeyAddress<'static> = KeyAddress { keyspace: Keyspace(1), key: b"key" };
 /// The highest counter that peers accept.
 const COUNTER_MAX: u64 = (1 << 48) - 1;
-/// Cells that samples have too.
+/// Cells that also occur in the seed corpus.
 const WRITTEN: [(Family, &[u8]); 3] =
     [(Family::Register, b""), (Family::SetMember, b"m\x01"), (Family::ZsetMember, b"m\x01")];
 const EXPIRY_INDEX: &[u8] = &[0, 0, 0, 0, 1];
@@ -66,7 +65,7 @@ pub(crate) fn replica_records(input: &[u8]) {
             continue;
         }
         store.append(SHARD, id, &record).expect("memory does not fail");
-        // After an error the next one is tried all the same: worse than what servers do.
+        // Unlike a server, continue after an error.
         let replayed = replica.replay(&mut store, NOW, &Entry { shard: SHARD, id, record });
         is_recovered &= replayed.is_ok();
     }
@@ -107,7 +106,7 @@ fn group_of(key: KeyAddress<'_>) -> Vec<u8> {
     [&keyspace[..], &key.hash().to_be_bytes(), key.key].concat()
 }
 
-/// Asks a replica everything that changes nothing but itself. Refusals are as good as answers.
+/// Calls every read operation of a replica, ignoring errors.
 pub(crate) fn read_everything(replica: &mut Replica, store: &mut MemoryStore) {
     let clock = replica.whole_clock();
     let known = replica.clock().iter().map(|(actor, _)| actor).next();
@@ -131,7 +130,7 @@ pub(crate) fn read_everything(replica: &mut Replica, store: &mut MemoryStore) {
 }
 
 /// Changes a replica in every way a client or a peer may, until damage is found: from then on its
-/// owner must open it again. Other refusals are as good as answers.
+/// owner must open it again. Other errors are ignored.
 fn change_everything(replica: &mut Replica, store: &mut MemoryStore) -> Result<(), ReplicaError> {
     go_on(replica.mint_clear(store, NOW, KEY))?;
     let mut counters = [1, 2, 3, 4, 5, 6, 7, 8, 9, COUNTER_MAX].into_iter().cycle();
@@ -167,7 +166,7 @@ fn go_on<T>(outcome: Result<T, ReplicaError>) -> Result<(), ReplicaError> {
     }
 }
 
-/// Gives a peer that has nothing all there is.
+/// Serves an exchange to an empty peer.
 fn give_everything(replica: &Replica, store: &mut MemoryStore) {
     if replica.condition() == Condition::Fetching {
         return;
