@@ -1,4 +1,4 @@
-//! Anti-entropy: brings what replication has missed.
+//! Anti-entropy: repairs what replication has missed.
 //!
 //! The [`exchange`] compares clocks every second, [`read_repair`] the keys that are read, and
 //! [`verification`] the rows themselves. A replica that is too far behind takes a snapshot
@@ -36,7 +36,7 @@ pub(crate) struct AntiEntropy {
 }
 
 impl AntiEntropy {
-    /// Compares clocks with every peer, and ends what has timed out or is complete.
+    /// Compares clocks with every peer, and cleans up finished and timed-out work.
     pub(crate) fn begin_round(&mut self, cx: &mut Context) {
         self.repairs.time_out(cx.now);
         exchange::begin_exchange(cx);
@@ -44,7 +44,7 @@ impl AntiEntropy {
         self.snapshot_syncs.publish_complete(cx);
     }
 
-    /// Takes a message of the exchange, of read repair, of verification or of a snapshot sync.
+    /// Handles a message of the exchange, of read repair, of verification or of a snapshot sync.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
         let Self { exchange, repairs, snapshot_syncs, verification } = self;
         match message {
@@ -92,7 +92,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether all that is missing of a shard is being fetched.
+    /// Whether a whole shard is being caught up.
     pub(crate) fn is_catching_up(&self, shard: u16) -> bool {
         self.exchange.fetches.is_asked(shard) || self.snapshot_syncs.has(shard)
     }

@@ -90,10 +90,10 @@ pub struct CoordinationConfig {
     pub read_repair: ReadRepair,
     /// How many of a thousand reads at one owner compare with the others in the background.
     pub read_repair_per_mille: u32,
-    /// Whether one owner in each datacenter runs the calls on a shard, unless they say that any
-    /// may; the same on all nodes.
+    /// Whether one owner in each datacenter runs the calls on a shard, unless a call opts out; the
+    /// same on all nodes.
     pub has_primaries: bool,
-    /// Whether each shard has a primary of its own also where one node could be that of all.
+    /// Whether primaries are spread by shard, even where one node could lead all shards.
     pub spreads_primaries: bool,
 }
 
@@ -121,7 +121,7 @@ impl Default for CoordinationConfig {
 pub struct Config {
     /// This node's id; one of the members.
     pub me: NodeId,
-    /// Which of its incarnations: a new one on any doubt about what was minted before.
+    /// This node's incarnation; it must be new if earlier dots may have been forgotten.
     pub incarnation: Incarnation,
     /// This node's datacenter.
     pub datacenter: String,
@@ -130,7 +130,7 @@ pub struct Config {
     pub members: Vec<MemberConfig>,
     /// The cluster: contexts, tokens and news of another one are refused.
     pub cluster: u64,
-    /// What contexts and tokens are hashed with, the same on all nodes.
+    /// The key that authenticates contexts and tokens, the same on all nodes.
     pub secret: ContextKey,
     /// A power of two, the same on all nodes for the life of the cluster.
     pub shard_count: u16,
@@ -140,18 +140,18 @@ pub struct Config {
     pub request_timeout_ms: u64,
     /// How often clocks are compared with each peer.
     pub exchange_interval_ms: u64,
-    /// How membership and liveness travel.
+    /// The gossip settings.
     pub gossip: GossipConfig,
     /// How calls are coordinated.
     pub coordination: CoordinationConfig,
-    /// How often and at what cost equal clocks are proven to mean equal rows.
+    /// The period and rate limits of verification.
     pub verification: VerificationConfig,
 }
 
 /// How often shards are verified, and at what cost at most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerificationConfig {
-    /// Each shard is compared with each other owner once in this time; 0: never by itself.
+    /// Each shard is compared with each other owner once in this time; 0: only on demand.
     pub period_ms: u64,
     /// Bytes asked for and answered, each second; fewer than 16 count as 16.
     pub bytes_per_second: u64,

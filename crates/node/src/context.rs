@@ -83,10 +83,10 @@ pub struct Delivered {
     pub snapshot_syncs: u64,
 }
 
-/// What housekeeping has removed since the node started.
+/// Statistics of the cleanup after deleted and expired keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeftoverCounts {
-    /// Keys that were looked at.
+    /// Keys scanned.
     pub passed: u64,
     /// Operations minted to remove what deleted and expired keys have left.
     pub removed: u64,

@@ -60,6 +60,6 @@ pub(crate) struct Write {
     pub(crate) place: ReplicaKind,
     pub(crate) ops: Ops,
     pub(crate) fallback_nodes: Vec<FallbackNode>,
-    /// What is not acknowledged by then becomes a hint.
+    /// Operations that are unacknowledged by then become hints.
     pub(crate) deadline: Instant,
 }

@@ -19,7 +19,7 @@ pub enum OpenError {
         /// Why.
         source: ReplicaError,
     },
-    /// What the last checkpoint does not cover could not be read.
+    /// The log since the last checkpoint could not be read.
     #[error("{0}")]
     Log(#[from] StoreError),
 }

@@ -1,4 +1,4 @@
-//! What goes into a node and what comes out.
+//! A node's inputs and outputs.
 
 use api::{Call, Outcome, SessionId};
 use causality::{Incarnation, Instant, NodeId};
@@ -13,7 +13,7 @@ use crate::time::cluster_clock::KeptTime;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// What happened.
+/// An input to the node.
 #[derive(Debug)]
 pub enum Event {
     /// A client has sent a call.

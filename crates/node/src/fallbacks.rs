@@ -107,7 +107,7 @@ impl Fallbacks {
         self.open.get_mut(&shard).map(|fallback| &mut fallback.replica)
     }
 
-    /// Says whether an operation has still to reach an owner.
+    /// Returns whether an operation has still to reach an owner.
     pub(crate) fn owes(&self, shard: u16, dot: Dot, owner: NodeId) -> bool {
         let owed = self.open.get(&shard).and_then(|fallback| fallback.owed.get(&dot));
         owed.is_some_and(|owed| owed.to.contains(&owner))
@@ -130,7 +130,7 @@ impl Fallbacks {
         })
     }
 
-    /// Says whether any of the owners that took an operation counts as having it.
+    /// Returns whether any of the owners that took an operation counts as having it.
     pub(crate) fn is_held(&self, shard: u16, dot: Dot, counts: impl Fn(Holder) -> bool) -> bool {
         let owed = self.open.get(&shard).and_then(|fallback| fallback.owed.get(&dot));
         owed.is_none_or(|owed| owed.held_by.iter().any(|holder| counts(*holder)))
@@ -203,7 +203,7 @@ impl Fallbacks {
         hints
     }
 
-    /// The node is in another incarnation from now on.
+    /// Switches to a new node incarnation.
     pub(crate) const fn begin_incarnation(&mut self, incarnation: Incarnation) {
         self.journal.begin_incarnation(incarnation);
     }

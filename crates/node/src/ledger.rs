@@ -1,16 +1,16 @@
 //! The ledger: the convergence of every write, measured.
 //!
-//! The node that mints a write tracks it until every owner of the shard has said that it has
+//! The node that mints a write tracks it until every owner of the shard has confirmed that it has
 //! applied it: by acknowledging it, or by a clock that covers it. Nothing is sampled, no write has
 //! a timer of its own, and the cost is one step per write and one per acknowledgement.
 //!
 //! Invariants: a write is reported converged only when every owner in the current placement has
-//! said that it has it, never by estimate; and each is reported in the end, because clocks close
-//! what acknowledgements have missed.
+//! confirmed that it has it, never by estimate; and each is reported in the end, because clocks
+//! close what acknowledgements have missed.
 //!
-//! A time is an upper bound: from minting to the moment its coordinator heard of it, on one clock.
-//! How old writes are when they arrive is measured too, at the receiver; that is closer to the
-//! truth and wrong by the skew of the two clocks. Both are reported, and never mixed.
+//! A time is an upper bound: from minting to the moment its coordinator gets the confirmation, on
+//! one clock. How old writes are when they arrive is measured too, at the receiver; that is closer
+//! to the truth and wrong by the skew of the two clocks. Both are reported, and never mixed.
 
 pub(crate) mod histogram;
 mod incarnations;
@@ -29,7 +29,7 @@ use lag::Lag;
 use open::{Closed, Minted, OWNERS_MAX, OpenWrites};
 use report::Reads;
 
-/// The most writes of one node that are watched one by one; beyond, they are watched in ranges.
+/// The most writes that a node tracks individually; more are tracked as ranges.
 const WATCHED_MAX: usize = 262_144;
 
 /// What is measured of one peer.
@@ -37,7 +37,7 @@ const WATCHED_MAX: usize = 262_144;
 struct PeerStats {
     /// Writes of this node that the peer is not known to have.
     behind: u64,
-    /// From minting to hearing that the peer has it.
+    /// From minting to the peer's confirmation.
     heard: Histogram,
     /// The ages of the peer's writes on arrival here.
     ages: Histogram,
@@ -198,12 +198,12 @@ impl Ledger {
         self.open_actors().into_iter().map(|(shard, _)| shard).collect()
     }
 
-    /// Says whether the writes of a shard of so many other owners are watched.
+    /// Returns whether writes can be tracked for this many other owners.
     pub(crate) const fn watches(owners_count: usize) -> bool {
         owners_count <= OWNERS_MAX
     }
 
-    /// Says whether a shard has open writes.
+    /// Returns whether a shard has open writes.
     pub(crate) fn is_open(&self, shard: u16) -> bool {
         !self.open.of_shard(shard).is_empty()
     }

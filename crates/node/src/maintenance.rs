@@ -1,4 +1,4 @@
-//! Maintenance: removes what has expired or is needed no more, a little at a time.
+//! Maintenance: incrementally removes expired and obsolete data.
 
 mod expiry;
 mod leftovers;
@@ -21,7 +21,7 @@ use tasks::BackgroundTasks;
 use trees::Trees;
 use trimmed::TrimmedStreams;
 
-/// Where each task of maintenance stands.
+/// The progress of each maintenance task.
 #[derive(Debug, Default)]
 pub(crate) struct Maintenance {
     retiring: Retiring,
@@ -39,7 +39,7 @@ impl Maintenance {
         self.trimmed.next_deadline().map_or(next, |due| due.min(next))
     }
 
-    /// Does what is due once in an exchange round.
+    /// Runs the tasks that are due once per exchange round.
     pub(crate) fn begin_round(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
         self.sealing.close_fallbacks(cx);
         self.retiring.retire_actors(cx, snapshot_syncs, &mut self.sealing);

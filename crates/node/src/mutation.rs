@@ -35,7 +35,7 @@ pub enum Mutation {
     GivenIgnored,
     /// Owners that were too busy to apply a write count for its level.
     BusyCounts,
-    /// An owner says that it applied what it dropped.
+    /// An owner acknowledges operations that it dropped.
     AcknowledgedUnapplied,
     /// An acknowledgement counts for whichever call waits longest.
     AcknowledgementOfAnyCall,
@@ -61,7 +61,7 @@ pub enum Mutation {
     SessionForgotten,
     /// Any owner runs calls that are for the primary.
     PrimaryPassedOver,
-    /// Owners say that they have applied a write in order, whichever primary they follow.
+    /// Owners acknowledge a write as in order, whichever primary they follow.
     TermsIgnored,
     /// A new primary begins without what its voters have.
     PrimaryNotCaughtUp,
@@ -127,7 +127,7 @@ pub enum Mutation {
     RemovalLooksHereOnly,
     /// Actors of earlier incarnations stay in clocks for ever.
     ActorsNeverRetired,
-    /// Actors are retired that mint still.
+    /// Actors are retired while they still mint.
     RetiredTooEarly,
     /// An owner that reported equal versions is not asked again when the key changes locally.
     EqualForEver,
@@ -137,7 +137,7 @@ pub enum Mutation {
     ReapedByClock,
     /// Floors of counters go with their entries, also where a copy of the entry may still come.
     FloorsForgotten,
-    /// Rows are compared whatever the clocks say.
+    /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are taken for equal.
     DifferenceUnseen,
@@ -155,9 +155,9 @@ pub enum Mutation {
     VerificationUnpaced,
     /// A shard is compared with one other owner only.
     OneOwnerVerified,
-    /// A call takes its keys alone, also when its session has seen more of the shard.
+    /// A call fetches only its keys, even if its session has seen more of the shard.
     SessionsTakeKeys,
-    /// An answer that was cut at its budget is taken for all that an owner has.
+    /// A truncated answer is treated as complete.
     RestForgotten,
     /// An operation is applied before what it supersedes has come.
     EarlyApplied,
@@ -183,7 +183,7 @@ pub enum Mutation {
     UncountedKept,
     /// A node goes on minting as an actor of which its peers know more than it does.
     PastIgnored,
-    /// The time of data is what the node's own wall clock shows.
+    /// Data is timed by the local wall clock instead of cluster time.
     WallClockFollowed,
     /// Expired data is removed even while cluster time is uncertain.
     TimeTrusted,
@@ -240,7 +240,7 @@ impl Mutation {
     pub const OF_LEFTOVERS: [Self; 3] =
         [Self::ReapedByClock, Self::FloorsForgotten, Self::KeptUnasked];
 
-    /// The wrong rules of time that random worlds show.
+    /// The wrong rules of time that the simulator catches.
     pub const OF_TIME: [Self; 1] = [Self::WallClockFollowed];
 
     /// The wrong rules of incarnations.

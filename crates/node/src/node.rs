@@ -55,7 +55,7 @@ impl<S: Store + 'static> Node<S> {
         &mut self.cx.store
     }
 
-    /// Ends the node and hands its store back, for closing.
+    /// Consumes the node and returns its store, for closing.
     pub fn into_store(self) -> S {
         self.cx.store
     }
@@ -76,7 +76,7 @@ impl<S: Store + 'static> DerefMut for Node<S> {
 }
 
 impl Node<dyn Store> {
-    /// Takes one event.
+    /// Handles one event.
     pub fn handle(&mut self, now: Instant, event: Event, out: &mut Outbox) {
         self.cx.now = now;
         self.with_outbox(out, |node| node.route(event));

@@ -91,7 +91,7 @@ pub enum Notice {
     },
     /// This node is no member any more.
     Removed,
-    /// Something about clocks.
+    /// A notice about clocks.
     Clock(ClockNotice),
 }
 

@@ -45,16 +45,16 @@ pub struct Question<'a> {
     pub read: Quorum,
 }
 
-/// What is to be expected.
+/// The predicted staleness and latencies.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Prediction {
     /// For each draw, how long after the answer to a write a read had to start to see it.
     waits: Vec<u64>,
     /// The time until every owner has a write.
     pub everywhere: Histogram,
-    /// The time until a write is answered, but for the work of its owner.
+    /// The time until a write is answered, excluding processing time.
     pub write_latency: Histogram,
-    /// The time until a read is answered, but for the work of its owner.
+    /// The time until a read is answered, excluding processing time.
     pub read_latency: Histogram,
 }
 
@@ -139,7 +139,7 @@ impl Owners {
         let all = pool(&|_| true)?;
         let near = pool(&|at| at == Datacenter(0)).unwrap_or_else(|| all.clone());
         let far = pool(&|at| at != Datacenter(0)).unwrap_or_else(|| all.clone());
-        // A peer that was never heard is taken to be like those that were.
+        // A peer without samples uses those of the other peers.
         let to_peers = peers.iter().map(|peer| match (Sampler::new(peer.trips), peer.datacenter) {
             (Some(own), _) => own,
             (None, Datacenter(0)) => near.clone(),
@@ -166,7 +166,7 @@ impl Owners {
             .map(|(owner, _)| owner)
     }
 
-    /// One leg of the way between two owners.
+    /// Draws a one-way latency between two owners.
     fn leg(&self, one: usize, other: usize, rng: &mut fastrand::Rng) -> u64 {
         let way = match (one, other) {
             _ if one == other => return 0,

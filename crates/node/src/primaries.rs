@@ -52,7 +52,7 @@ const FORGOTTEN_MS: u64 = 1_200;
 const BUSY_MS: u64 = 10;
 const IDLE_MS: u64 = 100;
 
-/// What has happened to primaries since the node started.
+/// Statistics of primaries since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PrimaryCounts {
     /// Shards of which this node became primary.
@@ -71,9 +71,9 @@ pub struct PrimaryCounts {
 /// What a node knows of the primary of one shard.
 #[derive(Debug, Default)]
 struct ShardPrimary {
-    /// The latest term that it has heard of, and whose holder it follows.
+    /// The latest known term, whose holder this node follows.
     term: Term,
-    /// When the holder was heard last.
+    /// The time of the last contact with the holder.
     heard: Instant,
     vacancy: Vacancy,
     role: Role,
@@ -138,9 +138,9 @@ pub(crate) struct Primaries {
     sure_from: Instant,
     /// The peers that have reported their terms since this node started.
     told_by: BTreeSet<NodeId>,
-    /// The highest count of a term that was heard of.
+    /// The highest term number seen.
     highest: u64,
-    /// How often votes have come after their election was given up, since one was won.
+    /// How often votes arrived after their election timed out, since the last win.
     late_votes_count: u32,
     /// The last claims, and when they were made.
     claims: VecDeque<(RequestId, Instant)>,
@@ -152,7 +152,7 @@ pub(crate) struct Primaries {
     in_sync: BTreeSet<(NodeId, u16)>,
     /// Acknowledgements of owners that may still have lacked something: owner, shard, call.
     early: BTreeSet<(NodeId, u16, RequestId)>,
-    /// The earliest moment at which this node is primary no more unless claims are confirmed.
+    /// The earliest time at which this node steps down unless claims are confirmed.
     tenure_end: Option<Instant>,
     next_claim: Instant,
     next_tick: Instant,
@@ -252,7 +252,7 @@ impl Primaries {
         self.next_tick = self.next_tick.min(now.plus(BUSY_MS));
     }
 
-    /// When there is something to do next; `None` without primaries.
+    /// The next deadline; `None` without primaries.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let next = self.next_tick.min(self.tenure_end.unwrap_or(self.next_tick));
         (!self.shards.is_empty()).then_some(next)

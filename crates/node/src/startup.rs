@@ -5,8 +5,8 @@
 //!
 //! - A member knows more: the node begins a new incarnation, and serves a shard when it has fetched
 //!   what the other owners have ([`crate::cluster::incarnations`]).
-//! - All have answered and know no more: it goes on where it left off.
-//! - Some have not answered in time: it goes on with what it holds, which is safe because the
+//! - All have answered and know no more: it resumes where it left off.
+//! - Some have not answered in time: it continues with what it holds, which is safe because the
 //!   driver starts each process in a new incarnation.
 //!
 //! Meanwhile calls wait, and peers are answered as if every replica were bootstrapping.

@@ -12,14 +12,14 @@ use causality::{Instant, Millis};
 
 use cluster_clock::KeptTime;
 
-/// What a driver's clocks show when it opens a node.
+/// A driver's clock readings when it opens a node.
 #[derive(Clone, Copy, Debug)]
 pub struct Clocks {
     /// The monotonic clock.
     pub now: Instant,
     /// The wall clock.
     pub wall: Millis,
-    /// What an earlier process has kept, unless the monotonic clock has begun again since.
+    /// The time saved by an earlier process, unless the machine has rebooted since.
     pub kept: Option<KeptTime>,
 }
 
@@ -30,7 +30,7 @@ impl Clocks {
         Self { now: Instant(time.0), wall: time, kept: None }
     }
 
-    /// Returns when the node starts, as far as that is known before it has heard from others.
+    /// Returns the start time, as estimated before any peer has answered.
     pub(crate) fn started(&self) -> Millis {
         let kept = self.kept.map(|kept| Millis(self.now.0.saturating_add_signed(kept.ahead_ms)));
         kept.unwrap_or(self.wall)

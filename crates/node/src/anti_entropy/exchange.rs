@@ -88,8 +88,7 @@ impl Exchange {
         }
     }
 
-    /// Asks again while a peer has more. Then another peer may have more, or another shard may
-    /// wait.
+    /// Continues a partial fetch, or starts the next queued one.
     pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         if fetched == Fetched::Partly {
             fetch_shard(cx, fetch);

@@ -27,7 +27,7 @@ use crate::mutation::Mutation;
 /// The most concurrent repairs; the rest is left to the exchange.
 const REPAIRS_MAX: usize = 1_024;
 
-/// What reads have repaired.
+/// Statistics of read repair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairCounts {
     /// Reads at one owner that compared in the background.
@@ -104,7 +104,7 @@ impl ReadRepairs {
         }
         detect_rollback(cx, from, shard.0, &wanted.applied);
         note_covered(cx, from, shard.0, &wanted.applied);
-        // To find what touches a key, all that the peer has missed would be read back.
+        // Finding a key's operations would read the peer's whole backlog from the log.
         if exchange.offers_snapshot(cx, from, shard.0, wanted) {
             let given = GroupsGiven::StateNeeded;
             cx.send(from, Message::Given { shard, request, given });

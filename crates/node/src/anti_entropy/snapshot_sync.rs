@@ -30,8 +30,7 @@ const CELLS_BUDGET: u32 = 1024 * 1024;
 /// How long a snapshot sync may stall before it is given up.
 const TIMEOUT_MS: u64 = 10_000;
 
-/// How long an answer may take before the request is asked again: one lost message must not cost
-/// all that was fetched before.
+/// The resend interval, so that one lost message does not abort a sync.
 const AGAIN_MS: u64 = 2_000;
 
 /// The most concurrent snapshot syncs.
@@ -40,7 +39,7 @@ const SNAPSHOT_SYNCS_MAX: usize = 8;
 /// The most messages that wait for snapshot syncs to end; a peer sends what is dropped again.
 const DELAYED_MAX: usize = 4_096;
 
-/// The snapshot syncs under way, at most one for each shard, and those that begin when others end.
+/// The running and queued snapshot syncs, at most one per shard.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotSyncs {
     open: BTreeMap<u16, SnapshotSync>,
@@ -85,7 +84,7 @@ impl SnapshotSyncs {
         self.open.contains_key(&shard) || self.waiting.contains_key(&shard)
     }
 
-    /// Forgets a shard whose replica is gone or begins again.
+    /// Forgets a shard whose replica was dropped or reset.
     pub(crate) fn forget(&mut self, shard: u16) {
         self.open.remove(&shard);
         self.waiting.remove(&shard);
@@ -274,7 +273,7 @@ impl SnapshotSyncs {
         self.fetch(cx, shard, taking, ranges, after);
     }
 
-    /// Sends what a step needs next.
+    /// Sends the request for the next step.
     fn step(&mut self, cx: &mut Context, shard: u16, step: Step) {
         match step {
             Step::Fetching { taking, ranges } => {

@@ -46,7 +46,7 @@ pub(crate) struct Verification {
     notices: Vec<Notice>,
     /// Versions restored since the last notice, by shard and source.
     mended: BTreeMap<(u16, NodeId), u64>,
-    /// When there is something to do.
+    /// The next deadline.
     wake: Instant,
     /// When the pairs are gathered again.
     next_follow: Instant,

@@ -209,7 +209,7 @@ pub(crate) fn note_kept(cx: &mut Context) {
     }
 }
 
-/// Drops what a checkpoint since the last turn allows.
+/// Drops the shards whose handoff a checkpoint has recorded since the last turn.
 pub(crate) fn drop_checkpointed(cx: &mut Context) {
     if std::mem::take(&mut cx.transfers.may_go) {
         drop_handed_off(cx);
@@ -232,7 +232,7 @@ pub(super) fn drop_handed_off(cx: &mut Context) {
         cx.replicas.remove(shard);
         cx.emit(Effect::ShardDropped { shard });
         cx.unstable.remove(shard);
-        // What could not be dropped is found at the next start, and is dropped then.
+        // If this fails, the shard is dropped at the next start.
         let _ = cx.store.drop_shard(shard);
     }
 }

@@ -110,7 +110,7 @@ pub struct Copies {
     pub after: usize,
 }
 
-/// What a change would do.
+/// The predicted effect of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Forecast {
     /// The fewest owners of any shard, for every datacenter.
@@ -127,7 +127,7 @@ pub struct Forecast {
     pub lost: Vec<u16>,
 }
 
-/// Says what a change would do.
+/// Predicts the effect of a change.
 pub(crate) fn forecast(
     cx: &Context,
     now: Instant,
@@ -196,8 +196,8 @@ fn roster_after(cx: &Context, now: Instant, change: &MemberChange) -> Result<Ros
     }
 }
 
-/// Whether a node that asks is a member already. It may have lost its disk, or look for the others
-/// at old addresses; while it is up, another node uses its id.
+/// Whether a joining node is a member already. It may have lost its disk, or look for the others at
+/// old addresses; while it is up, another node uses its id.
 fn is_admitted(cx: &Context, admission: &Admission) -> bool {
     let member = cx.membership.roster.view.get(MemberId(admission.id.0));
     let is_same = |member: &Member| {

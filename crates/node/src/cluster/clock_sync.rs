@@ -12,7 +12,7 @@ use crate::time::notice::ClockNotice;
 /// How often clocks are read once they agree.
 const READ_EVERY_MS: u64 = 5_000;
 
-/// What a peer says of its clocks.
+/// A peer's clock readings.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerClock {
     /// When it was asked.

@@ -16,7 +16,7 @@ use crate::mutation::Mutation;
 /// After this many gossip rounds a view is settled even if a live member has not confirmed it.
 pub(super) const SETTLE_ROUNDS: u64 = 30;
 
-/// For how many rounds after its start, or after a change, a node waits to hear of peers at all.
+/// The grace period for contacting peers after a start or a change, in rounds.
 const GRACE_ROUNDS: u64 = 3;
 
 /// The gossip key under which a node publishes its view.
@@ -159,7 +159,7 @@ pub(crate) fn keeps_retired_ops(cx: &Context) -> bool {
     cx.fallbacks.minters().any(|actor| cx.is_over(actor))
 }
 
-/// Sends news, by way of another member when there is no link to the receiver.
+/// Sends a control message, through another member if there is no direct link.
 pub(crate) fn send_news(cx: &mut Context, to: NodeId, news: &News) {
     let news = news.encode();
     if cx.is_reachable(to) {

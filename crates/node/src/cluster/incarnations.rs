@@ -33,8 +33,8 @@ const INCARNATION_STEP_MAX: u64 = 256;
 
 /// Begins a new incarnation if a peer's clock has dots of this node's actor that are unknown here.
 pub(crate) fn detect_rollback(cx: &mut Context, peer: NodeId, shard: u16, clock: &Clock) {
-    // A shard that comes back to a node comes empty, without what the node minted in it before;
-    // nothing is minted in it until that is here again.
+    // A regained shard starts empty, without this node's earlier dots. Nothing is minted in it
+    // until it is bootstrapped.
     if cx.transfers.is_bootstrapping(shard) {
         return;
     }

@@ -1,4 +1,4 @@
-//! What a level asks of the owners of one shard.
+//! The owners that a consistency level requires in one shard.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,12 +60,12 @@ impl Requirement {
         Self::across(level, std::slice::from_ref(owners))
     }
 
-    /// Asks for the level in every one of some sets of owners.
+    /// Requires the level in each of the owner sets.
     pub(crate) fn across(level: Level, sets: &[Owners]) -> Self {
         Self { level, sets: sets.iter().cloned().collect(), answered: SmallVec::new() }
     }
 
-    /// Asks for the level in more sets of owners.
+    /// Requires the level in further owner sets.
     pub(crate) fn widen(&mut self, sets: &[Owners]) {
         for set in sets {
             if !self.sets.contains(set) {
@@ -78,7 +78,7 @@ impl Requirement {
         self.level
     }
 
-    /// Says whether meeting this requirement also meets another one on the same owners.
+    /// Returns whether meeting this requirement also meets another one on the same owners.
     pub(crate) fn implies(&self, other: &Self) -> bool {
         let owners = self.sets.iter().flat_map(|set| set.iter());
         let far_count = owners.filter(|owner| !owner.is_local).count();
@@ -95,7 +95,7 @@ impl Requirement {
         }
     }
 
-    /// An owner has to take part again.
+    /// Discards an owner's answer.
     pub(crate) fn unanswered(&mut self, node: NodeId) {
         self.answered.retain(|answered| *answered != node);
     }
@@ -108,22 +108,22 @@ impl Requirement {
         }
     }
 
-    /// Says whether an owner has taken part.
+    /// Returns whether an owner has taken part.
     pub(crate) fn is_answered_by(&self, node: NodeId) -> bool {
         self.answered.contains(&node)
     }
 
-    /// Says whether enough owners have taken part, of those that count at the moment.
+    /// Returns whether enough owners have taken part, of those that count at the moment.
     pub(crate) fn is_met_among(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         self.is_met_by(|owner| self.answered.contains(&owner.node) && counts(owner.node))
     }
 
-    /// Says whether enough owners have taken part.
+    /// Returns whether enough owners have taken part.
     pub(crate) fn is_met(&self) -> bool {
         self.is_met_among(|_| true)
     }
 
-    /// Says whether the level can be met by the owners that can be reached.
+    /// Returns whether the level can be met by the owners that can be reached.
     pub(crate) fn can_be_met(&self, is_reachable: impl Fn(NodeId) -> bool) -> bool {
         self.is_met_by(|owner| is_reachable(owner.node))
     }

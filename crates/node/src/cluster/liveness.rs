@@ -12,7 +12,7 @@ pub enum Liveness {
 }
 
 impl Liveness {
-    /// A peer without a link is down, whatever gossip says; a linked peer that gossip does not know
+    /// A peer without a link is down, regardless of gossip; a linked peer that gossip does not know
     /// yet has just arrived, and is up.
     pub(crate) const fn of(is_reachable: bool, seems: gossip::Liveness) -> Self {
         match seems {
@@ -23,7 +23,7 @@ impl Liveness {
         }
     }
 
-    /// Returns the name for surfaces.
+    /// Returns the name shown to users.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -28,7 +28,7 @@ pub(crate) struct Membership {
     pub(crate) is_new: bool,
     /// Whether there is progress that a restart would lose without a checkpoint.
     pub(crate) is_unsaved: bool,
-    /// What an operator has ordered since the last turn.
+    /// The roster of a change that an operator has requested since the last turn.
     pub(super) ordered: Option<Roster>,
     /// Counts the changes of the roster, for drivers.
     pub(crate) version: u64,

@@ -13,7 +13,8 @@ use wire::{Contact, Roster, RosterHash};
 
 use crate::config::{Config, Origin};
 
-/// Where in the store it is kept: behind the shards, the fallback replicas, and their journal.
+/// The roster's shard number in the store: after the shards, the fallback replicas and their
+/// journal.
 const fn place(shards: u16) -> u16 {
     2 * shards + 1
 }
@@ -29,14 +30,14 @@ pub(crate) struct Known {
 }
 
 impl Known {
-    /// Reads what was kept, if anything.
+    /// Reads the saved state, if any.
     pub(crate) fn read(store: &mut dyn Store, shards: u16) -> Result<Option<Self>, String> {
         let bytes = store.state(place(shards)).map_err(|error| error.to_string())?;
         let decoded = bytes.map(|bytes| Self::decode(&bytes)).transpose();
         decoded.map_err(|error| format!("what the node kept of the members is damaged: {error}"))
     }
 
-    /// Keeps it; the next checkpoint makes it durable.
+    /// Saves the state; the next checkpoint makes it durable.
     pub(crate) fn write(&self, store: &mut dyn Store, shards: u16) -> Result<(), StoreError> {
         store.set_state(place(shards), &self.encode())
     }
@@ -77,7 +78,7 @@ pub(super) fn first(config: &Config) -> Result<Roster, String> {
     }
 }
 
-/// The roster of a cluster that begins: every configured member is there.
+/// The roster of a new cluster: all configured members.
 fn founding(config: &Config) -> Roster {
     let members = config.members.iter().map(|member| Member {
         id: MemberId(member.id.0),
@@ -147,7 +148,7 @@ pub(super) fn hash(roster: &Roster) -> RosterHash {
     RosterHash(xxhash_rust::xxh3::xxh3_64(&without_epoch(roster).encode()))
 }
 
-/// Two nodes that know the same may have come to it in different numbers of steps.
+/// Equal rosters may have different epochs.
 fn without_epoch(roster: &Roster) -> Roster {
     let members = roster.view.members().cloned();
     let view = View::restore(members, roster.view.placement_version(), placement::Epoch(0));

@@ -86,7 +86,7 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
         if let Some(bootstrapping) = cx.transfers.bootstrapping.get_mut(&shard.0) {
             bootstrapping.element_count = bootstrapping.element_count.max(element_count);
             let clock = (standing != Standing::Absent).then_some(clock);
-            // The first answer counts: a later one would only move the goal.
+            // Keep the first report, or continuing writes would keep moving the target.
             bootstrapping.heard.entry(from).or_insert(SourceReport {
                 incarnation,
                 at: cx.now,

@@ -103,8 +103,8 @@ impl Topology {
     }
 
     /// Notes that every reachable member has adopted the current view, so that only its owners
-    /// remain; says whether that changed anything. Earlier views count for write levels as long as
-    /// they may still serve reads.
+    /// remain; returns whether that changed anything. Earlier views count for write levels as long
+    /// as they may still serve reads.
     pub(crate) fn settle(&mut self, view: &View, heard: Heard) -> Change {
         let change = self.change_when_settled();
         let mut is_news = !self.before.is_empty() && self.passed_over != heard.passed_over;
@@ -118,7 +118,7 @@ impl Topology {
         change
     }
 
-    /// Drops all earlier views. Says whether that made a difference.
+    /// Drops all earlier views. Returns whether that made a difference.
     pub(crate) fn forget_earlier(&mut self, view: &View) -> Change {
         let change = self.change_when_settled();
         if !self.before.is_empty() {
@@ -184,7 +184,7 @@ impl Topology {
         Owners::clone(&self.row(shard).readers)
     }
 
-    /// Where a write satisfies its level, in each.
+    /// The owner sets in each of which a write must meet its level.
     pub(crate) fn sets(&self, shard: u16) -> &[Owners] {
         &self.row(shard).sets
     }
@@ -368,7 +368,7 @@ impl Topology {
     }
 }
 
-/// Adds a set of owners unless it is known; says whether it was not.
+/// Adds a set of owners unless it is known; returns whether it was not.
 fn add(sets: &mut Vec<Owners>, owners: Vec<Owner>) -> bool {
     let is_new = !sets.iter().any(|known| nodes_in(known).eq(nodes_in(&owners)));
     if is_new {

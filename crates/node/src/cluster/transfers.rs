@@ -14,10 +14,10 @@ pub(crate) struct Transfers {
     pub(super) leaving: BTreeMap<u16, BTreeMap<NodeId, Clock>>,
     /// Those of them that were complete when the handoff began.
     pub(super) left_complete: BTreeSet<u16>,
-    /// Those that are dropped next, and whether a checkpoint says so. A later incarnation may still
-    /// consider itself an owner of them, and has to know that it holds nothing.
+    /// Those that are dropped next, and whether a checkpoint records that. A later incarnation may
+    /// still consider itself an owner of them, and has to know that it holds nothing.
     pub(super) given_up: BTreeMap<u16, bool>,
-    /// Some of them may go with the next turn.
+    /// Whether some can be dropped in the next turn.
     pub(super) may_go: bool,
     pub(super) progress: Progress,
 }
@@ -89,12 +89,12 @@ pub(super) struct Bootstrap {
     pub(super) element_count: u64,
 }
 
-/// What a source had.
+/// A bootstrap source's report.
 #[derive(Debug)]
 pub(super) struct SourceReport {
-    /// The incarnation in which it had that.
+    /// The source's incarnation at the time.
     pub(super) incarnation: Incarnation,
-    /// When it said so.
+    /// The time of the report.
     pub(super) at: Instant,
     /// `None` if it had no replica.
     pub(super) clock: Option<Clock>,
@@ -107,7 +107,7 @@ pub struct Progress {
     pub shards_total: u64,
     /// Shards that are bootstrapped.
     pub shards_done: u64,
-    /// Live versions to fetch, as far as the sources have said.
+    /// Live versions to fetch, according to the sources' reports.
     pub elements_total: u64,
     /// Live versions that are here.
     pub elements_done: u64,

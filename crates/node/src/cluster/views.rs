@@ -61,7 +61,7 @@ pub(crate) fn on_views(cx: &mut Context, from: NodeId, view: ViewHash, roster: R
 pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
     let me = MemberId(cx.config.me.0);
     if !cx.has_member(from) && theirs.view.get(me).is_none() {
-        // Two clusters that have nothing to do with each other.
+        // The rosters are of unrelated clusters.
         return;
     }
     let was_lost = is_forgotten_member_of(cx, theirs);
@@ -156,9 +156,8 @@ pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
     }
 }
 
-/// The shards that this node may have given up and got back without hearing of it: a member
-/// that it did not know, or that was joining, is on its way out. What was written in between
-/// is not here.
+/// The shards that this node may have lost and regained in views that it missed: a member that was
+/// unknown or joining is now leaving or removed. Writes from that period are missing here.
 fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
     let me = cx.config.me;
     let known = |member: &Member| Some(cx.membership.roster.view.get(member.id)?.state);

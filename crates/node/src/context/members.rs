@@ -39,7 +39,7 @@ impl Context {
         value.first().copied()
     }
 
-    /// Says whether a node can be reached, perhaps through others only.
+    /// Returns whether a node can be reached, perhaps through others only.
     pub(crate) fn seems_alive(&self, node: NodeId) -> bool {
         let seems = self.membership.gossip.liveness(gossip::NodeId(node.0));
         self.is_reachable(node)
@@ -51,7 +51,7 @@ impl Context {
         member.is_some_and(|member| !member.state.is_out())
     }
 
-    /// Says whether a node is a member, or was one.
+    /// Returns whether a node is a member, or was one.
     pub(crate) fn has_member(&self, node: NodeId) -> bool {
         self.membership.roster.view.get(MemberId(node.0)).is_some()
     }

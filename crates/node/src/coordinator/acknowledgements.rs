@@ -1,4 +1,4 @@
-//! Counts the owners that have answered a call, and goes on with it when its level is met.
+//! Counts the owners that have answered a call, and resumes it when its level is met.
 
 use api::Outcome;
 use causality::NodeId;

@@ -29,7 +29,7 @@ pub(crate) struct PendingCall {
     pub(crate) phase: Phase,
     /// The nodes that store its operations for owners that are down.
     pub(crate) fallback_nodes: Vec<FallbackNode>,
-    /// What it takes in memory, roughly.
+    /// Its approximate size in memory.
     pub(crate) size: usize,
 }
 
@@ -111,7 +111,7 @@ impl PendingCall {
         }
     }
 
-    /// When it asks further owners.
+    /// When the read is hedged to further owners.
     pub(super) fn rest_at(&self) -> Option<Instant> {
         match &self.phase {
             Phase::CatchingUp { plan, .. } => plan.rest_at,

@@ -18,7 +18,7 @@ pub(crate) struct Calls {
     pub(super) deadlines: Deadlines,
     /// Those that wait for operations which their sessions have seen, by shard.
     pub(super) behind: BTreeSet<(u16, wire::RequestId)>,
-    /// When further owners are asked.
+    /// The hedge deadlines.
     rest: Deadlines,
     pub(crate) latencies: Latencies,
     pub(crate) budget: HedgeBudget,
@@ -59,7 +59,7 @@ impl Calls {
         self.waiting.insert(request, waiting);
     }
 
-    /// All that wait, the oldest first.
+    /// All pending calls, oldest first.
     pub(super) fn all(&self) -> Vec<wire::RequestId> {
         self.waiting.iter().map(|(request, _)| request).collect()
     }
@@ -79,7 +79,7 @@ impl Calls {
         led.map(|(_, held)| held.shard)
     }
 
-    /// Lets the writes that this node ran as a shard's primary wait on as writes without a primary.
+    /// Turns a shard's pending primary writes into writes without a primary.
     pub(crate) fn lead_no_more(&mut self, shard: u16) {
         let led: Vec<wire::RequestId> = self
             .led(shard)
@@ -119,7 +119,7 @@ impl Calls {
 }
 
 impl Calls {
-    /// The call that asks further owners next.
+    /// The call with the earliest hedge deadline.
     pub(crate) fn next_rest(&self) -> Option<(Instant, wire::RequestId)> {
         self.rest.first()
     }
@@ -140,7 +140,7 @@ impl Calls {
         Some((self.waiting.get(request)?.shard, rest))
     }
 
-    /// Puts off asking further owners; false when that was done before.
+    /// Postpones a hedge; false if it was postponed before.
     pub(crate) fn postpone_rest(
         &mut self,
         request: wire::RequestId,

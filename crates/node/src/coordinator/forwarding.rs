@@ -166,7 +166,7 @@ impl Coordinator {
         self.lose(cx, owner, lost);
     }
 
-    /// The owner of some calls on a shard is its primary no more, and may never answer.
+    /// Handles calls that were forwarded to a replaced primary, which may never answer.
     pub(crate) fn lose_forwards_of(&mut self, cx: &mut Context, owner: NodeId, shard: u16) {
         let is_of_shard = |request: &wire::RequestId| {
             let held = self.forwards.out.get(*request);
@@ -203,7 +203,7 @@ const fn way_near(cx: &Context, call: &Call) -> Way {
     }
 }
 
-/// Whether an answer says that nothing was done, and another owner may do better.
+/// Whether the call had no effect, and may be retried at another owner.
 const fn is_undone(outcome: &Outcome) -> bool {
     let Outcome::Failed(error) = outcome else { return false };
     matches!(

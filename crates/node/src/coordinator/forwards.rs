@@ -126,7 +126,7 @@ impl Forwards {
         }
     }
 
-    /// The calls that an owner has.
+    /// The calls in flight to an owner.
     pub(super) fn held_by(&self, owner: NodeId) -> impl Iterator<Item = wire::RequestId> {
         let all = (owner, wire::RequestId(0))..=(owner, wire::RequestId(u64::MAX));
         self.by_owner.range(all).map(|(_, request)| *request)

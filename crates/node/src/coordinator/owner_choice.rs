@@ -14,14 +14,14 @@ use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
-/// Orders owners: the least is asked.
+/// Ranks owners; the lowest is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Preference {
     liveness: Liveness,
     distance: u8,
     is_silent: bool,
     is_slow: bool,
-    /// How many bits the number of its waiting calls takes.
+    /// The bit length of its number of pending calls.
     load: u8,
     turn: u64,
 }

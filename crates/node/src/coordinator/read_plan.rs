@@ -118,7 +118,7 @@ impl Calls {
         }
     }
 
-    /// Asks further owners for the calls whose first ones take longer than they usually do.
+    /// Hedges the reads whose first owners are slower than usual.
     pub(crate) fn hedge_reads(&mut self, cx: &mut Context) {
         let (is_mutated, wait_ms) = (cx.is_mutated(Mutation::RestNeverAsked), last_resort_ms(cx));
         while let Some((due, request)) = self.next_rest().filter(|(due, _)| *due <= cx.now) {
@@ -130,7 +130,7 @@ impl Calls {
         }
     }
 
-    /// Asks further owners for the calls that have asked one which is gone.
+    /// Asks further owners for the reads that wait for an unreachable one.
     pub(crate) fn retry_reads_without(&mut self, cx: &mut Context, gone: NodeId) {
         for request in self.asking(gone) {
             self.request_from_rest(cx, request);

@@ -21,7 +21,7 @@ use crate::mutation::Mutation;
 use crate::mutation::calls::asked_level;
 
 impl Coordinator {
-    /// Takes a call for a shard of this node.
+    /// Handles a call for a shard of this node.
     pub(super) fn coordinate(
         &mut self,
         cx: &mut Context,

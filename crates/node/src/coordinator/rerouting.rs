@@ -70,7 +70,7 @@ impl Coordinator {
         }
     }
 
-    /// The writes that this node run as primary before a claim, and that still wait.
+    /// The writes that this node ran as primary before a claim, and that still wait.
     pub(crate) fn led_writes_before(&self, shard: u16, claim: RequestId) -> Vec<RequestId> {
         let led = self
             .calls

@@ -19,7 +19,7 @@ use crate::primaries::route::Route;
 const TIMEOUT_MS: u64 = 1_500;
 
 impl Coordinator {
-    /// Takes a client's call.
+    /// Handles a client's call.
     pub(crate) fn on_call(&mut self, cx: &mut Context, client: RequestId, call: Call) {
         let Some(shard) = shard_of_call(cx, &call) else {
             cx.fail(client, CallError::EmptyKey);
@@ -72,7 +72,7 @@ impl Coordinator {
     fn retry_parked(&mut self, cx: &mut Context) {
         for Parked { shard, mut asked, mut since } in std::mem::take(&mut self.parked) {
             if self.is_script_running() {
-                // The time behind a script does not count.
+                // Time spent waiting for a script does not count.
                 (asked.deadline, since) = (cx.deadline(), cx.now);
             }
             if self.transactions.run_time == RunTime::TooLong {

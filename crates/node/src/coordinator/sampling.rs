@@ -18,7 +18,7 @@ pub(crate) struct Sampler {
 }
 
 impl Sampler {
-    /// Says whether a read is due for sampling, and counts it only if it is not.
+    /// Returns whether a read is due for sampling, and counts it only if it is not.
     fn count(&mut self, part: u32) -> bool {
         let counted = self.sample + part.min(THOUSAND);
         let is_next = counted >= THOUSAND;
@@ -28,7 +28,7 @@ impl Sampler {
         is_next
     }
 
-    /// Counts a read, and says whether it is sampled.
+    /// Counts a read, and returns whether it is sampled.
     fn is_sampled(&mut self, part: u32) -> bool {
         let is_sampled = self.count(part);
         if is_sampled {
@@ -37,14 +37,14 @@ impl Sampler {
         is_sampled
     }
 
-    /// Counts a read that looks at one owner, unless its turn to be compared has come: then it is
-    /// left to [`Self::sample`].
+    /// Counts a single-owner read, unless it is due for sampling: then it is left to
+    /// [`Self::sample`].
     pub(super) fn is_sampled_next(&mut self, cx: &Context, shard: u16) -> bool {
         let part = sampled_part(cx);
         part > 0 && !cx.topology.others(shard).is_empty() && self.count(part)
     }
 
-    /// Compares the keys of a read that looks at one owner with the others, if its turn has come.
+    /// Triggers read repair for a single-owner read, if it is sampled.
     pub(super) fn sample(&mut self, cx: &mut Context, shard: u16, call: &Call) {
         if !call.operation.is_write()
             && self.is_sampled(sampled_part(cx))
@@ -56,7 +56,7 @@ impl Sampler {
     }
 }
 
-/// How many of a thousand reads that look at one owner are compared.
+/// The share of single-owner reads that is sampled, in thousandths.
 const fn sampled_part(cx: &Context) -> u32 {
     match cx.config.coordination.read_repair {
         ReadRepair::Off => 0,

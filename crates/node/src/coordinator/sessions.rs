@@ -90,7 +90,7 @@ impl Session {
         !self.seen.contains_key(&shard) && (!self.has_forgotten || self.touched.contains(shard))
     }
 
-    /// Adds to what has been seen of a shard; the shard used longest ago makes room.
+    /// Merges a clock into the session, evicting the least recently used shard if necessary.
     fn saw(&mut self, shard: u16, clock: &Clock) {
         self.forwarded.insert(shard);
         self.uses += 1;
@@ -184,12 +184,12 @@ impl Sessions {
         }
     }
 
-    /// Notes what the owner of a shard of other nodes had when it answered.
+    /// Records the clock with which a remote owner answered.
     pub(crate) fn saw(&mut self, session: SessionId, shard: u16, clock: &Clock) {
         self.open.entry(session).or_default().saw(shard, clock);
     }
 
-    /// Returns what a replica must have to run a session's call. `is_here` says whether the call
+    /// Returns what a replica must have to run a session's call. `is_here` returns whether the call
     /// runs at this node.
     pub(super) fn needs_of(
         &self,

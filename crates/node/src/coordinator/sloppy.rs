@@ -118,7 +118,7 @@ impl Coordinator {
     }
 }
 
-/// Says whether a shard's fallback replica has all that a session has seen of it.
+/// Returns whether a shard's fallback replica has all that a session has seen of it.
 fn fallback_has(cx: &Context, shard: u16, needs: &Needs) -> bool {
     match needs {
         Needs::Nothing => true,

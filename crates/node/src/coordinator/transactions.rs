@@ -66,7 +66,7 @@ impl Coordinator {
         self.transactions.run_time = run_time;
     }
 
-    /// Replicates a transaction's writes; says whether its shards are to travel as one message.
+    /// Replicates a transaction's writes; returns whether its shards are to travel as one message.
     pub(crate) fn commit(
         &mut self,
         cx: &mut Context,

@@ -125,7 +125,7 @@ impl Waits {
         }
     }
 
-    /// Forgets where a peer's log stood: its next process counts again.
+    /// Forgets a peer's log positions, which are invalid if it restarts.
     pub(crate) fn link_down(&mut self, peer: NodeId) {
         for written in self.open.values_mut().flat_map(|wait| wait.shards.values_mut()) {
             written.unsynced.remove(&peer);
@@ -160,7 +160,7 @@ impl Wait {
         }
     }
 
-    /// Counts an owner in some shards; says whether that was new in any.
+    /// Counts an owner in some shards; returns whether that was new in any.
     fn count(&mut self, owner: NodeId, shards: &[ShardId], log: LogPosition) -> bool {
         let mut is_new = false;
         for shard in shards {
@@ -183,7 +183,7 @@ impl Wait {
         self.shards.iter().map(count).min().unwrap_or_else(|| cx.topology.owners(0).len()) as u64
     }
 
-    /// Gives the driver the count if it has changed; says whether the wait is over.
+    /// Gives the driver the count if it has changed; returns whether the wait is over.
     fn report(&mut self, cx: &mut Context, sessions: &mut Sessions, request: RequestId) -> bool {
         let reached = self.reached(cx);
         if self.reported.replace(reached) != Some(reached) {

@@ -122,7 +122,7 @@ impl Coordinator {
         self.wait(cx, request, waiting);
     }
 
-    /// Says whether a message holds only what this node has written as primary. It need not wait
+    /// Returns whether a message holds only what this node has written as primary. It need not wait
     /// for the disk: no later process uses these dots, and no reply leaves before the flush.
     pub(crate) fn is_written_as_primary(
         &self,

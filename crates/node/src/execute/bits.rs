@@ -1,4 +1,4 @@
-//! Strings as rows of bits, the highest bit of each byte first.
+//! Bitmap operations on strings, most significant bit first.
 
 use api::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Outcome, Sign, StringOperation};
 use cells::types::{Draft, string};
@@ -149,7 +149,7 @@ fn find(bytes: &[u8], bit: Bit, (start, end): (Option<i64>, Option<i64>), unit: 
         }
         at += 1;
     }
-    // Without an end, the bits behind the string are clear.
+    // Without an end, the bits past the string are clear.
     if bit == Bit::Clear && end.is_none() { i64::try_from(last).unwrap_or(i64::MAX) } else { -1 }
 }
 
@@ -159,7 +159,7 @@ fn take(bytes: &mut [u8], step: FieldStep) -> Option<i64> {
         FieldStep::Get(field) => Some(shown(get(bytes, field))),
         FieldStep::Set(field, value, overflow) => {
             let before = get(bytes, field);
-            // A number without a sign is one of 64 bits however it was written.
+            // For an unsigned field, the argument is read as a `u64`.
             let value = match field.sign {
                 Sign::Signed => i128::from(value),
                 Sign::Unsigned => i128::from(value.cast_unsigned()),

@@ -19,7 +19,7 @@ pub(crate) struct Contexts<'a> {
 }
 
 impl Contexts<'_> {
-    /// Names versions that a client is shown, and what was added to them.
+    /// Builds the context for the versions and increments that a client reads.
     pub(crate) fn seal(
         self,
         dots: impl IntoIterator<Item = Dot>,
@@ -30,7 +30,7 @@ impl Contexts<'_> {
         SealedContext(context.seal(self.secret, self.scope()))
     }
 
-    /// Says which versions a client was shown.
+    /// Returns the versions that a client has read.
     ///
     /// # Errors
     /// `BadContext`.

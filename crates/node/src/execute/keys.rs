@@ -52,7 +52,7 @@ pub(super) const fn word(kind: Kind) -> &'static str {
     }
 }
 
-/// Says whether an expiry may be changed to `at`. No expiry counts as the latest.
+/// Returns whether an expiry may be changed to `at`. No expiry counts as the latest.
 pub(super) fn may_become(
     end: Option<Millis>,
     at: Millis,

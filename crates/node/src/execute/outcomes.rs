@@ -37,7 +37,7 @@ pub(crate) fn mint(
     Ok(ops)
 }
 
-/// What stopped a call before it changed anything.
+/// An error that ends a call before it changes anything.
 pub(super) enum Stop {
     Type(TypeError),
     WrongType,
@@ -55,7 +55,7 @@ impl From<TypeError> for Stop {
 
 pub(super) type Evaluated = Result<Outcome, Stop>;
 
-/// Stops a command on a key that shows another type.
+/// Fails if the key holds another type.
 pub(super) fn expect_kind<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,

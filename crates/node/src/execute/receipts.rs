@@ -1,4 +1,4 @@
-//! Idempotency keys: a batch that names one runs once, and answered alike when repeated.
+//! Idempotency keys: a batch that names one runs once, and retries get the same answer.
 //!
 //! Its receipt, a hash of the batch and the outcome, is a string that expires, in the cluster's own
 //! keyspace and in the batch's shard. It is replicated in one message with what the batch wrote, so

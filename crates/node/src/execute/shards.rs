@@ -16,7 +16,7 @@ use crate::context::Context;
 /// The most keys that one call looks at.
 const KEYS_MAX: u32 = 4_096;
 
-/// Keys with the names of their types, and where to go on.
+/// Keys with the names of their types, and the next scan position.
 type Walked = (Vec<(Vec<u8>, &'static str)>, Option<Position>);
 
 /// Runs an operation on a whole shard.

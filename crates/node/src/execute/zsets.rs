@@ -86,11 +86,11 @@ fn read<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>, operation: &ZsetOperat
     }
 }
 
-/// What becomes of the members that one command names, some of them more than once: each is
-/// written at most once in the end.
+/// The pending scores of one command. A member may be named repeatedly, but is written at most
+/// once.
 #[derive(Default)]
 struct Additions<'m> {
-    /// The score that is there, and the one that will be.
+    /// The old and the new score.
     scores: BTreeMap<&'m [u8], (Option<Score>, Option<Score>)>,
     added: u64,
     changed: u64,
@@ -117,7 +117,7 @@ fn add<R: ReadCells>(
         additions.scores.entry(member).or_insert((held, None)).1 = Some(*score);
     }
     for (member, (_, next)) in &additions.scores {
-        // A score that stays is written all the same: it outlives a removal that has not seen it.
+        // An unchanged score is written too, so that it survives a concurrent removal.
         if let Some(next) = next {
             zset::add(cells, key, member, next.get(), draft)?;
         }

@@ -88,13 +88,13 @@ impl Journal {
     }
 }
 
-/// Says whether an actor mints for a fallback replica, not for a node's own shards.
+/// Returns whether an actor mints for a fallback replica, not for a node's own shards.
 #[must_use]
 pub const fn is_fallback_actor(actor: Actor) -> bool {
     is_fallback(actor.incarnation())
 }
 
-/// Says whether an incarnation is one of a fallback replica.
+/// Returns whether an incarnation is one of a fallback replica.
 pub(crate) const fn is_fallback(incarnation: Incarnation) -> bool {
     incarnation.0 & FALLBACK_BIT != 0
 }

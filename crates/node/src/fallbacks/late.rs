@@ -17,7 +17,7 @@ const LATE_BIT: u32 = 1 << 30;
 /// The highest incarnation of a node; above it are late actors and those of fallback replicas.
 pub(crate) const LAST_INCARNATION: u32 = LATE_BIT - 1;
 
-/// Says whether an actor is that of late dots, under which no node mints.
+/// Returns whether an actor is that of late dots, under which no node mints.
 #[must_use]
 pub const fn is_late_name(actor: Actor) -> bool {
     is_late(actor.incarnation())

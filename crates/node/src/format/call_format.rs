@@ -191,7 +191,7 @@ fn put_members(out: &mut Vec<u8>, operation: &Operation) {
     }
 }
 
-/// Writes what is about more than the data of one key.
+/// Encodes the operations that go beyond the data of one key.
 fn put_wide(out: &mut Vec<u8>, operation: &Operation) {
     match operation {
         Operation::OnShard { shard, operation } => {
@@ -329,7 +329,7 @@ fn read_pick(reader: &mut Reader<'_>) -> Result<Pick, DecodeError> {
     Ok(Pick { amount, seed: reader.varint()? })
 }
 
-/// A score as it sorts.
+/// Encodes a score in its sortable form.
 fn put_score(out: &mut Vec<u8>, score: Score) {
     out.extend_from_slice(&score_key(score.get()));
 }

@@ -8,7 +8,7 @@ use causality::Instant;
 /// Cuts of one power of two, as bits.
 const CUT_BITS: u32 = 4;
 
-/// The highest power of two that is told apart.
+/// The highest power of two with buckets of its own.
 const POWER_MAX: u32 = 40;
 
 /// The number of buckets that every value fits in.
@@ -49,7 +49,7 @@ impl Histogram {
         self.max = self.max.max(value);
     }
 
-    /// Adds everything that another one has seen.
+    /// Adds the values of another histogram.
     pub fn merge(&mut self, other: &Self) {
         if self.buckets.len() < other.buckets.len() {
             self.buckets.resize(other.buckets.len(), 0);

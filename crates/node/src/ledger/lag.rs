@@ -37,7 +37,7 @@ impl Lag {
         }
     }
 
-    /// Fits the lag to what was seen.
+    /// Adapts the lag to the measured ages.
     pub(crate) fn turn(&mut self, now: Instant) {
         if now >= self.next_window {
             self.next_window = now.plus(WINDOW_MS);

@@ -1,9 +1,8 @@
 //! The writes of one actor in one shard that some owner is not known to have.
 //!
-//! The newest are watched one by one, in the order in which they were minted, which is that of
-//! their counters and of their requests. When they become too many (an owner is away), they are
-//! collapsed into ranges of counters that know only their oldest moment: what is reported for
-//! them later is never too short.
+//! The newest are tracked individually, in minting order, which is also that of their counters and
+//! requests. When there are too many (an owner is down), they are collapsed into counter ranges
+//! that keep only their oldest time, so reported times are never too short.
 
 use std::collections::VecDeque;
 
@@ -12,7 +11,7 @@ use wire::RequestId;
 
 use super::histogram::Micros;
 
-/// The most requests of one shard that are watched one by one.
+/// The most requests of one shard that are tracked individually.
 const RING_MAX: usize = 4_096;
 
 /// The most ranges; more are joined. Each is of writes that wait for the same owners, so there
@@ -48,7 +47,7 @@ pub(super) struct Closed {
 /// A bit per owner that is not known to have it.
 type Waiting = u128;
 
-/// The most owners whose arrivals can be watched.
+/// The most owners whose arrivals can be tracked.
 pub(super) const OWNERS_MAX: usize = Waiting::BITS as usize;
 
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +56,7 @@ struct Entry {
     waiting: Waiting,
 }
 
-/// Entries that were watched one by one, and wait for the same owners.
+/// Collapsed entries that wait for the same owners.
 #[derive(Clone, Copy, Debug)]
 struct Range {
     last: u64,
@@ -66,7 +65,7 @@ struct Range {
     waiting: Waiting,
 }
 
-/// What became of the entries watched one by one.
+/// The result of collapsing entries into ranges.
 #[derive(Debug)]
 pub(super) struct Collapsed {
     /// How many there were.
@@ -141,7 +140,7 @@ impl OpenWrites {
         }
         let covered = self.ring.iter_mut().take_while(|entry| entry.minted.last <= through);
         closed.extend(covered.filter_map(|entry| clear(entry, bit)));
-        // What an earlier incarnation lost before it spread leaves a gap for ever.
+        // Operations that an earlier incarnation lost before replicating leave a permanent gap.
         for run in counters.runs() {
             let first = self.ring.partition_point(|entry| entry.minted.first < run.first);
             let later = self.ring.range_mut(first..);
@@ -161,7 +160,7 @@ impl OpenWrites {
         before - self.ring.len()
     }
 
-    /// Turns everything watched one by one into ranges.
+    /// Collapses all individual entries into ranges.
     pub(super) fn collapse(&mut self) -> Collapsed {
         let watched = self.ring.len();
         for Entry { minted, waiting } in std::mem::take(&mut self.ring) {

@@ -13,30 +13,30 @@ use super::histogram::{Histogram, Micros};
 pub struct LedgerReport {
     /// Operations minted here, or found unfinished when the node started.
     pub minted: u64,
-    /// Those that every owner has said to have applied.
+    /// Those that every owner has confirmed.
     pub converged: u64,
     /// From minting to the answer to the client, one value per write request.
     pub answered: Histogram,
-    /// From minting to hearing that the last owner has it.
+    /// From minting to the last owner's confirmation.
     pub everywhere: Histogram,
     /// Arrivals at an owner that its acknowledgement confirmed.
     pub closed_by_answer: u64,
     /// Arrivals that only the owner's clock confirmed: the acknowledgement was lost, or the write
     /// took another path.
     pub closed_by_clock: u64,
-    /// From this node's datacenter to each, as its coordinator heard of it (an upper bound), and
-    /// from each to this node, as it saw the age of arriving writes (off by the clocks' skew).
+    /// By datacenter: the time until it confirms this node's writes (an upper bound), and the age
+    /// of its writes on arrival here (subject to clock skew).
     pub arrivals: BTreeMap<String, Arrivals>,
     /// Every peer that shares a shard or has sent writes.
     pub peers: Vec<PeerLag>,
-    /// What reads found out.
+    /// The staleness that reads have observed.
     pub reads: Reads,
 }
 
 /// Arrivals between this node and the nodes of one datacenter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Arrivals {
-    /// Writes of this node, from minting to hearing that an owner there has them.
+    /// Writes of this node, from minting to the confirmation by an owner there.
     pub heard: Histogram,
     /// Writes of nodes there, their age when they arrived here.
     pub ages: Histogram,
@@ -51,7 +51,7 @@ pub struct PeerLag {
     pub writes_behind: u64,
     /// Since when the oldest of them has been waiting.
     pub behind_micros: Option<u64>,
-    /// From minting to hearing that the peer has it.
+    /// From minting to the peer's confirmation.
     pub heard: Histogram,
 }
 

@@ -12,7 +12,7 @@ use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
-/// Watches what a request has minted. Own dots have no gaps and follow each other.
+/// Tracks a request's operations, whose dots are consecutive.
 pub(crate) fn track(cx: &mut Context, shard: u16, request: RequestId, ops: &[OwnedOp]) {
     let (Some(first), Some(last)) = (ops.first(), ops.last()) else { return };
     if cx.is_mutated(Mutation::WritesUnwatched) {

@@ -21,7 +21,7 @@ const REST_MS: u64 = 4;
 /// The most shards that are looked at in one turn.
 const SHARDS_PER_TURN: usize = 32;
 
-/// Where the search for expired keys stands.
+/// The position of the scan for expired keys.
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
     due: Instant,
@@ -33,7 +33,6 @@ pub(crate) struct Expiry {
 }
 
 impl Expiry {
-    /// When expired keys are looked for next.
     pub(crate) const fn next_deadline(&self) -> Instant {
         self.due
     }
@@ -73,7 +72,7 @@ impl Expiry {
         }
     }
 
-    /// Returns how many keys of a shard were looked at, and where to go on in it.
+    /// Returns the number of keys scanned in a shard, and where to resume.
     fn remove_expired_in(
         &mut self,
         cx: &mut Context,

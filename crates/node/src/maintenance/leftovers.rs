@@ -32,21 +32,20 @@ use crate::execute::outcomes::mint;
 use crate::ledger::tracking::track;
 use crate::mutation::Mutation;
 
-/// The most keys that are looked at with one round.
+/// The most keys scanned per round.
 const KEYS_PER_ROUND: usize = 256;
 
-/// The most shards.
+/// The most shards scanned per round.
 const SHARDS_PER_ROUND: usize = 16;
 
-/// The most cells that are emptied with one round, and the most of a key that are looked at; the
-/// rest follows with the next.
+/// The most cells emptied per round, and the most scanned per key.
 const EMPTIED_MAX: usize = 256;
 const LOOKED_AT_MAX: usize = 4_096;
 
 /// A key with more entries and floors of counters than this is left as it is.
 const COUNTERS_MAX: u64 = 16_384;
 
-/// Walks over all keys begin no sooner than this after each other.
+/// The minimum interval between the starts of two full scans.
 const WALK_PERIOD_MS: u64 = 60_000;
 
 /// A generous bound on clock skew.
@@ -62,7 +61,7 @@ const SOON_MS: u64 = 60_000;
 /// The most births of one shard that wait for their floors to go.
 const ORPHANS_MAX: usize = 1_024;
 
-/// Where the walk stands.
+/// The position of the scan over all keys.
 #[derive(Debug, Default)]
 pub(crate) struct Walk {
     due: Instant,
@@ -121,7 +120,7 @@ impl Orphans {
         self.next.extend(births.take(room));
     }
 
-    /// The walk has come to its end; says whether nothing is left.
+    /// Finishes a scan; returns whether no orphans remain.
     fn end(&mut self) -> bool {
         self.births = std::mem::take(&mut self.next);
         self.minted = self.minted_next;
@@ -155,7 +154,7 @@ impl Walk {
         }
     }
 
-    /// Returns how many keys were passed, and where to go on in the shard.
+    /// Returns the number of keys scanned in a shard, and where to resume.
     fn walk_shard(
         &mut self,
         cx: &mut Context,
@@ -201,7 +200,7 @@ impl Walk {
     }
 
     /// Removes what is left of one key, as far as that is safe. Returns how many operations that
-    /// took, and the column to go on from when there is more to look at.
+    /// took, and the column to resume at, if any.
     pub(super) fn purge_key(
         &mut self,
         cx: &mut Context,
@@ -264,8 +263,7 @@ impl Walk {
     }
 }
 
-/// Mints what no client waits for and sends it to the other owners; returns how many operations
-/// that took.
+/// Mints a background write and broadcasts it; returns the number of operations.
 pub(super) fn mint_unawaited(
     cx: &mut Context,
     shard: u16,
@@ -276,7 +274,7 @@ pub(super) fn mint_unawaited(
     let Some(replica) = cx.replicas.get_mut(shard).filter(|_| !draft.is_empty()) else {
         return 0;
     };
-    // What could not be minted is found again.
+    // On failure, a later scan retries.
     let Ok(ops) = mint(replica, &mut cx.store, time, key, draft) else { return 0 };
     let count = ops.len();
     cx.counts.leftovers.removed += count as u64;

@@ -5,8 +5,7 @@
 //! so a substitute leader would not help. A few shards are looked at with each round.
 //!
 //! What proves that an actor mints no more: its node was removed, which is for ever; or the node
-//! has said itself that it is in a later incarnation. A fallback replica's actors end with the
-//! fallback replica.
+//! has announced a later incarnation. A fallback replica's actors end with the fallback replica.
 //!
 //! Fallback nodes may still hold an actor's operations. If it were retired before they are
 //! delivered, the receiver would give them new dots, which a removal made meanwhile would not name.
@@ -21,7 +20,7 @@ use crate::cluster::gossiping::{keeps_retired_ops, peers_keep_no_retired_ops};
 use crate::context::Context;
 use crate::mutation::Mutation;
 
-/// The most shards looked at with one round.
+/// The most shards scanned per round.
 const SHARDS_PER_ROUND: usize = 128;
 
 /// The most rounds under way at once.

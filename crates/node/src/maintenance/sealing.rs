@@ -2,8 +2,8 @@
 //!
 //! The replica implements the steps; this file sends them. A replica's promise leaves this node
 //! only after a checkpoint holds it. A stalled round is restarted under a higher ballot by its
-//! leader, or by an owner that has promised and hears no more: the last step may be lost and the
-//! leader may be gone.
+//! leader, or by an owner that has promised and gets no further step: the last step may be lost and
+//! the leader may be gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::fetch::UNAWAITED;
 use crate::mutation::Mutation;
 
-/// How long a round may take at least before it is begun again.
+/// The minimum timeout of a round.
 const TIMEOUT_MS: u64 = 5_000;
 
 /// How many exchange intervals a round is given: the exchange brings the agreed operations, and a

@@ -34,7 +34,7 @@ pub struct BackgroundTask {
     pub began: Instant,
     /// When nothing was left.
     pub ended: Option<Instant>,
-    /// All there has been to do.
+    /// The total amount of work.
     pub total: u64,
     /// What is left to do.
     pub left: u64,

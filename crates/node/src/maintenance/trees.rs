@@ -8,7 +8,7 @@ use crate::context::Context;
 const CELLS_PER_TURN: usize = 2_048;
 const REST_MS: u64 = 4;
 
-/// Which tree is looked at next, and when.
+/// The next tree to resize, and when.
 #[derive(Debug, Default)]
 pub(crate) struct Trees {
     due: Instant,
@@ -16,12 +16,11 @@ pub(crate) struct Trees {
 }
 
 impl Trees {
-    /// When trees are looked at next.
     pub(crate) const fn next_deadline(&self) -> Instant {
         self.due
     }
 
-    /// Goes on fitting the hash trees to their shards.
+    /// Continues resizing the hash trees to fit their shards.
     pub(crate) fn resize_trees(&mut self, cx: &mut Context) {
         if cx.now < self.due {
             return;

@@ -81,7 +81,7 @@ pub(crate) fn carried_out<'a>(cx: &Context, call: &'a Call) -> Cow<'a, Call> {
     Cow::Owned(Call { operation, ..call.clone() })
 }
 
-/// Says whether an operation only looks as if it were done.
+/// Returns whether an operation is acknowledged without being executed.
 pub(crate) fn is_pretended(cx: &Context, operation: &Operation) -> bool {
     let is_removal = matches!(
         operation,

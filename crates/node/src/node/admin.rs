@@ -1,4 +1,4 @@
-//! What a driver may ask about the cluster, and what operators may order.
+//! Cluster queries for drivers, and commands for operators.
 
 use std::collections::BTreeSet;
 
@@ -39,13 +39,13 @@ impl Node<dyn Store> {
         self.cx.load(node)
     }
 
-    /// Says whether a node can be reached, perhaps through others only.
+    /// Returns whether a node can be reached, perhaps through others only.
     #[must_use]
     pub fn seems_alive(&self, node: NodeId) -> bool {
         self.cx.seems_alive(node)
     }
 
-    /// Says whether a node is a member, or was one.
+    /// Returns whether a node is a member, or was one.
     #[must_use]
     pub fn has_member(&self, node: NodeId) -> bool {
         self.cx.has_member(node)
@@ -88,7 +88,7 @@ impl Node<dyn Store> {
         self.cx.is_starting()
     }
 
-    /// Says what a change would do.
+    /// Predicts the effect of a change.
     ///
     /// # Errors
     /// The change would be refused, whatever loss is accepted.
@@ -100,7 +100,7 @@ impl Node<dyn Store> {
     /// The change then proceeds automatically; [`Node::progress`] reports on it.
     ///
     /// # Errors
-    /// Says why it was refused; nothing was changed.
+    /// The change was refused; nothing was changed.
     pub fn change_members(
         &mut self,
         now: Instant,
@@ -165,7 +165,7 @@ impl Node<dyn Store> {
     /// checkpoint next, and wake the node.
     ///
     /// # Errors
-    /// The shard is not in doubt here, or the store failed. It is as it was.
+    /// The shard is not damaged here, or the store failed. Nothing was changed.
     pub fn accept_rows(&mut self, now: Instant, shard: u16) -> Result<u64, AcceptError> {
         self.cx.now = now;
         self.anti_entropy.verification.accept_rows(&mut self.cx, shard)

@@ -31,7 +31,7 @@ impl Node<dyn Store> {
         });
     }
 
-    /// Says whether a message holds only what this node has written as primary. It need not wait
+    /// Returns whether a message holds only what this node has written as primary. It need not wait
     /// for the disk: no later process uses these dots, and no reply leaves before the flush.
     #[must_use]
     pub fn is_written_as_primary(&self, now: Instant, message: &Message) -> bool {
@@ -94,7 +94,7 @@ impl Node<dyn Store> {
         self.coordinator.sessions.session_token_within(&self.cx, session, size_max)
     }
 
-    /// Makes a session need everything that a token names.
+    /// Merges a token into a session's requirements.
     ///
     /// # Errors The token is malformed or from another cluster; the session is unchanged.
     pub fn adopt_token(&mut self, session: SessionId, token: &Token) -> Result<(), TokenError> {

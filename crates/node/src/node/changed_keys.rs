@@ -37,7 +37,7 @@ impl Node<dyn Store> {
         }
     }
 
-    /// Says whether a node is in this node's datacenter.
+    /// Returns whether a node is in this node's datacenter.
     #[must_use]
     pub fn is_near(&self, node: NodeId) -> bool {
         self.cx.topology.is_near(node)

@@ -56,7 +56,7 @@ impl Node<dyn Store> {
         self.cx.replicas.values().map(|replica| replica.key_count_of(keyspace)).sum()
     }
 
-    /// Visits the expiries of some keys of each shard, until told to stop.
+    /// Visits the expiries of some keys of each shard, until the visitor stops.
     pub fn sample_expiries(
         &mut self,
         of: (Keyspace, Millis),

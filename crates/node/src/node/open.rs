@@ -34,7 +34,7 @@ impl<S: Store + 'static> Node<S> {
     /// Opens a node over its store, and replays the log since the store's last checkpoint.
     ///
     /// # Errors
-    /// [`OpenError`] says which setting or shard is to blame.
+    /// [`OpenError`] names the setting or shard at fault.
     pub fn open(config: Config, mut store: S, clocks: Clocks) -> Result<Self, OpenError> {
         let (now, started) = (clocks.now, clocks.started());
         let kept = Known::read(&mut store, config.shard_count).map_err(OpenError::Config)?;

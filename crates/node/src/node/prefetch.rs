@@ -16,7 +16,7 @@ impl Node<dyn Store> {
         prefetch(&self.cx.store, &self.cx.replicas, events.flat_map(|event| self.ahead_of(event)));
     }
 
-    /// Prefetches the items that are accessed next; the flag says whether one will be written.
+    /// Prefetches the items that are accessed next; the flag returns whether one will be written.
     pub fn prefetch_items<'a>(
         &self,
         items: impl Iterator<Item = (KeyAddress<'a>, Item<'a>, bool)>,

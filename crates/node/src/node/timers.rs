@@ -11,7 +11,7 @@ use crate::maintenance::tasks::TaskKind;
 
 type Task = fn(&mut Node<dyn Store>);
 
-/// What runs once in an exchange round, in this order.
+/// The tasks that run once in an exchange round, in this order.
 const EACH_ROUND: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.age_latencies(cx.now),
     |Node { anti_entropy, cx, .. }| anti_entropy.begin_round(cx),
@@ -30,7 +30,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { cx, .. }| shard_reports::move_shards(cx),
 ];
 
-/// What has deadlines of its own; [`Node::next_deadline`] is the earliest.
+/// The tasks with deadlines of their own; [`Node::next_deadline`] is the earliest.
 const BY_DEADLINE: &[Task] = &[
     |Node { maintenance, cx, .. }| maintenance.expiry.remove_expired(cx, &mut maintenance.walk),
     |Node { maintenance, coordinator, cx, .. }| {

@@ -232,7 +232,7 @@ impl Primaries {
         };
     }
 
-    /// Notes when this node is primary no more unless claims are confirmed.
+    /// Updates the time at which this node steps down unless claims are confirmed.
     pub(super) fn update_tenure_end(&mut self, cx: &Context) {
         let tenure_ms = tenure_ms(cx);
         let ends = self.shards.iter().filter_map(|state| match &state.role {
@@ -338,7 +338,7 @@ impl Primaries {
         knows_own_votes && !follows_other && !has_gap()
     }
 
-    /// Whether an acknowledgement counts for a call that waits: now, or once the owner has said
+    /// Whether an acknowledgement counts for a call that waits: now, or once the owner has reported
     /// that it has everything that was here before.
     pub(crate) fn is_counted(
         &mut self,

@@ -20,8 +20,7 @@ use crate::context::Context;
 use crate::fetch::{Fetch, Fetched, fetch_shard};
 use crate::mutation::Mutation;
 
-/// How much longer each owner waits than the one before it; nodes that start together are not ready
-/// in the same moment.
+/// The stagger between candidates; nodes that start together are not ready at the same time.
 const TURN_MS: u64 = 50;
 const FIRST_TURN_MS: u64 = 200;
 

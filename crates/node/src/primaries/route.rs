@@ -1,7 +1,7 @@
 //! Where a call runs: at the primary of its shard, or at any owner while there is none.
 //!
-//! Between two primaries calls wait. They are not refused, and not run twice: a write that a lost
-//! primary had begun is answered with an error that says so.
+//! Calls wait during a failover, and never run twice. A write that the lost primary had begun fails
+//! with an unknown result.
 
 use api::streams::StreamOperation;
 use api::{Call, CallOrder, Operation, Staleness};

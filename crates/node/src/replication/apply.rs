@@ -10,7 +10,7 @@ use crate::fallbacks::late::apply_late;
 use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 
-/// Applies operations that a coordinator sends, and says whether they came in the order of the
+/// Applies operations that a coordinator sends, and returns whether they came in the order of the
 /// shard's primary.
 pub(super) fn apply_in_order(
     cx: &mut Context,

@@ -28,7 +28,7 @@ const UNACKED_MAX: usize = 65_536;
 const PAUSE_MS: u64 = 1_000;
 const PAUSE_MS_MAX: u64 = 15_000;
 
-/// What became of hints since the node started.
+/// Statistics of hints since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HintCounts {
     /// Operations hinted for an owner that was down or did not acknowledge in time.
@@ -88,7 +88,7 @@ pub(crate) struct Hints {
 }
 
 impl Hints {
-    /// Forgets what waits for a node that is no member any more.
+    /// Drops the hints for a removed member.
     pub(crate) fn forget(&mut self, owner: NodeId) {
         self.queues.remove(&owner);
     }

@@ -2,8 +2,8 @@
 //!
 //! The coordinator sends a write once over the long link, to one owner of each remote datacenter,
 //! and names the others that are to have it from there. Every owner answers the coordinator itself:
-//! an acknowledgement says what its sender has applied and nothing about other owners, so levels
-//! count as they do without relays, whichever view each owner uses.
+//! an acknowledgement covers only its sender, so levels count as they do without relays, whichever
+//! view each owner uses.
 //!
 //! Invariants: if a relay times out or its link is lost, the coordinator sends the write directly
 //! to the targets that have not acknowledged it, under the same request; what does not arrive after
@@ -25,7 +25,7 @@ use crate::mutation::calls::sent_ops;
 /// A relay times out after the request timeout divided by this.
 const TIMEOUT_PART: u64 = 4;
 
-/// What relays have done for this node's writes.
+/// Statistics of relayed writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RelayCounts {
     /// Copies that did not cross a long link, because a relay passed them on.

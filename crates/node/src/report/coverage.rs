@@ -34,7 +34,7 @@ impl Coverage {
 }
 
 impl Node<dyn Store> {
-    /// Looks at the owners of every shard of the cluster.
+    /// Computes the availability of every shard.
     #[must_use]
     pub fn coverage(&self) -> Coverage {
         let shards = 0..self.cx.config.shard_count;

@@ -92,7 +92,7 @@ impl Node<dyn Store> {
         self.cx.clock.calendar_ahead_ms()
     }
 
-    /// Says how this node's clocks compare with those of the others.
+    /// Returns how this node's clocks compare with those of the others.
     #[must_use]
     pub fn clock_status(&self) -> ClockStatus {
         self.cx.clock.status()

@@ -33,13 +33,13 @@ pub enum NotReady {
     /// This many shards are damaged or have lost versions that peers may have.
     #[error("the node has lost rows of {0} shards and is getting them back")]
     Mending(usize),
-    /// Too few others have been reached since it started to know what it lacks.
+    /// It has reached too few peers since its start to know what it lacks.
     #[error("the node has not reached enough other owners since it started to know what it lacks")]
     Alone,
     /// It has just started, and does not count for writes yet.
     #[error("the node does not know yet which primaries the others follow")]
     Voteless,
-    /// Others that can be reached have more.
+    /// It lags behind reachable owners.
     #[error("the node may lack what others have held for {behind_ms} ms")]
     Behind {
         /// For how long.
@@ -52,7 +52,7 @@ impl Node<dyn Store> {
     /// datacenter. A peer that has become unreachable does not count against it.
     ///
     /// # Errors
-    /// [`NotReady`] says what it lacks.
+    /// [`NotReady`] gives the reason.
     pub fn check_ready(&self, now: Instant, lag_max_ms: u64) -> Result<Millis, NotReady> {
         if self.cx.is_starting() {
             return Err(NotReady::Starting);

@@ -1,4 +1,4 @@
-//! What a node says about itself: one path for every surface that shows it.
+//! A node's status, shared by all interfaces that report it.
 
 use causality::{Actor, Clock, Dot, Instant, NodeId};
 use storage::Store;
@@ -18,7 +18,7 @@ use crate::replication::relays::RelayCounts;
 /// The hints and fallback replicas that a node holds for other owners.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Kept {
-    /// What became of hints since the node started.
+    /// Statistics of hints since the node started.
     pub hints: HintCounts,
     /// Hints that wait for their owners.
     pub hint_count: usize,
@@ -49,13 +49,13 @@ pub struct Status {
     pub exchange: ExchangeCounts,
     /// Hints and fallback replicas.
     pub kept: Kept,
-    /// How far equal clocks are proven to mean equal rows.
+    /// The status of verification.
     pub verification: VerificationStatus,
-    /// What relays have done for writes of this node.
+    /// Statistics of relayed writes.
     pub relays: RelayCounts,
     /// Reads that were hedged to a second owner.
     pub hedges: HedgeCounts,
-    /// What has happened to primaries.
+    /// Statistics of primaries.
     pub primaries: PrimaryCounts,
     /// Shards of which this node is primary.
     pub led_count: usize,
@@ -63,7 +63,7 @@ pub struct Status {
     pub late_count: u64,
     /// Incarnations begun since the node started, each because peers knew more of the one before.
     pub incarnations_begun: u64,
-    /// What reads have repaired.
+    /// Statistics of read repair.
     pub repairs: RepairCounts,
     /// The cleanup after deleted and expired keys.
     pub leftovers: LeftoverCounts,
@@ -80,7 +80,7 @@ pub struct PeerStatus {
     pub is_linked: bool,
     /// Its liveness.
     pub liveness: Liveness,
-    /// When it was last heard.
+    /// When its last message arrived.
     pub last_heard: Instant,
     /// How many shared shards differed when clocks were compared last.
     pub shards_differing: usize,
@@ -146,19 +146,19 @@ impl Node<dyn Store> {
         self.cx.replicas.iter().map(|(shard, replica)| (shard, replica.clock().clone())).collect()
     }
 
-    /// Says whether an operation of a shard of this node has been applied here.
+    /// Returns whether an operation of a shard of this node has been applied here.
     #[must_use]
     pub fn has_applied(&self, shard: u16, dot: Dot) -> bool {
         self.cx.replicas.get(shard).is_some_and(|replica| replica.is_applied(dot))
     }
 
-    /// Says whether an actor mints no more in a shard of this node, as its owners have agreed.
+    /// Returns whether an actor mints no more in a shard of this node, as its owners have agreed.
     #[must_use]
     pub fn has_retired(&self, shard: u16, actor: Actor) -> bool {
         self.cx.replicas.get(shard).is_some_and(|replica| replica.sealed().is_retired(actor))
     }
 
-    /// Says whether this node is still fetching a shard that it owns.
+    /// Returns whether this node is still fetching a shard that it owns.
     #[must_use]
     pub fn is_fetching(&self, shard: u16) -> bool {
         self.cx.transfers.is_bootstrapping(shard)

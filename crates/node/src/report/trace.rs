@@ -36,7 +36,7 @@ pub struct TracedVersion {
     pub column: Vec<u8>,
     /// The operation that wrote it.
     pub dot: Dot,
-    /// When.
+    /// The time of the write.
     pub time: HybridTime,
     /// When it expires.
     pub expiry: Option<Millis>,
@@ -67,7 +67,7 @@ impl Node<dyn Store> {
         trace
     }
 
-    /// Says for each operation whether it is applied here; `None` when this node is no owner.
+    /// Returns for each operation whether it is applied here; `None` when this node is no owner.
     #[must_use]
     pub fn applied(&self, shard: u16, dots: &[Dot]) -> Option<Vec<bool>> {
         let replica = self.cx.replicas.get(shard)?;

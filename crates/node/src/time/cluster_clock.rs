@@ -5,8 +5,8 @@
 //! agree:
 //!
 //! - A starting node adopts the time of most of the nodes that have already agreed. If none has, a
-//!   majority of the members must show about the same; the node first hears all members, or waits
-//!   briefly.
+//!   majority of the members must show about the same; the node first reads all members' clocks, or
+//!   waits briefly.
 //! - Afterwards it follows the others, and all of them follow what most wall clocks show, by small
 //!   steps: a span of time is never measured wrong by more than [`CALENDAR_PERCENT`] because an
 //!   operator has set the clocks.
@@ -52,8 +52,8 @@ const TIMEOUT_MS: u64 = 1_000;
 /// By how much cluster time may move before it is saved again.
 const KEPT_WITHIN_MS: u64 = 20;
 
-/// What the next process needs to go on with cluster time. It is of use for as long as the
-/// monotonic clock goes on, which it does until the machine is started again.
+/// Saved state from which the next process resumes cluster time. It is valid until a reboot resets
+/// the monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeptTime {
     /// How far cluster time is ahead of the monotonic clock.
@@ -65,7 +65,7 @@ pub struct KeptTime {
 /// How far a node's time is to be trusted. The numbers are part of the format of news.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Trust {
-    /// It is what its own clocks say.
+    /// It comes from its own clocks alone.
     Own = 0,
     /// A majority has agreed on it when all had just come up: the date may be wrong.
     Doubted = 1,
@@ -87,21 +87,21 @@ pub(crate) struct Reading {
 /// How a node's wall clock compares with those of the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Too few members have been heard to tell.
+    /// There are too few readings to decide.
     Unknown,
-    /// It shows about what most show.
+    /// It agrees with the majority.
     Right,
-    /// It does not.
+    /// It differs from the majority.
     Wrong {
         /// By how much it is ahead of most; behind when negative.
         ahead_ms: i64,
     },
-    /// No majority shows about the same.
+    /// No majority agrees.
     Scattered,
 }
 
 impl Standing {
-    /// Returns the word for it.
+    /// Returns its name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -152,8 +152,8 @@ pub(crate) struct ClusterClock {
 }
 
 impl ClusterClock {
-    /// Begins with what the driver's clocks show. `latest` is the latest moment that the store
-    /// knows of, if it knows any: time does not begin before it. Clocks are read every `round_ms`.
+    /// Starts from the driver's clocks, but not before `latest`, the latest time in the store.
+    /// Clocks are read every `round_ms`.
     pub(crate) fn new(clocks: &Clocks, latest: Option<Millis>, round_ms: u64) -> Self {
         let distance = |time: Millis| signed(time.0) - signed(clocks.now.0);
         let wall = distance(clocks.wall);
@@ -194,7 +194,7 @@ impl ClusterClock {
 
     /// By how much most wall clocks are ahead of cluster time: 0 unless many were set lately.
     pub(crate) const fn calendar_ahead_ms(&self) -> i64 {
-        // Less is noise of the readings, by which a date would not read back as it was set.
+        // Smaller offsets are measurement noise, and would keep a date from reading back as set.
         const NOISE_MS: i64 = 20;
         let ahead_ms = self.calendar - self.time;
         if ahead_ms.abs() > NOISE_MS { ahead_ms } else { 0 }
@@ -215,7 +215,7 @@ impl ClusterClock {
         self.trust > Trust::Own && self.is_undisputed
     }
 
-    /// Returns what has to be kept for the next process, when that has changed.
+    /// Returns the state to save for the next process, if it has changed.
     pub(crate) fn keep_anew(&mut self) -> Option<KeptTime> {
         let next = KeptTime { ahead_ms: self.time, is_certain: self.trust == Trust::Agreed };
         let is_kept = self.kept.is_some_and(|kept| {
@@ -277,8 +277,8 @@ impl ClusterClock {
         }
     }
 
-    /// Compares clocks with the other members. Returns by how much cluster time was moved at once,
-    /// if it was.
+    /// Compares clocks with the other members. Returns by how much cluster time was stepped, if it
+    /// was.
     pub(crate) fn agree(&mut self, now: Instant, others: &[NodeId]) -> Option<i64> {
         let span_ms = signed(now.since(self.compared));
         self.compared = now;
@@ -286,14 +286,14 @@ impl ClusterClock {
         let known: Vec<Reading> =
             known.filter(|reading| now.since(reading.at) <= self.known_ms).copied().collect();
         let majority = others.len().div_ceil(2) + 1;
-        // What lies within the error of reading is no difference.
+        // Differences within the measurement error are ignored.
         let errors = known.iter().map(|reading| signed(reading.error_ms));
         self.slack_ms = errors.max().unwrap_or(0);
         let moved_ms = self.follow_peers(span_ms, &known, (others.len() + 1, majority));
         self.follow_calendar(now, span_ms, &known, majority).or(moved_ms)
     }
 
-    /// Takes the time of the others, or moves towards it.
+    /// Steps or slews to the peers' time.
     fn follow_peers(
         &mut self,
         span_ms: i64,
@@ -383,7 +383,7 @@ impl ClusterClock {
     }
 }
 
-/// The most clocks that show about the same, in order; of two such groups the earlier one.
+/// The largest group of agreeing clocks, sorted; on a tie, the earlier group.
 fn largest_group(clocks: &[i64]) -> Vec<i64> {
     let clocks = sorted(clocks);
     let mut largest = 0..0;
@@ -402,7 +402,7 @@ fn sorted(clocks: &[i64]) -> Vec<i64> {
     clocks
 }
 
-/// The one in the middle; of two the earlier one, so that all nodes choose the same.
+/// The lower median, so that all nodes choose the same.
 fn median(clocks: &[i64]) -> i64 {
     clocks[(clocks.len() - 1) / 2]
 }

@@ -4,11 +4,11 @@ use std::fmt;
 
 use super::cluster_clock::Standing;
 
-/// Something about clocks: a line of the log each.
+/// A notice about clocks; each is one log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClockNotice {
-    /// Cluster time was moved at once, because most others have another.
+    /// Cluster time was stepped to match the majority.
     Moved {
         /// How far, backwards when negative.
         by_ms: i64,

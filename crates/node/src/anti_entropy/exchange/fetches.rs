@@ -41,7 +41,7 @@ struct Ask {
 }
 
 impl OpenFetches {
-    /// Notes that a peer's shard differs; says whether it is asked now.
+    /// Notes that a peer's shard differs; returns whether it is asked now.
     pub(crate) fn begin(&mut self, shard: u16, peer: NodeId, moment: Moment) -> bool {
         self.open.retain(|_, ask| !ask.is_silent(moment));
         if let Some(ask) = self.open.get_mut(&shard) {
@@ -60,7 +60,7 @@ impl OpenFetches {
         true
     }
 
-    /// Whether what is missing of a shard has been asked for, or will be when others are done.
+    /// Whether a fetch of the shard is running or queued.
     pub(crate) fn is_asked(&self, shard: u16) -> bool {
         self.open.contains_key(&shard) || self.waiting.contains_key(&shard)
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
 
-/// For how long operations are given after an offer.
+/// How long after an offer a peer gets operations instead of another offer.
 const PAUSE_MS: u64 = 30_000;
 
 /// When each peer was last offered a snapshot of a shard.
@@ -18,7 +18,7 @@ const PAUSE_MS: u64 = 30_000;
 pub(crate) struct Offers(BTreeMap<(NodeId, u16), Instant>);
 
 impl Offers {
-    /// Notes an offer; says whether it may be made.
+    /// Notes an offer; returns whether it may be made.
     pub(super) fn begin(&mut self, now: Instant, peer: NodeId, shard: u16) -> bool {
         self.0.retain(|_, at| now < at.plus(PAUSE_MS));
         let is_new = !self.0.contains_key(&(peer, shard));

@@ -22,7 +22,7 @@ impl Turn {
     }
 }
 
-/// Returns which of the shards that are held here are compared at a moment, in their order.
+/// Returns the local shards to compare with a peer in this round, in order.
 pub(super) fn compared_shards(
     topology: &Topology,
     mut shards: Vec<u16>,
@@ -37,7 +37,7 @@ pub(super) fn compared_shards(
     shards
 }
 
-/// Says whether it is the turn of two owners.
+/// Returns whether two owners are the pair that compares a shard in this round.
 fn is_elected(
     owners: &[Owner],
     shard: u16,
@@ -58,7 +58,7 @@ fn is_elected(
     is_same_datacenter || turn == low.number * high.owner_count + high.number
 }
 
-/// Where an owner stands among those of its datacenter.
+/// An owner's position among those of its datacenter.
 #[derive(Clone, Copy)]
 struct Rank {
     datacenter: usize,

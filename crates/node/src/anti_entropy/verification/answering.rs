@@ -57,7 +57,7 @@ impl Verification {
         }
     }
 
-    /// Gives versions back that a peer has lost.
+    /// Sends the versions that a peer has lost.
     pub(crate) fn on_lost(
         &mut self,
         cx: &mut Context,
@@ -104,7 +104,7 @@ fn compare(
     }
 }
 
-/// Shows nodes of this replica's tree.
+/// Answers a request for nodes of this replica's hash tree.
 pub(crate) fn on_tree_request(
     cx: &mut Context,
     from: NodeId,

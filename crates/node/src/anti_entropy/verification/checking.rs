@@ -21,7 +21,7 @@ const CHECKS_MAX: usize = 16;
 /// How long an answer may take.
 const TIMEOUT_MS: u64 = 5_000;
 
-/// After how long clocks that differed are compared again; a little longer each time.
+/// The delay before differing clocks are compared again; it grows with each attempt.
 const APART_PAUSE_MS: u64 = 150;
 
 /// How often clocks may differ before versions are compared while operations are in flight.
@@ -30,7 +30,7 @@ const APART_COUNT_MAX: u32 = 6;
 /// How many rounds of repair are tried before a difference is reported as unrepairable.
 const ROUNDS_MAX: u32 = 3;
 
-/// After how long a pair is tried again that could not be compared.
+/// The retry delay for a pair that could not be compared.
 const RETRY_MS: u64 = 10_000;
 
 /// How often the pairs are gathered again: owners change rarely.
@@ -39,7 +39,7 @@ const FOLLOW_MS: u64 = 5_000;
 /// How many bytes of rows are listed per request.
 const NAMES_BUDGET: u32 = 64 * 1024;
 
-/// What a message takes beside what it carries, roughly.
+/// The approximate overhead of a message.
 const ENVELOPE_SIZE: usize = 64;
 
 impl Verification {
@@ -57,7 +57,6 @@ impl Verification {
         (is_answer && matches!(check.at, At::Asked(_))).then_some(check)
     }
 
-    /// When verification has something to do.
     pub(crate) const fn next_deadline(&self) -> Instant {
         self.wake
     }
@@ -147,7 +146,7 @@ impl Verification {
         late.into_iter().for_each(|shard| self.end_check(cx, shard, Verdict::Unknown));
     }
 
-    /// Begins what a repair asks for, before what is due by itself.
+    /// Starts the comparisons of a full repair, which precede the periodic ones.
     fn begin_repair_checks(&mut self, cx: &Context, snapshot_syncs: &SnapshotSyncs) {
         for (shard, peer) in self.repairs.due(cx.now) {
             if self.open.len() >= CHECKS_MAX {

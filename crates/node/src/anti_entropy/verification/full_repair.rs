@@ -17,7 +17,7 @@ use crate::context::Context;
 /// How many repairs are remembered.
 const REMEMBERED_MAX: usize = 16;
 
-/// How often an owner is tried that does not answer, or cannot compare.
+/// The most attempts for an owner that does not answer or cannot compare.
 const TRIES_MAX: u32 = 5;
 
 /// The pause between two tries.
@@ -79,7 +79,7 @@ pub(super) struct Repairs {
 /// The repair that is under way.
 #[derive(Debug)]
 struct Active {
-    /// What had been counted when it began.
+    /// The counters at its start.
     before: VerificationCounts,
     /// Shards that are not read yet.
     waiting: VecDeque<u16>,

@@ -17,7 +17,7 @@ const SLOWDOWN_MAX: u64 = 16;
 /// Credits are counted in thousandths, so that rates need no fractions of a millisecond.
 const MILLI: i64 = 1_000;
 
-/// What may be spent.
+/// Token buckets for requests and bytes.
 #[derive(Debug, Default)]
 pub(super) struct RateLimit {
     bytes: i64,
@@ -28,7 +28,7 @@ pub(super) struct RateLimit {
 }
 
 impl RateLimit {
-    /// Gives the credit of the time that has passed; `waiting` clients slow it down.
+    /// Adds credit for the elapsed time, less if many clients are `waiting`.
     pub(super) fn refill(&mut self, now: Instant, config: &VerificationConfig, waiting: usize) {
         let passed_ms = self.at.map_or(1_000, |at| now.0.saturating_sub(at.0)).min(1_000);
         self.at = Some(now);

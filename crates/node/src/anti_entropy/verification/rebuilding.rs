@@ -44,7 +44,7 @@ pub enum AcceptError {
     Unreadable(u16),
 }
 
-/// The shards of this node that are damaged, and what other owners have said of them.
+/// The damaged local shards, and the other owners' reports on them.
 #[derive(Debug, Default)]
 pub(super) struct Rebuilding {
     heard: BTreeMap<u16, BTreeMap<NodeId, (Standing, Clock)>>,
@@ -147,7 +147,7 @@ impl Verification {
             begin_incarnation_for(cx, shard);
         }
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        // What fails now is tried again.
+        // A failure is retried later.
         if replica.empty(&mut cx.store).is_err() {
             return;
         }
@@ -169,7 +169,7 @@ impl Verification {
         damaged.into_iter().for_each(|shard| self.scrub_shard(cx, shard));
     }
 
-    /// Reads a shard's rows, and goes on with what is left of them when some are lost.
+    /// Scrubs a shard. If rows are lost, the remaining ones stay in use where possible.
     pub(super) fn scrub_shard(&mut self, cx: &mut Context, shard: u16) {
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
         let is_usable = match replica.scrub(&mut cx.store) {

@@ -6,7 +6,7 @@ use replica::Condition;
 use super::Verification;
 use crate::context::Context;
 
-/// What verification has done since the node started.
+/// Statistics of verification since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VerificationCounts {
     /// Comparisons that ended with equal rows.
@@ -34,7 +34,7 @@ pub struct VerificationCounts {
 /// Verification at this moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VerificationStatus {
-    /// What it has done.
+    /// Its counters.
     pub counts: VerificationCounts,
     /// Pairs of a shard and another owner.
     pub pair_count: usize,

@@ -11,11 +11,11 @@ use causality::{Instant, NodeId};
 /// A shard, and another owner of it.
 pub(super) type Pair = (u16, NodeId);
 
-/// What is known of a pair.
+/// A pair's scheduling state.
 #[derive(Clone, Copy, Debug)]
 struct Turn {
     due: Instant,
-    /// When the two were equal last, or when the pair came to be.
+    /// When the pair was last verified, or else created.
     since: Instant,
     is_verified: bool,
 }
@@ -25,7 +25,7 @@ struct Turn {
 pub(super) struct Schedule {
     turns: BTreeMap<Pair, Turn>,
     by_due: BTreeSet<(Instant, Pair)>,
-    /// Shards of which something was lost here.
+    /// Shards with local losses.
     incomplete: BTreeSet<u16>,
 }
 
@@ -120,7 +120,7 @@ fn shards_of(pairs: &BTreeSet<Pair>) -> impl Iterator<Item = u16> + '_ {
     pairs.iter().map(|(shard, _)| *shard)
 }
 
-/// A number that is as good as random, and the same in every run.
+/// A deterministic hash, for jitter.
 fn spread(me: NodeId, (shard, peer): Pair) -> u64 {
     let mut bytes = [0; 10];
     bytes[..4].copy_from_slice(&me.0.to_le_bytes());

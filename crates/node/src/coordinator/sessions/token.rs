@@ -1,4 +1,4 @@
-//! Session tokens: what a session has seen, in bytes that any node of the cluster takes.
+//! Session tokens: what a session has seen, in bytes that any node of the cluster accepts.
 //!
 //! ```text
 //! format 1 B | forgotten 1 B | count varint | count x (shard varint | clock) | hash 8 B
@@ -22,10 +22,10 @@ const FORMAT: u8 = 1;
 const MAC_SIZE: usize = 8;
 const LABEL: &str = "session token";
 
-/// The most shards that a token names; of the others it says that they are forgotten.
+/// The most shards in a token; the rest are marked as forgotten.
 const SHARDS_MAX: usize = 64;
 
-/// What a token says.
+/// A decoded token.
 #[derive(Debug, PartialEq, Eq)]
 struct Contents {
     shards: Vec<(u16, Clock)>,
@@ -112,7 +112,7 @@ impl Sessions {
         Token(token.seal(&cx.config.secret, cx.config.cluster))
     }
 
-    /// Makes a session need everything that a token names.
+    /// Merges a token into a session's requirements.
     pub(crate) fn adopt_token(
         &mut self,
         cx: &Context,

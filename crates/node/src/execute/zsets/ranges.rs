@@ -1,8 +1,7 @@
 //! Ranges of a sorted set: by rank, by score, by member.
 //!
-//! Everything walks the derived order from where a range begins and stops where it ends, so no
-//! command copies more than it answers. What is near an end is counted from there; for the rest the
-//! reader knows ranks, or learns them.
+//! Scans cover only the range in the score index, so no command copies more than it returns.
+//! Positions near an end are found by counting, others by a rank lookup.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -15,7 +14,7 @@ use cells::{KeyAddress, ReadCells, ReadControl};
 use super::Scored;
 use crate::execute::outcomes::{Evaluated, Stop};
 
-/// Which part of a range is wanted, and which way.
+/// The offset, limit and direction within a range.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Window {
     pub(super) order: Order,
@@ -305,7 +304,7 @@ fn span<'r, R: ReadCells>(
 /// Sorts after the index keys of all scores.
 const END: [u8; 8] = [u8::MAX; 8];
 
-/// The first place among members of one score that a lower bound lets in.
+/// The first index key within a lower bound, among members of one score.
 fn start_of(score: f64, min: &LexBound) -> Vec<u8> {
     match min {
         LexBound::Lowest => zset::index_key(score, &[]),
@@ -315,7 +314,7 @@ fn start_of(score: f64, min: &LexBound) -> Vec<u8> {
     }
 }
 
-/// The first place among them that an upper bound keeps out.
+/// The first index key beyond an upper bound, among members of one score.
 fn end_of(score: f64, max: &LexBound) -> Vec<u8> {
     match max {
         LexBound::Lowest => zset::index_key(score, &[]),
@@ -325,7 +324,7 @@ fn end_of(score: f64, max: &LexBound) -> Vec<u8> {
     }
 }
 
-/// The first place after every member of a score.
+/// The first index key after every member of a score.
 fn behind(score: f64) -> Vec<u8> {
     let place = u64::from_be_bytes(zset::score_key(score)).saturating_add(1);
     place.to_be_bytes().to_vec()

@@ -128,7 +128,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<StringOperation, DecodeErr
     })
 }
 
-/// Bits lie within the longest string there is.
+/// Reads a bit offset, which must lie within the maximum string size.
 fn read_offset(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
     let offset = reader.varint()?;
     if offset > u64::from(u32::MAX) { Err(DecodeError::Limit("bit")) } else { Ok(offset) }

@@ -17,8 +17,8 @@ use crate::replication::apply::apply_hints;
 /// The most bytes of operations in flight to one owner.
 const BATCH_SIZE_MAX: u64 = 256 * 1024;
 
-/// What an exchange takes besides waiting for its turn: clocks are compared as they were a moment
-/// ago, and sent again when the operations have arrived.
+/// The duration of an exchange, beyond its interval: clocks are compared with a lag, and sent again
+/// when the operations have arrived.
 const EXCHANGE_MS: u64 = 2_000;
 
 /// How long hints wait at most for clocks to be compared.
@@ -94,8 +94,8 @@ impl Hints {
         }
     }
 
-    /// The first hint that an owner needs, from a place in its queue on; those before it that it
-    /// does not need are dropped. It would refuse the whole batch for a shard that it has lost.
+    /// Returns the first hint from index `at` on that an owner needs, dropping unneeded ones on the
+    /// way. The owner would refuse a whole batch for one shard that it no longer owns.
     fn next_wanted(&mut self, cx: &mut Context, owner: NodeId, at: usize) -> Option<OpRef> {
         loop {
             let hint = *self.queues.get(&owner)?.hints.get(at)?;
@@ -171,7 +171,7 @@ impl Hints {
         self.counts.replayed += count as u64;
     }
 
-    /// Takes the first hints of an owner away: it has their operations.
+    /// Removes an owner's first `count` hints, which it has applied.
     fn end_hints(&mut self, cx: &mut Context, owner: NodeId, count: usize) {
         for _ in 0..count {
             let queue = self.queues.get_mut(&owner);
