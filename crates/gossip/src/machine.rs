@@ -193,7 +193,7 @@ impl Gossip {
             Timer::Probe => self.run_probe(out),
             Timer::ProbeRelays => self.ask_relays(out),
             Timer::Relay(probe) => self.give_up_relay(probe, out),
-            Timer::Suspicion(node) => self.condemn(node, out),
+            Timer::Suspicion(node) => self.declare_down(node, out),
             Timer::Collect => {
                 self.store.collect(self.now);
                 self.schedule_collect();
@@ -245,7 +245,7 @@ impl Gossip {
 
     /// Sends urgent rumours to a few peers immediately. At most once per probe timeout, so that a
     /// mass failure or a faulty peer cannot cause a message storm.
-    fn tell_at_once(&mut self, out: &mut Outbox) {
+    fn broadcast_urgent(&mut self, out: &mut Outbox) {
         if self.now < self.urgent_after {
             return;
         }
@@ -261,7 +261,7 @@ impl Gossip {
     }
 
     /// Reports a conflicting use of this node's id, once per generation.
-    fn report_taken(&mut self, seen: Identity, out: &mut Outbox) {
+    fn report_id_conflict(&mut self, seen: Identity, out: &mut Outbox) {
         if self.taken < Some(seen.generation) {
             self.taken = Some(seen.generation);
             out.push(Output::IdentityTaken { seen });

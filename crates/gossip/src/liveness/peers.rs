@@ -26,7 +26,7 @@ use crate::ids::{Generation, Heartbeat, Identity, Incarnation, Millis, NodeId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// Membership or the operator named it: it stays until removed.
-    Told,
+    Configured,
     /// Discovered by gossip: it may be evicted when the table is full.
     Discovered,
 }
@@ -94,7 +94,7 @@ impl Peer {
     }
 
     /// Records a heartbeat. Returns whether the peer should now become alive.
-    pub(crate) fn hear(&mut self, incarnation: Incarnation, heartbeat: Heartbeat) -> bool {
+    pub(crate) fn on_heartbeat(&mut self, incarnation: Incarnation, heartbeat: Heartbeat) -> bool {
         let is_rising = self.heartbeat.is_some_and(|known| heartbeat > known);
         let is_refuting = incarnation > self.incarnation;
         self.heartbeat = self.heartbeat.max(Some(heartbeat));

@@ -9,7 +9,7 @@ use crate::ids::NodeId;
 use crate::message::{Claim, Rumor};
 
 /// How often a rumour is transmitted per doubling of the cluster; more makes losses rarer.
-const TOLD_PER_DOUBLING: u32 = 2;
+const TRANSMITS_PER_DOUBLING: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct Rumors {
@@ -21,7 +21,7 @@ pub(crate) struct Rumors {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     urgency: Urgency,
-    told_count: u32,
+    transmit_count: u32,
 }
 
 /// When many nodes start at once, their announcements must not delay the report of a failure.
@@ -33,9 +33,9 @@ enum Urgency {
 
 impl Rumors {
     /// Queues a rumour, replacing an older one about the same node.
-    pub(crate) fn tell(&mut self, rumor: Rumor) {
+    pub(crate) fn enqueue(&mut self, rumor: Rumor) {
         self.forget(rumor.subject.node);
-        self.put(Rank { urgency: urgency(&rumor), told_count: 0 }, rumor);
+        self.put(Rank { urgency: urgency(&rumor), transmit_count: 0 }, rumor);
     }
 
     pub(crate) fn forget(&mut self, node: NodeId) {
@@ -48,15 +48,18 @@ impl Rumors {
     pub(crate) fn pick(&mut self, to: NodeId, count_max: usize, node_count: usize) -> Vec<Rumor> {
         let others = self.order.iter().map(|(_, node)| *node).filter(|node| *node != to);
         let chosen: Vec<NodeId> = others.take(count_max).collect();
-        chosen.into_iter().filter_map(|node| self.pick_one(node, told_max(node_count))).collect()
+        chosen
+            .into_iter()
+            .filter_map(|node| self.pick_one(node, transmit_max(node_count)))
+            .collect()
     }
 
-    fn pick_one(&mut self, node: NodeId, told_max: u32) -> Option<Rumor> {
+    fn pick_one(&mut self, node: NodeId, transmit_max: u32) -> Option<Rumor> {
         let (rank, rumor) = self.queued.remove(&node)?;
         self.order.remove(&(rank, node));
-        let told_count = rank.told_count + 1;
-        if told_count < told_max {
-            self.put(Rank { told_count, ..rank }, rumor.clone());
+        let transmit_count = rank.transmit_count + 1;
+        if transmit_count < transmit_max {
+            self.put(Rank { transmit_count, ..rank }, rumor.clone());
         }
         Some(rumor)
     }
@@ -80,14 +83,14 @@ const fn urgency(rumor: &Rumor) -> Urgency {
     }
 }
 
-const fn told_max(node_count: usize) -> u32 {
+const fn transmit_max(node_count: usize) -> u32 {
     let doublings = usize::BITS - node_count.leading_zeros();
-    TOLD_PER_DOUBLING * (doublings + 1)
+    TRANSMITS_PER_DOUBLING * (doublings + 1)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Rumors, told_max};
+    use super::{Rumors, transmit_max};
     use crate::ids::{Generation, Heartbeat, Identity, Incarnation, NodeId};
     use crate::message::{Claim, Rumor};
 
@@ -103,7 +106,7 @@ mod tests {
     #[test]
     fn the_least_told_goes_first_and_nobody_hears_of_itself() {
         let mut rumors = Rumors::default();
-        (1..=3).for_each(|node| rumors.tell(rumor(node)));
+        (1..=3).for_each(|node| rumors.enqueue(rumor(node)));
         assert_eq!(subjects(&rumors.pick(NodeId(1), 1, 8)), [2]);
         assert_eq!(subjects(&rumors.pick(NodeId(9), 2, 8)), [1, 3]);
         assert_eq!(subjects(&rumors.pick(NodeId(9), 9, 8)), [1, 2, 3]);
@@ -114,10 +117,10 @@ mod tests {
         let mut rumors = Rumors::default();
         for node in 1..=50 {
             let claim = Claim::Alive { heartbeat: Heartbeat(1) };
-            rumors.tell(Rumor { claim, ..rumor(node) });
+            rumors.enqueue(Rumor { claim, ..rumor(node) });
         }
-        rumors.tell(rumor(99));
-        for _ in 0..told_max(8) {
+        rumors.enqueue(rumor(99));
+        for _ in 0..transmit_max(8) {
             assert_eq!(subjects(&rumors.pick(NodeId(9), 2, 8))[0], 99);
         }
     }
@@ -125,12 +128,12 @@ mod tests {
     #[test]
     fn a_rumor_dies_out_and_news_revives_it() {
         let mut rumors = Rumors::default();
-        rumors.tell(rumor(1));
-        for _ in 0..told_max(8) {
+        rumors.enqueue(rumor(1));
+        for _ in 0..transmit_max(8) {
             assert_eq!(rumors.pick(NodeId(9), 4, 8).len(), 1);
         }
         assert_eq!((rumors.pick(NodeId(9), 4, 8).len(), rumors.len()), (0, 0));
-        rumors.tell(rumor(1));
+        rumors.enqueue(rumor(1));
         assert_eq!(rumors.pick(NodeId(9), 4, 8).len(), 1);
     }
 }

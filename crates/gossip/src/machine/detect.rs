@@ -54,7 +54,7 @@ impl Gossip {
         }
     }
 
-    pub(super) fn take_pong(&mut self, sender: Identity, id: ProbeId, out: &mut Outbox) {
+    pub(super) fn on_pong(&mut self, sender: Identity, id: ProbeId, out: &mut Outbox) {
         if self.probe.as_ref().is_some_and(|probe| (probe.id, probe.target) == (id, sender)) {
             self.succeed();
         }
@@ -70,7 +70,7 @@ impl Gossip {
         self.answer_origin(relayed, body, out);
     }
 
-    pub(super) fn take_relayed(
+    pub(super) fn on_relayed(
         &mut self,
         id: ProbeId,
         target: Identity,
@@ -79,11 +79,11 @@ impl Gossip {
     ) {
         if self.probe.as_ref().is_some_and(|probe| (probe.id, probe.target) == (id, target)) {
             self.succeed();
-            self.hear(target, incarnation, heartbeat, out);
+            self.on_heartbeat(target, incarnation, heartbeat, out);
         }
     }
 
-    pub(super) fn take_unreached(&mut self, relay: NodeId, id: ProbeId) {
+    pub(super) fn on_unreached(&mut self, relay: NodeId, id: ProbeId) {
         if let Some(probe) = self.probe.as_mut().filter(|probe| probe.id == id) {
             probe.relays_silent.remove(&relay);
         }
@@ -157,7 +157,7 @@ impl Gossip {
         if starts && !accusers.is_empty() {
             peer.incarnation = incarnation;
             let suspicion = Suspicion::new(self.now, accusers, times);
-            self.turn(subject, Status::Suspect(Box::new(suspicion)), out);
+            self.change_status(subject, Status::Suspect(Box::new(suspicion)), out);
             self.spread_suspicion(subject);
         }
     }
@@ -168,20 +168,20 @@ impl Gossip {
         let Some(peer) = self.peers.get(subject.node) else { return };
         if let Status::Suspect(suspicion) = &peer.status {
             self.timers.set(Timer::Suspicion(subject.node), suspicion.deadline());
-            self.rumors.tell(rumor);
+            self.rumors.enqueue(rumor);
         }
     }
 
     /// The suspect did not refute in time.
-    pub(super) fn condemn(&mut self, node: NodeId, out: &mut Outbox) {
+    pub(super) fn declare_down(&mut self, node: NodeId, out: &mut Outbox) {
         let Some(peer) = self.peers.get(node) else { return };
         let (Status::Suspect(_), Some(generation)) = (&peer.status, peer.generation) else {
             return;
         };
         let (subject, incarnation) = (Identity { node, generation }, peer.incarnation);
-        self.turn(subject, Status::Down, out);
-        self.rumors.tell(Rumor { subject, incarnation, claim: Claim::Down });
-        self.tell_at_once(out);
+        self.change_status(subject, Status::Down, out);
+        self.rumors.enqueue(Rumor { subject, incarnation, claim: Claim::Down });
+        self.broadcast_urgent(out);
     }
 
     /// Shows by a later incarnation that a claim about this node is wrong.
@@ -190,17 +190,17 @@ impl Gossip {
             return;
         }
         let Some(later) = claimed.0.checked_add(1) else {
-            return self.report_taken(self.me, out);
+            return self.report_id_conflict(self.me, out);
         };
         self.incarnation = Incarnation(later);
         self.counters.refutations += 1;
         self.health.worsen();
         self.announce();
-        self.tell_at_once(out);
+        self.broadcast_urgent(out);
     }
 
     /// Changes a peer's status and reports it if that matters outside.
-    pub(super) fn turn(&mut self, identity: Identity, status: Status, out: &mut Outbox) {
+    pub(super) fn change_status(&mut self, identity: Identity, status: Status, out: &mut Outbox) {
         let liveness = status.liveness();
         self.timers.clear(Timer::Suspicion(identity.node));
         if self.peers.set_status(identity.node, status, self.now, &mut self.rng) {

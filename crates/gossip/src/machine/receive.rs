@@ -3,7 +3,7 @@
 //! Messages are untrusted: each is applied, ignored or counted as dropped.
 
 use super::Gossip;
-use super::roster::Standing;
+use super::roster::Discovery;
 use crate::config::MESSAGE_BYTES_HARD_MAX;
 use crate::ids::{Heartbeat, Identity, Incarnation};
 use crate::liveness::{Liveness, Status};
@@ -19,10 +19,10 @@ impl Gossip {
         if let Some(peer) = self.peers.get_mut(sender.node) {
             peer.heard_at = Some(self.now);
         }
-        self.hear(sender, message.incarnation, message.heartbeat, out);
+        self.on_heartbeat(sender, message.incarnation, message.heartbeat, out);
         let incarnation_before = self.incarnation;
         for rumor in message.rumors {
-            self.hear_rumor(rumor, out);
+            self.on_rumor(rumor, out);
         }
         let has_refuted = self.incarnation > incarnation_before;
         let is_notice = message.body == Body::Notice;
@@ -55,15 +55,15 @@ impl Gossip {
         if message.sender.node == self.me.node {
             self.counters.dropped_stale += 1;
             if message.sender.generation >= self.me.generation {
-                self.report_taken(message.sender, out);
+                self.report_id_conflict(message.sender, out);
             }
             return false;
         }
-        match self.meet(message.sender, out) {
-            Standing::Current => return true,
-            Standing::Stale => self.counters.dropped_stale += 1,
-            Standing::Removed => self.counters.dropped_removed += 1,
-            Standing::Full => self.counters.dropped_full += 1,
+        match self.discover(message.sender, out) {
+            Discovery::Current => return true,
+            Discovery::Stale => self.counters.dropped_stale += 1,
+            Discovery::Removed => self.counters.dropped_removed += 1,
+            Discovery::Full => self.counters.dropped_full += 1,
         }
         false
     }
@@ -82,7 +82,7 @@ impl Gossip {
             }
             Body::Ping { probe } => Some(Body::Pong { probe }),
             Body::Pong { probe } => {
-                self.take_pong(sender, probe, out);
+                self.on_pong(sender, probe, out);
                 None
             }
             Body::Relay { probe, target } => {
@@ -90,11 +90,11 @@ impl Gossip {
                 None
             }
             Body::Relayed { probe, target, incarnation, heartbeat } => {
-                self.take_relayed(probe, target, (incarnation, heartbeat), out);
+                self.on_relayed(probe, target, (incarnation, heartbeat), out);
                 None
             }
             Body::Unreached { probe } => {
-                self.take_unreached(sender.node, probe);
+                self.on_unreached(sender.node, probe);
                 None
             }
             Body::Notice => None,
@@ -102,7 +102,7 @@ impl Gossip {
     }
 
     /// Handles a heartbeat of a peer's current generation.
-    pub(super) fn hear(
+    pub(super) fn on_heartbeat(
         &mut self,
         identity: Identity,
         incarnation: Incarnation,
@@ -111,38 +111,38 @@ impl Gossip {
     ) {
         let Some(peer) = self.peers.get_mut(identity.node) else { return };
         let before = peer.status.liveness();
-        if !peer.hear(incarnation, heartbeat) {
+        if !peer.on_heartbeat(incarnation, heartbeat) {
             return;
         }
-        self.turn(identity, Status::Alive, out);
+        self.change_status(identity, Status::Alive, out);
         if before != Liveness::Unknown {
             let claim = Claim::Alive { heartbeat };
-            self.rumors.tell(Rumor { subject: identity, incarnation, claim });
+            self.rumors.enqueue(Rumor { subject: identity, incarnation, claim });
             // The refutation must overtake the suspicion at every node, or it comes too late.
-            self.tell_at_once(out);
+            self.broadcast_urgent(out);
         }
     }
 
-    fn hear_rumor(&mut self, rumor: Rumor, out: &mut Outbox) {
+    fn on_rumor(&mut self, rumor: Rumor, out: &mut Outbox) {
         if rumor.subject.node == self.me.node {
-            return self.hear_claim_about_self(&rumor, out);
+            return self.on_claim_about_self(&rumor, out);
         }
-        if self.meet(rumor.subject, out) != Standing::Current {
+        if self.discover(rumor.subject, out) != Discovery::Current {
             return;
         }
         match rumor.claim {
-            Claim::Alive { heartbeat } => self.hear_alive(rumor, heartbeat, out),
+            Claim::Alive { heartbeat } => self.on_alive(rumor, heartbeat, out),
             Claim::Suspect { mut accusers } => {
                 accusers.truncate(ACCUSER_COUNT_MAX);
                 self.suspect(rumor.subject, rumor.incarnation, &accusers, out);
             }
-            Claim::Down => self.hear_down(rumor, out),
+            Claim::Down => self.on_down(rumor, out),
         }
     }
 
-    fn hear_alive(&mut self, rumor: Rumor, heartbeat: Heartbeat, out: &mut Outbox) {
+    fn on_alive(&mut self, rumor: Rumor, heartbeat: Heartbeat, out: &mut Outbox) {
         let Rumor { subject, incarnation, .. } = rumor;
-        self.hear(subject, incarnation, heartbeat, out);
+        self.on_heartbeat(subject, incarnation, heartbeat, out);
         let Some(peer) = self.peers.get_mut(subject.node) else { return };
         let is_contradicted = match peer.status {
             Status::Unknown | Status::Alive => incarnation < peer.incarnation,
@@ -151,11 +151,11 @@ impl Gossip {
         let announced = Some((incarnation, heartbeat));
         if !is_contradicted && announced > peer.announced {
             peer.announced = announced;
-            self.rumors.tell(rumor);
+            self.rumors.enqueue(rumor);
         }
     }
 
-    fn hear_down(&mut self, rumor: Rumor, out: &mut Outbox) {
+    fn on_down(&mut self, rumor: Rumor, out: &mut Outbox) {
         let Some(peer) = self.peers.get_mut(rumor.subject.node) else { return };
         let is_news = match peer.status {
             Status::Down => rumor.incarnation > peer.incarnation,
@@ -165,22 +165,22 @@ impl Gossip {
         };
         if is_news {
             peer.incarnation = rumor.incarnation;
-            self.turn(rumor.subject, Status::Down, out);
-            self.rumors.tell(rumor);
-            self.tell_at_once(out);
+            self.change_status(rumor.subject, Status::Down, out);
+            self.rumors.enqueue(rumor);
+            self.broadcast_urgent(out);
         }
     }
 
-    fn hear_claim_about_self(&mut self, rumor: &Rumor, out: &mut Outbox) {
+    fn on_claim_about_self(&mut self, rumor: &Rumor, out: &mut Outbox) {
         if rumor.subject.generation > self.me.generation {
-            return self.report_taken(rumor.subject, out);
+            return self.report_id_conflict(rumor.subject, out);
         }
         if rumor.subject.generation < self.me.generation {
             return;
         }
         match rumor.claim {
             Claim::Alive { .. } if rumor.incarnation > self.incarnation => {
-                self.report_taken(rumor.subject, out);
+                self.report_id_conflict(rumor.subject, out);
             }
             Claim::Alive { .. } => {}
             Claim::Suspect { .. } | Claim::Down => self.refute(rumor.incarnation, out),

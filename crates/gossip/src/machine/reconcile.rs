@@ -1,7 +1,7 @@
 //! Rounds and exchanges: hashes first, lists only where they differ, deltas only where needed.
 
 use super::Gossip;
-use super::roster::Standing;
+use super::roster::Discovery;
 use crate::ids::{NodeId, StateHash};
 use crate::message::{Body, Claim, Delta, Digest, Page, Rumor};
 use crate::outbox::{Outbox, Output};
@@ -47,7 +47,7 @@ impl Gossip {
 
     pub(super) fn announce(&mut self) {
         let claim = Claim::Alive { heartbeat: self.heartbeat };
-        self.rumors.tell(Rumor { subject: self.me, incarnation: self.incarnation, claim });
+        self.rumors.enqueue(Rumor { subject: self.me, incarnation: self.incarnation, claim });
     }
 
     pub(super) fn answer_hash(&mut self, theirs: StateHash) -> Option<Body> {
@@ -64,9 +64,9 @@ impl Gossip {
     pub(super) fn answer_page(&mut self, mut page: Page, out: &mut Outbox) -> Option<Body> {
         let ahead = page.digests.iter().find(|digest| self.is_ahead_of_me(digest));
         if let Some(digest) = ahead {
-            self.report_taken(digest.identity, out);
+            self.report_id_conflict(digest.identity, out);
         }
-        page.digests.retain(|digest| self.may_meet(digest.identity.node));
+        page.digests.retain(|digest| self.may_discover(digest.identity.node));
         let bytes_max = self.config.body_bytes_max();
         let (deltas, wanted) = self.store.answer(&page, &mut self.rng, bytes_max);
         let is_empty = deltas.is_empty() && wanted.is_empty();
@@ -86,11 +86,11 @@ impl Gossip {
                 // Only this node writes its map; at most the delta shows that another one did.
                 let Delta { through: version, floor, .. } = delta;
                 if self.is_ahead_of_me(&Digest { identity, version, floor }) {
-                    self.report_taken(identity, out);
+                    self.report_id_conflict(identity, out);
                 }
                 continue;
             }
-            if self.meet(identity, out) != Standing::Current {
+            if self.discover(identity, out) != Discovery::Current {
                 self.counters.deltas_ignored += 1;
                 continue;
             }

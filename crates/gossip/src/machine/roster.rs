@@ -11,7 +11,7 @@ use crate::timers::Timer;
 
 /// The result of looking up an identity from a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Discovery {
     /// It is in the table with this generation, possibly just added.
     Current,
     /// The table has a newer generation.
@@ -25,12 +25,12 @@ pub(super) enum Standing {
 impl Gossip {
     pub(super) fn add_peer(&mut self, node: NodeId, out: &mut Outbox) {
         if let Some(peer) = self.peers.get_mut(node) {
-            peer.origin = Origin::Told;
+            peer.origin = Origin::Configured;
             return;
         }
         let refusal = match self.add_peer_refusal(node) {
             Some(refusal) => refusal,
-            None => return self.peers.insert(node, Origin::Told, None, self.now),
+            None => return self.peers.insert(node, Origin::Configured, None, self.now),
         };
         out.push(Output::Refused { node, refusal });
     }
@@ -72,26 +72,26 @@ impl Gossip {
     }
 
     /// Adds a node to the table or advances its generation, if allowed.
-    pub(super) fn meet(&mut self, identity: Identity, out: &mut Outbox) -> Standing {
+    pub(super) fn discover(&mut self, identity: Identity, out: &mut Outbox) -> Discovery {
         let Identity { node, generation } = identity;
         assert_ne!(node, self.me.node, "a node does not meet itself");
         match self.peers.get(node).map(|peer| peer.generation) {
-            Some(Some(known)) if known == generation => return Standing::Current,
-            Some(Some(known)) if known > generation => return Standing::Stale,
-            Some(_) => self.meet_anew(identity, out),
-            None if self.removed.contains(&node) => return Standing::Removed,
-            None if self.peers.len() >= self.config.node_count_max => return Standing::Full,
+            Some(Some(known)) if known == generation => return Discovery::Current,
+            Some(Some(known)) if known > generation => return Discovery::Stale,
+            Some(_) => self.reset_restarted(identity, out),
+            None if self.removed.contains(&node) => return Discovery::Removed,
+            None if self.peers.len() >= self.config.node_count_max => return Discovery::Full,
             None => {
                 self.peers.insert(node, Origin::Discovered, Some(generation), self.now);
             }
         }
         self.store.renew(identity);
         out.push(Output::Met(identity));
-        Standing::Current
+        Discovery::Current
     }
 
     /// Resets a restarted node. Its liveness is unknown until new heartbeats arrive.
-    fn meet_anew(&mut self, identity: Identity, out: &mut Outbox) {
+    fn reset_restarted(&mut self, identity: Identity, out: &mut Outbox) {
         let before = self.liveness(identity.node);
         self.peers.restart(identity.node, identity.generation, self.now);
         self.rumors.forget(identity.node);
@@ -102,7 +102,7 @@ impl Gossip {
     }
 
     /// Whether a node is in the table or could be added.
-    pub(super) fn may_meet(&self, node: NodeId) -> bool {
+    pub(super) fn may_discover(&self, node: NodeId) -> bool {
         let has_room = self.peers.len() < self.config.node_count_max;
         let is_known = node == self.me.node || self.peers.get(node).is_some();
         is_known || (has_room && !self.removed.contains(&node))

@@ -77,7 +77,7 @@ impl Record {
         }
         match delta.start {
             Start::After(base) => self.apply_after(base, delta, bounds),
-            Start::Afresh => self.apply_afresh(delta),
+            Start::Afresh => self.apply_full(delta),
         }
     }
 
@@ -96,7 +96,7 @@ impl Record {
         self.settle(Staged { contents, start, target: target.max(delta.latest), listed_count: 0 })
     }
 
-    fn apply_afresh(&mut self, delta: &Delta) -> Applied {
+    fn apply_full(&mut self, delta: &Delta) -> Applied {
         let needed = delta.floor > self.published.version;
         let newer = |staged: &Staged| {
             let Contents { floor, version, .. } = staged.contents;
