@@ -64,7 +64,7 @@ use fields;
 /// The previous values in a frame, against which later ones are delta-encoded. Both ends keep the
 /// same state.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Trail {
+pub(crate) struct DeltaBase {
     /// The index of the actor last named.
     index: u16,
     /// The actor of the last stamp, and its place in the list.

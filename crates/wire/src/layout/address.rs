@@ -27,7 +27,7 @@ impl BodyWriter<'_> {
     pub(super) fn cell(&mut self, extra: usize, cell: CellAddress<'_>) {
         assert!(!cell.column.is_empty(), "a column begins with its family");
         let keyspace = cell.key.keyspace.0;
-        let is_same_keyspace = keyspace == self.trail.keyspace;
+        let is_same_keyspace = keyspace == self.delta_base.keyspace;
         let is_same_key = is_same_keyspace && self.last_key() == Some(cell.key.key);
         let flags = if is_same_key {
             SAME_KEY | SAME_KEYSPACE
@@ -39,7 +39,7 @@ impl BodyWriter<'_> {
         self.varint((extra as u64) << EXTRA_SHIFT | flags);
         if !is_same_keyspace {
             self.varint(u64::from(keyspace));
-            self.trail.keyspace = keyspace;
+            self.delta_base.keyspace = keyspace;
         }
         if !is_same_key {
             self.slice(cell.key.key);
@@ -66,7 +66,7 @@ impl<'a> BodyReader<'a, '_> {
             return Err(DecodeError::Inconsistent("cell"));
         }
         if !is_same_keyspace {
-            self.trail.keyspace = u32::read(self)?;
+            self.delta_base.keyspace = u32::read(self)?;
         }
         let key = if is_same_key {
             self.key.ok_or(DecodeError::Inconsistent("cell"))?
@@ -79,7 +79,7 @@ impl<'a> BodyReader<'a, '_> {
         if column.is_empty() {
             return Err(DecodeError::Inconsistent("column"));
         }
-        Ok((extra, CellAddress::new(Keyspace(self.trail.keyspace), key, column)))
+        Ok((extra, CellAddress::new(Keyspace(self.delta_base.keyspace), key, column)))
     }
 
     /// Reads an address that carries no number.

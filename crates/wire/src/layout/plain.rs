@@ -228,20 +228,20 @@ impl Layout for ShardHash {
 
     fn write(&self, writer: &mut BodyWriter<'_>) {
         let shard = u64::from(self.shard.0);
-        let distance = shard.checked_sub(writer.trail.next_shard).expect("shards ascend");
+        let distance = shard.checked_sub(writer.delta_base.next_shard).expect("shards ascend");
         writer.varint(distance);
         let bytes = self.hash.bits().to_le_bytes();
         writer.fixed(bytes.get(..ClockHash::SIZE).expect("a hash has more bytes"));
-        writer.trail.next_shard = shard + 1;
+        writer.delta_base.next_shard = shard + 1;
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        let shard = reader.trail.next_shard.saturating_add(reader.bytes.varint()?);
+        let shard = reader.delta_base.next_shard.saturating_add(reader.bytes.varint()?);
         let shard = u16::try_from(shard).map_err(|_| DecodeError::Number)?;
         let mut bytes = [0; 8];
         let (low, _) = bytes.split_at_mut(ClockHash::SIZE);
         low.copy_from_slice(reader.bytes.take(ClockHash::SIZE)?);
-        reader.trail.next_shard = u64::from(shard) + 1;
+        reader.delta_base.next_shard = u64::from(shard) + 1;
         Ok(Self { shard: ShardId(shard), hash: ClockHash::of(u64::from_le_bytes(bytes)) })
     }
 }

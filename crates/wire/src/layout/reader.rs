@@ -9,12 +9,12 @@ use codec::{DecodeError, Reader};
 use super::actors::{Actors, Slot};
 use super::plain::{hybrid_time, read_logical};
 use super::writer::{Stamp, stamp_bits};
-use super::{COUNTER_MAX, Layout, Trail, unzigzag};
+use super::{COUNTER_MAX, DeltaBase, Layout, unzigzag};
 
 /// A cursor over one body.
 pub(crate) struct BodyReader<'a, 'l> {
     pub(super) bytes: Reader<'a>,
-    pub(super) trail: Trail,
+    pub(super) delta_base: DeltaBase,
     /// The key of the last cell, if it was short enough to be repeated.
     pub(super) key: Option<&'a [u8]>,
     actors: &'l mut Actors,
@@ -24,7 +24,7 @@ impl<'a, 'l> BodyReader<'a, 'l> {
     /// Begins at the front of a body.
     pub(crate) fn new(body: &'a [u8], actors: &'l mut Actors) -> Self {
         actors.begin_frame();
-        Self { bytes: Reader::new(body), trail: Trail::default(), key: None, actors }
+        Self { bytes: Reader::new(body), delta_base: DeltaBase::default(), key: None, actors }
     }
 
     /// Ends the reading of a complete body.
@@ -59,8 +59,8 @@ impl<'a, 'l> BodyReader<'a, 'l> {
 
     pub(super) fn actor(&mut self) -> Result<(Actor, Slot), DecodeError> {
         match self.bytes.varint()? {
-            0 => self.spelled_actor(),
-            code => self.listed_actor(unzigzag(code - 1)),
+            0 => self.literal_actor(),
+            code => self.indexed_actor(unzigzag(code - 1)),
         }
     }
 
@@ -75,24 +75,24 @@ impl<'a, 'l> BodyReader<'a, 'l> {
         let (actor, slot) = if head & stamp_bits::SAME_ACTOR == 0 {
             self.actor()?
         } else {
-            self.trail.stamped.ok_or(DecodeError::Inconsistent("actor of a stamp"))?
+            self.delta_base.stamped.ok_or(DecodeError::Inconsistent("actor of a stamp"))?
         };
         let counter = if head & stamp_bits::NEXT_COUNTER == 0 {
             self.counter(slot)?
         } else {
             checked_counter(self.actors.base(slot) + 1)?
         };
-        let millis = self.trail.millis.wrapping_add(unzigzag(self.bytes.varint()?));
+        let millis = self.delta_base.millis.wrapping_add(unzigzag(self.bytes.varint()?));
         let logical = if head & stamp_bits::LOGICAL == 0 { 0 } else { read_logical(self)? };
         let time = hybrid_time(millis, logical)?;
         self.actors.note(slot, counter);
-        self.trail.stamped = Some((actor, slot));
-        self.trail.millis = millis;
+        self.delta_base.stamped = Some((actor, slot));
+        self.delta_base.millis = millis;
         Ok(Stamp { dot: Dot { actor, counter }, time })
     }
 
     pub(super) fn expiry(&mut self) -> Result<Millis, DecodeError> {
-        Ok(Millis(self.trail.millis.wrapping_add(unzigzag(self.bytes.varint()?))))
+        Ok(Millis(self.delta_base.millis.wrapping_add(unzigzag(self.bytes.varint()?))))
     }
 
     fn counter(&mut self, slot: Slot) -> Result<u64, DecodeError> {
@@ -100,19 +100,19 @@ impl<'a, 'l> BodyReader<'a, 'l> {
         checked_counter(self.actors.base(slot).wrapping_add(distance))
     }
 
-    fn listed_actor(&mut self, distance: u64) -> Result<(Actor, Slot), DecodeError> {
-        let index = u64::from(self.trail.index).wrapping_add(distance);
+    fn indexed_actor(&mut self, distance: u64) -> Result<(Actor, Slot), DecodeError> {
+        let index = u64::from(self.delta_base.index).wrapping_add(distance);
         let index = u16::try_from(index).map_err(|_| DecodeError::Unknown("actor"))?;
         let actor = self.actors.actor(index).ok_or(DecodeError::Unknown("actor"))?;
-        self.trail.index = index;
+        self.delta_base.index = index;
         Ok((actor, Some(index)))
     }
 
-    fn spelled_actor(&mut self) -> Result<(Actor, Slot), DecodeError> {
+    fn literal_actor(&mut self) -> Result<(Actor, Slot), DecodeError> {
         let index = self.bytes.varint()?;
         let actor = Actor::from_bits(self.bytes.u64()?);
         let slot = self.actors.add_at(index, actor)?;
-        self.trail.index = slot.unwrap_or(self.trail.index);
+        self.delta_base.index = slot.unwrap_or(self.delta_base.index);
         Ok((actor, slot))
     }
 }

@@ -9,12 +9,12 @@ use codec::{put_slice, put_varint};
 
 use super::actors::{ActorsByName, Slot};
 use super::plain::logical;
-use super::{COUNTER_MAX, Layout, Trail, zigzag};
+use super::{COUNTER_MAX, DeltaBase, Layout, zigzag};
 
 /// Appends one body.
 pub(crate) struct BodyWriter<'a> {
     pub(super) out: &'a mut Vec<u8>,
-    pub(super) trail: Trail,
+    pub(super) delta_base: DeltaBase,
     /// Where the key of the last cell stands in `out`, if it was short enough to be repeated.
     pub(super) key: Option<Range<usize>>,
     actors: &'a mut ActorsByName,
@@ -43,7 +43,7 @@ impl<'a> BodyWriter<'a> {
     /// Begins a body at the end of `out`.
     pub(crate) fn new(out: &'a mut Vec<u8>, actors: &'a mut ActorsByName) -> Self {
         actors.list_mut().begin_frame();
-        Self { out, trail: Trail::default(), key: None, actors }
+        Self { out, delta_base: DeltaBase::default(), key: None, actors }
     }
 
     pub(super) fn byte(&mut self, byte: u8) {
@@ -79,12 +79,12 @@ impl<'a> BodyWriter<'a> {
     pub(super) fn actor(&mut self, actor: Actor) -> Slot {
         match self.actors.find(actor) {
             Some(index) => {
-                let distance = u64::from(index).wrapping_sub(u64::from(self.trail.index));
+                let distance = u64::from(index).wrapping_sub(u64::from(self.delta_base.index));
                 self.varint(1 + zigzag(distance));
-                self.trail.index = index;
+                self.delta_base.index = index;
                 Some(index)
             }
-            None => self.spelled_actor(actor),
+            None => self.literal_actor(actor),
         }
     }
 
@@ -98,7 +98,7 @@ impl<'a> BodyWriter<'a> {
     pub(super) fn stamp(&mut self, own_bits: u8, stamp: Stamp) {
         assert_eq!(own_bits & stamp_bits::ALL, 0, "these bits are the stamp's");
         let Stamp { dot: Dot { actor, counter }, time } = stamp;
-        let (is_same_actor, found) = match self.trail.stamped {
+        let (is_same_actor, found) = match self.delta_base.stamped {
             Some((last, slot)) if last == actor => (true, slot),
             _ => (false, self.actors.find(actor)),
         };
@@ -117,18 +117,18 @@ impl<'a> BodyWriter<'a> {
             self.counter(counter, base);
         }
         let millis = time.millis().0;
-        self.varint(zigzag(millis.wrapping_sub(self.trail.millis)));
+        self.varint(zigzag(millis.wrapping_sub(self.delta_base.millis)));
         if logical != 0 {
             self.varint(logical);
         }
         self.actors.list_mut().note(slot, counter);
-        self.trail.stamped = Some((actor, slot));
-        self.trail.millis = millis;
+        self.delta_base.stamped = Some((actor, slot));
+        self.delta_base.millis = millis;
     }
 
     /// Writes an expiry, relative to the wall part of the last stamp.
     pub(super) fn expiry(&mut self, expiry: Millis) {
-        self.varint(zigzag(expiry.0.wrapping_sub(self.trail.millis)));
+        self.varint(zigzag(expiry.0.wrapping_sub(self.delta_base.millis)));
     }
 
     fn counter(&mut self, counter: u64, base: u64) {
@@ -137,12 +137,12 @@ impl<'a> BodyWriter<'a> {
         self.varint(zigzag(counter.wrapping_sub(base)));
     }
 
-    fn spelled_actor(&mut self, actor: Actor) -> Slot {
+    fn literal_actor(&mut self, actor: Actor) -> Slot {
         self.varint(0);
         self.varint(u64::from(self.actors.list().next_index()));
         self.fixed(&actor.bits().to_le_bytes());
         let slot = self.actors.add(actor);
-        self.trail.index = slot.unwrap_or(self.trail.index);
+        self.delta_base.index = slot.unwrap_or(self.delta_base.index);
         slot
     }
 }
