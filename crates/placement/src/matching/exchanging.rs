@@ -14,7 +14,7 @@ use crate::score::Cost;
 type Holdings = Vec<BTreeSet<(Cost, ShardId)>>;
 
 /// One copy that is moved to make room.
-struct Passing {
+struct Relocation {
     shard: ShardId,
     from: Ranked,
     to: Ranked,
@@ -55,8 +55,8 @@ impl Matching<'_> {
                 continue;
             }
             if !self.has_room(index, raise) {
-                let Some(passing) = self.passing(index, raise, holdings) else { continue };
-                self.pass(&passing, holdings);
+                let Some(relocation) = self.relocation(index, raise, holdings) else { continue };
+                self.relocate(&relocation, holdings);
             }
             self.take(shard, (cost, index));
             holdings[index].insert((cost, shard));
@@ -66,18 +66,18 @@ impl Matching<'_> {
     }
 
     /// Finds a copy to move off a full candidate, and its new owner.
-    fn passing(&self, from: usize, raise: u32, holdings: &Holdings) -> Option<Passing> {
+    fn relocation(&self, from: usize, raise: u32, holdings: &Holdings) -> Option<Relocation> {
         let with_room: Vec<usize> =
             (0..self.candidates.len()).filter(|&index| self.has_room(index, raise)).collect();
         holdings[from].iter().rev().find_map(|&(cost, shard)| {
             let fitting = with_room.iter().filter(|&&to| self.fits(shard, to, Some(from)));
             let to = fitting.map(|&to| (self.candidates[to].cost_of(shard), to)).min()?;
-            Some(Passing { shard, from: (cost, from), to })
+            Some(Relocation { shard, from: (cost, from), to })
         })
     }
 
-    fn pass(&mut self, passing: &Passing, holdings: &mut Holdings) {
-        let &Passing { shard, from, to } = passing;
+    fn relocate(&mut self, relocation: &Relocation, holdings: &mut Holdings) {
+        let &Relocation { shard, from, to } = relocation;
         self.taken[usize::from(shard.0)].retain(|pair| *pair != from);
         self.loads[from.1] -= 1;
         holdings[from.1].remove(&(from.0, shard));
