@@ -64,15 +64,15 @@ pub(crate) enum Action {
     /// Changes an item's expiry.
     Extend { place: Place, item: u64, until: Millis },
     /// Removes an item that a client has inserted, or tried to.
-    Take { place: Place, item: u64 },
+    Remove { place: Place, item: u64 },
     /// Empties a place.
     Clear { place: Place },
     /// Writes a number higher than any before.
     Write { place: Place, number: u64 },
     /// Reads what is shown.
-    Look { place: Place },
+    Read { place: Place },
     /// Reads every concurrent version.
-    LookWide { place: Place },
+    ReadSiblings { place: Place },
 }
 
 /// The result of a read, in terms of its model.
@@ -122,11 +122,11 @@ impl Action {
             Self::Add { place, .. }
             | Self::Put { place, .. }
             | Self::Extend { place, .. }
-            | Self::Take { place, .. }
+            | Self::Remove { place, .. }
             | Self::Clear { place }
             | Self::Write { place, .. }
-            | Self::Look { place }
-            | Self::LookWide { place } => *place,
+            | Self::Read { place }
+            | Self::ReadSiblings { place } => *place,
         }
     }
 
@@ -143,7 +143,7 @@ impl Action {
     }
 
     pub(crate) const fn is_read(&self) -> bool {
-        matches!(self, Self::Look { .. } | Self::LookWide { .. })
+        matches!(self, Self::Read { .. } | Self::ReadSiblings { .. })
     }
 }
 
@@ -195,11 +195,11 @@ impl fmt::Display for Action {
             Self::Extend { place, item, until } => {
                 write!(f, "let {item} of {place} last until {}", until.0)
             }
-            Self::Take { place, item } => write!(f, "take {item} out of {place}"),
+            Self::Remove { place, item } => write!(f, "take {item} out of {place}"),
             Self::Clear { place } => write!(f, "clear {place}"),
             Self::Write { place, number } => write!(f, "write {number} into {place}"),
-            Self::Look { place } => write!(f, "look at {place}"),
-            Self::LookWide { place } => write!(f, "look at all versions of {place}"),
+            Self::Read { place } => write!(f, "look at {place}"),
+            Self::ReadSiblings { place } => write!(f, "look at all versions of {place}"),
         }
     }
 }

@@ -13,7 +13,7 @@ use node::{Event, RequestId};
 use redis::{Blocked, ClientId, Pending, Session, Step};
 use resp::{ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer};
 
-use crate::check::Checking;
+use crate::check::CheckResult;
 use crate::surface;
 use crate::world::World;
 use jobs::Job;
@@ -25,7 +25,7 @@ pub(crate) const APPLICATION_BIT: u64 = 1 << 60;
 const CHECKER: &str = "applications are right";
 
 /// How often a blocked command retries before it times out.
-const LOOKS_COUNT: u32 = 3;
+const RETRIES_MAX: u32 = 3;
 
 /// How many reads each reader gets to catch up at the end of a run.
 const LAST_READS_COUNT: u32 = 50;
@@ -50,7 +50,7 @@ struct Connection {
     pending: Option<Pending>,
     outcomes: BTreeMap<RequestId, Option<Outcome>>,
     blocked: Option<Blocked>,
-    looks_count: u32,
+    retry_count: u32,
 }
 
 impl Applications {
@@ -77,8 +77,8 @@ impl World<'_> {
             return self.begin_job(client, at, job);
         };
         if let Some(blocked) = connection.blocked.take() {
-            connection.looks_count += 1;
-            self.go_on(client, Some(blocked.retry()));
+            connection.retry_count += 1;
+            self.resume(client, Some(blocked.retry()));
         }
     }
 
@@ -93,12 +93,12 @@ impl World<'_> {
             let pending = connection.pending.take().expect("it has made these calls");
             let mut writer = Writer::new(&mut connection.output, Protocol::Resp2);
             let step = redis::finish(pending, &outcomes, &mut writer);
-            self.go_on(client, Some(step));
+            self.resume(client, Some(step));
         }
     }
 
     /// Lets readers read what is left, and checks that nothing is missing then.
-    pub(crate) fn end_applications(&mut self) -> Checking {
+    pub(crate) fn end_applications(&mut self) -> CheckResult {
         self.applications.connections.clear();
         self.applications.promises.is_over = true;
         let machines = 0..self.machines.len();
@@ -124,7 +124,7 @@ impl World<'_> {
         *last += 1;
         promises.begun_count += 1;
         let (id, clock) =
-            (ClientId(APPLICATION_BIT | *last), self.machines[at].clock.runs(self.now));
+            (ClientId(APPLICATION_BIT | *last), self.machines[at].clock.monotonic(self.now));
         let connection = Connection {
             at,
             session: Session::new(id, String::new(), String::new(), clock),
@@ -135,14 +135,14 @@ impl World<'_> {
             pending: None,
             outcomes: BTreeMap::new(),
             blocked: None,
-            looks_count: 0,
+            retry_count: 0,
         };
         connections.insert(client, connection);
-        self.go_on(client, None);
+        self.resume(client, None);
     }
 
     /// Follows a step of a client's command, or begins its next one, until it has to wait.
-    fn go_on(&mut self, client: u32, mut step: Option<Step>) {
+    fn resume(&mut self, client: u32, mut step: Option<Step>) {
         while let Some(one) = self.applications.connections.get_mut(&client) {
             let (at, mut writer) = (one.at, Writer::new(&mut one.output, Protocol::Resp2));
             match step.take() {
@@ -153,7 +153,7 @@ impl World<'_> {
                     let Some(node) = &machine.process else { break };
                     let (now, view) = surface::seen_by(
                         (machine.id, node),
-                        machine.clock.runs(self.now),
+                        machine.clock.monotonic(self.now),
                         self.setup,
                     );
                     step = Some(redis::begin(&mut one.session, &args, now, &view, &mut writer));
@@ -170,7 +170,7 @@ impl World<'_> {
                     }
                     return;
                 }
-                Some(Step::Wait(blocked)) if one.looks_count < LOOKS_COUNT => {
+                Some(Step::Wait(blocked)) if one.retry_count < RETRIES_MAX => {
                     one.blocked = Some(blocked);
                     return;
                 }
@@ -189,7 +189,7 @@ impl World<'_> {
         };
         let who = self.name(at);
         let words: Vec<Vec<String>> = replies.iter().map(promises::words).collect();
-        self.trace.tell(self.now, &who, || format!("client {client}: {commands:?} -> {words:?}"));
+        self.trace.log(self.now, &who, || format!("client {client}: {commands:?} -> {words:?}"));
         // Message loss never stops, so recovery needs only its last reply to succeed.
         let mut needed =
             replies.iter().skip(if job == Job::Recover { commands.len() - 1 } else { 0 });

@@ -27,7 +27,7 @@ use crate::observed::Observed;
 use crate::run::Violation;
 use crate::world::World;
 
-pub(crate) use converged::{digest, is_settled, what_is_left};
+pub(crate) use converged::{digest, is_settled, unsettled_reason};
 pub(crate) use staleness::behind_ms;
 
 /// The number of attempts for each final read.
@@ -36,7 +36,7 @@ const TRIES: u32 = 20;
 /// The maximum number of nodes at which each place is read at the end.
 const READERS: usize = 32;
 
-pub(crate) type Checking = Result<(), Violation>;
+pub(crate) type CheckResult = Result<(), Violation>;
 
 /// Checks one guarantee.
 trait Checker {
@@ -75,7 +75,7 @@ impl Checkers {
     pub(crate) fn new() -> Self {
         let list: Vec<Box<dyn Checker>> = vec![
             Box::new(equal::Equal::default()),
-            Box::new(names::Names::default()),
+            Box::new(names::UniqueDots::default()),
             Box::new(levels::Levels),
             Box::new(sessions::Sessions::default()),
             Box::new(staleness::Stale),
@@ -94,7 +94,7 @@ impl Checkers {
         Self { list }
     }
 
-    pub(crate) fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Checking {
+    pub(crate) fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> CheckResult {
         self.list.iter_mut().try_for_each(|checker| {
             let found = checker.observe(world, observed);
             found.map_err(|text| world.violation(checker.name(), text))
@@ -102,7 +102,7 @@ impl Checkers {
     }
 
     /// Reads every place at every node, and runs all checkers.
-    pub(crate) fn end(&mut self, world: &mut World<'_>) -> Checking {
+    pub(crate) fn end(&mut self, world: &mut World<'_>) -> CheckResult {
         let places: Vec<Place> = world.history.places().collect();
         let members: Vec<usize> =
             (0..world.machines.len()).filter(|at| world.is_member(*at)).collect();

@@ -58,7 +58,7 @@ impl World<'_> {
         let is_script = script.is_some();
         let call = script.unwrap_or(plain);
         let who = self.name(at);
-        self.trace.tell(self.now, &who, || {
+        self.trace.log(self.now, &who, || {
             let bound = staleness.map(|bound| format!(", at most {} ms stale", bound.0));
             let bound = bound.unwrap_or_default();
             let (read, write) = levels;

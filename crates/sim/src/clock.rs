@@ -21,13 +21,13 @@ impl Clock {
     }
 
     /// The wall clock at a true time.
-    pub(crate) fn shows(&self, now: Millis) -> Millis {
+    pub(crate) fn wall(&self, now: Millis) -> Millis {
         let ahead_ms = self.ahead_ms + self.moved_ms + self.gained_ms(self.start, now);
         Millis(now.0.saturating_add_signed(ahead_ms))
     }
 
     /// The monotonic clock at a true time.
-    pub(crate) fn runs(&self, now: Millis) -> Instant {
+    pub(crate) fn monotonic(&self, now: Millis) -> Instant {
         let passed_ms = now.0 - self.booted.0;
         Instant((BASE + passed_ms).saturating_add_signed(self.gained_ms(self.booted, now)))
     }
@@ -36,14 +36,14 @@ impl Clock {
     pub(crate) fn moment_of(&self, shown: Instant, now: Millis) -> Millis {
         let mut moment = now;
         loop {
-            let missing = shown.since(self.runs(moment));
+            let missing = shown.since(self.monotonic(moment));
             if missing == 0 {
                 break;
             }
             moment = moment.plus(missing);
         }
         // A fast clock was there sooner.
-        while moment > now && self.runs(moment.minus(1)) >= shown {
+        while moment > now && self.monotonic(moment.minus(1)) >= shown {
             moment = moment.minus(1);
         }
         moment
@@ -84,10 +84,10 @@ mod tests {
         for drift in [0, 300, -300, 10_000] {
             let clock = Clock::new(start, 50, drift);
             for wait in [0, 1, 7, 1_000, 123_456] {
-                let shown = clock.runs(start).plus(wait);
+                let shown = clock.monotonic(start).plus(wait);
                 let moment = clock.moment_of(shown, start);
-                assert!(clock.runs(moment) >= shown, "{drift} {wait}");
-                assert!(moment == start || clock.runs(moment.minus(1)) < shown);
+                assert!(clock.monotonic(moment) >= shown, "{drift} {wait}");
+                assert!(moment == start || clock.monotonic(moment.minus(1)) < shown);
             }
         }
     }

@@ -91,7 +91,7 @@ impl<'a> Demonstration<'a> {
     fn copies(&mut self) -> usize {
         let up: Vec<usize> =
             self.owners.iter().zip(&self.is_up).filter(|(_, up)| **up).map(|(at, _)| *at).collect();
-        let look = Action::Look { place: PLACE };
+        let look = Action::Read { place: PLACE };
         let mut shows = |at| self.ask(at, &look, (Level::One, Level::One)) == shown();
         up.into_iter().filter(|at| shows(*at)).count()
     }
@@ -103,15 +103,15 @@ impl<'a> Demonstration<'a> {
         }
         for _ in 0..200 {
             self.run(500);
-            if check::what_is_left(&self.world).is_none() {
+            if check::unsettled_reason(&self.world).is_none() {
                 return self.ask(
                     self.asked,
-                    &Action::Look { place: PLACE },
+                    &Action::Read { place: PLACE },
                     (Level::All, Level::All),
                 );
             }
         }
-        panic!("not equal after 100 seconds: {:?}", check::what_is_left(&self.world));
+        panic!("not equal after 100 seconds: {:?}", check::unsettled_reason(&self.world));
     }
 }
 
@@ -172,7 +172,7 @@ fn reads_are_answered_exactly_when_their_level_can_be_met() {
         let written = demonstration.ask(asked, &WRITE, (Level::One, Level::All));
         assert_eq!(written, Outcome::Done, "{what}");
         demonstration.leave(local, remote);
-        let look = Action::Look { place: PLACE };
+        let look = Action::Read { place: PLACE };
         let outcome = demonstration.ask(asked, &look, (level, Level::One));
         if can_be_met(level, local, remote) {
             assert_eq!(outcome, shown(), "{what}");

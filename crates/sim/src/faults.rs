@@ -34,53 +34,53 @@ pub(crate) trait Fault: fmt::Debug {
     fn span_ms(&self) -> u64;
 
     /// Starts the fault. An error fails the run, for example if a node cannot restart.
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String>;
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String>;
 
     fn end(&self, world: &mut World<'_>) -> Result<(), String>;
 }
 
 /// A named generator of faults.
-struct Offer {
+struct FaultKind {
     name: &'static str,
     draw: fn(&mut Rng, &Setup) -> Rc<dyn Fault>,
 }
 
 /// The faults that are enabled by default.
-const MENU: [Offer; 13] = [
-    Offer { name: "cut", draw: cut::draw },
-    Offer { name: "crash", draw: crash::draw },
-    Offer { name: "tear", draw: tear::draw },
-    Offer { name: "pause", draw: pause::draw },
-    Offer { name: "jump", draw: jump::draw },
-    Offer { name: "slow", draw: slow::draw },
-    Offer { name: "clog", draw: clog::draw },
-    Offer { name: "wipe", draw: wipe::draw },
-    Offer { name: "restore", draw: restore::draw },
-    Offer { name: "double", draw: double::draw },
-    Offer { name: "rot", draw: rot::draw },
-    Offer { name: "full", draw: full::draw },
-    Offer { name: "flush", draw: flush::draw },
+const DEFAULT_FAULTS: [FaultKind; 13] = [
+    FaultKind { name: "cut", draw: cut::draw },
+    FaultKind { name: "crash", draw: crash::draw },
+    FaultKind { name: "tear", draw: tear::draw },
+    FaultKind { name: "pause", draw: pause::draw },
+    FaultKind { name: "jump", draw: jump::draw },
+    FaultKind { name: "slow", draw: slow::draw },
+    FaultKind { name: "clog", draw: clog::draw },
+    FaultKind { name: "wipe", draw: wipe::draw },
+    FaultKind { name: "restore", draw: restore::draw },
+    FaultKind { name: "double", draw: double::draw },
+    FaultKind { name: "rot", draw: rot::draw },
+    FaultKind { name: "full", draw: full::draw },
+    FaultKind { name: "flush", draw: flush::draw },
 ];
 
 /// Opt-in faults: membership changes, wall clocks that are hours off, and process kills without a
 /// reboot.
-const SPECIAL: [Offer; 3] = [
-    Offer { name: "members", draw: members::draw },
-    Offer { name: "date", draw: date::draw },
-    Offer { name: "kill", draw: crash::draw_kill },
+const OPT_IN_FAULTS: [FaultKind; 3] = [
+    FaultKind { name: "members", draw: members::draw },
+    FaultKind { name: "date", draw: date::draw },
+    FaultKind { name: "kill", draw: crash::draw_kill },
 ];
 
 /// The names of the default faults.
 pub(crate) fn names() -> Vec<&'static str> {
-    MENU.iter().map(|offer| offer.name).collect()
+    DEFAULT_FAULTS.iter().map(|kind| kind.name).collect()
 }
 
 /// Draws one of the faults that a setup allows; there must be one.
 pub(crate) fn draw(rng: &mut Rng, setup: &Setup) -> Rc<dyn Fault> {
     let name = setup.faults[rng.usize(0..setup.faults.len())];
-    let offer = MENU.iter().chain(&SPECIAL).find(|offer| offer.name == name);
-    let offer = offer.unwrap_or_else(|| panic!("`{name}` is not on the menu of faults"));
-    (offer.draw)(rng, setup)
+    let kind = DEFAULT_FAULTS.iter().chain(&OPT_IN_FAULTS).find(|kind| kind.name == name);
+    let kind = kind.unwrap_or_else(|| panic!("`{name}` is not on the menu of faults"));
+    (kind.draw)(rng, setup)
 }
 
 /// Draws a duration, from a few milliseconds to the whole run.

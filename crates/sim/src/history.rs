@@ -81,7 +81,7 @@ impl Record {
 
     /// Returns whether it was surely over before another was begun.
     pub(crate) fn is_before(&self, other: &Self) -> bool {
-        self.answered_well().is_some_and(|at| at < other.asked)
+        self.succeeded_at().is_some_and(|at| at < other.asked)
     }
 
     /// Returns whether owners, not fallback nodes, held it at the time of a request.
@@ -93,13 +93,13 @@ impl Record {
     /// Returns whether a sloppy write's hints may have expired, which leaves only one sure copy.
     fn may_have_expired(&self, now: Millis, setup: &Setup) -> bool {
         let lasts_ms = setup.coordination.hint_ttl_ms.saturating_sub(setup.clock_error_ms(now));
-        let answered = self.answered_well();
+        let answered = self.succeeded_at();
         let is_over = answered.is_some_and(|at| at.plus(lasts_ms) <= now);
         self.is_sloppy && self.settled.is_empty() && is_over
     }
 
     /// When it was answered, if with success.
-    pub(crate) fn answered_well(&self) -> Option<Millis> {
+    pub(crate) fn succeeded_at(&self) -> Option<Millis> {
         match &self.answer {
             Some((at, outcome)) if !matches!(outcome, Outcome::Failed(_)) => Some(*at),
             _ => None,
@@ -133,7 +133,7 @@ impl History {
         self.by_place.entry(action.place()).or_default().push(id);
         match action {
             Action::Put { place: place @ Place::Key(..), .. } => self.keys.push(place),
-            Action::Take { place, item } => drop(self.taken.insert((place, item))),
+            Action::Remove { place, item } => drop(self.taken.insert((place, item))),
             Action::Clear { place } => self.clears.entry(place).or_default().push(id),
             Action::Extend { item, .. } => self.ends.entry(item).or_default().push(id),
             _ => {}
@@ -168,7 +168,7 @@ impl History {
         record.copies = match (&record.action, &outcome) {
             (_, Outcome::Failed(_)) => 0,
             // A removal or expiry change that found no item guarantees nothing.
-            (Action::Take { .. } | Action::Clear { .. } | Action::Extend { .. }, found)
+            (Action::Remove { .. } | Action::Clear { .. } | Action::Extend { .. }, found)
                 if actions::found_nothing(found) =>
             {
                 0
@@ -179,7 +179,7 @@ impl History {
     }
 
     /// Records that a node may have lost its copies.
-    pub(crate) fn wound(&mut self, node: usize, setup: &Setup) {
+    pub(crate) fn record_data_loss(&mut self, node: usize, setup: &Setup) {
         for record in &mut self.records {
             if record.may_have_expired(self.now, setup) {
                 record.copies = record.copies.min(1);
@@ -215,7 +215,7 @@ impl History {
     }
 
     pub(crate) fn promised_count(&self) -> usize {
-        self.records.iter().filter(|record| record.answered_well().is_some()).count()
+        self.records.iter().filter(|record| record.succeeded_at().is_some()).count()
     }
 
     pub(crate) fn places(&self) -> impl Iterator<Item = Place> + '_ {
@@ -228,7 +228,7 @@ impl History {
     }
 
     /// Returns whether a client tried to remove an inserted item.
-    pub(crate) fn may_be_out(&self, put: &Record) -> bool {
+    pub(crate) fn may_be_removed(&self, put: &Record) -> bool {
         let Action::Put { place, item, .. } = put.action else { return false };
         // A clear that was sent earlier may still execute later.
         self.taken.contains(&(place, item))
@@ -246,7 +246,7 @@ impl History {
     }
 
     /// The earliest and latest possible expiry of an item; `None` means never.
-    pub(crate) fn ends_of(&self, put: &Record) -> (Option<Millis>, Option<Millis>) {
+    pub(crate) fn expiry_bounds(&self, put: &Record) -> (Option<Millis>, Option<Millis>) {
         let Action::Put { item, until, .. } = put.action else { return (None, None) };
         let others = self.extensions(item).filter_map(|record| match record.action {
             Action::Extend { until, .. } => Some(until),
@@ -279,7 +279,7 @@ impl History {
     }
 
     /// One of the most recent single-item keys, at random.
-    pub(crate) fn key_of_its_own(&self, rng: &mut Rng) -> Option<Place> {
+    pub(crate) fn recent_key(&self, rng: &mut Rng) -> Option<Place> {
         let last = self.keys.len().checked_sub(1)?;
         let back = rng.usize(0..=last.min(20));
         self.keys.get(last - back).copied()

@@ -15,6 +15,7 @@ mod clients;
 mod clock;
 #[cfg(test)]
 mod demonstrations;
+mod describe;
 mod faults;
 mod history;
 mod links;
@@ -34,7 +35,6 @@ mod setup;
 mod shrink;
 mod surface;
 mod survey;
-mod tell;
 mod trace;
 mod world;
 

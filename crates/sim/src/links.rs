@@ -11,7 +11,7 @@ use crate::world::{Due, World};
 const CONNECT_MS: u64 = 20;
 
 /// The retry interval for nodes that do not know each other yet.
-const ACQUAINT_MS: u64 = 200;
+const RECONNECT_MS: u64 = 200;
 
 /// The links believed to be up, as (node, peer).
 pub(crate) type Believed = BTreeSet<(usize, usize)>;
@@ -19,13 +19,13 @@ pub(crate) type Believed = BTreeSet<(usize, usize)>;
 impl World<'_> {
     /// Cuts a link in one direction.
     pub(crate) fn cut(&mut self, from: usize, to: usize) {
-        self.network.cut(self.way(from, to));
+        self.network.cut(self.link(from, to));
         self.notice_later(from, to);
     }
 
     /// Removes one cut.
-    pub(crate) fn mend(&mut self, from: usize, to: usize) {
-        self.network.mend(self.way(from, to));
+    pub(crate) fn heal(&mut self, from: usize, to: usize) {
+        self.network.heal(self.link(from, to));
         self.after(CONNECT_MS, Due::Connect(from, to));
     }
 
@@ -59,8 +59,8 @@ impl World<'_> {
     /// Connects two nodes, resetting a half-open link first.
     pub(crate) fn connect(&mut self, left: usize, right: usize) {
         let ends = [(left, right), (right, left)];
-        if self.is_whole(left, right) && !self.are_acquainted(left, right) {
-            self.after(ACQUAINT_MS, Due::Connect(left, right));
+        if self.is_whole(left, right) && !self.know_each_other(left, right) {
+            self.after(RECONNECT_MS, Due::Connect(left, right));
             return;
         }
         if !self.is_whole(left, right) || ends.iter().all(|end| self.believed.contains(end)) {
@@ -75,7 +75,7 @@ impl World<'_> {
     }
 
     fn is_whole(&self, left: usize, right: usize) -> bool {
-        let is_cut = |from, to| self.network.is_cut(self.way(from, to));
+        let is_cut = |from, to| self.network.is_cut(self.link(from, to));
         let is_up = |at: usize| self.machines[at].is_up();
         is_up(left) && is_up(right) && !is_cut(left, right) && !is_cut(right, left)
     }

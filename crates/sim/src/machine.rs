@@ -15,14 +15,14 @@ use crate::setup::Setup;
 use crate::surface::Surface;
 
 /// The store that simulated nodes run on.
-pub(crate) type Body = DurableStore;
+pub(crate) type SimStore = DurableStore;
 
 /// The background work per turn; small, so that crashes interrupt it at many points.
 const WORK_SIZE: usize = 4 << 10;
 
 /// Injected disk faults, which excuse a crash or a failed start.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Ailment {
+pub(crate) struct DiskFaults {
     /// How many faults keep it from writing.
     pub(crate) refuses: u32,
     /// Some of its bytes were changed.
@@ -33,7 +33,7 @@ pub(crate) struct Ailment {
 
 /// Why a process did not start.
 #[derive(Debug)]
-pub(crate) enum Unable {
+pub(crate) enum StartError {
     /// The disk rejects writes.
     Refused,
     /// Its data is damaged beyond what a checkpoint covers, as it may be on such a disk: the
@@ -45,7 +45,7 @@ pub(crate) enum Unable {
 
 pub(crate) struct Machine {
     pub(crate) id: NodeId,
-    pub(crate) process: Option<Node<Body>>,
+    pub(crate) process: Option<Node<SimStore>>,
     pub(crate) clock: Clock,
     /// The cluster time saved by the last process; invalid after a reboot.
     kept_time: Option<KeptTime>,
@@ -56,7 +56,7 @@ pub(crate) struct Machine {
     /// How many faults pause it; events queue up meanwhile.
     pub(crate) paused: u32,
     pub(crate) waiting: Vec<Event>,
-    pub(crate) ailment: Ailment,
+    pub(crate) disk_faults: DiskFaults,
     surface: Surface,
     disk: SimDisk,
     /// Holds the store's identity file.
@@ -98,7 +98,7 @@ impl Machine {
             held: 0,
             paused: 0,
             waiting: Vec::new(),
-            ailment: Ailment::default(),
+            disk_faults: DiskFaults::default(),
             surface: Surface::default(),
             disk: SimDisk::new(seed),
             identity: SimDisk::new(!seed),
@@ -122,7 +122,7 @@ impl Machine {
     }
 
     /// Starts a process on what the disk holds.
-    pub(crate) fn start(&mut self, now: Millis, setup: &Setup) -> Result<(), Unable> {
+    pub(crate) fn start(&mut self, now: Millis, setup: &Setup) -> Result<(), StartError> {
         let outcome = self.open(now, setup);
         if outcome.is_err() {
             // Releases the locks of the failed attempt.
@@ -131,29 +131,29 @@ impl Machine {
         outcome
     }
 
-    fn open(&mut self, now: Millis, setup: &Setup) -> Result<(), Unable> {
-        if self.ailment.is_ruined {
-            return Err(Unable::Damaged);
+    fn open(&mut self, now: Millis, setup: &Setup) -> Result<(), StartError> {
+        if self.disk_faults.is_ruined {
+            return Err(StartError::Damaged);
         }
         let opened =
             DurableStore::open(self.disk.process(), self.identity.process(), self.options(setup));
-        let (mut store, recovery) = opened.map_err(|error| self.unable(&error))?;
+        let (mut store, recovery) = opened.map_err(|error| self.start_error(&error))?;
         let report = &recovery.report;
         if let Some(damage) = report.damage.iter().find(|damage| !damage.is_covered) {
             return Err(self.damaged(&damage.what));
         }
-        let wall = self.clock.shows(now);
+        let wall = self.clock.wall(now);
         if self.incarnation == 0 {
             self.incarnation = incarnation_at(wall).0;
         } else if !setup.is_broken(Mutation::IncarnationKept) {
             self.incarnation = incarnation_after(Incarnation(self.incarnation), wall).0;
         }
         if setup.is_broken(Mutation::ReplaySkipped) {
-            while store.replay(&mut Vec::new()).map_err(|error| self.unable(&error))? {}
+            while store.replay(&mut Vec::new()).map_err(|error| self.start_error(&error))? {}
         }
         let opened = Node::open(self.config(setup), store, self.clocks(now));
         let process = opened.map_err(|error| match error {
-            OpenError::Log(error) => self.unable(&error),
+            OpenError::Log(error) => self.start_error(&error),
             error => self.damaged(&error.to_string()),
         })?;
         self.process = Some(with_wrong_rule(process, setup));
@@ -161,8 +161,8 @@ impl Machine {
     }
 
     fn clocks(&self, now: Millis) -> Clocks {
-        let (kept, wall) = (self.kept_time, self.clock.shows(now));
-        Clocks { now: self.clock.runs(now), wall, kept }
+        let (kept, wall) = (self.kept_time, self.clock.wall(now));
+        Clocks { now: self.clock.monotonic(now), wall, kept }
     }
 
     fn options(&mut self, setup: &Setup) -> Options {
@@ -178,15 +178,19 @@ impl Machine {
         }
     }
 
-    fn unable(&self, error: &StoreError) -> Unable {
+    fn start_error(&self, error: &StoreError) -> StartError {
         match error {
-            _ if self.ailment.refuses > 0 => Unable::Refused,
+            _ if self.disk_faults.refuses > 0 => StartError::Refused,
             error => self.damaged(&error.to_string()),
         }
     }
 
-    fn damaged(&self, what: &str) -> Unable {
-        if self.ailment.is_rotten { Unable::Damaged } else { Unable::Broken(what.into()) }
+    fn damaged(&self, what: &str) -> StartError {
+        if self.disk_faults.is_rotten {
+            StartError::Damaged
+        } else {
+            StartError::Broken(what.into())
+        }
     }
 
     /// Ends the process at once; the disk keeps what it had made durable, and perhaps more.
@@ -216,7 +220,8 @@ impl Machine {
         let seed = self.seed;
         self.disk = SimDisk::new(seed);
         self.identity = SimDisk::new(!seed);
-        self.ailment = Ailment { refuses: self.ailment.refuses, ..Ailment::default() };
+        self.disk_faults =
+            DiskFaults { refuses: self.disk_faults.refuses, ..DiskFaults::default() };
         self.kept_time = None;
     }
 
@@ -235,7 +240,7 @@ impl Machine {
             identity,
             incarnation: self.incarnation,
             kept_time: self.kept_time.map(|kept| (self.clock.booted(), kept)),
-            is_rotten: self.ailment.is_rotten,
+            is_rotten: self.disk_faults.is_rotten,
         })
     }
 
@@ -247,7 +252,7 @@ impl Machine {
         self.incarnation = backup.incarnation;
         let booted = self.clock.booted();
         self.kept_time = backup.kept_time.filter(|(of, _)| *of == booted).map(|(_, kept)| kept);
-        self.ailment.is_rotten |= backup.is_rotten;
+        self.disk_faults.is_rotten |= backup.is_rotten;
     }
 
     /// Tries to start a second process on the directory. Returns whether it succeeded.
@@ -263,26 +268,27 @@ impl Machine {
         let Some(name) = rng.choice(&names) else { return };
         let len = disk.len(name).ok().and_then(|len| usize::try_from(len).ok()).unwrap_or(0);
         if len > 0 {
-            self.ailment.is_rotten |= self.disk.flip(name, rng.usize(0..len), 1 << rng.u8(0..8));
+            self.disk_faults.is_rotten |=
+                self.disk.flip(name, rng.usize(0..len), 1 << rng.u8(0..8));
         }
     }
 
     /// Leaves only `room` free bytes on the disk.
     pub(crate) fn fill(&mut self, room: u64) {
-        self.ailment.refuses += 1;
+        self.disk_faults.refuses += 1;
         self.disk.set_capacity(self.disk.used() + room);
     }
 
     /// The disk stops flushing, with an error.
     pub(crate) fn stop_flushing(&mut self) {
-        self.ailment.refuses += 1;
+        self.disk_faults.refuses += 1;
         self.disk.set_sync_fault(SyncFault::Failing);
     }
 
     /// Ends one disk fault.
-    pub(crate) fn mend(&mut self) {
-        self.ailment.refuses = self.ailment.refuses.saturating_sub(1);
-        if self.ailment.refuses == 0 {
+    pub(crate) fn heal(&mut self) {
+        self.disk_faults.refuses = self.disk_faults.refuses.saturating_sub(1);
+        if self.disk_faults.refuses == 0 {
             self.disk.set_capacity(u64::MAX);
             self.disk.set_sync_fault(SyncFault::Honest);
         }
@@ -335,14 +341,14 @@ impl Machine {
         &mut self,
         now: Millis,
         setup: &Setup,
-        action: impl FnOnce(&mut Node<Body>, Instant, &mut Outbox),
+        action: impl FnOnce(&mut Node<SimStore>, Instant, &mut Outbox),
     ) -> Option<Outbox> {
-        let (clock, wall) = (self.clock.runs(now), self.clock.shows(now));
+        let (clock, wall) = (self.clock.monotonic(now), self.clock.wall(now));
         let process = self.process.as_mut()?;
         process.set_wall_clock(clock, wall);
         let mut out = Outbox::default();
         action(process, clock, &mut out);
-        self.surface.carry_out((self.id, setup), process, clock, &mut out);
+        self.surface.run_commands((self.id, setup), process, clock, &mut out);
         if let Some(incarnation) = out.incarnation {
             self.incarnation = incarnation.0;
         }
@@ -350,7 +356,8 @@ impl Machine {
         match end_turn(process, clock, out.is_checkpoint_due, setup) {
             Ok(()) => Some(out),
             Err(_) => {
-                self.ailment.is_ruined = self.ailment.is_rotten && self.ailment.refuses == 0;
+                self.disk_faults.is_ruined =
+                    self.disk_faults.is_rotten && self.disk_faults.refuses == 0;
                 self.crash(Crash::Process);
                 None
             }
@@ -359,7 +366,7 @@ impl Machine {
 
     /// How far the node's cluster time is ahead of true time.
     pub(crate) fn time_ahead_ms(&self, now: Millis) -> i64 {
-        let time = self.process.as_ref().map_or(now, |node| node.time(self.clock.runs(now)));
+        let time = self.process.as_ref().map_or(now, |node| node.time(self.clock.monotonic(now)));
         time.0.wrapping_sub(now.0).cast_signed()
     }
 
@@ -418,19 +425,19 @@ impl Machine {
 }
 
 #[cfg(feature = "mutation")]
-fn with_wrong_rule(mut process: Node<Body>, setup: &Setup) -> Node<Body> {
+fn with_wrong_rule(mut process: Node<SimStore>, setup: &Setup) -> Node<SimStore> {
     process.mutate(setup.mutation.and_then(Mutation::of_node));
     process
 }
 
 #[cfg(not(feature = "mutation"))]
-const fn with_wrong_rule(process: Node<Body>, _: &Setup) -> Node<Body> {
+const fn with_wrong_rule(process: Node<SimStore>, _: &Setup) -> Node<SimStore> {
     process
 }
 
 /// Mirrors the end of the server's turn, in the same order.
 fn end_turn(
-    process: &mut Node<Body>,
+    process: &mut Node<SimStore>,
     now: Instant,
     is_due: bool,
     setup: &Setup,

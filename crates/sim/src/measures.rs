@@ -9,7 +9,7 @@ use wire::shard::GroupsGiven;
 use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion};
 
 use crate::history::Record;
-use crate::network::Way;
+use crate::network::Link;
 
 /// How an operation came to an owner that did not mint it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,7 +123,7 @@ pub(crate) struct Meter {
     open: BTreeMap<Name, Open>,
     known: BTreeSet<Name>,
     owners: BTreeMap<u16, BTreeSet<usize>>,
-    encoders: BTreeMap<Way, Encoder>,
+    encoders: BTreeMap<Link, Encoder>,
     buffer: Vec<u8>,
     answered: u64,
     failed: u64,
@@ -136,7 +136,7 @@ impl Meter {
     }
 
     /// A node sends a message.
-    pub(crate) fn sent(&mut self, now: Millis, at: usize, way: Way, message: &Message) {
+    pub(crate) fn sent(&mut self, now: Millis, at: usize, link: Link, message: &Message) {
         if let Message::Replicate { shard, ops, .. }
         | Message::Relay { shard, ops, .. }
         | Message::Keep { shard, ops, .. } = message
@@ -147,7 +147,7 @@ impl Meter {
         }
         let encoder = self
             .encoders
-            .entry(way)
+            .entry(link)
             .or_insert_with(|| Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default()));
         self.buffer.clear();
         let sent = self.measures.sent.entry(message.kind()).or_default();

@@ -11,7 +11,7 @@ use wire::Message;
 use crate::setup::{Delay, Noise};
 
 /// One direction of a link: (sender, receiver).
-pub(crate) type Way = (NodeId, NodeId);
+pub(crate) type Link = (NodeId, NodeId);
 
 /// A message in flight.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct Arrival {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Fates {
+pub(crate) struct NetworkCounts {
     pub(crate) lost: u64,
 }
 
@@ -30,16 +30,16 @@ pub(crate) struct Fates {
 pub(crate) struct Network {
     rng: Rng,
     noise: Noise,
-    under_way: BTreeMap<(Millis, u64), Arrival>,
+    in_flight: BTreeMap<(Millis, u64), Arrival>,
     /// The count in flight per link, so that resetting an idle link needs no scan.
-    on_way: BTreeMap<Way, u32>,
-    last_arrival: BTreeMap<Way, Millis>,
-    cuts: BTreeMap<Way, u32>,
-    slow_ms: BTreeMap<Way, u64>,
-    clogs: BTreeMap<Way, u32>,
+    in_flight_counts: BTreeMap<Link, u32>,
+    last_arrival: BTreeMap<Link, Millis>,
+    cuts: BTreeMap<Link, u32>,
+    slow_ms: BTreeMap<Link, u64>,
+    clogs: BTreeMap<Link, u32>,
     held: Vec<Arrival>,
     number: u64,
-    pub(crate) fates: Fates,
+    pub(crate) stats: NetworkCounts,
 }
 
 impl Network {
@@ -47,48 +47,48 @@ impl Network {
         Self {
             rng: Rng::with_seed(seed),
             noise,
-            under_way: BTreeMap::new(),
-            on_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
+            in_flight_counts: BTreeMap::new(),
             last_arrival: BTreeMap::new(),
             cuts: BTreeMap::new(),
             slow_ms: BTreeMap::new(),
             clogs: BTreeMap::new(),
             held: Vec::new(),
             number: 0,
-            fates: Fates::default(),
+            stats: NetworkCounts::default(),
         }
     }
 
     pub(crate) fn send(&mut self, now: Millis, delay: &Delay, arrival: Arrival) {
-        let way = (arrival.from, arrival.to);
-        if self.cuts.contains_key(&way) || self.is_drawn(self.noise.lost_permille) {
-            self.fates.lost += 1;
+        let link = (arrival.from, arrival.to);
+        if self.cuts.contains_key(&link) || self.is_drawn(self.noise.lost_permille) {
+            self.stats.lost += 1;
             return;
         }
-        if self.clogs.contains_key(&way) {
+        if self.clogs.contains_key(&link) {
             self.held.push(arrival);
             return;
         }
         // A forwarded request is executed once: links count their frames.
         let may_double = !matches!(arrival.message, Message::Forward { .. });
         if may_double && self.is_drawn(self.noise.doubled_permille) {
-            self.put_under_way(now, delay, arrival.clone());
+            self.put_in_flight(now, delay, arrival.clone());
         }
-        self.put_under_way(now, delay, arrival);
+        self.put_in_flight(now, delay, arrival);
     }
 
-    fn put_under_way(&mut self, now: Millis, delay: &Delay, arrival: Arrival) {
-        let way = (arrival.from, arrival.to);
-        let slow_ms = self.slow_ms.get(&way).copied().unwrap_or(0);
+    fn put_in_flight(&mut self, now: Millis, delay: &Delay, arrival: Arrival) {
+        let link = (arrival.from, arrival.to);
+        let slow_ms = self.slow_ms.get(&link).copied().unwrap_or(0);
         let mut at = now.plus(delay.draw(&mut self.rng) + slow_ms);
         if !self.is_drawn(self.noise.overtaking_permille) {
-            let last = self.last_arrival.entry(way).or_default();
+            let last = self.last_arrival.entry(link).or_default();
             *last = at.max(*last);
             at = *last;
         }
         self.number += 1;
-        self.under_way.insert((at, self.number), arrival);
-        *self.on_way.entry(way).or_default() += 1;
+        self.in_flight.insert((at, self.number), arrival);
+        *self.in_flight_counts.entry(link).or_default() += 1;
     }
 
     fn is_drawn(&mut self, permille: u32) -> bool {
@@ -97,62 +97,63 @@ impl Network {
 
     /// Takes the next message that has arrived by now.
     pub(crate) fn next_arrival(&mut self, now: Millis) -> Option<Arrival> {
-        let first = self.under_way.first_entry().filter(|first| first.key().0 <= now)?;
+        let first = self.in_flight.first_entry().filter(|first| first.key().0 <= now)?;
         let arrival = first.remove();
-        count_down(&mut self.on_way, (arrival.from, arrival.to));
+        count_down(&mut self.in_flight_counts, (arrival.from, arrival.to));
         Some(arrival)
     }
 
     /// When the next message arrives.
     pub(crate) fn next_due(&self) -> Option<Millis> {
-        self.under_way.keys().next().map(|(at, _)| *at)
+        self.in_flight.keys().next().map(|(at, _)| *at)
     }
 
     /// Cuts a link in one direction, dropping its messages in flight.
-    pub(crate) fn cut(&mut self, way: Way) {
-        *self.cuts.entry(way).or_default() += 1;
-        self.lose(|other| other == way);
+    pub(crate) fn cut(&mut self, link: Link) {
+        *self.cuts.entry(link).or_default() += 1;
+        self.lose(|other| other == link);
     }
 
     /// Takes one cut away.
-    pub(crate) fn mend(&mut self, way: Way) {
-        count_down(&mut self.cuts, way);
+    pub(crate) fn heal(&mut self, link: Link) {
+        count_down(&mut self.cuts, link);
     }
 
-    pub(crate) fn is_cut(&self, way: Way) -> bool {
-        self.cuts.contains_key(&way)
+    pub(crate) fn is_cut(&self, link: Link) -> bool {
+        self.cuts.contains_key(&link)
     }
 
     /// Holds everything that is sent from now on.
-    pub(crate) fn clog(&mut self, way: Way) {
-        *self.clogs.entry(way).or_default() += 1;
+    pub(crate) fn clog(&mut self, link: Link) {
+        *self.clogs.entry(link).or_default() += 1;
     }
 
     /// Lets everything held arrive at once.
-    pub(crate) fn unclog(&mut self, now: Millis, way: Way) {
-        count_down(&mut self.clogs, way);
-        if self.clogs.contains_key(&way) {
+    pub(crate) fn unclog(&mut self, now: Millis, link: Link) {
+        count_down(&mut self.clogs, link);
+        if self.clogs.contains_key(&link) {
             return;
         }
         let held = std::mem::take(&mut self.held);
-        let (free, held) = held.into_iter().partition(|held| (held.from, held.to) == way);
+        let (free, held) = held.into_iter().partition(|held| (held.from, held.to) == link);
         self.held = held;
         for arrival in free {
-            self.put_under_way(now, &Delay::between(1, 2), arrival);
+            self.put_in_flight(now, &Delay::between(1, 2), arrival);
         }
     }
 
     /// Adds latency to a link; a negative amount removes it.
-    pub(crate) fn slow(&mut self, way: Way, by_ms: i64) {
-        let held = self.slow_ms.entry(way).or_default();
+    pub(crate) fn slow(&mut self, link: Link, by_ms: i64) {
+        let held = self.slow_ms.entry(link).or_default();
         *held = held.saturating_add_signed(by_ms);
     }
 
     /// Drops the messages in flight between two nodes that reconnect.
     pub(crate) fn reset(&mut self, left: NodeId, right: NodeId) {
         let ways = [(left, right), (right, left)];
-        if !self.held.is_empty() || ways.iter().any(|way| self.on_way.contains_key(way)) {
-            self.lose(|way| ways.contains(&way));
+        if !self.held.is_empty() || ways.iter().any(|link| self.in_flight_counts.contains_key(link))
+        {
+            self.lose(|link| ways.contains(&link));
         }
     }
 
@@ -161,20 +162,20 @@ impl Network {
         self.lose(|(from, to)| from == node || to == node);
     }
 
-    fn lose(&mut self, is_lost: impl Fn(Way) -> bool) {
-        let before = self.under_way.len() + self.held.len();
-        self.on_way.retain(|way, _| !is_lost(*way));
-        self.under_way.retain(|_, arrival| !is_lost((arrival.from, arrival.to)));
+    fn lose(&mut self, is_lost: impl Fn(Link) -> bool) {
+        let before = self.in_flight.len() + self.held.len();
+        self.in_flight_counts.retain(|link, _| !is_lost(*link));
+        self.in_flight.retain(|_, arrival| !is_lost((arrival.from, arrival.to)));
         self.held.retain(|arrival| !is_lost((arrival.from, arrival.to)));
-        self.fates.lost += (before - self.under_way.len() - self.held.len()) as u64;
+        self.stats.lost += (before - self.in_flight.len() - self.held.len()) as u64;
     }
 }
 
-fn count_down(counts: &mut BTreeMap<Way, u32>, way: Way) {
-    if let Some(count) = counts.get_mut(&way) {
+fn count_down(counts: &mut BTreeMap<Link, u32>, link: Link) {
+    if let Some(count) = counts.get_mut(&link) {
         *count -= 1;
         if *count == 0 {
-            counts.remove(&way);
+            counts.remove(&link);
         }
     }
 }

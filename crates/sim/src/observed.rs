@@ -18,7 +18,7 @@ pub(crate) enum Observed<'a> {
     /// All owners have what is promised on their disks.
     Settled,
     /// A node's disk may have lost acknowledged writes.
-    Wounded { at: usize },
+    DataLost { at: usize },
 }
 
 impl Observed<'_> {
@@ -26,6 +26,6 @@ impl Observed<'_> {
     pub(crate) fn read<'a>(&self, world: &'a World<'_>) -> Option<&'a Record> {
         let Observed::Answered { record } = self else { return None };
         let record = world.history.record(*record);
-        (record.action.is_read() && record.answered_well().is_some()).then_some(record)
+        (record.action.is_read() && record.succeeded_at().is_some()).then_some(record)
     }
 }

@@ -13,7 +13,7 @@ use storage::Crash;
 use wire::Roster;
 
 use crate::clock::Clock;
-use crate::machine::{Body, Machine};
+use crate::machine::{Machine, SimStore};
 use crate::world::{Due, RESTART_MS, START, World};
 
 /// The delay before a refused change is retried.
@@ -69,14 +69,14 @@ impl World<'_> {
                 }
                 self.lose(at);
                 self.orders.lost = Some((at, is_replaced));
-                self.bury()
+                self.remove_lost_member()
             }
             _ => Ok(()),
         }
     }
 
     /// Removes or replaces the lost machine's member, retrying until a node accepts the change.
-    pub(crate) fn bury(&mut self) -> Result<(), String> {
+    pub(crate) fn remove_lost_member(&mut self) -> Result<(), String> {
         let Some((lost, is_replaced)) = self.orders.lost else { return Ok(()) };
         let (id, present) = (self.machines[lost].id, self.present());
         if self.is_forgotten(id) {
@@ -101,7 +101,7 @@ impl World<'_> {
                 return Ok(());
             }
         }
-        self.after(AGAIN_MS, Due::Bury);
+        self.after(AGAIN_MS, Due::RemoveLostMember);
         Ok(())
     }
 
@@ -117,7 +117,7 @@ impl World<'_> {
 
     /// Where rows are damaged, and no intact replica has everything that is known there, the
     /// operator must accept the losses: nodes never decide that by themselves.
-    pub(crate) fn decide(&mut self) {
+    pub(crate) fn accept_damaged_shards(&mut self) {
         for shard in 0..self.setup.shards {
             let holding = |machine: &Machine| {
                 let process = machine.process.as_ref()?;
@@ -137,14 +137,14 @@ impl World<'_> {
                 continue;
             }
             let who = self.name(at);
-            self.trace.tell(self.now, &who, || format!("is told to take shard {shard} as it is"));
+            self.trace.log(self.now, &who, || format!("is told to take shard {shard} as it is"));
             let (out, is_accepted) = self.machines[at].accept(self.now, shard, self.setup);
             self.turned(at, out, true);
             if !is_accepted {
                 // The remaining rows are unreadable, so wipe the disk.
                 self.crash(at, Crash::Process);
                 self.machines[at].wipe();
-                self.wound(at);
+                self.record_data_loss(at);
                 self.after(RESTART_MS, Due::Restart(at));
             }
         }
@@ -201,7 +201,7 @@ impl World<'_> {
     }
 
     /// Returns whether one of two nodes knows the other, so that they link.
-    pub(crate) fn are_acquainted(&self, left: usize, right: usize) -> bool {
+    pub(crate) fn know_each_other(&self, left: usize, right: usize) -> bool {
         let knows = |one: usize, other: usize| {
             let process = self.machines[one].process.as_ref();
             process.is_some_and(|process| process.has_member(self.machines[other].id))
@@ -240,7 +240,7 @@ impl World<'_> {
     /// could destroy acknowledged writes.
     fn may_lose(&self, at: usize) -> bool {
         let mut present = self.machines.iter().filter_map(|machine| machine.process.as_ref());
-        let is_missed = |process: &node::Node<Body>| {
+        let is_missed = |process: &node::Node<SimStore>| {
             process.members().iter().any(|member| {
                 // An admitted node may not have started yet.
                 let machine = self.machines.get(self.index(member.id));
@@ -256,10 +256,10 @@ impl World<'_> {
 
     fn lose(&mut self, at: usize) {
         let who = self.name(at);
-        self.trace.tell(self.now, &who, || "is lost for good".into());
+        self.trace.log(self.now, &who, || "is lost for good".into());
         self.machines[at].is_lost = true;
         self.crash(at, Crash::Power);
-        self.wound(at);
+        self.record_data_loss(at);
     }
 
     /// Lets a node in, perhaps in the place of another, and starts its machine.
@@ -293,10 +293,10 @@ impl World<'_> {
     fn order(&mut self, by: usize, change: &MemberChange) -> Option<Roster> {
         let who = self.name(by);
         let (out, answer) = self.machines[by].order(self.now, change, self.setup);
-        self.trace.tell(self.now, &who, || match &answer {
-            Some(Ok(_)) => format!("is ordered to {}", words(change)),
-            Some(Err(error)) => format!("refuses to {}: {error}", words(change)),
-            None => format!("dies when it is ordered to {}", words(change)),
+        self.trace.log(self.now, &who, || match &answer {
+            Some(Ok(_)) => format!("is ordered to {}", describe(change)),
+            Some(Err(error)) => format!("refuses to {}: {error}", describe(change)),
+            None => format!("dies when it is ordered to {}", describe(change)),
         });
         self.turned(by, out, true);
         answer?.ok()
@@ -317,7 +317,7 @@ fn admission(id: NodeId, datacenter: &str, replaces: Option<NodeId>) -> MemberCh
     })
 }
 
-fn words(change: &MemberChange) -> String {
+fn describe(change: &MemberChange) -> String {
     match change {
         MemberChange::Admit(Admission { id, replaces: None, .. }) => format!("let n{} in", id.0),
         MemberChange::Admit(Admission { id, replaces: Some(old), .. }) => {

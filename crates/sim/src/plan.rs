@@ -20,7 +20,7 @@ pub(crate) enum Act {
     /// A client sends a command drawn from the seed.
     Ask { client: u32, seed: u64 },
     /// A fault starts.
-    Strike(Rc<dyn Fault>),
+    Inject(Rc<dyn Fault>),
 }
 
 /// Nodes that are cut off or down for a while.
@@ -51,8 +51,8 @@ impl Plan {
     /// Draws the steps of a world.
     #[must_use]
     pub fn draw(seed: u64, setup: Setup) -> Self {
-        let mut steps = asks(&mut fastrand::Rng::with_seed(seed), &setup);
-        steps.extend(strikes(&mut fastrand::Rng::with_seed(!seed), &setup));
+        let mut steps = commands(&mut fastrand::Rng::with_seed(seed), &setup);
+        steps.extend(fault_steps(&mut fastrand::Rng::with_seed(!seed), &setup));
         steps.sort_by_key(|step| step.at_ms);
         Self { seed, setup, steps }
     }
@@ -86,24 +86,24 @@ impl Plan {
     pub fn cut(&mut self, outage: &Outage) {
         let nodes = faults::indices(outage);
         let fault = faults::cut_off(&nodes, &self.setup, outage.to_ms - outage.from_ms);
-        self.strike(outage.from_ms, fault);
+        self.inject(outage.from_ms, fault);
     }
 
     /// Lets clients ask only once nodes are ready: the founders have met by then.
     pub fn ask_when_ready(&mut self) {
         let is_ready = |step: &Step| step.at_ms >= Self::READY_MS;
-        self.steps.retain(|step| is_ready(step) || matches!(step.act, Act::Strike(_)));
+        self.steps.retain(|step| is_ready(step) || matches!(step.act, Act::Inject(_)));
     }
 
     /// Lets nodes be down for a while.
     pub fn crash(&mut self, outage: &Outage) {
         let nodes = faults::indices(outage);
         let fault = faults::kill(nodes, outage.to_ms - outage.from_ms);
-        self.strike(outage.from_ms, fault);
+        self.inject(outage.from_ms, fault);
     }
 
-    fn strike(&mut self, at_ms: u64, fault: Rc<dyn Fault>) {
-        self.steps.push(Step { at_ms, act: Act::Strike(fault) });
+    fn inject(&mut self, at_ms: u64, fault: Rc<dyn Fault>) {
+        self.steps.push(Step { at_ms, act: Act::Inject(fault) });
         self.steps.sort_by_key(|step| step.at_ms);
     }
 
@@ -120,7 +120,7 @@ impl Plan {
     }
 }
 
-fn asks(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
+fn commands(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
     let mut steps = Vec::new();
     for at_ms in moments(rng, setup.ask_every_ms, setup.duration_ms) {
         let act = Act::Ask { client: rng.u32(0..setup.clients.max(1)), seed: rng.u64(..) };
@@ -129,13 +129,13 @@ fn asks(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
     steps
 }
 
-fn strikes(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
+fn fault_steps(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
     let (Some(every_ms), false) = (setup.fault_every_ms, setup.faults.is_empty()) else {
         return Vec::new();
     };
     let moments = moments(rng, every_ms, setup.duration_ms);
-    let strike = |at_ms| Step { at_ms, act: Act::Strike(faults::draw(rng, setup)) };
-    moments.into_iter().map(strike).collect()
+    let inject = |at_ms| Step { at_ms, act: Act::Inject(faults::draw(rng, setup)) };
+    moments.into_iter().map(inject).collect()
 }
 
 /// Random times with a given mean interval.

@@ -60,9 +60,9 @@ impl fmt::Display for Violation {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { profile, plan, violation } = self;
-        let (asks, faults) = (plan.ask_count(), plan.fault_count());
+        let (commands, faults) = (plan.ask_count(), plan.fault_count());
         writeln!(f, "{violation}")?;
-        writeln!(f, "  seed {} of `{profile}`; {asks} commands, {faults} faults", plan.seed)?;
+        writeln!(f, "  seed {} of `{profile}`; {commands} commands, {faults} faults", plan.seed)?;
         write!(
             f,
             "  again: STARLING_PROFILE={profile} STARLING_SEED={} cargo test -p sim seed -- \
@@ -118,7 +118,7 @@ fn follow(
     }
     let outcome = live(&mut world, plan);
     if let (Some(measures), Some(meter)) = (measures, world.meter.take()) {
-        *measures = meter.finish(world.network.fates.lost);
+        *measures = meter.finish(world.network.stats.lost);
     }
     outcome
 }
@@ -135,7 +135,7 @@ fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     let outcome = world.run_until(START.plus(setup.duration_ms));
     outcome.map_err(|text| world.violation("nodes start", text))?;
     broken(world)?;
-    world.question();
+    world.collect_status();
     let converged_after_ms = calm(world)?;
     world.check_end()?;
     let (done_count, begun_count) = world.applications.counts();
@@ -172,13 +172,13 @@ fn calm(world: &mut World<'_>) -> Result<u64, Violation> {
         // Pending calls must finish first.
         left = match world.is_asked() {
             true => Some("a command is not answered".into()),
-            false => check::what_is_left(world),
+            false => check::unsettled_reason(world),
         };
         if left.is_none() {
             return Ok(world.now.0 - start.0);
         }
         if world.now.0 - start.0 >= timeout_ms / 2 {
-            world.decide();
+            world.accept_damaged_shards();
             world.accept_losses();
         }
     }

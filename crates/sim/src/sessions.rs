@@ -61,7 +61,7 @@ impl Sessions {
     }
 
     /// Gives every client a new session.
-    pub(crate) fn begin_anew(&mut self) {
+    pub(crate) fn reset_all(&mut self) {
         self.generation += 1;
         self.open.clear();
     }

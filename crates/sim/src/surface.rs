@@ -8,7 +8,7 @@ use causality::{Instant, NodeId};
 use node::{Node, Outbox};
 use redis::{ClientHub, ClusterView, Execution, Guard, Now, World};
 
-use crate::machine::Body;
+use crate::machine::SimStore;
 use crate::setup::Setup;
 
 /// What commands share while a process lives.
@@ -26,7 +26,7 @@ impl fmt::Debug for Surface {
 
 /// A node as a command sees it.
 struct Here<'a> {
-    node: &'a mut Node<Body>,
+    node: &'a mut Node<SimStore>,
     clock: Instant,
 }
 
@@ -44,10 +44,10 @@ impl World for Here<'_> {
 
 impl Surface {
     /// Executes the commands in the outbox.
-    pub(crate) fn carry_out(
+    pub(crate) fn run_commands(
         &self,
         (me, setup): (NodeId, &Setup),
-        node: &mut Node<Body>,
+        node: &mut Node<SimStore>,
         clock: Instant,
         out: &mut Outbox,
     ) {
@@ -68,7 +68,7 @@ impl Surface {
 
 /// The time and the cluster as the commands of a node see them.
 pub(crate) fn seen_by(
-    (me, node): (NodeId, &Node<Body>),
+    (me, node): (NodeId, &Node<SimStore>),
     clock: Instant,
     setup: &Setup,
 ) -> (Now, ClusterView) {

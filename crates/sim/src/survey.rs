@@ -33,10 +33,10 @@ impl World<'_> {
     }
 
     /// Collects the status of each live node, before the end of the run restarts them.
-    pub(crate) fn question(&mut self) {
+    pub(crate) fn collect_status(&mut self) {
         if let Some(meter) = &mut self.meter {
             let up = self.machines.iter().filter_map(|machine| {
-                Some(machine.process.as_ref()?.introspect(machine.clock.runs(self.now)))
+                Some(machine.process.as_ref()?.introspect(machine.clock.monotonic(self.now)))
             });
             meter.measures.nodes = up.collect();
         }

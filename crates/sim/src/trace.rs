@@ -29,14 +29,14 @@ impl<'a> Trace<'a> {
     }
 
     /// Reports one event, if tracing is on.
-    pub(crate) fn tell(&mut self, now: Millis, who: &str, what: impl FnOnce() -> String) {
+    pub(crate) fn log(&mut self, now: Millis, who: &str, what: impl FnOnce() -> String) {
         let since = now.0 - self.start.0;
         if let Some(lines) = &mut self.lines {
             lines(&format!("{:>4}.{:03}  {who:<6} {}", since / 1000, since % 1000, what()));
         }
     }
 
-    pub(crate) const fn is_told(&self) -> bool {
+    pub(crate) const fn is_enabled(&self) -> bool {
         self.lines.is_some()
     }
 

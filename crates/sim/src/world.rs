@@ -10,22 +10,22 @@ use node::{Event, MemberConfig, Outbox, RequestId};
 use storage::{Crash, FlushPolicy};
 
 use crate::applications::Applications;
-use crate::check::{Checkers, Checking};
+use crate::check::{CheckResult, Checkers};
 use crate::clients::Open;
 use crate::clock::Clock;
+use crate::describe;
 use crate::faults::Fault;
 use crate::history::History;
 use crate::links::Believed;
-use crate::machine::{Machine, Unable};
+use crate::machine::{Machine, StartError};
 use crate::measures::Meter;
-use crate::network::{Arrival, Network, Way};
+use crate::network::{Arrival, Link, Network};
 use crate::observed::Observed;
 use crate::operator::Orders;
 use crate::plan::{Act, Step};
 use crate::run::Violation;
 use crate::sessions::Sessions;
 use crate::setup::Setup;
-use crate::tell;
 use crate::trace::Trace;
 
 /// When runs begin.
@@ -49,7 +49,7 @@ pub(crate) enum Due {
     /// A process is started again.
     Restart(usize),
     /// The member of a lost machine is to be dismissed.
-    Bury,
+    RemoveLostMember,
     /// Check whether all owners are equal.
     Survey,
     /// Take a measurement sample.
@@ -72,7 +72,7 @@ pub(crate) struct World<'a> {
     /// The first violation.
     pub(crate) violation: Option<Violation>,
     /// The nodes that have lost data.
-    pub(crate) wounded: BTreeSet<NodeId>,
+    pub(crate) with_data_loss: BTreeSet<NodeId>,
     datacenters: Vec<usize>,
     checkers: Checkers,
     pub(crate) orders: Orders,
@@ -113,7 +113,7 @@ impl<'a> World<'a> {
             event_count: 0,
             meter: None,
             violation: None,
-            wounded: BTreeSet::new(),
+            with_data_loss: BTreeSet::new(),
             datacenters,
             checkers: Checkers::new(),
             orders: Orders::default(),
@@ -158,10 +158,10 @@ impl<'a> World<'a> {
                 self.ask(*client, &mut Rng::with_seed(*seed));
                 Ok(())
             }
-            Act::Strike(fault) => {
+            Act::Inject(fault) => {
                 let span_ms = fault.span_ms();
-                self.trace.tell(self.now, "fault", || format!("{fault:?} for {span_ms} ms"));
-                fault.strike(self)?;
+                self.trace.log(self.now, "fault", || format!("{fault:?} for {span_ms} ms"));
+                fault.inject(self)?;
                 if let Some(meter) = &mut self.meter {
                     let from_ms = self.now.0 - START.0;
                     let words = format!("{fault:?}");
@@ -180,23 +180,23 @@ impl<'a> World<'a> {
             return Ok(());
         }
         let who = self.name(at);
-        self.trace.tell(self.now, &who, || "starts".into());
+        self.trace.log(self.now, &who, || "starts".into());
         match self.machines[at].start(self.now, self.setup) {
             Ok(()) => {}
-            Err(Unable::Broken(what)) => return Err(format!("n{}: {what}", at + 1)),
-            Err(Unable::Refused) => {
+            Err(StartError::Broken(what)) => return Err(format!("n{}: {what}", at + 1)),
+            Err(StartError::Refused) => {
                 self.after(RESTART_MS, Due::Restart(at));
                 return Ok(());
             }
-            Err(Unable::Damaged) => {
-                self.trace.tell(self.now, &who, || "is damaged and gets an empty disk".into());
+            Err(StartError::Damaged) => {
+                self.trace.log(self.now, &who, || "is damaged and gets an empty disk".into());
                 self.machines[at].wipe();
-                self.wound(at);
+                self.record_data_loss(at);
                 self.after(RESTART_MS, Due::Restart(at));
                 return Ok(());
             }
         }
-        self.wake_again(at);
+        self.reschedule_wake(at);
         for other in (0..self.machines.len()).filter(|other| *other != at) {
             self.connect(at, other);
         }
@@ -214,17 +214,17 @@ impl<'a> World<'a> {
             self.died(at, crash);
         }
         if crash != Crash::Process && self.setup.flush != FlushPolicy::Always {
-            self.wound(at);
+            self.record_data_loss(at);
         }
     }
 
     /// Records that a disk may have lost acknowledged writes.
-    pub(crate) fn wound(&mut self, at: usize) {
-        self.history.wound(at, self.setup);
-        self.wounded.insert(self.machines[at].id);
+    pub(crate) fn record_data_loss(&mut self, at: usize) {
+        self.history.record_data_loss(at, self.setup);
+        self.with_data_loss.insert(self.machines[at].id);
         self.equal_since = None;
-        self.sessions.begin_anew();
-        self.observe(&Observed::Wounded { at });
+        self.sessions.reset_all();
+        self.observe(&Observed::DataLost { at });
     }
 
     /// Schedules an event.
@@ -251,7 +251,7 @@ impl<'a> World<'a> {
     }
 
     /// Reschedules a machine's next wake-up.
-    pub(crate) fn wake_again(&mut self, at: usize) {
+    pub(crate) fn reschedule_wake(&mut self, at: usize) {
         let wake = self.machines[at].wakes_at(self.now);
         if wake == self.wake_of[at] {
             return;
@@ -274,7 +274,7 @@ impl<'a> World<'a> {
         self.wake_of.push(None);
     }
 
-    pub(crate) fn way(&self, from: usize, to: usize) -> Way {
+    pub(crate) fn link(&self, from: usize, to: usize) -> Link {
         (self.machines[from].id, self.machines[to].id)
     }
 
@@ -283,7 +283,7 @@ impl<'a> World<'a> {
     }
 
     pub(crate) fn name(&self, at: usize) -> String {
-        if self.trace.is_told() { format!("n{}", self.machines[at].id.0) } else { String::new() }
+        if self.trace.is_enabled() { format!("n{}", self.machines[at].id.0) } else { String::new() }
     }
 
     fn next_due(&self) -> Option<Millis> {
@@ -314,13 +314,13 @@ impl<'a> World<'a> {
     fn now_due(&mut self, due: Due) -> Result<(), String> {
         match due {
             Due::End(fault) => {
-                self.trace.tell(self.now, "fault", || format!("{fault:?} is over"));
+                self.trace.log(self.now, "fault", || format!("{fault:?} is over"));
                 fault.end(self)?;
             }
             Due::Notice(left, right) => self.notice(left, right),
             Due::Connect(left, right) => self.connect(left, right),
             Due::Restart(at) => self.boot(at)?,
-            Due::Bury => self.bury()?,
+            Due::RemoveLostMember => self.remove_lost_member()?,
             Due::Sample => self.sample(),
             Due::Survey => {
                 self.survey();
@@ -338,14 +338,14 @@ impl<'a> World<'a> {
         }
         self.event_count += 1;
         let was_up = self.machines[at].is_up();
-        let line = self.trace.is_told().then(|| tell::event(&event)).flatten();
-        self.trace.sum(&[self.now.0, at as u64, tell::number(&event)]);
+        let line = self.trace.is_enabled().then(|| describe::event(&event)).flatten();
+        self.trace.sum(&[self.now.0, at as u64, describe::number(&event)]);
         let brought = self.meter.as_ref().map(|meter| meter.brought(at, &event));
         let out = self.machines[at].turn(self.now, event, self.setup);
         if let Some(line) = line.filter(|_| was_up) {
             let who = self.name(at);
-            let then = out.as_ref().map_or_else(|| ", and dies".into(), tell::outbox);
-            self.trace.tell(self.now, &who, || line + &then);
+            let then = out.as_ref().map_or_else(|| ", and dies".into(), describe::outbox);
+            self.trace.log(self.now, &who, || line + &then);
         }
         if let (Some(meter), Some(process)) = (&mut self.meter, &self.machines[at].process) {
             for ((shard, dot), path) in brought.into_iter().flatten() {
@@ -367,7 +367,7 @@ impl<'a> World<'a> {
             }
             None => {}
         }
-        self.wake_again(at);
+        self.reschedule_wake(at);
     }
 
     fn deliver(&mut self, at: usize, out: Outbox) {
@@ -399,7 +399,7 @@ impl<'a> World<'a> {
     }
 
     /// Checks what must hold in the end.
-    pub(crate) fn check_end(&mut self) -> Checking {
+    pub(crate) fn check_end(&mut self) -> CheckResult {
         let mut checkers = std::mem::take(&mut self.checkers);
         let outcome = checkers.end(self);
         self.checkers = checkers;
@@ -409,8 +409,8 @@ impl<'a> World<'a> {
     /// Handles a crash: disconnects the clients and notifies the peers.
     fn died(&mut self, at: usize, crash: Crash) {
         let who = self.name(at);
-        self.trace.tell(self.now, &who, || format!("is gone: {crash:?}"));
-        self.wake_again(at);
+        self.trace.log(self.now, &who, || format!("is gone: {crash:?}"));
+        self.reschedule_wake(at);
         self.network.forget(self.machines[at].id);
         self.applications.disconnect(at);
         let gone = self.open.iter().filter(|(_, open)| open.at == at);
@@ -425,8 +425,8 @@ impl<'a> World<'a> {
             match crash {
                 Crash::Process => {
                     self.notice(at, other);
-                    let is_cut = self.network.is_cut(self.way(at, other))
-                        || self.network.is_cut(self.way(other, at));
+                    let is_cut = self.network.is_cut(self.link(at, other))
+                        || self.network.is_cut(self.link(other, at));
                     if self.setup.coordination.has_primaries && !is_cut {
                         let gone = self.machines[at].id;
                         self.event(other, Event::Gone(gone));

@@ -37,7 +37,7 @@ pub(crate) fn command(
 
 /// A plain read at one owner, for checkers.
 pub(crate) fn look(place: Place) -> Call {
-    let look = command(&Action::Look { place }, (Level::One, Level::One), None);
+    let look = command(&Action::Read { place }, (Level::One, Level::One), None);
     Call { order: CallOrder::Near, ..look }
 }
 
@@ -56,7 +56,7 @@ fn operation(action: &Action) -> Operation {
 /// A string carries its own expiry; a key that holds anything else is given one in the same batch.
 fn in_key(kind: Kind, action: &Action, key: &[u8]) -> Operation {
     let put = match (action, kind) {
-        (Action::Extend { .. } | Action::Take { .. }, _) | (_, Kind::String) => {
+        (Action::Extend { .. } | Action::Remove { .. }, _) | (_, Kind::String) => {
             return in_string(action);
         }
         (_, Kind::Counter) => match action {
@@ -91,17 +91,17 @@ fn in_string(action: &Action) -> Operation {
             set(text(*item), until.map_or(Lifetime::Forever, Lifetime::Until))
         }
         Action::Extend { until, .. } => Operation::ExpireAt { at: *until },
-        Action::Take { .. } | Action::Clear { .. } => Operation::Delete,
+        Action::Remove { .. } | Action::Clear { .. } => Operation::Delete,
         Action::Write { number, .. } => set(text(*number), Lifetime::Forever),
-        Action::Look { .. } => Operation::Get,
-        Action::LookWide { .. } => Operation::Siblings,
+        Action::Read { .. } => Operation::Get,
+        Action::ReadSiblings { .. } => Operation::Siblings,
     }
 }
 
 fn in_set(action: &Action) -> Operation {
     match action {
         Action::Put { item, .. } => Operation::SetAdd { members: vec![text(*item)] },
-        Action::Take { item, .. } => Operation::SetRemove { members: vec![text(*item)] },
+        Action::Remove { item, .. } => Operation::SetRemove { members: vec![text(*item)] },
         Action::Clear { .. } => Operation::Delete,
         _ => Operation::SetMembers,
     }
@@ -112,7 +112,7 @@ fn in_map(action: &Action) -> Operation {
         Action::Put { item, .. } => {
             Operation::MapSet { fields: vec![(text(*item), b"there".into())] }
         }
-        Action::Take { item, .. } => Operation::MapRemove { fields: vec![text(*item)] },
+        Action::Remove { item, .. } => Operation::MapRemove { fields: vec![text(*item)] },
         Action::Clear { .. } => Operation::Delete,
         _ => Operation::MapAll,
     }
@@ -131,7 +131,7 @@ fn in_field(action: &Action) -> Operation {
 fn in_zset(action: &Action) -> Operation {
     Operation::Zset(match action {
         Action::Put { item, .. } => give(score(i64::try_from(*item)), text(*item)),
-        Action::Take { item, .. } => ZsetOperation::Remove { members: vec![text(*item)] },
+        Action::Remove { item, .. } => ZsetOperation::Remove { members: vec![text(*item)] },
         Action::Clear { .. } => return Operation::Delete,
         _ => ZsetOperation::All,
     })
@@ -155,7 +155,7 @@ fn in_list(action: &Action) -> Operation {
             let end = if item.is_multiple_of(3) { ListEnd::Front } else { ListEnd::Back };
             ListOperation::Push { end, values: vec![text(*item)], rule: PushRule::Always }
         }
-        Action::Take { item, .. } => {
+        Action::Remove { item, .. } => {
             ListOperation::Remove { end: ListEnd::Front, limit: u64::MAX, value: text(*item) }
         }
         Action::Clear { .. } => return Operation::Delete,

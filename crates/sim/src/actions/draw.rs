@@ -9,7 +9,7 @@ use crate::history::History;
 const PLACES: u8 = 3;
 
 /// The range of TTLs.
-const LIFE_MS: std::ops::Range<u64> = 1_000..20_000;
+const TTL_MS: std::ops::Range<u64> = 1_000..20_000;
 
 impl Mix {
     /// Some of the first kinds of places, at least one.
@@ -78,10 +78,10 @@ pub(crate) fn draw(rng: &mut Rng, mix: &Mix, history: &History, number: u64) -> 
         Place::Set(_) => item(rng, Place::Set(at), dice, history, number),
         Place::Map(_) => item(rng, Place::Map(at), dice, history, number),
         Place::Key(..) => match key(rng, dice, (history, mix.varies), number) {
-            Action::Look { place: place @ Place::Key(_, item) }
+            Action::Read { place: place @ Place::Key(_, item) }
                 if mix.extends && rng.u8(0..3) == 0 =>
             {
-                let until = history.now().plus(rng.u64(LIFE_MS));
+                let until = history.now().plus(rng.u64(TTL_MS));
                 Action::Extend { place, item, until }
             }
             action => action,
@@ -98,15 +98,15 @@ fn add_or_look(rng: &mut Rng, place: Place, dice: u8) -> Action {
     match dice {
         0..=5 => Action::Add { place, by: rng.i64(1..=3) },
         6 => Action::Add { place, by: -1 },
-        _ => Action::Look { place },
+        _ => Action::Read { place },
     }
 }
 
 const fn write_or_look(place: Place, dice: u8, number: u64) -> Action {
     match (dice, place) {
         (0..=4, _) => Action::Write { place, number },
-        (5..=7, Place::Register(_)) => Action::LookWide { place },
-        _ => Action::Look { place },
+        (5..=7, Place::Register(_)) => Action::ReadSiblings { place },
+        _ => Action::Read { place },
     }
 }
 
@@ -114,20 +114,20 @@ fn item(rng: &mut Rng, place: Place, dice: u8, history: &History, number: u64) -
     let put = Action::Put { place, item: number, until: None };
     match dice {
         0..=4 => put,
-        5 | 6 => history.item_in(place, rng).map_or(put, |item| Action::Take { place, item }),
+        5 | 6 => history.item_in(place, rng).map_or(put, |item| Action::Remove { place, item }),
         7 if rng.u8(0..4) == 0 => Action::Clear { place },
-        _ => Action::Look { place },
+        _ => Action::Read { place },
     }
 }
 
 fn key(rng: &mut Rng, dice: u8, (history, varies): (&History, bool), number: u64) -> Action {
-    let until = dice.is_multiple_of(2).then(|| history.now().plus(rng.u64(LIFE_MS)));
+    let until = dice.is_multiple_of(2).then(|| history.now().plus(rng.u64(TTL_MS)));
     let kind = if varies { *rng.choice(&Kind::ALL).expect("there are some") } else { Kind::String };
     let put = Action::Put { place: Place::Key(kind, number), item: number, until };
-    let Some(place @ Place::Key(_, item)) = history.key_of_its_own(rng) else { return put };
+    let Some(place @ Place::Key(_, item)) = history.recent_key(rng) else { return put };
     match dice {
         0..=4 => put,
-        5 | 6 => Action::Take { place, item },
-        _ => Action::Look { place },
+        5 | 6 => Action::Remove { place, item },
+        _ => Action::Read { place },
     }
 }

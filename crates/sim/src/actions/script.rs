@@ -14,17 +14,17 @@ return replies";
 
 /// The script equivalent to a call, if one gives the same reply.
 pub(crate) fn scripted(call: &Call, only_shard: bool, shard_count: u16) -> Option<Call> {
-    let (keys, words) = match &call.operation {
+    let (keys, arguments) = match &call.operation {
         Operation::Batch(batch) => {
             let mut parts = batch.parts.iter();
             let first = parts.next().filter(|_| batch.parts.len() == 2)?;
             let second = parts.next().filter(|part| part.operation == first.operation)?;
-            (vec![first.key.clone(), second.key.clone()], words(&first.operation)?)
+            (vec![first.key.clone(), second.key.clone()], arguments(&first.operation)?)
         }
-        operation => (vec![call.key.clone()], words(operation)?),
+        operation => (vec![call.key.clone()], arguments(operation)?),
     };
     let head = [b"EVAL".to_vec(), SCRIPT.into(), keys.len().to_string().into()];
-    let command = head.into_iter().chain(keys).chain(words).collect();
+    let command = head.into_iter().chain(keys).chain(arguments).collect();
     let database = call.keyspace.0.checked_sub(1)?;
     let levels = [call.read, call.write];
     let shard = only_shard.then_some(shard_count);
@@ -33,7 +33,7 @@ pub(crate) fn scripted(call: &Call, only_shard: bool, shard_count: u16) -> Optio
 }
 
 /// A command that does what an operation does to its key.
-fn words(operation: &Operation) -> Option<Vec<Vec<u8>>> {
+fn arguments(operation: &Operation) -> Option<Vec<Vec<u8>>> {
     let with = |name: &str, rest: Vec<Vec<u8>>| {
         Some([name.as_bytes().to_vec()].into_iter().chain(rest).collect())
     };

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use node::{Node, Soundness};
 
 use super::{fallback_actors, ledger};
-use crate::machine::Body;
-use crate::tell;
+use crate::describe;
+use crate::machine::SimStore;
 use crate::world::World;
 
 /// Describes why the cluster has not settled yet; `None` once it has.
-pub(crate) fn what_is_left(world: &World<'_>) -> Option<String> {
+pub(crate) fn unsettled_reason(world: &World<'_>) -> Option<String> {
     if let Some(change) = world.change_under_way() {
         return Some(change);
     }
@@ -53,7 +53,8 @@ fn difference(world: &World<'_>) -> String {
         for (shard, summary) in process.shard_summaries() {
             let (other, held) = first.entry(shard).or_insert_with(|| (id, summary.clone()));
             if held.clock != summary.clock {
-                let (theirs, mine) = (tell::clock(&held.clock), tell::clock(&summary.clock));
+                let (theirs, mine) =
+                    (describe::clock(&held.clock), describe::clock(&summary.clock));
                 return format!("n{other} has {theirs} of shard {shard}, n{id} {mine}");
             }
             if held.horizon == summary.horizon && held.digest != summary.digest {
@@ -85,7 +86,7 @@ fn unserved(world: &World<'_>) -> Option<String> {
     })
 }
 
-fn present<'a>(world: &'a World<'_>) -> impl Iterator<Item = (u32, Option<&'a Node<Body>>)> {
+fn present<'a>(world: &'a World<'_>) -> impl Iterator<Item = (u32, Option<&'a Node<SimStore>>)> {
     let machines = world.machines.iter().filter(|machine| !machine.is_lost);
     machines.map(|machine| (machine.id.0, machine.process.as_ref()))
 }

@@ -32,8 +32,9 @@ fn traces_at(world: &World<'_>, machine: &Machine) -> Option<String> {
     if fallbacks > 0 {
         return Some(format!("n{} still keeps {fallbacks} shards for others", machine.id.0));
     }
-    let is_left =
-        |actor: Actor| node::is_fallback_actor(actor) && !world.wounded.contains(&actor.node());
+    let is_left = |actor: Actor| {
+        node::is_fallback_actor(actor) && !world.with_data_loss.contains(&actor.node())
+    };
     process.open_clocks().into_iter().find_map(|(shard, clock)| {
         let (actor, _) = clock.iter().find(|(actor, _)| is_left(*actor))?;
         let text = || format!("n{} counts {actor} in shard {shard}", machine.id.0);
@@ -43,7 +44,7 @@ fn traces_at(world: &World<'_>, machine: &Machine) -> Option<String> {
 
 /// Whether some node holds the shard and has never lost anything.
 fn is_remembered(world: &World<'_>, shard: u16) -> bool {
-    let sound = world.machines.iter().filter(|machine| !world.wounded.contains(&machine.id));
+    let sound = world.machines.iter().filter(|machine| !world.with_data_loss.contains(&machine.id));
     let mut processes = sound.filter_map(|machine| machine.process.as_ref());
     processes.any(|process| process.open_clocks().into_iter().any(|(held, _)| held == shard))
 }

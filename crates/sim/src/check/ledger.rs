@@ -5,7 +5,7 @@
 use causality::{Clock, NodeId};
 
 use super::Checker;
-use crate::machine::Body;
+use crate::machine::SimStore;
 use crate::observed::Observed;
 use crate::world::World;
 
@@ -15,7 +15,7 @@ const EVERY: usize = 64;
 #[derive(Default)]
 pub(super) struct Ledger {
     turns: usize,
-    is_wounded: bool,
+    has_lost_data: bool,
 }
 
 impl Checker for Ledger {
@@ -25,20 +25,24 @@ impl Checker for Ledger {
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
         match observed {
-            Observed::Wounded { .. } => self.is_wounded = true,
-            Observed::Settled => self.is_wounded = false,
+            Observed::DataLost { .. } => self.has_lost_data = true,
+            Observed::Settled => self.has_lost_data = false,
             Observed::Turned { .. } => self.turns += 1,
             _ => {}
         }
         let every = EVERY.max(world.machines.len().pow(2));
         let is_due =
             matches!(observed, Observed::Turned { .. }) && self.turns.is_multiple_of(every);
-        if is_due && !self.is_wounded && !world.setup.has_changes() { look(world) } else { Ok(()) }
+        if is_due && !self.has_lost_data && !world.setup.has_changes() {
+            look(world)
+        } else {
+            Ok(())
+        }
     }
 }
 
 /// A node, and its clocks by rising shard.
-type Held<'a> = (&'a node::Node<Body>, Vec<(u16, Clock)>);
+type Held<'a> = (&'a node::Node<SimStore>, Vec<(u16, Clock)>);
 
 fn look(world: &World<'_>) -> Result<(), String> {
     let up = world.machines.iter().filter_map(|machine| machine.process.as_ref());

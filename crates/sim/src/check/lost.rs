@@ -42,8 +42,8 @@ fn check_items(world: &World<'_>, shown: &Shown, items: &BTreeSet<u64>) -> Resul
     let sure_until = shown.answered.plus(world.setup.clock_error_ms(world.now));
     let needed = world.history.of(shown.place).filter_map(|record| match record.action {
         Action::Put { item, .. } => {
-            let lasts = world.history.ends_of(record).0.is_none_or(|end| end > sure_until);
-            let is_safe = record.is_promised() && lasts && !world.history.may_be_out(record);
+            let lasts = world.history.expiry_bounds(record).0.is_none_or(|end| end > sure_until);
+            let is_safe = record.is_promised() && lasts && !world.history.may_be_removed(record);
             is_safe.then_some(item)
         }
         _ => None,

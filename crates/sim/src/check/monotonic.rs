@@ -38,7 +38,7 @@ impl Checker for Monotonic {
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
         let record = match observed {
-            Observed::Wounded { at } => {
+            Observed::DataLost { at } => {
                 self.shown
                     .retain(|(viewer, _), _| matches!(viewer, Viewer::Node(node) if node != at));
                 return Ok(());
@@ -96,10 +96,10 @@ fn check_gone(world: &World<'_>, at: (Viewer, Place), gone: &[u64]) -> Result<()
     let lasts_until = world.now.plus(world.setup.clock_error_ms(world.now));
     for item in gone {
         let may_go = world.history.of(at.1).any(|record| match record.action {
-            Action::Take { item: taken, .. } => taken == *item,
+            Action::Remove { item: taken, .. } => taken == *item,
             Action::Clear { .. } => true,
             Action::Put { item: put, .. } if put == *item => {
-                world.history.ends_of(record).0.is_some_and(|end| end <= lasts_until)
+                world.history.expiry_bounds(record).0.is_some_and(|end| end <= lasts_until)
             }
             _ => false,
         });

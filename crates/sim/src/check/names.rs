@@ -13,47 +13,47 @@ use crate::observed::Observed;
 use crate::world::World;
 
 /// The fields that all copies of an operation share, even after it is superseded.
-type Said = (HybridTime, OwnedCellAddress, Vec<Dot>);
+type OpHeader = (HybridTime, OwnedCellAddress, Vec<Dot>);
 
 struct Known {
-    said: Said,
+    header: OpHeader,
     body: OwnedBody,
     /// The nodes that may have it on disk.
     holders: BTreeSet<usize>,
 }
 
 #[derive(Default)]
-pub(super) struct Names {
+pub(super) struct UniqueDots {
     known: BTreeMap<(ShardId, Dot), Known>,
 }
 
-impl Names {
+impl UniqueDots {
     fn check(
         &mut self,
         shard: ShardId,
         dot: Dot,
-        (said, body): (Said, &OwnedBody),
+        (header, body): (OpHeader, &OwnedBody),
         holders: [usize; 2],
     ) -> Result<(), String> {
         let Some(known) = self.known.get_mut(&(shard, dot)) else {
             let (body, holders) = (body.clone(), BTreeSet::from(holders));
-            self.known.insert((shard, dot), Known { said, body, holders });
+            self.known.insert((shard, dot), Known { header, body, holders });
             return Ok(());
         };
         let is_dead = |body: &OwnedBody| matches!(body, OwnedBody::Dead { .. });
         if is_dead(&known.body) {
             known.body.clone_from(body);
         }
-        if known.said == said && (known.body == *body || is_dead(body)) {
+        if known.header == header && (known.body == *body || is_dead(body)) {
             known.holders.extend(holders);
             return Ok(());
         }
-        let (one, other) = ((&known.said, &known.body), (said, body));
+        let (one, other) = ((&known.header, &known.body), (header, body));
         Err(format!("{dot} of shard {} names {one:?} and {other:?}", shard.0))
     }
 }
 
-impl Checker for Names {
+impl Checker for UniqueDots {
     fn name(&self) -> &'static str {
         "one name, one operation"
     }
@@ -61,7 +61,7 @@ impl Checker for Names {
     fn observe(&mut self, _: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
         let (holders, message) = match observed {
             Observed::Arrived { from, at, message } => ([*from, *at], message),
-            Observed::Wounded { at } => {
+            Observed::DataLost { at } => {
                 self.known.retain(|_, known| {
                     known.holders.remove(at);
                     !known.holders.is_empty()
@@ -75,16 +75,16 @@ impl Checker for Names {
             | Message::Relay { shard, ops, .. }
             | Message::Relayed { shard, ops, .. }
             | Message::Keep { shard, ops, .. } => ops.iter().try_for_each(|op| {
-                let said = (op.time, op.cell.clone(), op.removed.to_vec());
-                self.check(*shard, op.dot, (said, &op.body), holders)
+                let header = (op.time, op.cell.clone(), op.removed.to_vec());
+                self.check(*shard, op.dot, (header, &op.body), holders)
             }),
             Message::Given { shard, given: GroupsGiven::Groups { groups, .. }, .. } => {
                 let mut members = groups
                     .iter()
                     .flat_map(|group| group.members.iter().map(move |one| (group, one)));
                 members.try_for_each(|(group, one)| {
-                    let said = (one.time, group.cell.clone(), one.removed.to_vec());
-                    self.check(*shard, one.dot, (said, &one.body), holders)
+                    let header = (one.time, group.cell.clone(), one.removed.to_vec());
+                    self.check(*shard, one.dot, (header, &one.body), holders)
                 })
             }
             _ => Ok(()),

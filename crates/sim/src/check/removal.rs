@@ -21,14 +21,14 @@ impl Checker for Removal {
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
         let Observed::Answered { record } = observed else { return Ok(()) };
         let record = world.history.record(*record);
-        let (Some(_), Some((_, outcome))) = (record.answered_well(), &record.answer) else {
+        let (Some(_), Some((_, outcome))) = (record.succeeded_at(), &record.answer) else {
             return Ok(());
         };
         match record.action {
-            Action::Take { .. } | Action::Clear { .. } if actions::found_nothing(outcome) => {
+            Action::Remove { .. } | Action::Clear { .. } if actions::found_nothing(outcome) => {
                 check_found_nothing(world, record)
             }
-            Action::Look { place } => match actions::seen(place, outcome) {
+            Action::Read { place } => match actions::seen(place, outcome) {
                 Some(Seen::Items(items)) => check_cleared(world, place, &items, |clear| {
                     let is_seen = overlaps(world, (record, record.levels.0), clear);
                     !record.is_sloppy && clear.is_before(record) && is_seen
@@ -56,28 +56,28 @@ fn sees(world: &World<'_>, actor: &Record, write: &Record) -> bool {
 
 /// Returns whether a removed item stays removed: a concurrent change of its expiry rewrites it.
 pub(super) fn is_final(world: &World<'_>, take: &Record) -> bool {
-    let Action::Take { place: Place::Key(..), item } = take.action else { return true };
+    let Action::Remove { place: Place::Key(..), item } = take.action else { return true };
     world.history.extensions(item).all(|extension| sees(world, take, extension))
 }
 
 /// A removal finds an item that must exist, unless another client may have removed it.
 fn check_found_nothing(world: &World<'_>, removal: &Record) -> Result<(), String> {
     let place = removal.action.place();
-    let answered = removal.answered_well().unwrap_or(removal.asked);
+    let answered = removal.succeeded_at().unwrap_or(removal.asked);
     let lasts_until = answered.plus(world.setup.clock_error_ms(world.now));
     for put in world.history.of(place) {
         let Action::Put { item, .. } = put.action else { continue };
         let is_meant = match removal.action {
-            Action::Take { item: taken, .. } => taken == item,
+            Action::Remove { item: taken, .. } => taken == item,
             _ => true,
         };
         let others = world.history.of(place).filter(|other| !std::ptr::eq(*other, removal));
         let mut removals = others.filter(|other| match other.action {
-            Action::Take { item: taken, .. } => taken == item,
+            Action::Remove { item: taken, .. } => taken == item,
             Action::Clear { .. } => !other.is_before(put),
             _ => false,
         });
-        let lasts = world.history.ends_of(put).0.is_none_or(|end| end > lasts_until);
+        let lasts = world.history.expiry_bounds(put).0.is_none_or(|end| end > lasts_until);
         if is_meant && lasts && sees(world, removal, put) && removals.next().is_none() {
             let (action, node) = (&removal.action, removal.node + 1);
             return Err(format!("`{action}` at n{node} did not find {item}, put in before"));

@@ -35,7 +35,7 @@ impl Checker for Resurrected {
         let over_before = shown.asked.minus(world.setup.clock_error_ms(world.now));
         for record in world.history.of(shown.place) {
             let over = match record.action {
-                Action::Take { item, .. }
+                Action::Remove { item, .. }
                     if record.is_promised() && removal::is_final(world, record) =>
                 {
                     Some(item)
@@ -74,7 +74,7 @@ fn check_items(world: &World<'_>, read: &Record, items: &BTreeSet<u64>) -> Resul
 }
 
 fn is_over(world: &World<'_>, put: &Record, before: Millis) -> bool {
-    world.history.ends_of(put).1.is_some_and(|end| end < before)
+    world.history.expiry_bounds(put).1.is_some_and(|end| end < before)
 }
 
 fn check_known(world: &World<'_>, place: Place, items: &BTreeSet<u64>) -> Result<(), String> {

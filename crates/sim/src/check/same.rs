@@ -24,16 +24,16 @@ impl Checker for Same {
         if matches!(place, Place::Key(..)) {
             return Ok(());
         }
-        let (first, as_seen, as_told) =
+        let (first, first_seen, first_outcome) =
             self.first.entry(*place).or_insert_with(|| (*at, seen.clone(), outcome.clone()));
         let is_same = match place {
-            Place::List(_) => as_told == outcome,
-            _ => as_seen == seen,
+            Place::List(_) => first_outcome == outcome,
+            _ => first_seen == seen,
         };
         if is_same {
             return Ok(());
         }
         let (first, at) = (*first + 1, at + 1);
-        Err(format!("{place} is {as_told:?} at n{first} and {outcome:?} at n{at}"))
+        Err(format!("{place} is {first_outcome:?} at n{first} and {outcome:?} at n{at}"))
     }
 }

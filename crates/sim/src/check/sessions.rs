@@ -46,17 +46,17 @@ impl Sessions {
     fn note(&mut self, session: SessionId, record: &Record, is_strict: bool) {
         let place = record.action.place();
         let known = self.known.entry((session, place)).or_default();
-        let is_done = record.answered_well().is_some();
+        let is_done = record.succeeded_at().is_some();
         let is_at_owners = record.is_at_owners(record.asked) && (is_strict || is_done);
         if let (Action::Write { number, .. }, true) = (&record.action, is_at_owners) {
             self.replaced.insert((place, *number), known.clone());
         }
         let Some((_, outcome)) = &record.answer else { return };
-        match (&record.action, record.answered_well().and_then(|_| actions::seen(place, outcome))) {
-            (Action::Write { number, .. }, _) if record.answered_well().is_some() => {
+        match (&record.action, record.succeeded_at().and_then(|_| actions::seen(place, outcome))) {
+            (Action::Write { number, .. }, _) if record.succeeded_at().is_some() => {
                 known.insert(*number);
             }
-            (Action::Look { .. } | Action::LookWide { .. }, Some(Seen::Numbers(seen))) => {
+            (Action::Read { .. } | Action::ReadSiblings { .. }, Some(Seen::Numbers(seen))) => {
                 known.extend(seen);
             }
             _ => {}

@@ -51,17 +51,18 @@ fn check_items(
     items: &BTreeSet<u64>,
 ) -> Result<(), String> {
     let (place, node) = (read.action.place(), read.node + 1);
-    let answered = read.answered_well().unwrap_or(read.asked);
+    let answered = read.succeeded_at().unwrap_or(read.asked);
     let lasts_until = answered.plus(world.setup.clock_error_ms(world.now));
     for record in world.history.of(place) {
         match record.action {
             Action::Put { item, .. } if !items.contains(&item) && must_see(record) => {
-                let lasts = world.history.ends_of(record).0.is_none_or(|end| end > lasts_until);
-                if lasts && !world.history.may_be_out(record) {
+                let lasts =
+                    world.history.expiry_bounds(record).0.is_none_or(|end| end > lasts_until);
+                if lasts && !world.history.may_be_removed(record) {
                     return Err(format!("{item} of {place} is not shown at n{node}"));
                 }
             }
-            Action::Take { item, .. }
+            Action::Remove { item, .. }
                 if items.contains(&item)
                     && must_see(record)
                     && removal::is_final(world, record) =>
@@ -83,7 +84,7 @@ fn check_numbers(
     seen: &BTreeSet<u64>,
 ) -> Result<(), String> {
     let place = read.action.place();
-    let is_wide = matches!(read.action, Action::LookWide { .. });
+    let is_wide = matches!(read.action, Action::ReadSiblings { .. });
     if !is_wide && world.setup.clock_error_ms(world.now) > 1 {
         return Ok(());
     }

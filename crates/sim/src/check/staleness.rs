@@ -12,7 +12,7 @@ use crate::world::{START, World};
 pub(crate) fn behind_ms(world: &World<'_>, read: &Record) -> u64 {
     let lacks_older = |age_ms: u64| {
         let then = read.asked.minus(age_ms);
-        let is_older = |write: &Record| write.answered_well().is_some_and(|at| at < then);
+        let is_older = |write: &Record| write.succeeded_at().is_some_and(|at| at < then);
         shows::check(world, read, is_older).is_err()
     };
     if !read.action.is_read() || !lacks_older(0) {
@@ -45,7 +45,7 @@ impl Checker for Stale {
         // The two clocks may be wrong in different directions.
         let recent = read.asked.minus(bound_ms + 2 * world.setup.clock_error_ms(world.now));
         shows::check(world, read, |write| {
-            write.is_at_owners(recent) && write.answered_well().is_some_and(|at| at < recent)
+            write.is_at_owners(recent) && write.succeeded_at().is_some_and(|at| at < recent)
         })
     }
 }

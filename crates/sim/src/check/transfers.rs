@@ -8,9 +8,9 @@ use causality::{Clock, NodeId};
 use placement::{MemberState, Placement, Replication, ShardCount, ShardId, View, ViewHash};
 
 use super::{Checker, Shown};
-use crate::machine::Body;
+use crate::describe;
+use crate::machine::SimStore;
 use crate::observed::Observed;
-use crate::tell;
 use crate::world::World;
 
 #[derive(Default)]
@@ -35,7 +35,7 @@ impl Checker for Transfers {
         }
         match observed {
             // A permanently lost machine keeps its entry: peers may act on its earlier reports.
-            Observed::Wounded { at } if !world.machines[*at].is_lost => {
+            Observed::DataLost { at } if !world.machines[*at].is_lost => {
                 // Until it is back, no peer can know that it has less now.
                 let lost = self.held.remove(at).unwrap_or_default().into_iter();
                 self.passed_on.extend(lost.map(|(shard, clock)| ((*at, shard), clock)));
@@ -43,7 +43,7 @@ impl Checker for Transfers {
             }
             Observed::Turned { at } => {
                 let Some(process) = &world.machines[*at].process else { return Ok(()) };
-                nobody_was_removed_unasked(world, process)?;
+                check_removals(world, process)?;
                 let before = self.held.remove(at).unwrap_or_default();
                 let now = process.shard_summaries().into_iter();
                 // A node that regains a shard is responsible for it once it has fetched it; until
@@ -75,7 +75,7 @@ impl Checker for Transfers {
         if !world.setup.has_changes() || std::mem::replace(&mut self.is_checked, true) {
             return Ok(());
         }
-        everybody_holds_what_it_owns(world)
+        check_ownership(world)
     }
 }
 
@@ -86,7 +86,7 @@ impl Transfers {
         &self,
         world: &World<'_>,
         at: usize,
-        process: &node::Node<Body>,
+        process: &node::Node<SimStore>,
         given_up: (u16, &Clock),
     ) -> Result<(), String> {
         let judged = self.check_owners(world, process, &process.roster().view, given_up);
@@ -101,7 +101,7 @@ impl Transfers {
     fn check_owners(
         &self,
         world: &World<'_>,
-        process: &node::Node<Body>,
+        process: &node::Node<SimStore>,
         view: &View,
         (shard, clock): (u16, &Clock),
     ) -> Result<(), String> {
@@ -118,8 +118,8 @@ impl Transfers {
                 process.is_none_or(|process| process.has_retired(shard, actor))
             };
             if held.is_none() || !missing.iter().all(|(actor, _)| is_renamed(*actor)) {
-                let held = held.map_or_else(|| "nothing".into(), tell::clock);
-                let (to, gave) = (owner.0, tell::clock(clock));
+                let held = held.map_or_else(|| "nothing".into(), describe::clock);
+                let (to, gave) = (owner.0, describe::clock(clock));
                 return Err(format!(
                     "n{from} gave up shard {shard} with {gave}, of which n{to} has {held}"
                 ));
@@ -140,7 +140,7 @@ fn owners(world: &World<'_>, view: &View, shard: u16) -> Result<Vec<NodeId>, Str
     Ok(table.owners(ShardId(shard)).map(|member| NodeId(member.0)).collect())
 }
 
-fn nobody_was_removed_unasked(world: &World<'_>, process: &node::Node<Body>) -> Result<(), String> {
+fn check_removals(world: &World<'_>, process: &node::Node<SimStore>) -> Result<(), String> {
     let removed = process.members().into_iter();
     let mut removed = removed.filter(|member| member.state.is_out());
     match removed.find(|member| !world.orders.dismissed.contains(&member.id)) {
@@ -151,7 +151,7 @@ fn nobody_was_removed_unasked(world: &World<'_>, process: &node::Node<Body>) -> 
 
 /// How many owners a shard has when members are at rest. A datacenter has fewer members than copies
 /// when a machine was lost before it had taken the place of another.
-fn owner_count(world: &World<'_>, process: &node::Node<Body>) -> usize {
+fn owner_count(world: &World<'_>, process: &node::Node<SimStore>) -> usize {
     let mut members: BTreeMap<String, usize> = BTreeMap::new();
     for member in process.members().into_iter().filter(|one| one.state == MemberState::Active) {
         *members.entry(member.datacenter).or_default() += 1;
@@ -159,7 +159,7 @@ fn owner_count(world: &World<'_>, process: &node::Node<Body>) -> usize {
     members.values().map(|count| (*count).min(usize::from(world.setup.replication))).sum()
 }
 
-fn everybody_holds_what_it_owns(world: &World<'_>) -> Result<(), String> {
+fn check_ownership(world: &World<'_>) -> Result<(), String> {
     let mut agreed: Option<Vec<Vec<NodeId>>> = None;
     for machine in &world.machines {
         let Some(process) = &machine.process else { continue };

@@ -25,14 +25,14 @@ impl Fault for Clog {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
-        world.network.clog(world.way(self.from, self.to));
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
+        world.network.clog(world.link(self.from, self.to));
         Ok(())
     }
 
     fn end(&self, world: &mut World<'_>) -> Result<(), String> {
-        let (now, way) = (world.now, world.way(self.from, self.to));
-        world.network.unclog(now, way);
+        let (now, link) = (world.now, world.link(self.from, self.to));
+        world.network.unclog(now, link);
         Ok(())
     }
 }

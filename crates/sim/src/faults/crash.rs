@@ -44,7 +44,7 @@ impl Fault for Crash {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         for node in &self.nodes {
             world.machines[*node].held += 1;
             world.crash(*node, self.kind);

@@ -70,13 +70,13 @@ impl Fault for Cut {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         self.ways.iter().for_each(|(from, to)| world.cut(*from, *to));
         Ok(())
     }
 
     fn end(&self, world: &mut World<'_>) -> Result<(), String> {
-        self.ways.iter().for_each(|(from, to)| world.mend(*from, *to));
+        self.ways.iter().for_each(|(from, to)| world.heal(*from, *to));
         Ok(())
     }
 }

@@ -32,7 +32,7 @@ impl Fault for Date {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         self.nodes.iter().for_each(|node| world.machines[*node].clock.jump(self.by_ms));
         Ok(())
     }

@@ -22,7 +22,7 @@ impl Fault for Double {
         0
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         let machine = &mut world.machines[self.node];
         if machine.is_up() && machine.starts_twice(world.setup) {
             return Err(format!("n{} was started twice", self.node + 1));

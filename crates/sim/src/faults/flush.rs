@@ -23,13 +23,13 @@ impl Fault for Flush {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         world.machines[self.node].stop_flushing();
         Ok(())
     }
 
     fn end(&self, world: &mut World<'_>) -> Result<(), String> {
-        world.machines[self.node].mend();
+        world.machines[self.node].heal();
         Ok(())
     }
 }

@@ -24,13 +24,13 @@ impl Fault for Full {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         world.machines[self.node].fill(self.room);
         Ok(())
     }
 
     fn end(&self, world: &mut World<'_>) -> Result<(), String> {
-        world.machines[self.node].mend();
+        world.machines[self.node].heal();
         Ok(())
     }
 }

@@ -29,15 +29,15 @@ impl Fault for Jump {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         world.machines[self.node].clock.jump(self.by_ms);
-        world.wake_again(self.node);
+        world.reschedule_wake(self.node);
         Ok(())
     }
 
     fn end(&self, world: &mut World<'_>) -> Result<(), String> {
         world.machines[self.node].clock.jump(0);
-        world.wake_again(self.node);
+        world.reschedule_wake(self.node);
         Ok(())
     }
 }

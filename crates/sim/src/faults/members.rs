@@ -26,7 +26,7 @@ impl Fault for Members {
         0
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         world.begin_change(self.change, &mut Rng::with_seed(self.seed))
     }
 

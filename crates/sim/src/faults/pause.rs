@@ -23,9 +23,9 @@ impl Fault for Pause {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         world.machines[self.node].paused += 1;
-        world.wake_again(self.node);
+        world.reschedule_wake(self.node);
         Ok(())
     }
 
@@ -38,7 +38,7 @@ impl Fault for Pause {
         for event in std::mem::take(&mut machine.waiting) {
             world.event(self.node, event);
         }
-        world.wake_again(self.node);
+        world.reschedule_wake(self.node);
         Ok(())
     }
 }

@@ -28,7 +28,7 @@ impl Fault for Restore {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         let backup = world.machines[self.node].backup();
         self.backup.replace(backup);
         world.crash(self.node, Crash::Process);
@@ -39,7 +39,7 @@ impl Fault for Restore {
         let Some(backup) = self.backup.take() else { return Ok(()) };
         world.crash(self.node, Crash::Process);
         world.machines[self.node].restore(backup);
-        world.wound(self.node);
+        world.record_data_loss(self.node);
         world.boot(self.node)
     }
 }

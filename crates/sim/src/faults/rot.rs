@@ -25,11 +25,11 @@ impl Fault for Rot {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         world.machines[self.node].held += 1;
         world.crash(self.node, Crash::Process);
         world.machines[self.node].rot(&mut Rng::with_seed(self.seed));
-        world.wound(self.node);
+        world.record_data_loss(self.node);
         Ok(())
     }
 

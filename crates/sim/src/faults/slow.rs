@@ -29,16 +29,16 @@ impl Fault for Slow {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         for (from, to) in &self.ways {
-            world.network.slow(world.way(*from, *to), self.by_ms);
+            world.network.slow(world.link(*from, *to), self.by_ms);
         }
         Ok(())
     }
 
     fn end(&self, world: &mut World<'_>) -> Result<(), String> {
         for (from, to) in &self.ways {
-            world.network.slow(world.way(*from, *to), -self.by_ms);
+            world.network.slow(world.link(*from, *to), -self.by_ms);
         }
         Ok(())
     }

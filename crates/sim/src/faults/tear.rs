@@ -23,7 +23,7 @@ impl Fault for Tear {
         0
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         let machine = &world.machines[self.node];
         if machine.is_up() {
             machine.die_soon(self.changes);

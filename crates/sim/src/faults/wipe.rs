@@ -27,7 +27,7 @@ impl Fault for Wipe {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         // Skip the wipe if only wrong wall clocks would be left to restore cluster time from.
         let others = world.machines.iter().enumerate().filter(|(at, _)| *at != self.node);
         let is_time_known = others.into_iter().any(|(_, machine)| machine.knows_time());
@@ -38,7 +38,7 @@ impl Fault for Wipe {
         world.machines[self.node].held += 1;
         world.crash(self.node, Crash::Process);
         world.machines[self.node].wipe();
-        world.wound(self.node);
+        world.record_data_loss(self.node);
         Ok(())
     }
 

@@ -22,7 +22,7 @@ pub(crate) const fn number(event: &Event) -> u64 {
 pub(crate) fn event(event: &Event) -> Option<String> {
     match event {
         Event::Called { .. } => None,
-        Event::Received { from, message } => Some(format!("<- n{} {}", from.0, words(message))),
+        Event::Received { from, message } => Some(format!("<- n{} {}", from.0, describe(message))),
         Event::LinkUp(peer) => Some(format!("link to n{} up", peer.0)),
         Event::LinkDown(peer) => Some(format!("link to n{} down", peer.0)),
         Event::Gone(peer) => Some(format!("n{} is gone", peer.0)),
@@ -42,7 +42,7 @@ pub(crate) fn outbox(out: &Outbox) -> String {
     text
 }
 
-fn words(message: &Message) -> String {
+fn describe(message: &Message) -> String {
     let kind = message.kind();
     match message {
         Message::Replicate { shard, ops, .. } => {
