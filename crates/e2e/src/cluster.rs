@@ -125,12 +125,12 @@ impl Cluster {
         let (node, contact) = (self.len(), self.members().next().context("somebody is there")?);
         self.add(node);
         self.configure(node)?;
-        let mut words = vec!["--join".to_owned(), self.nodes[contact].redis.to_string()];
+        let mut args = vec!["--join".to_owned(), self.nodes[contact].redis.to_string()];
         if let Some(replaced) = replaced {
-            words.extend(["--replace".to_owned(), (replaced + 1).to_string()]);
+            args.extend(["--replace".to_owned(), (replaced + 1).to_string()]);
             self.nodes[replaced].is_gone = true;
         }
-        self.nodes[node].child = Some(self.spawn(node, &words)?);
+        self.nodes[node].child = Some(self.spawn(node, &args)?);
         self.wait_for_answer(node)?;
         Ok(node)
     }
@@ -151,11 +151,11 @@ impl Cluster {
     }
 
     /// Runs the CLI against a member; returns whether it succeeded.
-    fn order(&self, words: &[&str]) -> anyhow::Result<bool> {
+    fn order(&self, args: &[&str]) -> anyhow::Result<bool> {
         let contact = self.members().next().context("somebody is there")?;
         let address = self.nodes[contact].redis.to_string();
         let mut command = Command::new(&self.binary);
-        let output = command.args(words).args(["--node", &address]).output()?;
+        let output = command.args(args).args(["--node", &address]).output()?;
         Ok(output.status.success())
     }
 
@@ -240,16 +240,16 @@ impl Cluster {
         Ok(())
     }
 
-    fn spawn(&self, node: usize, words: &[String]) -> anyhow::Result<Child> {
+    fn spawn(&self, node: usize, args: &[String]) -> anyhow::Result<Child> {
         let log = fs::File::options().create(true).append(true).open(self.log_path(node))?;
         let mut command = match &self.hosts {
             Some(hosts) => hosts.command(node, &self.binary),
             None => Command::new(&self.binary),
         };
         if let Some(clocks) = &self.clocks {
-            clocks.put_before(node, &mut command)?;
+            clocks.preload(node, &mut command)?;
         }
-        command.args(["serve", "--config"]).arg(config(&self.directory, node)).args(words);
+        command.args(["serve", "--config"]).arg(config(&self.directory, node)).args(args);
         Ok(command.stdout(Stdio::null()).stderr(log).spawn()?)
     }
 
@@ -349,19 +349,19 @@ impl Cluster {
     pub(crate) fn wait_until_caught_up(&self) -> anyhow::Result<()> {
         for node in self.members() {
             let what = format!("all others have what node {node} wrote");
-            until(&what, TIMEOUT, || self.is_told(node)).with_context(|| self.log(node))?;
+            until(&what, TIMEOUT, || self.is_caught_up(node)).with_context(|| self.log(node))?;
         }
         Ok(())
     }
 
-    fn is_told(&self, node: usize) -> Option<()> {
+    fn is_caught_up(&self, node: usize) -> Option<()> {
         let status = self.status(node).ok()?;
         let behind = |peer: &Value| {
             let is_late = peer["behind_ms"].as_u64().is_none_or(|ms| ms > LAG_MS_MAX);
             is_late && peer["writes_behind"] != 0
         };
-        let is_told = !status["peers"].as_array()?.iter().any(behind);
-        (is_told && self.has_all_links(node).is_some()).then_some(())
+        let is_caught_up = !status["peers"].as_array()?.iter().any(behind);
+        (is_caught_up && self.has_all_links(node).is_some()).then_some(())
     }
 
     fn has_all_links(&self, node: usize) -> Option<()> {

@@ -8,7 +8,7 @@ use resp::Reply;
 
 use crate::client::Client;
 use crate::clock;
-use crate::promises::{Ending, Promises};
+use crate::promises::{AttemptResult, Promises};
 
 const WRITERS_COUNT: usize = 4;
 /// How long a writer waits for a reply before it goes elsewhere.
@@ -86,34 +86,34 @@ impl<'a> Writer<'a> {
             let started = clock::now();
             let action = self.promises.decide(&mut self.rng);
             let command = self.promises.command(&action);
-            let ending = self.attempt(&command);
-            self.promises.ended(&action, ending);
-            self.note(started, ending);
+            let result = self.attempt(&command);
+            self.promises.ended(&action, result);
+            self.note(started, result);
         }
         self.unavailable = self.unavailable.max(self.failing_for());
         self
     }
 
-    fn attempt(&mut self, command: &[String]) -> Ending {
-        let words: Vec<&str> = command.iter().map(String::as_str).collect();
+    fn attempt(&mut self, command: &[String]) -> AttemptResult {
+        let args: Vec<&str> = command.iter().map(String::as_str).collect();
         let node = self.nodes[self.at % self.nodes.len()];
         let connected = self.client.take().or_else(|| Client::connect(node, REPLY_TIMEOUT).ok());
-        let reply = connected.map(|mut client| (client.call(&words), client));
+        let reply = connected.map(|mut client| (client.call(&args), client));
         match reply {
             Some((Ok(reply), client)) if !matches!(reply, Reply::Error(_)) => {
                 self.client = Some(client);
-                Ending::Acknowledged
+                AttemptResult::Acknowledged
             }
             _ => {
                 self.at += 1;
                 clock::sleep(PAUSE);
-                Ending::InDoubt
+                AttemptResult::InDoubt
             }
         }
     }
 
-    fn note(&mut self, started: Instant, ending: Ending) {
-        if ending == Ending::Acknowledged {
+    fn note(&mut self, started: Instant, result: AttemptResult) {
+        if result == AttemptResult::Acknowledged {
             self.unavailable = self.unavailable.max(self.failing_for());
             self.failing_since = None;
         } else {

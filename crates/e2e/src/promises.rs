@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How an attempt ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum AttemptResult {
     Acknowledged,
     /// No answer, or one that leaves the outcome open.
     InDoubt,
@@ -24,7 +24,7 @@ pub(crate) enum Action {
     /// Adds one to a counter.
     Count { key: usize },
     /// Writes a key that will be deleted.
-    Raise { key: usize },
+    Create { key: usize },
     /// Deletes it, for ever.
     Delete { key: usize },
 }
@@ -40,11 +40,11 @@ pub(crate) struct Number {
 pub(crate) struct Promises {
     pub(crate) writer: usize,
     pub(crate) strings: BTreeMap<usize, Number>,
-    pub(crate) members: BTreeMap<usize, BTreeMap<u64, Ending>>,
+    pub(crate) members: BTreeMap<usize, BTreeMap<u64, AttemptResult>>,
     pub(crate) counters: BTreeMap<usize, Number>,
     pub(crate) deleted: BTreeSet<usize>,
     /// A key that was written and whose deletion has not been acknowledged.
-    raised: Option<usize>,
+    created: Option<usize>,
     next: u64,
     pub(crate) acknowledged_count: u64,
     pub(crate) in_doubt_count: u64,
@@ -70,18 +70,18 @@ impl Promises {
             }
             50..70 => Action::Count { key: rng.usize(..COUNTERS_COUNT) },
             70..85 => Action::Add { key: rng.usize(..SETS_COUNT), member: self.next },
-            _ => match self.raised {
+            _ => match self.created {
                 Some(key) => Action::Delete { key },
-                None => Action::Raise { key: usize::try_from(self.next).expect("64 bits") },
+                None => Action::Create { key: usize::try_from(self.next).expect("64 bits") },
             },
         }
     }
 
-    pub(crate) fn ended(&mut self, action: &Action, ending: Ending) {
-        let is_acknowledged = ending == Ending::Acknowledged;
-        match ending {
-            Ending::Acknowledged => self.acknowledged_count += 1,
-            Ending::InDoubt => self.in_doubt_count += 1,
+    pub(crate) fn ended(&mut self, action: &Action, result: AttemptResult) {
+        let is_acknowledged = result == AttemptResult::Acknowledged;
+        match result {
+            AttemptResult::Acknowledged => self.acknowledged_count += 1,
+            AttemptResult::InDoubt => self.in_doubt_count += 1,
         }
         match action {
             Action::Write { key, number } if is_acknowledged => {
@@ -89,7 +89,7 @@ impl Promises {
             }
             Action::Write { .. } => {}
             Action::Add { key, member } => {
-                self.members.entry(*key).or_default().insert(*member, ending);
+                self.members.entry(*key).or_default().insert(*member, result);
             }
             Action::Count { key } => {
                 let held = self.counters.entry(*key).or_default();
@@ -97,10 +97,10 @@ impl Promises {
                 held.acknowledged += u64::from(is_acknowledged);
             }
             // A write in doubt may be executed after its deletion: such keys prove nothing.
-            Action::Raise { key } => self.raised = is_acknowledged.then_some(*key),
+            Action::Create { key } => self.created = is_acknowledged.then_some(*key),
             Action::Delete { key } if is_acknowledged => {
                 self.deleted.insert(*key);
-                self.raised = None;
+                self.created = None;
             }
             Action::Delete { .. } => {}
         }
@@ -108,7 +108,7 @@ impl Promises {
 
     /// The command for an action.
     pub(crate) fn command(&self, action: &Action) -> Vec<String> {
-        let text = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+        let text = |args: &[&str]| args.iter().map(|word| (*word).to_owned()).collect();
         match action {
             Action::Write { key, number } => {
                 text(&["SET", &self.string_key(*key), &number.to_string()])
@@ -117,7 +117,7 @@ impl Promises {
                 text(&["SADD", &self.set_key(*key), &member.to_string()])
             }
             Action::Count { key } => text(&["INCR", &counter_key(*key)]),
-            Action::Raise { key } => text(&["SET", &self.brief_key(*key), "brief"]),
+            Action::Create { key } => text(&["SET", &self.brief_key(*key), "brief"]),
             Action::Delete { key } => text(&["DEL", &self.brief_key(*key)]),
         }
     }

@@ -23,13 +23,13 @@ enum End {
     Played(Outcome),
     Failed(anyhow::Error),
     /// This machine lacks something that the scenario needs.
-    LeftOut(&'static str),
+    Skipped(&'static str),
 }
 
 impl Report {
     pub(crate) fn of(scenario: &'static Scenario, settings: &Settings) -> Self {
         let end = match scenario.shape.world.lacks() {
-            Some(what) => End::LeftOut(what),
+            Some(what) => End::Skipped(what),
             None => scenario::play(scenario, settings).map_or_else(End::Failed, End::Played),
         };
         Self { scenario, end }
@@ -42,7 +42,7 @@ impl Report {
                 found.lost.is_empty() && found.resurrected.is_empty() && found.diverged.is_empty()
             }
             End::Failed(_) => false,
-            End::LeftOut(_) => true,
+            End::Skipped(_) => true,
         }
     }
 
@@ -50,7 +50,7 @@ impl Report {
         let name = self.scenario.name;
         match &self.end {
             End::Failed(error) => json!({ "scenario": name, "error": format!("{error:#}") }),
-            End::LeftOut(what) => json!({ "scenario": name, "left_out": what }),
+            End::Skipped(what) => json!({ "scenario": name, "left_out": what }),
             End::Played(outcome) => json!({
                 "scenario": name,
                 "acknowledged": outcome.acknowledged,
@@ -70,7 +70,7 @@ impl Report {
         let what = self.scenario.what;
         match &self.end {
             End::Failed(error) => format!("| {what} | did not end: {error:#} | | | | | | |"),
-            End::LeftOut(lacks) => format!("| {what} | left out: {lacks} | | | | | | |"),
+            End::Skipped(lacks) => format!("| {what} | left out: {lacks} | | | | | | |"),
             End::Played(outcome) => format!(
                 "| {what} | {} | {} | {} | {} | {:.2} | {:.2} | {} |",
                 outcome.acknowledged,
@@ -113,14 +113,14 @@ pub(crate) fn show(report: &Report, is_json: bool) {
 
 fn text(report: &Report) -> String {
     let verdict = match &report.end {
-        End::LeftOut(_) => "-",
+        End::Skipped(_) => "-",
         _ if report.is_kept() => "ok",
         _ => "BROKEN",
     };
     let mut line = format!("{verdict:<6} {:<18} ", report.scenario.name);
     match &report.end {
         End::Failed(error) => line += &format!("{error:#}"),
-        End::LeftOut(what) => line += &format!("left out: {what}"),
+        End::Skipped(what) => line += &format!("left out: {what}"),
         End::Played(outcome) => {
             let found = &outcome.findings;
             let _ = write!(

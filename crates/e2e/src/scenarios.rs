@@ -7,8 +7,8 @@ mod cuts;
 mod disks;
 mod members;
 mod mixed;
+mod network;
 mod overload;
-mod weather;
 
 use crate::scenario::Scenario;
 
@@ -26,12 +26,12 @@ pub(crate) const ALL: &[&Scenario] = &[
     &cuts::CUT_ONE,
     &cuts::CUT_FLAPPING,
     &cuts::CUT_DATACENTERS,
-    &weather::FAR,
-    &weather::SILENT,
-    &weather::ONE_WAY,
-    &weather::FLAPPING,
-    &weather::LOSSY,
-    &weather::SLOW,
+    &network::FAR,
+    &network::SILENT,
+    &network::ONE_WAY,
+    &network::FLAPPING,
+    &network::LOSSY,
+    &network::SLOW,
     &disks::WIPE,
     &disks::RESTORE,
     &disks::DAMAGE,
@@ -40,7 +40,7 @@ pub(crate) const ALL: &[&Scenario] = &[
     &disks::FOREIGN,
     &clocks::AHEAD,
     &clocks::BEHIND,
-    &clocks::ENDS,
+    &clocks::EXPIRIES,
     &members::JOIN_AND_LEAVE,
     &members::REPLACE,
     &members::TWO_JOIN,

@@ -9,7 +9,7 @@ use resp::Reply;
 
 use crate::client::Client;
 use crate::clock::{self, seconds, until};
-use crate::promises::{COUNTERS_COUNT, Ending, Number, Promises, counter_key};
+use crate::promises::{AttemptResult, COUNTERS_COUNT, Number, Promises, counter_key};
 
 /// How long nodes may take to agree before it is called divergence.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,27 +27,28 @@ pub(crate) struct Findings {
 }
 
 /// One node's reply for every key.
-type Said = BTreeMap<String, Reply>;
+type Values = BTreeMap<String, Reply>;
 
 /// Waits until all nodes agree, and checks their data against the writers' histories.
 pub(crate) fn check(nodes: &[SocketAddr], promises: &[Promises]) -> anyhow::Result<Findings> {
     let commands = commands(promises);
     let start = clock::now();
     let agreed = until("all nodes say the same", CONVERGE_TIMEOUT, || {
-        let all: Option<Vec<Said>> = nodes.iter().map(|node| ask(*node, &commands).ok()).collect();
+        let all: Option<Vec<Values>> =
+            nodes.iter().map(|node| ask(*node, &commands).ok()).collect();
         let all = all?;
         all.iter().all(|one| *one == all[0]).then_some(())
     });
     let mut findings = Findings { converged_after: start.elapsed(), ..Findings::default() };
-    let all: Vec<Said> =
+    let all: Vec<Values> =
         nodes.iter().map(|node| ask(*node, &commands)).collect::<anyhow::Result<_>>()?;
     if agreed.is_err() {
         let differs = |key: &&String| all.iter().any(|one| one.get(*key) != all[0].get(*key));
         findings.diverged = all[0].keys().filter(differs).cloned().collect();
     }
-    for said in &all {
-        promises.iter().try_for_each(|one| hold(one, said, &mut findings))?;
-        hold_counters(promises, said, &mut findings)?;
+    for values in &all {
+        promises.iter().try_for_each(|one| check_writer(one, values, &mut findings))?;
+        check_counters(promises, values, &mut findings)?;
     }
     for list in [&mut findings.lost, &mut findings.resurrected] {
         list.sort();
@@ -69,22 +70,21 @@ fn commands(promises: &[Promises]) -> Vec<[String; 2]> {
     commands
 }
 
-fn ask(node: SocketAddr, commands: &[[String; 2]]) -> anyhow::Result<Said> {
+fn ask(node: SocketAddr, commands: &[[String; 2]]) -> anyhow::Result<Values> {
     let mut client = Client::connect(node, seconds(10))?;
     client.call(&["STARLING", "LEVEL", "READ", "one"])?;
-    let mut said = Said::new();
+    let mut values = Values::new();
     for batch in commands.chunks(BATCH) {
-        let words: Vec<[&str; 2]> =
-            batch.iter().map(|pair| pair.each_ref().map(|w| &**w)).collect();
-        let slices: Vec<&[&str]> = words.iter().map(<[&str; 2]>::as_slice).collect();
+        let args: Vec<[&str; 2]> = batch.iter().map(|pair| pair.each_ref().map(|w| &**w)).collect();
+        let slices: Vec<&[&str]> = args.iter().map(<[&str; 2]>::as_slice).collect();
         for ([_, key], reply) in batch.iter().zip(client.pipeline(&slices)?) {
             if let Reply::Error(text) = &reply {
                 bail!("{key}: {}", String::from_utf8_lossy(text));
             }
-            said.insert(key.clone(), sorted(reply));
+            values.insert(key.clone(), sorted(reply));
         }
     }
-    Ok(said)
+    Ok(values)
 }
 
 /// Members come in any order.
@@ -98,10 +98,10 @@ fn sorted(reply: Reply) -> Reply {
     }
 }
 
-fn hold(one: &Promises, said: &Said, findings: &mut Findings) -> anyhow::Result<()> {
+fn check_writer(one: &Promises, values: &Values, findings: &mut Findings) -> anyhow::Result<()> {
     for (key, number) in &one.strings {
         let name = one.string_key(*key);
-        let held = number_of(said, &name)?;
+        let held = number_of(values, &name)?;
         if held < number.acknowledged {
             findings.lost.push(format!("{name}: {held} of {}", number.acknowledged));
         }
@@ -109,9 +109,9 @@ fn hold(one: &Promises, said: &Said, findings: &mut Findings) -> anyhow::Result<
     }
     for (key, members) in &one.members {
         let name = one.set_key(*key);
-        let held = members_of(said, &name)?;
-        for (member, ending) in members {
-            if *ending == Ending::Acknowledged && !held.contains(member) {
+        let held = members_of(values, &name)?;
+        for (member, result) in members {
+            if *result == AttemptResult::Acknowledged && !held.contains(member) {
                 findings.lost.push(format!("{name}: member {member}"));
             }
         }
@@ -120,16 +120,16 @@ fn hold(one: &Promises, said: &Said, findings: &mut Findings) -> anyhow::Result<
     }
     for key in &one.deleted {
         let name = one.brief_key(*key);
-        if said.get(&name) != Some(&Reply::Null) {
+        if values.get(&name) != Some(&Reply::Null) {
             findings.resurrected.push(name);
         }
     }
     Ok(())
 }
 
-fn hold_counters(
+fn check_counters(
     promises: &[Promises],
-    said: &Said,
+    values: &Values,
     findings: &mut Findings,
 ) -> anyhow::Result<()> {
     for key in 0..COUNTERS_COUNT {
@@ -139,7 +139,7 @@ fn hold_counters(
             sum.acknowledged += held.acknowledged;
             sum.attempted += held.attempted;
         }
-        let held = number_of(said, &name)?;
+        let held = number_of(values, &name)?;
         if held < sum.acknowledged {
             findings.lost.push(format!("{name}: {held} of {}", sum.acknowledged));
         }
@@ -148,8 +148,8 @@ fn hold_counters(
     Ok(())
 }
 
-fn number_of(said: &Said, key: &str) -> anyhow::Result<u64> {
-    match said.get(key) {
+fn number_of(values: &Values, key: &str) -> anyhow::Result<u64> {
+    match values.get(key) {
         None | Some(Reply::Null) => Ok(0),
         Some(reply) => {
             let bytes = reply.as_bytes().with_context(|| format!("{key} is no string"))?;
@@ -158,8 +158,8 @@ fn number_of(said: &Said, key: &str) -> anyhow::Result<u64> {
     }
 }
 
-fn members_of(said: &Said, key: &str) -> anyhow::Result<Vec<u64>> {
-    let Some(Reply::Array(items)) = said.get(key) else { bail!("{key} is no set") };
+fn members_of(values: &Values, key: &str) -> anyhow::Result<Vec<u64>> {
+    let Some(Reply::Array(items)) = values.get(key) else { bail!("{key} is no set") };
     let member = |item: &Reply| {
         let bytes = item.as_bytes().context("members are strings")?;
         Ok(String::from_utf8_lossy(bytes).parse()?)
@@ -176,12 +176,12 @@ mod tests {
     fn promised() -> Promises {
         let mut one = Promises::new(0);
         one.strings.insert(1, Number { acknowledged: 7, attempted: 9 });
-        one.ended(&Action::Add { key: 2, member: 5 }, Ending::Acknowledged);
-        one.ended(&Action::Add { key: 2, member: 6 }, Ending::InDoubt);
-        one.ended(&Action::Count { key: 0 }, Ending::Acknowledged);
-        one.ended(&Action::Count { key: 0 }, Ending::InDoubt);
-        one.ended(&Action::Raise { key: 3 }, Ending::Acknowledged);
-        one.ended(&Action::Delete { key: 3 }, Ending::Acknowledged);
+        one.ended(&Action::Add { key: 2, member: 5 }, AttemptResult::Acknowledged);
+        one.ended(&Action::Add { key: 2, member: 6 }, AttemptResult::InDoubt);
+        one.ended(&Action::Count { key: 0 }, AttemptResult::Acknowledged);
+        one.ended(&Action::Count { key: 0 }, AttemptResult::InDoubt);
+        one.ended(&Action::Create { key: 3 }, AttemptResult::Acknowledged);
+        one.ended(&Action::Delete { key: 3 }, AttemptResult::Acknowledged);
         one
     }
 
@@ -190,22 +190,22 @@ mod tests {
     }
 
     /// What a node says that kept everything, with one answer replaced.
-    fn said(key: &str, reply: Reply) -> Said {
-        let mut said = Said::from([
+    fn values(key: &str, reply: Reply) -> Values {
+        let mut values = Values::from([
             ("w0:string1".to_owned(), bulk("7")),
             ("w0:set2".to_owned(), Reply::Array(vec![bulk("5")])),
             ("w0:brief3".to_owned(), Reply::Null),
             ("counter0".to_owned(), bulk("1")),
         ]);
-        said.insert(key.to_owned(), reply);
-        said
+        values.insert(key.to_owned(), reply);
+        values
     }
 
     fn check(key: &str, reply: Reply) -> anyhow::Result<Findings> {
-        let (promises, said) = ([promised()], said(key, reply));
+        let (promises, values) = ([promised()], values(key, reply));
         let mut findings = Findings::default();
-        hold(&promises[0], &said, &mut findings)?;
-        hold_counters(&promises, &said, &mut findings)?;
+        check_writer(&promises[0], &values, &mut findings)?;
+        check_counters(&promises, &values, &mut findings)?;
         Ok(findings)
     }
 

@@ -47,10 +47,10 @@ fn has(program: &str) -> bool {
 }
 
 /// Runs a system command; on failure the error has its stderr.
-fn run(program: &str, words: &[&str]) -> anyhow::Result<()> {
-    let output = Command::new(program).args(words).output();
+fn run(program: &str, args: &[&str]) -> anyhow::Result<()> {
+    let output = Command::new(program).args(args).output();
     let output = output.with_context(|| format!("cannot run {program}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{program} {}: {}", words.join(" "), said.trim());
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{program} {}: {}", args.join(" "), stderr.trim());
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::scenario::{Scenario, Stage};
 /// What such clients may cost a node in memory.
 const MEMORY_MAX: u64 = 250 << 20;
 const IDLE_COUNT: usize = 9_000;
-const DEAF_COUNT: usize = 20;
+const NON_READING_COUNT: usize = 20;
 
 pub(crate) const HOSTILE: Scenario = Scenario {
     name: "hostile-clients",
@@ -30,7 +30,7 @@ fn hostile(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     let before = stage.cluster.memory(victim)?;
     let idle: Vec<TcpStream> =
         (0..IDLE_COUNT).map(|_| TcpStream::connect(address)).collect::<Result<_, _>>()?;
-    let deaf = deaf_clients(address)?;
+    let non_reading = non_reading_clients(address)?;
     refuse_too_much(address)?;
     for port in [address, stage.cluster.peer_address(victim)] {
         for _ in 0..40 {
@@ -40,16 +40,16 @@ fn hostile(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.wait(0.6);
     let taken = stage.cluster.memory(victim)?.saturating_sub(before);
     ensure!(taken <= MEMORY_MAX, "they cost node {victim} {} MiB", taken >> 20);
-    drop((idle, deaf));
+    drop((idle, non_reading));
     stage.wait(0.2);
     stage.cluster.wait_for_links()
 }
 
 /// Clients that ask for a lot, again and again, and never read a reply.
-fn deaf_clients(address: SocketAddr) -> anyhow::Result<Vec<TcpStream>> {
+fn non_reading_clients(address: SocketAddr) -> anyhow::Result<Vec<TcpStream>> {
     let value = "x".repeat(100_000);
     Client::connect(address, seconds(5))?.call(&["SET", "large", &value])?;
-    let deaf = || {
+    let non_reading = || {
         let mut socket = TcpStream::connect(address)?;
         socket.set_write_timeout(Some(Duration::from_millis(100)))?;
         let mut request = Vec::new();
@@ -60,7 +60,7 @@ fn deaf_clients(address: SocketAddr) -> anyhow::Result<Vec<TcpStream>> {
             _ => Ok(socket),
         }
     };
-    Ok((0..DEAF_COUNT).map(|_| deaf()).collect::<Result<_, _>>()?)
+    Ok((0..NON_READING_COUNT).map(|_| non_reading()).collect::<Result<_, _>>()?)
 }
 
 /// A request far over any limit is refused by its header alone.

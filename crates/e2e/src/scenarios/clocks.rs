@@ -30,13 +30,13 @@ pub(crate) const AHEAD: Scenario = Scenario {
     },
 };
 
-pub(crate) const ENDS: Scenario = Scenario {
+pub(crate) const EXPIRIES: Scenario = Scenario {
     name: "clock-ends",
     what: "locks and expiring hashes, with one clock five seconds and then an hour ahead",
     shape: SHAPE,
     during: |stage| {
         let node = stage.any_node();
-        let ended = ends_are_kept(stage, node);
+        let ended = check_expiries(stage, node);
         stage.cluster.clocks().shift(node, 0)?;
         ended?;
         stage.cluster.wait_for_links()
@@ -46,7 +46,7 @@ pub(crate) const ENDS: Scenario = Scenario {
 /// A node looks at its clock once a second.
 const NOTICED: Duration = Duration::from_millis(1_500);
 
-fn ends_are_kept(stage: &Stage<'_>, node: usize) -> anyhow::Result<()> {
+fn check_expiries(stage: &Stage<'_>, node: usize) -> anyhow::Result<()> {
     let addresses = stage.cluster.addresses();
     let client = |node: usize| Client::connect(addresses[node % addresses.len()], seconds(3));
     let (mut wrong, mut right) = (client(node)?, client(node + 1)?);

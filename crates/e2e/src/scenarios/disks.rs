@@ -61,9 +61,9 @@ fn damage(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     for file in files(&data)? {
         flip(&file, &mut stage.rng)?;
     }
-    if let Err(said) = stage.cluster.try_start(node)? {
+    if let Err(stderr) = stage.cluster.try_start(node)? {
         // The node must report the damage. Then wipe it, as an operator would.
-        ensure!(said.contains("damaged"), "the node does not say what is wrong: {said}");
+        ensure!(stderr.contains("damaged"), "the node does not say what is wrong: {stderr}");
         fs::remove_dir_all(&data)?;
         stage.cluster.start_one(node)?;
     }
@@ -100,8 +100,8 @@ pub(crate) const DOUBLE: Scenario = Scenario {
     during: |stage| {
         stage.wait(0.3);
         let node = stage.any_node();
-        let (status, said) = stage.cluster.start_again(node)?;
-        ensure!(!status.success(), "the second process ended as if all were well: {said}");
+        let (status, stderr) = stage.cluster.start_again(node)?;
+        ensure!(!status.success(), "the second process ended as if all were well: {stderr}");
         stage.wait(0.4);
         stage.cluster.wait_for_links()
     },

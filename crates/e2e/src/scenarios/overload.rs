@@ -66,10 +66,10 @@ fn storm(
             let first = asked.fetch_add(PIPELINE as u64, Ordering::Relaxed);
             let commands: Vec<[String; 3]> =
                 (first..first + PIPELINE as u64).map(&command).collect();
-            let words: Vec<[&str; 3]> =
-                commands.iter().map(|words| words.each_ref().map(String::as_str)).collect();
-            let words: Vec<&[&str]> = words.iter().map(<[&str; 3]>::as_slice).collect();
-            let replies = client.pipeline(&words)?;
+            let args: Vec<[&str; 3]> =
+                commands.iter().map(|args| args.each_ref().map(String::as_str)).collect();
+            let args: Vec<&[&str]> = args.iter().map(<[&str; 3]>::as_slice).collect();
+            let replies = client.pipeline(&args)?;
             let taken = replies.iter().filter(|reply| !matches!(reply, Reply::Error(_))).count();
             done.fetch_add(taken as u64, Ordering::Relaxed);
         }

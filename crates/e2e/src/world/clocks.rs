@@ -29,7 +29,7 @@ impl Clocks {
     }
 
     /// Preloads libfaketime for a node's process.
-    pub(crate) fn put_before(&self, node: usize, command: &mut Command) -> anyhow::Result<()> {
+    pub(crate) fn preload(&self, node: usize, command: &mut Command) -> anyhow::Result<()> {
         let library = library().context("libfaketime was there a moment ago")?;
         command
             .env("LD_PRELOAD", library)

@@ -64,7 +64,7 @@ impl Hosts {
     }
 
     /// Drops all packets that `node` receives from these hosts.
-    pub(crate) fn deafen(&self, node: usize, to: &[usize]) -> anyhow::Result<()> {
+    pub(crate) fn drop_incoming(&self, node: usize, to: &[usize]) -> anyhow::Result<()> {
         self.drop_from(node, to, &[])
     }
 
@@ -89,7 +89,7 @@ impl Hosts {
     }
 
     /// Removes all network faults.
-    pub(crate) fn clear_up(&self) -> anyhow::Result<()> {
+    pub(crate) fn heal(&self) -> anyhow::Result<()> {
         (0..self.names.len()).try_for_each(|node| {
             // Fails harmlessly if the host was not slowed down.
             let _ = run("tc", &["-n", &self.names[node], "qdisc", "del", "dev", "eth0", "root"]);
@@ -97,8 +97,8 @@ impl Hosts {
         })
     }
 
-    fn rule(&self, node: usize, words: &[&str]) -> anyhow::Result<()> {
-        run("ip", &[&["netns", "exec", &self.names[node], "nft"], words].concat())
+    fn rule(&self, node: usize, args: &[&str]) -> anyhow::Result<()> {
+        run("ip", &[&["netns", "exec", &self.names[node], "nft"], args].concat())
     }
 }
 

@@ -12,9 +12,11 @@ pub(crate) const SILENT: Scenario = Scenario {
     shape: SHAPE,
     during: |stage| {
         let (alone, others) = alone(stage);
-        bad_weather(stage, |stage| {
-            stage.cluster.hosts().deafen(alone, &others)?;
-            others.iter().try_for_each(|other| stage.cluster.hosts().deafen(*other, &[alone]))
+        with_network_fault(stage, |stage| {
+            stage.cluster.hosts().drop_incoming(alone, &others)?;
+            others
+                .iter()
+                .try_for_each(|other| stage.cluster.hosts().drop_incoming(*other, &[alone]))
         })
     },
 };
@@ -25,7 +27,7 @@ pub(crate) const ONE_WAY: Scenario = Scenario {
     shape: SHAPE,
     during: |stage| {
         let (alone, others) = alone(stage);
-        bad_weather(stage, |stage| stage.cluster.hosts().deafen(alone, &others))
+        with_network_fault(stage, |stage| stage.cluster.hosts().drop_incoming(alone, &others))
     },
 };
 
@@ -34,7 +36,7 @@ pub(crate) const LOSSY: Scenario = Scenario {
     what: "30 of 100 packets between all nodes lost",
     shape: SHAPE,
     during: |stage| {
-        bad_weather(stage, |stage| {
+        with_network_fault(stage, |stage| {
             (0..3).try_for_each(|node| {
                 let others = [(node + 1) % 3, (node + 2) % 3];
                 stage.cluster.hosts().lose(node, &others, 30)
@@ -49,7 +51,7 @@ pub(crate) const SLOW: Scenario = Scenario {
     shape: SHAPE,
     during: |stage| {
         let (alone, _) = alone(stage);
-        bad_weather(stage, |stage| stage.cluster.hosts().slow_down(alone))
+        with_network_fault(stage, |stage| stage.cluster.hosts().slow_down(alone))
     },
 };
 
@@ -60,9 +62,9 @@ pub(crate) const FLAPPING: Scenario = Scenario {
     during: |stage| {
         for _ in 0..10 {
             let (alone, others) = alone(stage);
-            stage.cluster.hosts().deafen(alone, &others)?;
+            stage.cluster.hosts().drop_incoming(alone, &others)?;
             stage.wait(0.05);
-            stage.cluster.hosts().clear_up()?;
+            stage.cluster.hosts().heal()?;
             stage.wait(0.05);
         }
         stage.cluster.wait_for_links()
@@ -87,13 +89,13 @@ fn alone(stage: &mut Stage<'_>) -> (usize, [usize; 2]) {
     (alone, [(alone + 1) % 3, (alone + 2) % 3])
 }
 
-fn bad_weather(
+fn with_network_fault(
     stage: &mut Stage<'_>,
     begin: impl FnOnce(&mut Stage<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     stage.wait(0.2);
     begin(stage)?;
     stage.wait(0.6);
-    stage.cluster.hosts().clear_up()?;
+    stage.cluster.hosts().heal()?;
     stage.cluster.wait_for_links()
 }
