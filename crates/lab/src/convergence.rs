@@ -55,7 +55,7 @@ fn by_factor(size: Size, section: &mut Section) {
             lines.push(found.predicted_line("2 datacenters, predicted"));
         }
     }
-    section.say(format!(
+    section.paragraph(format!(
         "Usual is: three nodes, three copies, ways of 1 to 2 ms, 100 commands a second, clocks \
          compared every second, writes at LOCAL_QUORUM, no loss and no fault, {} s. In \
          milliseconds; {seeds} seeds from {SEED}.",
@@ -98,7 +98,8 @@ fn by_extent(size: Size, section: &mut Section) {
             rows.push(row);
         }
     }
-    section.say("By how many nodes there are, and how far apart; otherwise as usual, for 3 s:");
+    section
+        .paragraph("By how many nodes there are, and how far apart; otherwise as usual, for 3 s:");
     section.table(&titles(&["where", "nodes"], &[]), &rows);
 }
 

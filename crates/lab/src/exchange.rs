@@ -49,7 +49,7 @@ fn measure(pair: &mut Pair, differences: u64) -> Row {
 }
 
 fn by_difference(keys: u64, rows: &[Row], copy: Cost, section: &mut Section) {
-    section.say(format!(
+    section.paragraph(format!(
         "{} keys of 16 bytes with values of {VALUE_SIZE}; so many of them have a new value at one \
          of the two. Bytes on the wire in both directions, and messages in brackets.",
         whole(keys)
@@ -142,7 +142,7 @@ fn by_size(sizes: &[u64], section: &mut Section) {
             ]);
         }
     }
-    section.say(
+    section.paragraph(
         "By the number of keys: identical replicas cost the same however many there are, and one \
          key costs the same by clock and a path through the tree by tree:",
     );

@@ -7,9 +7,9 @@
 //!
 //! Each experiment has a fixed seed. Only CPU times and memory vary between runs.
 
+mod cluster;
 mod convergence;
 mod exchange;
-mod flock;
 mod gossip;
 mod machine;
 mod metadata;

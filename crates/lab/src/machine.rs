@@ -24,7 +24,7 @@ impl Stopwatch {
 }
 
 /// This thread's CPU time, or the elapsed time if the system does not report it.
-pub(crate) fn worked(since: Stopwatch) -> Duration {
+pub(crate) fn cpu_time(since: Stopwatch) -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok();
     let nanos = text.and_then(|text| text.split(' ').next()?.parse().ok());
     nanos.map_or_else(|| since.elapsed(), Duration::from_nanos)

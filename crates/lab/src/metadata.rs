@@ -5,7 +5,7 @@ use node::{Clocks, Config, Event, MemberConfig, Node, Outbox};
 use storage::MemoryStore;
 
 use crate::Size;
-use crate::machine::{Stopwatch, memory_in_use, worked};
+use crate::machine::{Stopwatch, cpu_time, memory_in_use};
 use crate::section::{Section, bytes, number, whole};
 use crate::settings::settings;
 
@@ -31,7 +31,7 @@ pub(crate) fn run(size: Size) -> Section {
     };
     let mut section = Section::new();
     let rows: Vec<Vec<String>> = cases.iter().map(|&(nodes, shards)| row(nodes, shards)).collect();
-    section.say(format!(
+    section.paragraph(format!(
         "One node opens over an empty store, and again over what it has kept: {DATACENTERS} \
          datacenters, three copies in each. Idle is a second with a link to every peer and \
          nothing to do; peers are silent, so it also sees them all die. Times are those of one \
@@ -112,9 +112,9 @@ fn open(config: Config, store: MemoryStore, now: Millis) -> Node<MemoryStore> {
 
 fn timed<T>(run: impl FnOnce() -> T) -> (T, f64) {
     let watch = Stopwatch::start();
-    let before = worked(watch);
+    let before = cpu_time(watch);
     let result = run();
-    (result, (worked(watch) - before).as_secs_f64() * 1_000.0)
+    (result, (cpu_time(watch) - before).as_secs_f64() * 1_000.0)
 }
 
 fn config(nodes: u32, shards: u16) -> Config {

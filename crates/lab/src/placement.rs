@@ -78,7 +78,7 @@ pub(crate) fn run(size: Size) -> Section {
         fullest_of_all = fullest_of_all.max(fullest);
         rows.push(case.row(fullest, emptiest, &movements));
     }
-    section.say(format!(
+    section.paragraph(format!(
         "Three copies in each datacenter; members of one weight; {trials} clusters each. Moved is \
          what was fetched, divided by the least that had to be: what the newcomer then owns, or \
          what the one that went had owned. Seed {SEED}."
@@ -182,7 +182,7 @@ impl Case {
             format!("{fullest:.3}"),
             format!("{emptiest:.3}"),
         ];
-        row.extend(movements.iter().map(Movement::tell));
+        row.extend(movements.iter().map(Movement::format));
         row
     }
 }
@@ -195,7 +195,7 @@ impl Movement {
         self.worst = self.worst.max(moved as f64 / least.max(1) as f64);
     }
 
-    fn tell(&self) -> String {
+    fn format(&self) -> String {
         match (self.moved, self.least) {
             (0, 0) => "nothing".to_owned(),
             (moved, least) => {

@@ -40,7 +40,7 @@ impl Section {
     }
 
     /// Adds a paragraph.
-    pub fn say(&mut self, text: impl Display) {
+    pub fn paragraph(&mut self, text: impl Display) {
         self.put(format_args!("{text}\n\n"));
     }
 
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn a_section_says_what_was_found_and_whether_the_bars_were_met() {
         let mut section = Section::new();
-        section.say("Found.");
+        section.paragraph("Found.");
         section.table(&["a", "b"], &[vec!["1".into(), "2".into()]]);
         section.bar(true, "at most 2", "1");
         section.bar(false, "at most 2", "3");

@@ -38,7 +38,7 @@ pub(crate) fn run(size: Size) -> Section {
             }
         }
     }
-    section.say(format!(
+    section.paragraph(format!(
         "Two datacenters of {NODES} nodes, three copies in each, 30 to 40 ms apart. Something is \
          down for all of {} s but the first, and clients ask the nodes that are up, 100 times a \
          second, reading and writing at one level. Times in milliseconds. A read is behind when it \

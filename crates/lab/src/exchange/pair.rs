@@ -30,8 +30,8 @@ struct Side {
 
 /// A replica that writes, and one that is to become equal to it.
 pub(super) struct Pair {
-    giver: Side,
-    taker: Side,
+    source: Side,
+    receiver: Side,
     /// The dot of each key's value at the source.
     dots: Vec<Dot>,
     writes: u64,
@@ -41,14 +41,20 @@ impl Pair {
     /// Two equal replicas of so many keys.
     pub(super) fn new(keys: u64) -> Self {
         let mut pair =
-            Self { giver: Side::new(1), taker: Side::new(2), dots: Vec::new(), writes: 0 };
+            Self { source: Side::new(1), receiver: Side::new(2), dots: Vec::new(), writes: 0 };
         for number in 0..keys {
-            let dot = pair.giver.write(number, 0, Dots::new());
+            let dot = pair.source.write(number, 0, Dots::new());
             pair.dots.push(dot);
         }
         pair.compare_clocks(keys);
-        pair.giver.replica.fit_tree(&mut pair.giver.store, usize::MAX).expect("it holds in memory");
-        pair.taker.replica.fit_tree(&mut pair.taker.store, usize::MAX).expect("it holds in memory");
+        pair.source
+            .replica
+            .fit_tree(&mut pair.source.store, usize::MAX)
+            .expect("it holds in memory");
+        pair.receiver
+            .replica
+            .fit_tree(&mut pair.receiver.store, usize::MAX)
+            .expect("it holds in memory");
         pair
     }
 
@@ -60,7 +66,7 @@ impl Pair {
             let place = usize::try_from(number).expect("keys are in memory");
             self.writes += 1;
             let removed = Dots::from_iter([self.dots[place]]);
-            self.dots[place] = self.giver.write(number, self.writes, removed);
+            self.dots[place] = self.source.write(number, self.writes, removed);
         }
     }
 
@@ -70,15 +76,15 @@ impl Pair {
         self.start();
         let mut applied = 0;
         loop {
-            let wanted = self.taker.replica.want_groups(BUDGET, SealedDetail::Hash);
-            self.taker.send(&Message::Wanted { shard, request, wanted: wanted.clone() });
-            let Side { replica, store, .. } = &mut self.giver;
+            let wanted = self.receiver.replica.want_groups(BUDGET, SealedDetail::Hash);
+            self.receiver.send(&Message::Wanted { shard, request, wanted: wanted.clone() });
+            let Side { replica, store, .. } = &mut self.source;
             let given = replica.give_groups(store, &wanted).expect("the giver serves");
-            self.giver.send(&Message::Given { shard, request, given: given.clone() });
+            self.source.send(&Message::Given { shard, request, given: given.clone() });
             let GroupsGiven::Groups { groups, rest, horizon, .. } = given else {
                 panic!("the log has everything: {given:?}")
             };
-            let Side { replica, store, .. } = &mut self.taker;
+            let Side { replica, store, .. } = &mut self.receiver;
             let taken = replica.take_groups(store, NOW, horizon, &groups).expect("it is sound");
             assert_eq!(taken.known_count, 0, "nothing is sent that is there");
             applied += taken.applied.len() as u64;
@@ -87,8 +93,8 @@ impl Pair {
             }
         }
         assert_eq!(applied, missing, "everything that was missing has come");
-        let (giver, taker) = (self.giver.replica.summary(), self.taker.replica.summary());
-        assert_eq!(giver, taker, "the replicas are equal");
+        let (source, receiver) = (self.source.replica.summary(), self.receiver.replica.summary());
+        assert_eq!(source, receiver, "the replicas are equal");
         self.cost()
     }
 
@@ -114,22 +120,22 @@ impl Pair {
 
     fn open(&mut self) -> StateTaking {
         let (shard, request, horizon) = (SHARD, REQUEST, Millis(0));
-        self.taker.send(&Message::StateWanted { shard, request, horizon });
-        let Side { replica, store, .. } = &mut self.giver;
+        self.receiver.send(&Message::StateWanted { shard, request, horizon });
+        let Side { replica, store, .. } = &mut self.source;
         let opened = replica.open_snapshot(store, NOW, horizon).expect("the rows are sound");
-        self.giver.send(&Message::StateOpened { shard, request, opened: opened.clone() });
-        let Side { replica, store, .. } = &mut self.taker;
+        self.source.send(&Message::StateOpened { shard, request, opened: opened.clone() });
+        let Side { replica, store, .. } = &mut self.receiver;
         replica.begin_taking(store, NOW, opened).expect("nothing forbids it")
     }
 
     fn walk(&mut self, taking: &StateTaking) -> Vec<HashRange> {
         let (shard, request, session) = (SHARD, REQUEST, taking.opened().session);
-        let mut walk = self.taker.replica.start_walk();
-        while let Some(ask) = self.taker.replica.walk_ask(&walk) {
-            self.taker.send(&Message::Ask { shard, request, session, ask: ask.clone() });
-            let tell = self.giver.replica.snapshot_answer(session, &ask).expect("it is open");
-            self.giver.send(&Message::Tell { shard, request, session, tell: tell.clone() });
-            self.taker.replica.walk_take(&mut walk, &tell).expect("it answers the ask");
+        let mut walk = self.receiver.replica.start_walk();
+        while let Some(ask) = self.receiver.replica.walk_ask(&walk) {
+            self.receiver.send(&Message::Ask { shard, request, session, ask: ask.clone() });
+            let tell = self.source.replica.snapshot_answer(session, &ask).expect("it is open");
+            self.source.send(&Message::Tell { shard, request, session, tell: tell.clone() });
+            self.receiver.replica.walk_take(&mut walk, &tell).expect("it answers the ask");
         }
         walk.take_ranges()
     }
@@ -146,10 +152,10 @@ impl Pair {
                 detail: Detail::Values,
                 budget: BUDGET,
             };
-            self.taker.send(&Message::CellsWanted { shard, request, wanted: wanted.clone() });
-            let Side { replica, store, .. } = &mut self.giver;
+            self.receiver.send(&Message::CellsWanted { shard, request, wanted: wanted.clone() });
+            let Side { replica, store, .. } = &mut self.source;
             let cells = replica.snapshot_cells(store, &wanted).expect("it is open");
-            self.giver.send(&Message::CellsGiven { shard, request, cells: cells.clone() });
+            self.source.send(&Message::CellsGiven { shard, request, cells: cells.clone() });
             after = cells.next.clone();
             taking.stage(range, cells).expect("they are those of the range");
             if after.is_none() {
@@ -160,20 +166,20 @@ impl Pair {
 
     fn close(&mut self, taking: &StateTaking) -> Cost {
         let session = taking.opened().session;
-        self.taker.send(&Message::StateClosed { shard: SHARD, session });
-        self.giver.replica.close_snapshot(session);
-        self.taker.replica.give_up_taking();
+        self.receiver.send(&Message::StateClosed { shard: SHARD, session });
+        self.source.replica.close_snapshot(session);
+        self.receiver.replica.give_up_taking();
         self.cost()
     }
 
     fn start(&mut self) {
-        self.giver.sent = Cost::default();
-        self.taker.sent = Cost::default();
+        self.source.sent = Cost::default();
+        self.receiver.sent = Cost::default();
     }
 
     fn cost(&self) -> Cost {
-        let (giver, taker) = (self.giver.sent, self.taker.sent);
-        Cost { messages: giver.messages + taker.messages, bytes: giver.bytes + taker.bytes }
+        let (source, receiver) = (self.source.sent, self.receiver.sent);
+        Cost { messages: source.messages + receiver.messages, bytes: source.bytes + receiver.bytes }
     }
 }
 

@@ -3,7 +3,7 @@
 use sim::{Line, Plot, percentile};
 
 use crate::Size;
-use crate::flock::{Flock, defaults};
+use crate::cluster::{Cluster, defaults};
 use crate::section::{Section, number, whole};
 
 const SEED: u64 = 43;
@@ -52,7 +52,7 @@ pub(crate) fn run(size: Size) -> Section {
             lines.push(Line { name, points, ..Line::default() });
         }
     }
-    section.say(format!(
+    section.paragraph(format!(
         "One node after the other ends without a word, at default settings: a probe a second, \
          suspicions of 4.2 s and 0.1 s more per doubling of the cluster, twice that while nobody \
          else confirms. Seed {SEED}."
@@ -95,24 +95,25 @@ fn row(count: usize, loss: f64, found: &Deaths) -> Vec<String> {
 
 /// Lets nodes die one after the other.
 fn die(count: usize, loss: f64, deaths: usize) -> Deaths {
-    let mut flock = Flock::warm(SEED, count, &defaults());
-    flock.links.lost_percent = loss;
-    flock.run(5_000);
+    let mut cluster = Cluster::warm(SEED, count, &defaults());
+    cluster.links.lost_percent = loss;
+    cluster.run(5_000);
     let mut found = Deaths { first: Vec::new(), all: Vec::new(), wrongly: 0 };
     for victim in 0..deaths {
-        let pause = flock.rng.u64(1_000..2_000);
-        flock.run(pause);
-        flock.kill(victim);
-        let (died, up_count) = (flock.now(), flock.up_count());
-        let is_known = flock
-            .run_until(died + TIMEOUT_MS, |flock| flock.opinions.is_down_for_all(victim, up_count));
+        let pause = cluster.rng.u64(1_000..2_000);
+        cluster.run(pause);
+        cluster.kill(victim);
+        let (died, up_count) = (cluster.now(), cluster.up_count());
+        let is_known = cluster.run_until(died + TIMEOUT_MS, |cluster| {
+            cluster.opinions.is_down_for_all(victim, up_count)
+        });
         assert!(is_known, "a death among {count} nodes is known to all in a minute");
-        let declared = flock.opinions.declared_down();
+        let declared = cluster.opinions.declared_down();
         let first = declared.iter().rev().find(|(_, subject)| *subject == victim);
         found.first.push(first.map_or(0, |(at, _)| at - died));
-        found.all.push(flock.now() - died);
+        found.all.push(cluster.now() - died);
     }
-    found.wrongly = flock.opinions.declared_down().len() - deaths;
+    found.wrongly = cluster.opinions.declared_down().len() - deaths;
     found.first.sort_unstable();
     found.all.sort_unstable();
     found

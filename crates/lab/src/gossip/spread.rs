@@ -9,7 +9,7 @@
 use sim::{Line, Plot, Scale};
 
 use crate::Size;
-use crate::flock::{Flock, Traffic, defaults};
+use crate::cluster::{Cluster, Traffic, defaults};
 use crate::section::{Section, bytes, number, whole};
 
 const SEED: u64 = 41;
@@ -49,8 +49,8 @@ fn by_count(size: Size, section: &mut Section) {
     for fanout in 1..=4_usize {
         let mut points = Vec::new();
         for &count in counts.iter().filter(|count| fanout == USUAL || **count <= 1_000) {
-            let mut flock = start(count, fanout);
-            let spread = spread(&mut flock, count, CHANGES);
+            let mut cluster = start(count, fanout);
+            let spread = spread(&mut cluster, count, CHANGES);
             points.push((count as f64, mean(&spread.all)));
             if fanout == USUAL {
                 rows.push(row(count, &spread));
@@ -62,7 +62,7 @@ fn by_count(size: Size, section: &mut Section) {
     let modelled = |count: &usize| (*count as f64, model(*count, USUAL, 0.0, 0.5 / *count as f64));
     let points = counts.iter().map(modelled).collect();
     lines.push(Line { name: "model, fanout 3".into(), points, is_dashed: true });
-    section.say(format!(
+    section.paragraph(format!(
         "One node writes, {CHANGES} times after each other; fanout {USUAL}, no loss. Exchange is \
          what the change itself costs; the rest flows whether anything happens or not. Seed {SEED}."
     ));
@@ -128,11 +128,11 @@ fn by_loss(size: Size, section: &mut Section) {
     let mut lines = Vec::new();
     let mut rows: Vec<Vec<String>> = losses.iter().map(|loss| vec![format!("{loss} %")]).collect();
     for fanout in 1..=4_usize {
-        let mut flock = start(count, fanout);
+        let mut cluster = start(count, fanout);
         let mut points = Vec::new();
         for (loss, row) in losses.iter().zip(&mut rows) {
-            flock.links.lost_percent = f64::from(*loss);
-            let spread = spread(&mut flock, count, 5);
+            cluster.links.lost_percent = f64::from(*loss);
+            let spread = spread(&mut cluster, count, 5);
             let expected = model(count, fanout, f64::from(*loss) / 100.0, 0.5 / count as f64);
             row.push(number(mean(&spread.all)));
             row.push(number(expected));
@@ -140,7 +140,7 @@ fn by_loss(size: Size, section: &mut Section) {
         }
         lines.push(Line { name: format!("fanout {fanout}"), points, ..Line::default() });
     }
-    section.say(format!("Rounds until all of {} nodes know, by loss:", whole(count as u64)));
+    section.paragraph(format!("Rounds until all of {} nodes know, by loss:", whole(count as u64)));
     let titles = [
         "messages lost",
         "fanout 1",
@@ -170,60 +170,60 @@ fn all_at_once(size: Size, section: &mut Section) {
     let counts: &[usize] = if size == Size::Full { &[10, 100, 1_000] } else { &[10, 40] };
     let mut rows = Vec::new();
     for &count in counts {
-        let mut flock = start(count, USUAL);
-        let before = flock.traffic;
-        (0..count).for_each(|at| flock.write(at, b"all at once"));
-        let began = flock.now();
-        let is_done = flock.run_until(began + 10 * TIMEOUT_MS, |flock| {
-            flock.now().is_multiple_of(50) && flock.is_equal()
+        let mut cluster = start(count, USUAL);
+        let before = cluster.traffic;
+        (0..count).for_each(|at| cluster.write(at, b"all at once"));
+        let began = cluster.now();
+        let is_done = cluster.run_until(began + 10 * TIMEOUT_MS, |cluster| {
+            cluster.now().is_multiple_of(50) && cluster.is_equal()
         });
         assert!(is_done, "{count} nodes agree in the end");
-        let spent: Traffic = flock.traffic.since(&before);
+        let spent: Traffic = cluster.traffic.since(&before);
         rows.push(vec![
             whole(count as u64),
-            number((flock.now() - began) as f64 / ROUND_MS as f64),
+            number((cluster.now() - began) as f64 / ROUND_MS as f64),
             bytes(spent.exchange_bytes as f64 / count as f64),
             number(spent.exchange_messages as f64 / count as f64),
         ]);
     }
-    section.say("Every node writes in the same moment, the most there can be to tell:");
+    section.paragraph("Every node writes in the same moment, the most there can be to tell:");
     let titles = ["nodes", "rounds until all is equal", "exchange per node", "messages per node"];
     section.table(&titles, &rows);
 }
 
-fn start(count: usize, fanout: usize) -> Flock {
+fn start(count: usize, fanout: usize) -> Cluster {
     let mut config = defaults();
     config.fanout = fanout;
     // No node dies here, and start-up announcements are long over.
     config.rumor_count_max = 0;
-    let mut flock = Flock::warm(SEED, count, &config);
-    flock.run(3 * ROUND_MS);
-    flock
+    let mut cluster = Cluster::warm(SEED, count, &config);
+    cluster.run(3 * ROUND_MS);
+    cluster
 }
 
 /// Lets one node after the other write.
-fn spread(flock: &mut Flock, count: usize, changes: u32) -> Spread {
+fn spread(cluster: &mut Cluster, count: usize, changes: u32) -> Spread {
     let mut spread = Spread { nearly: Vec::new(), all: Vec::new(), exchange: 0.0, idle: 0.0 };
-    let (before, began) = (flock.traffic, flock.now());
+    let (before, began) = (cluster.traffic, cluster.now());
     for _ in 0..changes {
-        let origin = flock.rng.usize(..count);
+        let origin = cluster.rng.usize(..count);
         // The moment within a round is another one each time.
-        let pause = flock.rng.u64(..ROUND_MS);
-        flock.run(pause);
-        let written = flock.now();
+        let pause = cluster.rng.u64(..ROUND_MS);
+        cluster.run(pause);
+        let written = cluster.now();
         // The time makes every value a new one.
-        flock.write(origin, &written.to_be_bytes());
-        let is_known = flock.run_until(written + TIMEOUT_MS, |f| f.learned().len() == count - 1);
-        assert!(is_known, "a change is known to {} of {count} nodes", flock.learned().len() + 1);
-        let learned = flock.learned();
+        cluster.write(origin, &written.to_be_bytes());
+        let is_known = cluster.run_until(written + TIMEOUT_MS, |f| f.learned().len() == count - 1);
+        assert!(is_known, "a change is known to {} of {count} nodes", cluster.learned().len() + 1);
+        let learned = cluster.learned();
         // The writer knows from the beginning.
         let nearly = (count * 999).div_ceil(1_000).max(2) - 2;
         let rounds = |at: u64| (at - written) as f64 / ROUND_MS as f64;
         spread.nearly.push(rounds(learned[nearly]));
         spread.all.push(rounds(learned[count - 2]));
     }
-    let spent = flock.traffic.since(&before);
-    let seconds = (flock.now() - began) as f64 / 1_000.0;
+    let spent = cluster.traffic.since(&before);
+    let seconds = (cluster.now() - began) as f64 / 1_000.0;
     spread.exchange = spent.exchange_bytes as f64 / count as f64 / f64::from(changes);
     spread.idle = spent.idle_bytes() as f64 / count as f64 / seconds;
     spread

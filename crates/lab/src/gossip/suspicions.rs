@@ -5,8 +5,8 @@ use std::time::Duration;
 use sim::{Line, Plot};
 
 use crate::Size;
-use crate::flock::{Flock, defaults};
-use crate::machine::{Stopwatch, memory_peak, watch_memory, worked};
+use crate::cluster::{Cluster, defaults};
+use crate::machine::{Stopwatch, cpu_time, memory_peak, watch_memory};
 use crate::section::{Section, bytes, number, whole};
 
 const SEED: u64 = 47;
@@ -36,12 +36,12 @@ fn under_loss(size: Size, section: &mut Section) {
         let node_hours = count as f64 * minutes as f64 / 60.0;
         watch_memory();
         let watch = Stopwatch::start();
-        let began = worked(watch);
-        let mut flock = Flock::warm(SEED, count, &defaults());
-        flock.links.lost_percent = f64::from(loss);
-        flock.run(minutes * 60_000);
-        let suspicions = flock.opinions.suspected().len();
-        let deaths = flock.opinions.declared_down().len();
+        let began = cpu_time(watch);
+        let mut cluster = Cluster::warm(SEED, count, &defaults());
+        cluster.links.lost_percent = f64::from(loss);
+        cluster.run(minutes * 60_000);
+        let suspicions = cluster.opinions.suspected().len();
+        let deaths = cluster.opinions.declared_down().len();
         rows.push(vec![
             whole(count as u64),
             format!("{loss} %"),
@@ -49,7 +49,7 @@ fn under_loss(size: Size, section: &mut Section) {
             whole(suspicions as u64),
             number(suspicions as f64 / node_hours),
             whole(deaths as u64),
-            bytes(flock.traffic.bytes as f64 / count as f64 / (minutes * 60) as f64),
+            bytes(cluster.traffic.bytes as f64 / count as f64 / (minutes * 60) as f64),
         ]);
         if !is_judged {
             suspected.push((f64::from(loss), suspicions as f64 / node_hours));
@@ -61,11 +61,11 @@ fn under_loss(size: Size, section: &mut Section) {
             format!("no living node of {} is declared down at {loss} % loss", whole(count as u64)),
             format!("{deaths} in {} node-hours", number(node_hours)),
         );
-        judge_cost(size, worked(watch) - began, section);
+        judge_cost(size, cpu_time(watch) - began, section);
     }
     suspected.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
     declared.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
-    section.say(format!("Some minutes in which nobody dies. Seed {SEED}."));
+    section.paragraph(format!("Some minutes in which nobody dies. Seed {SEED}."));
     let titles = [
         "nodes",
         "messages lost",
@@ -111,12 +111,13 @@ fn when_slow(size: Size, section: &mut Section) {
     let hours = |nodes: usize| nodes as f64 * minutes as f64 / 60.0;
     let mut rows = Vec::new();
     for &way in ways {
-        let mut flock = Flock::warm(SEED, count, &defaults());
-        (0..slow_count).for_each(|at| flock.slow_down(at, way));
-        flock.run(minutes * 60_000);
+        let mut cluster = Cluster::warm(SEED, count, &defaults());
+        (0..slow_count).for_each(|at| cluster.slow_down(at, way));
+        cluster.run(minutes * 60_000);
         let of_slow =
             |list: &[(u64, usize)]| list.iter().filter(|(_, at)| *at < slow_count).count();
-        let (suspected, declared) = (flock.opinions.suspected(), flock.opinions.declared_down());
+        let (suspected, declared) =
+            (cluster.opinions.suspected(), cluster.opinions.declared_down());
         let slow = of_slow(suspected);
         rows.push(vec![
             format!("{} ms", whole(way)),
@@ -126,7 +127,7 @@ fn when_slow(size: Size, section: &mut Section) {
             whole((declared.len() - of_slow(declared)) as u64),
         ]);
     }
-    section.say(format!(
+    section.paragraph(format!(
         "{slow_count} of {count} nodes are slow: every message to and from them takes so much \
          longer. {minutes} minutes."
     ));
@@ -145,16 +146,17 @@ fn when_paused(size: Size, section: &mut Section) {
     let spans: &[u64] = if size == Size::Full { &[1, 2, 4, 6, 8, 10, 12] } else { &[1, 4, 12] };
     let mut rows = Vec::new();
     for &span in spans {
-        let mut flock = Flock::warm(SEED, count, &defaults());
-        flock.run(5_000);
+        let mut cluster = Cluster::warm(SEED, count, &defaults());
+        cluster.run(5_000);
         let (mut suspected, mut declared, mut wrongly) = (0, 0, 0);
         for pause in 0..pauses {
             let sleeper = pause % count;
-            let before = (flock.opinions.suspected().len(), flock.opinions.declared_down().len());
-            flock.pause(sleeper, span * 1_000);
-            flock.run(span * 1_000 + 15_000);
-            let new_suspected = &flock.opinions.suspected()[before.0..];
-            let new_declared = &flock.opinions.declared_down()[before.1..];
+            let before =
+                (cluster.opinions.suspected().len(), cluster.opinions.declared_down().len());
+            cluster.pause(sleeper, span * 1_000);
+            cluster.run(span * 1_000 + 15_000);
+            let new_suspected = &cluster.opinions.suspected()[before.0..];
+            let new_declared = &cluster.opinions.declared_down()[before.1..];
             let is_it = |(_, subject): &&(u64, usize)| *subject == sleeper;
             suspected += usize::from(new_suspected.iter().any(|one| is_it(&one)));
             declared += usize::from(new_declared.iter().any(|one| is_it(&one)));
@@ -168,7 +170,7 @@ fn when_paused(size: Size, section: &mut Section) {
             whole(wrongly as u64),
         ]);
     }
-    section.say(format!("One of {count} nodes pauses, {pauses} times, and goes on:"));
+    section.paragraph(format!("One of {count} nodes pauses, {pauses} times, and goes on:"));
     let titles = ["pause", "suspected", "declared down", "others declared down"];
     section.table(&titles, &rows);
 }

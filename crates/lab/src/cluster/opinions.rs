@@ -19,7 +19,7 @@ pub(crate) struct Opinions {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Opinion {
-    Well,
+    Alive,
     Suspect,
     Down,
 }
@@ -29,7 +29,7 @@ impl Opinions {
     pub(crate) fn new(count: usize) -> Self {
         Self {
             count,
-            table: vec![Opinion::Well; count * count],
+            table: vec![Opinion::Alive; count * count],
             suspects: vec![0; count],
             downs: vec![0; count],
             suspected: Vec::new(),
@@ -39,7 +39,7 @@ impl Opinions {
 
     pub(crate) fn change(&mut self, now: u64, observer: usize, subject: usize, seen: Liveness) {
         let opinion = match seen {
-            Liveness::Unknown | Liveness::Alive => Opinion::Well,
+            Liveness::Unknown | Liveness::Alive => Opinion::Alive,
             Liveness::Suspect => Opinion::Suspect,
             Liveness::Down => Opinion::Down,
         };
@@ -47,7 +47,7 @@ impl Opinions {
         let before = std::mem::replace(held, opinion);
         self.uncount(before, subject);
         match opinion {
-            Opinion::Well => {}
+            Opinion::Alive => {}
             Opinion::Suspect => {
                 if self.suspects[subject] == 0 && self.downs[subject] == 0 {
                     self.suspected.push((now, subject));
@@ -65,7 +65,7 @@ impl Opinions {
 
     fn uncount(&mut self, opinion: Opinion, subject: usize) {
         match opinion {
-            Opinion::Well => {}
+            Opinion::Alive => {}
             Opinion::Suspect => self.suspects[subject] -= 1,
             Opinion::Down => self.downs[subject] -= 1,
         }
@@ -75,7 +75,7 @@ impl Opinions {
     pub(crate) fn forget_observer(&mut self, observer: usize) {
         for subject in 0..self.count {
             let held = &mut self.table[observer * self.count + subject];
-            let before = std::mem::replace(held, Opinion::Well);
+            let before = std::mem::replace(held, Opinion::Alive);
             self.uncount(before, subject);
         }
     }

@@ -35,7 +35,7 @@ impl Default for Links {
 
 /// One node.
 #[derive(Debug)]
-struct Bird {
+struct SimNode {
     gossip: Gossip,
     is_up: bool,
     /// The end of its pause.
@@ -55,11 +55,11 @@ enum Due {
 }
 
 #[derive(Debug)]
-pub(crate) struct Flock {
+pub(crate) struct Cluster {
     now: u64,
     pub(crate) rng: fastrand::Rng,
     pub(crate) links: Links,
-    birds: Vec<Bird>,
+    nodes: Vec<SimNode>,
     wheel: Wheel<Due>,
     pub(crate) opinions: Opinions,
     pub(crate) traffic: Traffic,
@@ -68,14 +68,14 @@ pub(crate) struct Flock {
     outbox: Outbox,
 }
 
-impl Flock {
+impl Cluster {
     /// Starts `count` nodes that already see each other as alive.
     pub(crate) fn warm(seed: u64, count: usize, config: &Config) -> Self {
-        let mut flock = Self {
+        let mut cluster = Self {
             now: START_MS,
             rng: fastrand::Rng::with_seed(seed),
             links: Links::default(),
-            birds: Vec::with_capacity(count),
+            nodes: Vec::with_capacity(count),
             wheel: Wheel::new(START_MS),
             opinions: Opinions::new(count),
             traffic: Traffic::default(),
@@ -83,10 +83,10 @@ impl Flock {
             outbox: Outbox::new(),
         };
         for at in 0..count {
-            let seed = flock.rng.u64(..);
+            let seed = cluster.rng.u64(..);
             let started = Gossip::new(Millis(START_MS), config.clone(), identity(at), seed);
             let gossip = started.expect("the settings of experiments fit");
-            let bird = Bird {
+            let sim_node = SimNode {
                 gossip,
                 is_up: true,
                 asleep_until: 0,
@@ -94,13 +94,13 @@ impl Flock {
                 slow_ms: 0,
                 wakes_at: u64::MAX,
             };
-            flock.birds.push(bird);
+            cluster.nodes.push(sim_node);
         }
         for at in 0..count {
-            flock.introduce(at);
-            flock.schedule(at);
+            cluster.introduce(at);
+            cluster.schedule(at);
         }
-        flock
+        cluster
     }
 
     /// Gives one node two increasing heartbeats from every other, as at startup.
@@ -109,11 +109,11 @@ impl Flock {
     /// packs it better.
     fn introduce(&mut self, at: usize) {
         let is_first = |other: &usize| other % 12 < 7;
-        let first = (0..self.birds.len()).filter(is_first);
-        let then = (0..self.birds.len()).filter(|other| !is_first(other));
+        let first = (0..self.nodes.len()).filter(is_first);
+        let then = (0..self.nodes.len()).filter(|other| !is_first(other));
         for other in first.chain(then).filter(|other| *other != at) {
-            let bird = &mut self.birds[at].gossip;
-            bird.handle(Millis(START_MS), Event::PeerAdded(node(other)), &mut self.outbox);
+            let sim_node = &mut self.nodes[at].gossip;
+            sim_node.handle(Millis(START_MS), Event::PeerAdded(node(other)), &mut self.outbox);
             for heartbeat in [0, 1] {
                 let message = Message {
                     cluster: CLUSTER,
@@ -124,10 +124,14 @@ impl Flock {
                     body: Body::Notice,
                 };
                 let event = Event::Received(message);
-                bird.handle(Millis(START_MS), event, &mut self.outbox);
+                sim_node.handle(Millis(START_MS), event, &mut self.outbox);
             }
             self.outbox.drain().for_each(drop);
-            assert_eq!(bird.liveness(node(other)), Liveness::Alive, "two signs of life are enough");
+            assert_eq!(
+                sim_node.liveness(node(other)),
+                Liveness::Alive,
+                "two signs of life are enough"
+            );
         }
     }
 
@@ -167,15 +171,15 @@ impl Flock {
 
     fn wake(&mut self, at: usize) {
         let now = self.now;
-        let bird = &mut self.birds[at];
-        bird.wakes_at = u64::MAX;
-        if !bird.is_up {
+        let sim_node = &mut self.nodes[at];
+        sim_node.wakes_at = u64::MAX;
+        if !sim_node.is_up {
             return;
         }
-        if bird.asleep_until <= now {
-            let inbox = std::mem::take(&mut bird.inbox);
+        if sim_node.asleep_until <= now {
+            let inbox = std::mem::take(&mut sim_node.inbox);
             // As a driver does: deadlines are looked at before sockets are.
-            if bird.gossip.next_deadline().0 <= now {
+            if sim_node.gossip.next_deadline().0 <= now {
                 self.give(at, Event::Woken);
             }
             for message in inbox {
@@ -187,12 +191,12 @@ impl Flock {
 
     fn arrive(&mut self, at: usize, message: Message) {
         let now = self.now;
-        let bird = &mut self.birds[at];
-        if !bird.is_up {
+        let sim_node = &mut self.nodes[at];
+        if !sim_node.is_up {
             return;
         }
-        if bird.asleep_until > now {
-            bird.inbox.push(message);
+        if sim_node.asleep_until > now {
+            sim_node.inbox.push(message);
             return;
         }
         self.give(at, Event::Received(message));
@@ -200,17 +204,17 @@ impl Flock {
     }
 
     fn schedule(&mut self, at: usize) {
-        let bird = &mut self.birds[at];
-        let wanted = bird.gossip.next_deadline().0.max(bird.asleep_until).max(self.now);
-        if wanted < bird.wakes_at {
-            bird.wakes_at = wanted;
+        let sim_node = &mut self.nodes[at];
+        let wanted = sim_node.gossip.next_deadline().0.max(sim_node.asleep_until).max(self.now);
+        if wanted < sim_node.wakes_at {
+            sim_node.wakes_at = wanted;
             self.wheel.put(wanted, Due::Wake(at));
         }
     }
 
     fn give(&mut self, at: usize, event: Event) {
         let mut outbox = std::mem::take(&mut self.outbox);
-        self.birds[at].gossip.handle(Millis(self.now), event, &mut outbox);
+        self.nodes[at].gossip.handle(Millis(self.now), event, &mut outbox);
         for output in outbox.drain() {
             self.take(at, output);
         }
@@ -240,7 +244,7 @@ impl Flock {
         if self.rng.f64() * 100.0 < self.links.lost_percent {
             return;
         }
-        let slow = self.birds[from].slow_ms + self.birds[to].slow_ms;
+        let slow = self.nodes[from].slow_ms + self.nodes[to].slow_ms;
         let at = self.now + self.rng.u64(self.links.least_ms..=self.links.most_ms) + slow;
         assert!(self.wheel.reaches(at), "no way is that long");
         self.wheel.put(at, Due::Arrive(to, Box::new(message)));
@@ -248,7 +252,7 @@ impl Flock {
 
     /// Lets a node write, and watches which nodes learn of it.
     pub(crate) fn write(&mut self, at: usize, value: &[u8]) {
-        self.birds[at].gossip.set("key", value).expect("it fits");
+        self.nodes[at].gossip.set("key", value).expect("it fits");
         self.watched = Some((node(at), Vec::new()));
     }
 
@@ -258,20 +262,20 @@ impl Flock {
     }
 
     pub(crate) fn kill(&mut self, at: usize) {
-        self.birds[at].is_up = false;
+        self.nodes[at].is_up = false;
         self.opinions.forget_observer(at);
     }
 
     pub(crate) fn pause(&mut self, at: usize, span_ms: u64) {
-        let bird = &mut self.birds[at];
-        bird.asleep_until = self.now + span_ms;
-        bird.wakes_at = u64::MAX;
+        let sim_node = &mut self.nodes[at];
+        sim_node.asleep_until = self.now + span_ms;
+        sim_node.wakes_at = u64::MAX;
         self.schedule(at);
     }
 
     /// Adds latency to all messages to and from a node.
     pub(crate) fn slow_down(&mut self, at: usize, slow_ms: u64) {
-        self.birds[at].slow_ms = slow_ms;
+        self.nodes[at].slow_ms = slow_ms;
     }
 
     pub(crate) const fn now(&self) -> u64 {
@@ -280,12 +284,12 @@ impl Flock {
 
     /// How many nodes run.
     pub(crate) fn up_count(&self) -> usize {
-        self.birds.iter().filter(|bird| bird.is_up).count()
+        self.nodes.iter().filter(|sim_node| sim_node.is_up).count()
     }
 
     /// Whether all live nodes have the same state hash.
     pub(crate) fn is_equal(&self) -> bool {
-        let mut hashes = self.birds.iter().filter(|b| b.is_up).map(|b| b.gossip.state_hash());
+        let mut hashes = self.nodes.iter().filter(|b| b.is_up).map(|b| b.gossip.state_hash());
         let first = hashes.next();
         hashes.all(|hash| Some(hash) == first)
     }
@@ -313,12 +317,12 @@ mod tests {
     use super::*;
 
     fn flight() -> (u64, u64, Vec<u64>) {
-        let mut flock = Flock::warm(5, 40, &defaults());
-        flock.links.lost_percent = 5.0;
-        flock.run(5_000);
-        flock.write(3, b"new");
-        flock.run(20_000);
-        (flock.traffic.messages, flock.traffic.bytes, flock.learned().to_vec())
+        let mut cluster = Cluster::warm(5, 40, &defaults());
+        cluster.links.lost_percent = 5.0;
+        cluster.run(5_000);
+        cluster.write(3, b"new");
+        cluster.run(20_000);
+        (cluster.traffic.messages, cluster.traffic.bytes, cluster.learned().to_vec())
     }
 
     #[test]
@@ -330,17 +334,17 @@ mod tests {
 
     #[test]
     fn the_dead_and_the_sleeping_are_noticed_and_the_slow_are_not_lost() {
-        let mut flock = Flock::warm(6, 30, &defaults());
-        flock.run(3_000);
-        flock.kill(7);
-        flock.slow_down(8, 200);
-        flock.run(30_000);
-        assert!(flock.opinions.is_down_for_all(7, flock.up_count()));
-        assert_eq!(flock.opinions.declared_down().iter().filter(|(_, at)| *at != 7).count(), 0);
-        flock.pause(9, 30_000);
-        flock.run(29_000);
-        assert!(flock.opinions.is_down_for_all(9, flock.up_count() - 1));
-        flock.run(20_000);
-        assert!(!flock.opinions.is_down_for_any(9));
+        let mut cluster = Cluster::warm(6, 30, &defaults());
+        cluster.run(3_000);
+        cluster.kill(7);
+        cluster.slow_down(8, 200);
+        cluster.run(30_000);
+        assert!(cluster.opinions.is_down_for_all(7, cluster.up_count()));
+        assert_eq!(cluster.opinions.declared_down().iter().filter(|(_, at)| *at != 7).count(), 0);
+        cluster.pause(9, 30_000);
+        cluster.run(29_000);
+        assert!(cluster.opinions.is_down_for_all(9, cluster.up_count() - 1));
+        cluster.run(20_000);
+        assert!(!cluster.opinions.is_down_for_any(9));
     }
 }
