@@ -15,7 +15,7 @@ pub(crate) fn decode(kind: Kind, body: &[u8]) -> Option<Message> {
 }
 
 /// Asserts that a decoded message survives a round trip.
-fn assert_whole(message: &Message) {
+fn assert_round_trip(message: &Message) {
     let limit = FrameLimit::default();
     let mut bytes = Vec::new();
     let mut encoder = Encoder::new(ProtocolVersion::CURRENT, limit);
@@ -37,7 +37,7 @@ pub(crate) fn wire_stream(input: &[u8]) {
             Ok(Scan::Complete { frame, size }) => {
                 let Ok(message) = decoder.message(&frame) else { return };
                 assert_eq!(message.kind(), frame.kind);
-                assert_whole(&message);
+                assert_round_trip(&message);
                 limit = FrameLimit::default();
                 rest = &rest[size..];
             }
@@ -54,7 +54,7 @@ pub(crate) fn wire_message(input: &[u8]) {
     let kind = Kind::ALL[usize::from(script.byte()) % Kind::ALL.len()];
     let decoded = decode(kind, script.rest());
     if let Some(message) = &decoded {
-        assert_whole(message);
+        assert_round_trip(message);
     }
     if kind == Kind::Replicate {
         let frame = Frame { version: ProtocolVersion::CURRENT, kind, body: script.rest() };

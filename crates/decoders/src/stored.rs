@@ -132,7 +132,7 @@ pub(crate) fn read_everything(replica: &mut Replica, store: &mut MemoryStore) {
 /// Changes a replica in every way a client or a peer may, until damage is found: from then on its
 /// owner must open it again. Other errors are ignored.
 fn change_everything(replica: &mut Replica, store: &mut MemoryStore) -> Result<(), ReplicaError> {
-    go_on(replica.mint_clear(store, NOW, KEY))?;
+    ignore_refusal(replica.mint_clear(store, NOW, KEY))?;
     let mut counters = [1, 2, 3, 4, 5, 6, 7, 8, 9, COUNTER_MAX].into_iter().cycle();
     for node in [2, 2, 2, 2, 3, 3, 3] {
         let actor = Actor::new(NodeId(node), Incarnation(1));
@@ -144,22 +144,22 @@ fn change_everything(replica: &mut Replica, store: &mut MemoryStore) -> Result<(
             let insert = Insert { payload: b"\0value", expiry: Some(NOW.plus(counter)) };
             let (dot, time, body) = (Dot::new(actor, counter), HybridTime::at(NOW), insert);
             let op = Op { dot, time, cell, removed: &removed, body: Body::Insert(body) };
-            go_on(replica.apply(store, NOW, &op))?;
+            ignore_refusal(replica.apply(store, NOW, &op))?;
             let change = Change { column, removed: removed.into(), insert: None };
-            go_on(replica.mint(store, NOW, KEY, change))?;
+            ignore_refusal(replica.mint(store, NOW, KEY, change))?;
         }
     }
     for actor in [2, 3].map(|node| Actor::new(NodeId(node), Incarnation(1))) {
         let counters = replica.clock().get(actor).cloned().unwrap_or_default();
-        go_on(replica.take_sealing(store, &Sealing::Freeze { actor, ballot: 1 }))?;
-        go_on(replica.take_sealing(store, &Sealing::Seal { actor, counters }))?;
+        ignore_refusal(replica.take_sealing(store, &Sealing::Freeze { actor, ballot: 1 }))?;
+        ignore_refusal(replica.take_sealing(store, &Sealing::Seal { actor, counters }))?;
     }
-    go_on(replica.expire(store, NOW.plus(1 << 20)))?;
-    go_on(replica.prune_log(store, &[me().node()]))?;
-    go_on(replica.fit_tree(store, usize::MAX))
+    ignore_refusal(replica.expire(store, NOW.plus(1 << 20)))?;
+    ignore_refusal(replica.prune_log(store, &[me().node()]))?;
+    ignore_refusal(replica.fit_tree(store, usize::MAX))
 }
 
-fn go_on<T>(outcome: Result<T, ReplicaError>) -> Result<(), ReplicaError> {
+fn ignore_refusal<T>(outcome: Result<T, ReplicaError>) -> Result<(), ReplicaError> {
     match outcome {
         Err(damage @ (ReplicaError::Damaged { .. } | ReplicaError::Store(_))) => Err(damage),
         _ => Ok(()),
