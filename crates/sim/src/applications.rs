@@ -208,7 +208,7 @@ fn is_error(reply: &Reply) -> bool {
     }
 }
 
-fn parse(output: &[u8]) -> Reply {
+pub(crate) fn parse(output: &[u8]) -> Reply {
     match ReplyParser::new(ReplyLimits::default()).parse(output) {
         Ok(ParsedReply::Complete { reply, .. }) => reply,
         other => panic!("a command is answered with a reply, not {other:?}"),

@@ -235,6 +235,18 @@ impl History {
             || self.clears_of(place).any(|clear| !clear.is_before(put))
     }
 
+    /// The range of a counter's value, if the `is_sure` increments count and the others may.
+    pub(crate) fn sum_bounds(&self, place: Place, is_sure: impl Fn(&Record) -> bool) -> (i64, i64) {
+        let (mut least, mut most) = (0, 0);
+        for record in self.of(place) {
+            let Action::Add { by, .. } = record.action else { continue };
+            let sure = if is_sure(record) { by } else { 0 };
+            least += sure.min(by);
+            most += sure.max(by);
+        }
+        (least, most)
+    }
+
     /// Every attempt to empty a place.
     pub(crate) fn clears_of(&self, place: Place) -> impl Iterator<Item = &Record> + '_ {
         self.clears.get(&place).into_iter().flatten().map(|id| self.record(*id))

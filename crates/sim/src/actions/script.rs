@@ -1,7 +1,7 @@
 //! Runs actions as Lua scripts, which must give the same results under all faults.
 
 use api::{Call, CallError, ListEnd, ListOperation, Operation, Outcome, PushRule};
-use resp::{ParsedReply, Reply, ReplyLimits, ReplyParser};
+use resp::Reply;
 
 /// Calls one command, or the same with each of two keys.
 const SCRIPT: &str = "
@@ -63,10 +63,7 @@ fn arguments(operation: &Operation) -> Option<Vec<Vec<u8>>> {
 /// Converts a script's reply to the outcome of the equivalent call.
 pub(crate) fn outcome_of(outcome: Outcome) -> Outcome {
     let Outcome::Value(reply) = &outcome else { return outcome };
-    match ReplyParser::new(ReplyLimits::default()).parse(reply) {
-        Ok(ParsedReply::Complete { reply, .. }) => outcome_of_reply(reply),
-        other => panic!("a script is answered with a reply, not {other:?}"),
-    }
+    outcome_of_reply(crate::applications::parse(reply))
 }
 
 fn outcome_of_reply(reply: Reply) -> Outcome {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Checker, Shown};
 use crate::actions::{Action, Seen};
+use crate::history::Record;
 use crate::world::World;
 
 pub(super) struct Lost;
@@ -24,13 +25,7 @@ impl Checker for Lost {
 }
 
 fn check_sum(world: &World<'_>, shown: &Shown, sum: i64) -> Result<(), String> {
-    let (mut least, mut most) = (0, 0);
-    for record in world.history.of(shown.place) {
-        let Action::Add { by, .. } = record.action else { continue };
-        let sure = if record.is_promised() { by } else { 0 };
-        least += sure.min(by);
-        most += sure.max(by);
-    }
+    let (least, most) = world.history.sum_bounds(shown.place, Record::is_promised);
     if (least..=most).contains(&sum) {
         return Ok(());
     }

@@ -30,13 +30,7 @@ fn check_sum(
     must_see: impl Fn(&Record) -> bool,
     sum: i64,
 ) -> Result<(), String> {
-    let (mut least, mut most) = (0, 0);
-    for record in world.history.of(read.action.place()) {
-        let Action::Add { by, .. } = record.action else { continue };
-        let sure = if must_see(record) { by } else { 0 };
-        least += sure.min(by);
-        most += sure.max(by);
-    }
+    let (least, most) = world.history.sum_bounds(read.action.place(), must_see);
     if (least..=most).contains(&sum) {
         return Ok(());
     }
