@@ -24,10 +24,10 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long shards may take to move.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What is under way between nodes that have caught up, in milliseconds.
+/// The replication lag that still counts as caught up, in milliseconds.
 const LAG_MS_MAX: u64 = 1_000;
 
-/// What a cluster is like.
+/// The topology and settings of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     pub(crate) nodes: usize,
@@ -35,7 +35,7 @@ pub(crate) struct Shape {
     /// Nodes of one machine share a rack, so that no two copies are in it.
     pub(crate) nodes_per_machine: usize,
     pub(crate) world: World,
-    /// Lines of every node's configuration; bytes are made durable at once.
+    /// Extra lines for every node's configuration.
     pub(crate) settings: &'static str,
 }
 
@@ -59,7 +59,7 @@ struct Node {
     redis: SocketAddr,
     peers: SocketAddr,
     child: Option<Child>,
-    /// It was told to leave, or is lost for good.
+    /// It has left, or is permanently lost.
     is_gone: bool,
 }
 
@@ -85,7 +85,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Finds a node a place.
+    /// Allocates a node's addresses.
     fn add(&mut self, node: usize) {
         let [redis, peers] = match &self.hosts {
             Some(hosts) => [7001, 9001].map(|port| hosts.address(node, port)),
@@ -120,23 +120,22 @@ impl Cluster {
         Ok(fs::write(config(&self.directory, node), text)?)
     }
 
-    /// Has one more node join, in the place of a lost one or for itself. Returns its number when
-    /// it answers.
+    /// Joins a new node, optionally replacing a lost one. Returns its index once it responds.
     pub(crate) fn join(&mut self, replaced: Option<usize>) -> anyhow::Result<usize> {
         let (node, contact) = (self.len(), self.members().next().context("somebody is there")?);
         self.add(node);
         self.configure(node)?;
-        let mut words = vec!["--join".to_owned(), self.nodes[contact].redis.to_string()];
+        let mut args = vec!["--join".to_owned(), self.nodes[contact].redis.to_string()];
         if let Some(replaced) = replaced {
-            words.extend(["--replace".to_owned(), (replaced + 1).to_string()]);
+            args.extend(["--replace".to_owned(), (replaced + 1).to_string()]);
             self.nodes[replaced].is_gone = true;
         }
-        self.nodes[node].child = Some(self.spawn(node, &words)?);
+        self.nodes[node].child = Some(self.spawn(node, &args)?);
         self.wait_for_answer(node)?;
         Ok(node)
     }
 
-    /// Has a node leave, and stops it when it has given everything away.
+    /// Decommissions a node and stops it.
     pub(crate) fn leave(&mut self, node: usize) -> anyhow::Result<()> {
         let number = (node + 1).to_string();
         self.nodes[node].is_gone = true;
@@ -151,12 +150,12 @@ impl Cluster {
         until("members are at rest", MEMBERS_TIMEOUT, is_over)
     }
 
-    /// Runs the command line against a member; says whether all is well.
-    fn order(&self, words: &[&str]) -> anyhow::Result<bool> {
+    /// Runs the CLI against a member; returns whether it succeeded.
+    fn order(&self, args: &[&str]) -> anyhow::Result<bool> {
         let contact = self.members().next().context("somebody is there")?;
         let address = self.nodes[contact].redis.to_string();
         let mut command = Command::new(&self.binary);
-        let output = command.args(words).args(["--node", &address]).output()?;
+        let output = command.args(args).args(["--node", &address]).output()?;
         Ok(output.status.success())
     }
 
@@ -241,20 +240,20 @@ impl Cluster {
         Ok(())
     }
 
-    fn spawn(&self, node: usize, words: &[String]) -> anyhow::Result<Child> {
+    fn spawn(&self, node: usize, args: &[String]) -> anyhow::Result<Child> {
         let log = fs::File::options().create(true).append(true).open(self.log_path(node))?;
         let mut command = match &self.hosts {
             Some(hosts) => hosts.command(node, &self.binary),
             None => Command::new(&self.binary),
         };
         if let Some(clocks) = &self.clocks {
-            clocks.put_before(node, &mut command)?;
+            clocks.preload(node, &mut command)?;
         }
-        command.args(["serve", "--config"]).arg(config(&self.directory, node)).args(words);
+        command.args(["serve", "--config"]).arg(config(&self.directory, node)).args(args);
         Ok(command.stdout(Stdio::null()).stderr(log).spawn()?)
     }
 
-    /// Starts a second process over a node's directory; returns how it ended and what it said.
+    /// Starts a second process over a node's directory; returns its exit status and the log.
     pub(crate) fn start_again(&self, node: usize) -> anyhow::Result<(ExitStatus, String)> {
         let mut child = self.spawn(node, &[])?;
         let ended = until("the second process ends", TIMEOUT, || child.try_wait().ok().flatten());
@@ -266,7 +265,7 @@ impl Cluster {
         Ok((status, self.log(node)))
     }
 
-    /// Tries to start a node that is down; returns what it says when it does not start.
+    /// Tries to start a node that is down; returns its log if that fails.
     pub(crate) fn try_start(&mut self, node: usize) -> anyhow::Result<Result<(), String>> {
         match self.start_one(node) {
             Ok(()) => Ok(Ok(())),
@@ -288,7 +287,7 @@ impl Cluster {
         Ok(self.nodes[node].child.is_some())
     }
 
-    /// Ends a node as a crash would.
+    /// Sends SIGKILL.
     pub(crate) fn kill(&mut self, node: usize) -> anyhow::Result<()> {
         let mut child = self.nodes[node].child.take().context("the node is down already")?;
         child.kill()?;
@@ -296,7 +295,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends a node in order.
+    /// Shuts a node down gracefully.
     pub(crate) fn stop(&mut self, node: usize) -> anyhow::Result<()> {
         self.signal(node, Signal::TERM)?;
         let mut child = self.nodes[node].child.take().context("the node is down already")?;
@@ -350,19 +349,19 @@ impl Cluster {
     pub(crate) fn wait_until_caught_up(&self) -> anyhow::Result<()> {
         for node in self.members() {
             let what = format!("all others have what node {node} wrote");
-            until(&what, TIMEOUT, || self.is_told(node)).with_context(|| self.log(node))?;
+            until(&what, TIMEOUT, || self.is_caught_up(node)).with_context(|| self.log(node))?;
         }
         Ok(())
     }
 
-    fn is_told(&self, node: usize) -> Option<()> {
+    fn is_caught_up(&self, node: usize) -> Option<()> {
         let status = self.status(node).ok()?;
         let behind = |peer: &Value| {
             let is_late = peer["behind_ms"].as_u64().is_none_or(|ms| ms > LAG_MS_MAX);
             is_late && peer["writes_behind"] != 0
         };
-        let is_told = !status["peers"].as_array()?.iter().any(behind);
-        (is_told && self.has_all_links(node).is_some()).then_some(())
+        let is_caught_up = !status["peers"].as_array()?.iter().any(behind);
+        (is_caught_up && self.has_all_links(node).is_some()).then_some(())
     }
 
     fn has_all_links(&self, node: usize) -> Option<()> {
@@ -372,7 +371,6 @@ impl Cluster {
         (linked + 1 >= self.members().count()).then_some(())
     }
 
-    /// Returns what a node says about itself.
     pub(crate) fn status(&self, node: usize) -> anyhow::Result<Value> {
         let mut client = Client::connect(self.nodes[node].redis, seconds(2))?;
         let reply = client.call(&["STARLING", "STATUS"])?;
@@ -380,7 +378,7 @@ impl Cluster {
         Ok(serde_json::from_slice(text)?)
     }
 
-    /// Where a node keeps everything.
+    /// A node's data directory.
     pub(crate) fn data(&self, node: usize) -> PathBuf {
         self.directory.path().join(format!("n{node}"))
     }
@@ -407,7 +405,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for child in self.nodes.iter_mut().filter_map(|node| node.child.as_mut()) {
-            // A paused process dies as well; one that has ended is what the report is about.
+            // This also kills a paused process. Errors for one that has exited are ignored.
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -1,4 +1,4 @@
-//! Writers: each at its pace, through one node until it fails, then through the next.
+//! Rate-limited writers, each of which fails over to the next node on an error.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,23 +8,22 @@ use resp::Reply;
 
 use crate::client::Client;
 use crate::clock;
-use crate::promises::{Ending, Promises};
+use crate::promises::{AttemptResult, Promises};
 
 const WRITERS_COUNT: usize = 4;
 /// How long a writer waits for a reply before it goes elsewhere.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// How long a writer pauses before it tries the next node: longer than clocks need to tell writes
-/// apart.
+/// The pause before a failover; long enough for the next write to get a later timestamp.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// What the writers did.
 pub(crate) struct Load {
     pub(crate) promises: Vec<Promises>,
-    /// The longest time in which some writer was not acknowledged anything though it tried.
+    /// The longest time that any writer went without a successful write.
     pub(crate) unavailable: Duration,
 }
 
-/// Writes until told to stop, while `during` runs.
+/// Runs the writers until `during` returns.
 pub(crate) fn run<T>(
     nodes: &[SocketAddr],
     rate: u64,
@@ -87,34 +86,34 @@ impl<'a> Writer<'a> {
             let started = clock::now();
             let action = self.promises.decide(&mut self.rng);
             let command = self.promises.command(&action);
-            let ending = self.attempt(&command);
-            self.promises.ended(&action, ending);
-            self.note(started, ending);
+            let result = self.attempt(&command);
+            self.promises.ended(&action, result);
+            self.note(started, result);
         }
         self.unavailable = self.unavailable.max(self.failing_for());
         self
     }
 
-    fn attempt(&mut self, command: &[String]) -> Ending {
-        let words: Vec<&str> = command.iter().map(String::as_str).collect();
+    fn attempt(&mut self, command: &[String]) -> AttemptResult {
+        let args: Vec<&str> = command.iter().map(String::as_str).collect();
         let node = self.nodes[self.at % self.nodes.len()];
         let connected = self.client.take().or_else(|| Client::connect(node, REPLY_TIMEOUT).ok());
-        let reply = connected.map(|mut client| (client.call(&words), client));
+        let reply = connected.map(|mut client| (client.call(&args), client));
         match reply {
             Some((Ok(reply), client)) if !matches!(reply, Reply::Error(_)) => {
                 self.client = Some(client);
-                Ending::Acknowledged
+                AttemptResult::Acknowledged
             }
             _ => {
                 self.at += 1;
                 clock::sleep(PAUSE);
-                Ending::InDoubt
+                AttemptResult::InDoubt
             }
         }
     }
 
-    fn note(&mut self, started: Instant, ending: Ending) {
-        if ending == Ending::Acknowledged {
+    fn note(&mut self, started: Instant, result: AttemptResult) {
+        if result == AttemptResult::Acknowledged {
             self.unavailable = self.unavailable.max(self.failing_for());
             self.failing_since = None;
         } else {

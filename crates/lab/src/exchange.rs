@@ -40,7 +40,7 @@ pub(crate) fn run(size: Size) -> Section {
     section
 }
 
-/// Makes so many values differ and repairs them, by the trees first without keeping it.
+/// Changes values at the source, then measures a dry-run repair by tree and a real one by clock.
 fn measure(pair: &mut Pair, differences: u64) -> Row {
     pair.differ(differences);
     let by_tree = pair.compare_trees();
@@ -49,7 +49,7 @@ fn measure(pair: &mut Pair, differences: u64) -> Row {
 }
 
 fn by_difference(keys: u64, rows: &[Row], copy: Cost, section: &mut Section) {
-    section.say(format!(
+    section.paragraph(format!(
         "{} keys of 16 bytes with values of {VALUE_SIZE}; so many of them have a new value at one \
          of the two. Bytes on the wire in both directions, and messages in brackets.",
         whole(keys)
@@ -124,7 +124,7 @@ fn judge(rows: &[Row], section: &mut Section) {
     );
 }
 
-/// The field's table: how the cost grows with the number of keys.
+/// How the cost grows with the number of keys.
 fn by_size(sizes: &[u64], section: &mut Section) {
     let mut rows = Vec::new();
     for &keys in sizes {
@@ -142,14 +142,14 @@ fn by_size(sizes: &[u64], section: &mut Section) {
             ]);
         }
     }
-    section.say(
+    section.paragraph(
         "By the number of keys: identical replicas cost the same however many there are, and one \
          key costs the same by clock and a path through the tree by tree:",
     );
     section.table(&["", "by clock", "messages", "by tree", "messages"], &rows);
 }
 
-/// The least bytes that tell which of the keys have which new values.
+/// The information-theoretic minimum, in bytes, to identify the changed keys and their values.
 fn limit(keys: u64, differences: u64) -> f64 {
     let (keys, differences) = (keys as f64, differences as f64);
     let ways = ln_factorial(keys) - ln_factorial(differences) - ln_factorial(keys - differences);

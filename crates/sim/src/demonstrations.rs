@@ -1,6 +1,6 @@
-//! Every level, in every state of a cluster: with three owners in each of two datacenters, so many
-//! of them up here and so many there, a call is carried out exactly when its level can be met.
-//! What was answered is on as many disks as the level says; what was refused was not written.
+//! Tests every level against every count of live owners, with three owners in each of two
+//! datacenters. A call succeeds exactly when its level can be met. An acknowledged write is on as
+//! many disks as its level requires, and a refused one on none.
 
 use api::{CallError, Level, Outcome};
 use storage::Crash;
@@ -27,7 +27,7 @@ fn setup() -> Setup {
     }
 }
 
-/// Whether a level can be met with so many owners here and there.
+/// Whether a level can be met with these counts of live owners.
 fn can_be_met(level: Level, local: usize, remote: usize) -> bool {
     match level {
         Level::Any => true,
@@ -67,7 +67,7 @@ impl<'a> Demonstration<'a> {
         assert_eq!(self.world.violation, None);
     }
 
-    /// Lets only so many owners be up in the first datacenter, and in the second.
+    /// Crashes all but `local` owners in the first datacenter and `remote` in the second.
     fn leave(&mut self, local: usize, remote: usize) {
         let mut left = [local, remote];
         for index in 0..self.owners.len() {
@@ -87,11 +87,11 @@ impl<'a> Demonstration<'a> {
         self.world.look(at, call).expect("nodes start").expect("every call is answered")
     }
 
-    /// On how many disks it is, of owners that are up.
+    /// Counts the live owners that have the write.
     fn copies(&mut self) -> usize {
         let up: Vec<usize> =
             self.owners.iter().zip(&self.is_up).filter(|(_, up)| **up).map(|(at, _)| *at).collect();
-        let look = Action::Look { place: PLACE };
+        let look = Action::Read { place: PLACE };
         let mut shows = |at| self.ask(at, &look, (Level::One, Level::One)) == shown();
         up.into_iter().filter(|at| shows(*at)).count()
     }
@@ -103,15 +103,15 @@ impl<'a> Demonstration<'a> {
         }
         for _ in 0..200 {
             self.run(500);
-            if check::what_is_left(&self.world).is_none() {
+            if check::unsettled_reason(&self.world).is_none() {
                 return self.ask(
                     self.asked,
-                    &Action::Look { place: PLACE },
+                    &Action::Read { place: PLACE },
                     (Level::All, Level::All),
                 );
             }
         }
-        panic!("not equal after 100 seconds: {:?}", check::what_is_left(&self.world));
+        panic!("not equal after 100 seconds: {:?}", check::unsettled_reason(&self.world));
     }
 }
 
@@ -123,7 +123,7 @@ fn is_refused(outcome: &Outcome) -> bool {
     let Outcome::Failed(error) = outcome else { return false };
     match error {
         CallError::NotEnoughReplicas { .. } | CallError::NoOwner => true,
-        // Handed to an owner, which says it in words.
+        // A forwarded call returns its error as text.
         CallError::Elsewhere(text) => text.starts_with("level "),
         _ => false,
     }
@@ -172,7 +172,7 @@ fn reads_are_answered_exactly_when_their_level_can_be_met() {
         let written = demonstration.ask(asked, &WRITE, (Level::One, Level::All));
         assert_eq!(written, Outcome::Done, "{what}");
         demonstration.leave(local, remote);
-        let look = Action::Look { place: PLACE };
+        let look = Action::Read { place: PLACE };
         let outcome = demonstration.ask(asked, &look, (level, Level::One));
         if can_be_met(level, local, remote) {
             assert_eq!(outcome, shown(), "{what}");

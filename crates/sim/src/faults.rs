@@ -1,5 +1,4 @@
-//! What goes wrong: one file per fault. A fault strikes, lasts for a while, and ends; several may
-//! overlap, even two of a kind on one node.
+//! Fault injection, one file per fault. Faults may overlap, even two of a kind on one node.
 
 mod clog;
 mod crash;
@@ -30,63 +29,61 @@ pub(crate) use crash::kill;
 pub(crate) use cut::cut_off;
 pub(crate) use jump::JUMP_MS_MAX;
 
-/// Something that goes wrong for a while. Its debug text is its line in the trace.
+/// A temporary fault. Its debug text is its line in the trace.
 pub(crate) trait Fault: fmt::Debug {
-    /// How long it lasts.
     fn span_ms(&self) -> u64;
 
-    /// It begins. An error is a cluster that does not come back.
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String>;
+    /// Starts the fault. An error fails the run, for example if a node cannot restart.
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String>;
 
-    /// It is over.
     fn end(&self, world: &mut World<'_>) -> Result<(), String>;
 }
 
-/// A fault on the menu.
-struct Offer {
+/// A named generator of faults.
+struct FaultKind {
     name: &'static str,
     draw: fn(&mut Rng, &Setup) -> Rc<dyn Fault>,
 }
 
-/// Every fault there is.
-const MENU: [Offer; 13] = [
-    Offer { name: "cut", draw: cut::draw },
-    Offer { name: "crash", draw: crash::draw },
-    Offer { name: "tear", draw: tear::draw },
-    Offer { name: "pause", draw: pause::draw },
-    Offer { name: "jump", draw: jump::draw },
-    Offer { name: "slow", draw: slow::draw },
-    Offer { name: "clog", draw: clog::draw },
-    Offer { name: "wipe", draw: wipe::draw },
-    Offer { name: "restore", draw: restore::draw },
-    Offer { name: "double", draw: double::draw },
-    Offer { name: "rot", draw: rot::draw },
-    Offer { name: "full", draw: full::draw },
-    Offer { name: "flush", draw: flush::draw },
+/// The faults that are enabled by default.
+const DEFAULT_FAULTS: [FaultKind; 13] = [
+    FaultKind { name: "cut", draw: cut::draw },
+    FaultKind { name: "crash", draw: crash::draw },
+    FaultKind { name: "tear", draw: tear::draw },
+    FaultKind { name: "pause", draw: pause::draw },
+    FaultKind { name: "jump", draw: jump::draw },
+    FaultKind { name: "slow", draw: slow::draw },
+    FaultKind { name: "clog", draw: clog::draw },
+    FaultKind { name: "wipe", draw: wipe::draw },
+    FaultKind { name: "restore", draw: restore::draw },
+    FaultKind { name: "double", draw: double::draw },
+    FaultKind { name: "rot", draw: rot::draw },
+    FaultKind { name: "full", draw: full::draw },
+    FaultKind { name: "flush", draw: flush::draw },
 ];
 
-/// What only some worlds have: an operator who changes the members, dates that are hours off, and
-/// processes that are killed on machines that stay up.
-const SPECIAL: [Offer; 3] = [
-    Offer { name: "members", draw: members::draw },
-    Offer { name: "date", draw: date::draw },
-    Offer { name: "kill", draw: crash::draw_kill },
+/// Opt-in faults: membership changes, wall clocks that are hours off, and process kills without a
+/// reboot.
+const OPT_IN_FAULTS: [FaultKind; 3] = [
+    FaultKind { name: "members", draw: members::draw },
+    FaultKind { name: "date", draw: date::draw },
+    FaultKind { name: "kill", draw: crash::draw_kill },
 ];
 
-/// The names of all faults.
+/// The names of the default faults.
 pub(crate) fn names() -> Vec<&'static str> {
-    MENU.iter().map(|offer| offer.name).collect()
+    DEFAULT_FAULTS.iter().map(|kind| kind.name).collect()
 }
 
 /// Draws one of the faults that a setup allows; there must be one.
 pub(crate) fn draw(rng: &mut Rng, setup: &Setup) -> Rc<dyn Fault> {
     let name = setup.faults[rng.usize(0..setup.faults.len())];
-    let offer = MENU.iter().chain(&SPECIAL).find(|offer| offer.name == name);
-    let offer = offer.unwrap_or_else(|| panic!("`{name}` is not on the menu of faults"));
-    (offer.draw)(rng, setup)
+    let kind = DEFAULT_FAULTS.iter().chain(&OPT_IN_FAULTS).find(|kind| kind.name == name);
+    let kind = kind.unwrap_or_else(|| panic!("`{name}` is not on the menu of faults"));
+    (kind.draw)(rng, setup)
 }
 
-/// How long most faults last: sometimes hardly, sometimes until the end.
+/// Draws a duration, from a few milliseconds to the whole run.
 fn span(rng: &mut Rng, setup: &Setup) -> u64 {
     match rng.u8(0..8) {
         0 => rng.u64(1..50),
@@ -95,7 +92,7 @@ fn span(rng: &mut Rng, setup: &Setup) -> u64 {
     }
 }
 
-/// Where the nodes of an outage stand in the world.
+/// The machine indices of an outage's nodes.
 pub(crate) fn indices(outage: &Outage) -> Vec<usize> {
     outage.nodes.iter().map(|number| *number as usize - 1).collect()
 }

@@ -15,58 +15,57 @@ use crate::setup::Setup;
 use crate::surface::Surface;
 
 /// The store that simulated nodes run on.
-pub(crate) type Body = DurableStore;
+pub(crate) type SimStore = DurableStore;
 
-/// Background work of one turn: little, so that it is cut off in many places.
+/// The background work per turn; small, so that crashes interrupt it at many points.
 const WORK_SIZE: usize = 4 << 10;
 
-/// What is wrong with a disk, so that its process may end, and need not start.
+/// Injected disk faults, which excuse a crash or a failed start.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Ailment {
+pub(crate) struct DiskFaults {
     /// How many faults keep it from writing.
     pub(crate) refuses: u32,
     /// Some of its bytes were changed.
     pub(crate) is_rotten: bool,
-    /// A process has ended over that: the next one would too.
+    /// A process has failed on the corruption, and the next one would too.
     pub(crate) is_ruined: bool,
 }
 
 /// Why a process did not start.
 #[derive(Debug)]
-pub(crate) enum Unable {
-    /// The disk does not take what it must write.
+pub(crate) enum StartError {
+    /// The disk rejects writes.
     Refused,
     /// Its data is damaged beyond what a checkpoint covers, as it may be on such a disk: the
     /// operator has to give it an empty one.
     Damaged,
-    /// It should have started.
+    /// No injected fault explains the failure.
     Broken(String),
 }
 
 pub(crate) struct Machine {
     pub(crate) id: NodeId,
-    pub(crate) process: Option<Node<Body>>,
+    pub(crate) process: Option<Node<SimStore>>,
     pub(crate) clock: Clock,
-    /// What the last process has kept of the time; it is of no use once the machine was down.
+    /// The cluster time saved by the last process; invalid after a reboot.
     kept_time: Option<KeptTime>,
     /// It is lost for good.
     pub(crate) is_lost: bool,
     /// How many faults keep it down.
     pub(crate) held: u32,
-    /// How many faults keep it from doing anything; what arrives waits.
+    /// How many faults pause it; events queue up meanwhile.
     pub(crate) paused: u32,
     pub(crate) waiting: Vec<Event>,
-    pub(crate) ailment: Ailment,
+    pub(crate) disk_faults: DiskFaults,
     surface: Surface,
     disk: SimDisk,
-    /// Tells the store of itself, in another file of the same directory.
+    /// Holds the store's identity file.
     identity: SimDisk,
     /// The incarnation that the directory names; 0 when it is empty.
     incarnation: u32,
-    /// The files of the directory are copies, as a process can tell.
     datacenter: String,
     members: Vec<MemberConfig>,
-    /// What the cluster said when it let this machine's node in.
+    /// The roster that this node received when it was admitted.
     roster: Option<Roster>,
     seed: u64,
     opened: u64,
@@ -77,7 +76,7 @@ pub(crate) struct Backup {
     data: SimDisk,
     identity: SimDisk,
     incarnation: u32,
-    /// With the start of the machine that it counts from.
+    /// With the boot time that it is relative to.
     kept_time: Option<(Millis, KeptTime)>,
     is_rotten: bool,
 }
@@ -99,7 +98,7 @@ impl Machine {
             held: 0,
             paused: 0,
             waiting: Vec::new(),
-            ailment: Ailment::default(),
+            disk_faults: DiskFaults::default(),
             surface: Surface::default(),
             disk: SimDisk::new(seed),
             identity: SimDisk::new(!seed),
@@ -123,38 +122,38 @@ impl Machine {
     }
 
     /// Starts a process on what the disk holds.
-    pub(crate) fn start(&mut self, now: Millis, setup: &Setup) -> Result<(), Unable> {
+    pub(crate) fn start(&mut self, now: Millis, setup: &Setup) -> Result<(), StartError> {
         let outcome = self.open(now, setup);
         if outcome.is_err() {
-            // What the attempt has locked is free again.
+            // Releases the locks of the failed attempt.
             self.crash(Crash::Process);
         }
         outcome
     }
 
-    fn open(&mut self, now: Millis, setup: &Setup) -> Result<(), Unable> {
-        if self.ailment.is_ruined {
-            return Err(Unable::Damaged);
+    fn open(&mut self, now: Millis, setup: &Setup) -> Result<(), StartError> {
+        if self.disk_faults.is_ruined {
+            return Err(StartError::Damaged);
         }
         let opened =
             DurableStore::open(self.disk.process(), self.identity.process(), self.options(setup));
-        let (mut store, recovery) = opened.map_err(|error| self.unable(&error))?;
+        let (mut store, recovery) = opened.map_err(|error| self.start_error(&error))?;
         let report = &recovery.report;
         if let Some(damage) = report.damage.iter().find(|damage| !damage.is_covered) {
             return Err(self.damaged(&damage.what));
         }
-        let wall = self.clock.shows(now);
+        let wall = self.clock.wall(now);
         if self.incarnation == 0 {
             self.incarnation = incarnation_at(wall).0;
         } else if !setup.is_broken(Mutation::IncarnationKept) {
             self.incarnation = incarnation_after(Incarnation(self.incarnation), wall).0;
         }
         if setup.is_broken(Mutation::ReplaySkipped) {
-            while store.replay(&mut Vec::new()).map_err(|error| self.unable(&error))? {}
+            while store.replay(&mut Vec::new()).map_err(|error| self.start_error(&error))? {}
         }
         let opened = Node::open(self.config(setup), store, self.clocks(now));
         let process = opened.map_err(|error| match error {
-            OpenError::Log(error) => self.unable(&error),
+            OpenError::Log(error) => self.start_error(&error),
             error => self.damaged(&error.to_string()),
         })?;
         self.process = Some(with_wrong_rule(process, setup));
@@ -162,8 +161,8 @@ impl Machine {
     }
 
     fn clocks(&self, now: Millis) -> Clocks {
-        let (kept, wall) = (self.kept_time, self.clock.shows(now));
-        Clocks { now: self.clock.runs(now), wall, kept }
+        let (kept, wall) = (self.kept_time, self.clock.wall(now));
+        Clocks { now: self.clock.monotonic(now), wall, kept }
     }
 
     fn options(&mut self, setup: &Setup) -> Options {
@@ -179,15 +178,19 @@ impl Machine {
         }
     }
 
-    fn unable(&self, error: &StoreError) -> Unable {
+    fn start_error(&self, error: &StoreError) -> StartError {
         match error {
-            _ if self.ailment.refuses > 0 => Unable::Refused,
+            _ if self.disk_faults.refuses > 0 => StartError::Refused,
             error => self.damaged(&error.to_string()),
         }
     }
 
-    fn damaged(&self, what: &str) -> Unable {
-        if self.ailment.is_rotten { Unable::Damaged } else { Unable::Broken(what.into()) }
+    fn damaged(&self, what: &str) -> StartError {
+        if self.disk_faults.is_rotten {
+            StartError::Damaged
+        } else {
+            StartError::Broken(what.into())
+        }
     }
 
     /// Ends the process at once; the disk keeps what it had made durable, and perhaps more.
@@ -199,7 +202,7 @@ impl Machine {
         self.identity.crash(crash);
     }
 
-    /// The machine is started again: its monotonic clock begins anew.
+    /// Reboots the machine, which resets its monotonic clock.
     pub(crate) fn boot(&mut self, now: Millis) {
         self.clock.boot(now);
         self.kept_time = None;
@@ -217,12 +220,12 @@ impl Machine {
         let seed = self.seed;
         self.disk = SimDisk::new(seed);
         self.identity = SimDisk::new(!seed);
-        self.ailment = Ailment { refuses: self.ailment.refuses, ..Ailment::default() };
+        self.disk_faults =
+            DiskFaults { refuses: self.disk_faults.refuses, ..DiskFaults::default() };
         self.kept_time = None;
     }
 
-    /// Copies the directory as it is now, as a backup does; nothing while there is no process to
-    /// tell what is there.
+    /// Copies the directory; `None` while the process is down.
     pub(crate) fn backup(&self) -> Option<Backup> {
         let (data, identity) = (self.disk.copy(self.seed), self.identity.copy(!self.seed));
         for disk in [&data, &identity] {
@@ -237,7 +240,7 @@ impl Machine {
             identity,
             incarnation: self.incarnation,
             kept_time: self.kept_time.map(|kept| (self.clock.booted(), kept)),
-            is_rotten: self.ailment.is_rotten,
+            is_rotten: self.disk_faults.is_rotten,
         })
     }
 
@@ -249,10 +252,10 @@ impl Machine {
         self.incarnation = backup.incarnation;
         let booted = self.clock.booted();
         self.kept_time = backup.kept_time.filter(|(of, _)| *of == booted).map(|(_, kept)| kept);
-        self.ailment.is_rotten |= backup.is_rotten;
+        self.disk_faults.is_rotten |= backup.is_rotten;
     }
 
-    /// Tries to start a second process on the directory. True when it was let.
+    /// Tries to start a second process on the directory. Returns whether it succeeded.
     pub(crate) fn starts_twice(&mut self, setup: &Setup) -> bool {
         let options = self.options(setup);
         DurableStore::open(self.disk.process(), self.identity.process(), options).is_ok()
@@ -265,44 +268,44 @@ impl Machine {
         let Some(name) = rng.choice(&names) else { return };
         let len = disk.len(name).ok().and_then(|len| usize::try_from(len).ok()).unwrap_or(0);
         if len > 0 {
-            self.ailment.is_rotten |= self.disk.flip(name, rng.usize(0..len), 1 << rng.u8(0..8));
+            self.disk_faults.is_rotten |=
+                self.disk.flip(name, rng.usize(0..len), 1 << rng.u8(0..8));
         }
     }
 
-    /// The disk stops taking bytes soon.
+    /// Leaves only `room` free bytes on the disk.
     pub(crate) fn fill(&mut self, room: u64) {
-        self.ailment.refuses += 1;
+        self.disk_faults.refuses += 1;
         self.disk.set_capacity(self.disk.used() + room);
     }
 
     /// The disk stops flushing, with an error.
     pub(crate) fn stop_flushing(&mut self) {
-        self.ailment.refuses += 1;
+        self.disk_faults.refuses += 1;
         self.disk.set_sync_fault(SyncFault::Failing);
     }
 
-    /// The disk does what it should again.
-    pub(crate) fn mend(&mut self) {
-        self.ailment.refuses = self.ailment.refuses.saturating_sub(1);
-        if self.ailment.refuses == 0 {
+    /// Ends one disk fault.
+    pub(crate) fn heal(&mut self) {
+        self.disk_faults.refuses = self.disk_faults.refuses.saturating_sub(1);
+        if self.disk_faults.refuses == 0 {
             self.disk.set_capacity(u64::MAX);
             self.disk.set_sync_fault(SyncFault::Honest);
         }
     }
 
-    /// Whether clients are served: what they say waits while the process starts.
+    /// Whether the process is up and has finished starting.
     pub(crate) fn serves(&self) -> bool {
         self.process.as_ref().is_some_and(|process| !process.is_starting())
     }
 
-    /// One turn: the event is handled, then the disk gets its due, then the outbox may leave. A
-    /// disk that fails ends the process, and nothing of the turn leaves.
+    /// One turn: handles the event, commits the store and returns the outbox. A disk error kills
+    /// the process and discards the outbox.
     pub(crate) fn turn(&mut self, now: Millis, event: Event, setup: &Setup) -> Option<Outbox> {
         self.act(now, setup, |node, clock, out| node.handle(clock, event, out))
     }
 
-    /// Gives the process an order of the operator's, and returns what it answers: what is known of
-    /// the members when it has taken the order.
+    /// Submits a membership change. Returns the outbox, and the new roster or the error.
     pub(crate) fn order(
         &mut self,
         now: Millis,
@@ -317,7 +320,7 @@ impl Machine {
         (out, answer)
     }
 
-    /// Accepts a shard's remaining rows, as an operator's last resort, and says whether they are
+    /// Accepts a shard's remaining rows, as an operator's last resort, and returns whether they are
     /// readable.
     pub(crate) fn accept(
         &mut self,
@@ -338,14 +341,14 @@ impl Machine {
         &mut self,
         now: Millis,
         setup: &Setup,
-        action: impl FnOnce(&mut Node<Body>, Instant, &mut Outbox),
+        action: impl FnOnce(&mut Node<SimStore>, Instant, &mut Outbox),
     ) -> Option<Outbox> {
-        let (clock, wall) = (self.clock.runs(now), self.clock.shows(now));
+        let (clock, wall) = (self.clock.monotonic(now), self.clock.wall(now));
         let process = self.process.as_mut()?;
         process.set_wall_clock(clock, wall);
         let mut out = Outbox::default();
         action(process, clock, &mut out);
-        self.surface.carry_out((self.id, setup), process, clock, &mut out);
+        self.surface.run_commands((self.id, setup), process, clock, &mut out);
         if let Some(incarnation) = out.incarnation {
             self.incarnation = incarnation.0;
         }
@@ -353,20 +356,21 @@ impl Machine {
         match end_turn(process, clock, out.is_checkpoint_due, setup) {
             Ok(()) => Some(out),
             Err(_) => {
-                self.ailment.is_ruined = self.ailment.is_rotten && self.ailment.refuses == 0;
+                self.disk_faults.is_ruined =
+                    self.disk_faults.is_rotten && self.disk_faults.refuses == 0;
                 self.crash(Crash::Process);
                 None
             }
         }
     }
 
-    /// How far the time by which the process goes is ahead of the true one.
+    /// How far the node's cluster time is ahead of true time.
     pub(crate) fn time_ahead_ms(&self, now: Millis) -> i64 {
-        let time = self.process.as_ref().map_or(now, |node| node.time(self.clock.runs(now)));
+        let time = self.process.as_ref().map_or(now, |node| node.time(self.clock.monotonic(now)));
         time.0.wrapping_sub(now.0).cast_signed()
     }
 
-    /// Tells this process from those before it.
+    /// Distinguishes this process from earlier ones.
     pub(crate) const fn opened(&self) -> u64 {
         self.opened
     }
@@ -375,7 +379,7 @@ impl Machine {
         self.process.is_some()
     }
 
-    /// Whether a process runs here that knows the time, whatever the date shows.
+    /// Whether a running process here is certain of cluster time.
     pub(crate) fn knows_time(&self) -> bool {
         let process = self.process.as_ref().filter(|_| self.paused == 0);
         process.is_some_and(|node| node.clock_status().is_certain)
@@ -421,19 +425,19 @@ impl Machine {
 }
 
 #[cfg(feature = "mutation")]
-fn with_wrong_rule(mut process: Node<Body>, setup: &Setup) -> Node<Body> {
+fn with_wrong_rule(mut process: Node<SimStore>, setup: &Setup) -> Node<SimStore> {
     process.mutate(setup.mutation.and_then(Mutation::of_node));
     process
 }
 
 #[cfg(not(feature = "mutation"))]
-const fn with_wrong_rule(process: Node<Body>, _: &Setup) -> Node<Body> {
+const fn with_wrong_rule(process: Node<SimStore>, _: &Setup) -> Node<SimStore> {
     process
 }
 
-/// What the server's turn does too, in the same order.
+/// Mirrors the end of the server's turn, in the same order.
 fn end_turn(
-    process: &mut Node<Body>,
+    process: &mut Node<SimStore>,
     now: Instant,
     is_due: bool,
     setup: &Setup,
@@ -444,7 +448,7 @@ fn end_turn(
         process.store_mut().checkpoint().map_err(text)?;
         process.note_kept();
     }
-    // Now and then it is done all the same: what is never written is never found missing.
+    // The mutation still commits occasionally, so that flushes are late and not absent.
     if !setup.is_broken(Mutation::FlushLate) || now.0.is_multiple_of(8) {
         process.store_mut().commit_turn(storage::Millis(now.0)).map_err(text)?;
     }

@@ -1,25 +1,24 @@
-//! What checkers are told while a run goes on.
+//! The events that checkers observe during a run.
 
 use wire::Message;
 
 use crate::history::{Record, RecordId};
 use crate::world::World;
 
-/// Something that happened in the world.
 #[derive(Debug)]
 pub(crate) enum Observed<'a> {
     /// A node has handled an event.
     Turned { at: usize },
     /// A node sends a message.
     Sent { at: usize, message: &'a Message },
-    /// A node takes a message.
+    /// A node receives a message.
     Arrived { from: usize, at: usize, message: &'a Message },
     /// A client got its answer.
     Answered { record: RecordId },
     /// All owners have what is promised on their disks.
     Settled,
-    /// A node's disk lost what it may have promised.
-    Wounded { at: usize },
+    /// A node's disk may have lost acknowledged writes.
+    DataLost { at: usize },
 }
 
 impl Observed<'_> {
@@ -27,6 +26,6 @@ impl Observed<'_> {
     pub(crate) fn read<'a>(&self, world: &'a World<'_>) -> Option<&'a Record> {
         let Observed::Answered { record } = self else { return None };
         let record = world.history.record(*record);
-        (record.action.is_read() && record.answered_well().is_some()).then_some(record)
+        (record.action.is_read() && record.succeeded_at().is_some()).then_some(record)
     }
 }

@@ -13,13 +13,13 @@ use storage::Crash;
 use wire::Roster;
 
 use crate::clock::Clock;
-use crate::machine::{Body, Machine};
+use crate::machine::{Machine, SimStore};
 use crate::world::{Due, RESTART_MS, START, World};
 
-/// How long it takes until a refused order is given again.
+/// The delay before a refused change is retried.
 const AGAIN_MS: u64 = 500;
 
-/// What the operator has in mind.
+/// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// A new node joins.
@@ -69,14 +69,14 @@ impl World<'_> {
                 }
                 self.lose(at);
                 self.orders.lost = Some((at, is_replaced));
-                self.bury()
+                self.remove_lost_member()
             }
             _ => Ok(()),
         }
     }
 
-    /// Orders what has to happen to the lost machine's member, until a node accepts the order.
-    pub(crate) fn bury(&mut self) -> Result<(), String> {
+    /// Removes or replaces the lost machine's member, retrying until a node accepts the change.
+    pub(crate) fn remove_lost_member(&mut self) -> Result<(), String> {
         let Some((lost, is_replaced)) = self.orders.lost else { return Ok(()) };
         let (id, present) = (self.machines[lost].id, self.present());
         if self.is_forgotten(id) {
@@ -88,7 +88,7 @@ impl World<'_> {
             let members = process.map(|node| node.members()).unwrap_or_default();
             let state = members.iter().find(|member| member.id == id).map(|member| member.state);
             if state.is_some_and(|state| state == MemberState::Leaving || state.is_out()) {
-                // A node accepted the order and died before it could say so.
+                // A node accepted the order and died before it replied.
                 self.orders.dismissed.insert(id);
             } else if is_replaced && state != Some(MemberState::Joining) {
                 let seed = u64::from(id.0) << 40;
@@ -101,7 +101,7 @@ impl World<'_> {
                 return Ok(());
             }
         }
-        self.after(AGAIN_MS, Due::Bury);
+        self.after(AGAIN_MS, Due::RemoveLostMember);
         Ok(())
     }
 
@@ -117,7 +117,7 @@ impl World<'_> {
 
     /// Where rows are damaged, and no intact replica has everything that is known there, the
     /// operator must accept the losses: nodes never decide that by themselves.
-    pub(crate) fn decide(&mut self) {
+    pub(crate) fn accept_damaged_shards(&mut self) {
         for shard in 0..self.setup.shards {
             let holding = |machine: &Machine| {
                 let process = machine.process.as_ref()?;
@@ -137,21 +137,20 @@ impl World<'_> {
                 continue;
             }
             let who = self.name(at);
-            self.trace.tell(self.now, &who, || format!("is told to take shard {shard} as it is"));
+            self.trace.log(self.now, &who, || format!("is told to take shard {shard} as it is"));
             let (out, is_accepted) = self.machines[at].accept(self.now, shard, self.setup);
             self.turned(at, out, true);
             if !is_accepted {
-                // What is left cannot be read: then an empty disk is all that helps.
+                // The remaining rows are unreadable, so wipe the disk.
                 self.crash(at, Crash::Process);
                 self.machines[at].wipe();
-                self.wound(at);
+                self.record_data_loss(at);
                 self.after(RESTART_MS, Due::Restart(at));
             }
         }
     }
 
-    /// A machine that is lost may have been the only one to know what others wait for. That is for
-    /// a person to give up.
+    /// Force-removes a lost member, which may have had the only copy of data that others wait for.
     pub(crate) fn accept_losses(&mut self) {
         let present = self.present();
         let Some(by) = present.first() else { return };
@@ -167,7 +166,7 @@ impl World<'_> {
         }
     }
 
-    /// What of the last changes is still to be done; nothing when members are at rest.
+    /// Describes an unfinished membership change, if any.
     pub(crate) fn change_under_way(&self) -> Option<String> {
         if let Some((lost, _)) = self.orders.lost {
             return Some(format!("n{} is lost and still a member", lost + 1));
@@ -195,14 +194,14 @@ impl World<'_> {
         None
     }
 
-    /// Says whether a machine's node takes part, as far as it knows.
+    /// Returns whether a machine's node takes part, as far as it knows.
     pub(crate) fn is_member(&self, at: usize) -> bool {
         let process = self.machines[at].process.as_ref();
         process.is_some_and(|process| !process.own_state().is_out())
     }
 
-    /// Says whether one of two nodes knows the other, so that they link.
-    pub(crate) fn are_acquainted(&self, left: usize, right: usize) -> bool {
+    /// Returns whether one of two nodes knows the other, so that they link.
+    pub(crate) fn know_each_other(&self, left: usize, right: usize) -> bool {
         let knows = |one: usize, other: usize| {
             let process = self.machines[one].process.as_ref();
             process.is_some_and(|process| process.has_member(self.machines[other].id))
@@ -210,12 +209,12 @@ impl World<'_> {
         !self.setup.has_changes() || knows(left, right) || knows(right, left)
     }
 
-    /// The members that are up and take part.
+    /// The running members that are active.
     fn present(&self) -> Vec<usize> {
         self.standing_at(MemberState::Active)
     }
 
-    /// The members that are up and so far on their way, as far as they know.
+    /// The running members that consider themselves in this state.
     fn standing_at(&self, wanted: MemberState) -> Vec<usize> {
         let is_present = |at: &usize| {
             let machine = &self.machines[*at];
@@ -237,11 +236,11 @@ impl World<'_> {
         (0..self.machines.len()).filter(is_beside).count()
     }
 
-    /// One owner of three may be lost for good, when no earlier one has still to be replaced: two
-    /// would be a loss, not a test.
+    /// Allows losing one owner of three, and only after any earlier loss is repaired. Losing two
+    /// could destroy acknowledged writes.
     fn may_lose(&self, at: usize) -> bool {
         let mut present = self.machines.iter().filter_map(|machine| machine.process.as_ref());
-        let is_missed = |process: &node::Node<Body>| {
+        let is_missed = |process: &node::Node<SimStore>| {
             process.members().iter().any(|member| {
                 // An admitted node may not have started yet.
                 let machine = self.machines.get(self.index(member.id));
@@ -257,10 +256,10 @@ impl World<'_> {
 
     fn lose(&mut self, at: usize) {
         let who = self.name(at);
-        self.trace.tell(self.now, &who, || "is lost for good".into());
+        self.trace.log(self.now, &who, || "is lost for good".into());
         self.machines[at].is_lost = true;
         self.crash(at, Crash::Power);
-        self.wound(at);
+        self.record_data_loss(at);
     }
 
     /// Lets a node in, perhaps in the place of another, and starts its machine.
@@ -289,15 +288,15 @@ impl World<'_> {
         }
     }
 
-    /// Gives an order to a node; returns what it knows of the members when it takes it. One that
-    /// dies while it is told may have kept it all the same.
+    /// Submits a change to a node and returns its roster if accepted. A node that crashes meanwhile
+    /// may still have stored the change.
     fn order(&mut self, by: usize, change: &MemberChange) -> Option<Roster> {
         let who = self.name(by);
         let (out, answer) = self.machines[by].order(self.now, change, self.setup);
-        self.trace.tell(self.now, &who, || match &answer {
-            Some(Ok(_)) => format!("is ordered to {}", words(change)),
-            Some(Err(error)) => format!("refuses to {}: {error}", words(change)),
-            None => format!("dies when it is ordered to {}", words(change)),
+        self.trace.log(self.now, &who, || match &answer {
+            Some(Ok(_)) => format!("is ordered to {}", describe(change)),
+            Some(Err(error)) => format!("refuses to {}: {error}", describe(change)),
+            None => format!("dies when it is ordered to {}", describe(change)),
         });
         self.turned(by, out, true);
         answer?.ok()
@@ -318,7 +317,7 @@ fn admission(id: NodeId, datacenter: &str, replaces: Option<NodeId>) -> MemberCh
     })
 }
 
-fn words(change: &MemberChange) -> String {
+fn describe(change: &MemberChange) -> String {
     match change {
         MemberChange::Admit(Admission { id, replaces: None, .. }) => format!("let n{} in", id.0),
         MemberChange::Admit(Admission { id, replaces: Some(old), .. }) => {

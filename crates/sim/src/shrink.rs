@@ -3,7 +3,7 @@
 use crate::plan::{Act, Plan};
 use crate::run::{Violation, carry_out};
 
-/// Leaves out what the failure does not need; at most so many runs are spent on it.
+/// Removes the steps that the failure does not need, using at most `runs_max` runs.
 #[must_use]
 pub fn shrink(plan: &Plan, violation: &Violation, runs_max: u32) -> (Plan, Violation) {
     let mut shrinking =
@@ -52,7 +52,7 @@ impl Shrinking {
             let mut plan = self.plan.clone();
             plan.steps.retain(|step| match step.act {
                 Act::Ask { client: asking, .. } => asking != client,
-                Act::Strike(_) => true,
+                Act::Inject(_) => true,
             });
             self.offer(plan);
         }

@@ -107,7 +107,7 @@ impl ReadRepairs {
         }
         detect_rollback(cx, from, shard.0, &wanted.applied);
         note_covered(cx, from, shard.0, &wanted.applied);
-        // To find what touches a key, all that the peer has missed would be read back.
+        // Finding a key's operations would read the peer's whole backlog from the log.
         if exchange.offers_snapshot(cx, from, shard.0, wanted) {
             let given = GroupsGiven::StateNeeded;
             cx.send(from, Message::Given { shard, request, given });

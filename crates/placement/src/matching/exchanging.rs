@@ -1,8 +1,8 @@
-//! Places for the shards that the order of costs left over, by passing other copies on.
+//! Places the shards that the greedy pass left over, by moving other copies.
 //!
-//! A left over shard asks its candidates, best first. One that is full passes a shard on, the one
-//! it wants least of those for which another candidate with room will do. So no capacity is
-//! exceeded, and as few copies as possible are not where their cost would have them.
+//! A leftover shard tries its candidates, best first. A full candidate gives up its highest-cost
+//! shard that fits another candidate with room. No capacity is exceeded, and few copies leave their
+//! preferred owner.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ use crate::score::Cost;
 /// What each candidate holds, by cost.
 type Holdings = Vec<BTreeSet<(Cost, ShardId)>>;
 
-/// One copy that is passed on to make room.
-struct Passing {
+/// One copy that is moved to make room.
+struct Relocation {
     shard: ShardId,
     from: Ranked,
     to: Ranked,
@@ -46,7 +46,7 @@ impl Matching<'_> {
         holdings
     }
 
-    /// Finds a place for one copy of a shard; tells whether there was one.
+    /// Places one copy of a shard. Returns whether it succeeded.
     fn place(&mut self, shard: ShardId, raise: u32, holdings: &mut Holdings) -> bool {
         let mut ranking: Vec<Ranked> = ranked(self.candidates, shard).collect();
         ranking.sort_unstable();
@@ -55,8 +55,8 @@ impl Matching<'_> {
                 continue;
             }
             if !self.has_room(index, raise) {
-                let Some(passing) = self.passing(index, raise, holdings) else { continue };
-                self.pass(&passing, holdings);
+                let Some(relocation) = self.relocation(index, raise, holdings) else { continue };
+                self.relocate(&relocation, holdings);
             }
             self.take(shard, (cost, index));
             holdings[index].insert((cost, shard));
@@ -65,19 +65,19 @@ impl Matching<'_> {
         false
     }
 
-    /// What a full candidate can pass on, and to which candidates.
-    fn passing(&self, from: usize, raise: u32, holdings: &Holdings) -> Option<Passing> {
+    /// Finds a copy to move off a full candidate, and its new owner.
+    fn relocation(&self, from: usize, raise: u32, holdings: &Holdings) -> Option<Relocation> {
         let with_room: Vec<usize> =
             (0..self.candidates.len()).filter(|&index| self.has_room(index, raise)).collect();
         holdings[from].iter().rev().find_map(|&(cost, shard)| {
             let fitting = with_room.iter().filter(|&&to| self.fits(shard, to, Some(from)));
             let to = fitting.map(|&to| (self.candidates[to].cost_of(shard), to)).min()?;
-            Some(Passing { shard, from: (cost, from), to })
+            Some(Relocation { shard, from: (cost, from), to })
         })
     }
 
-    fn pass(&mut self, passing: &Passing, holdings: &mut Holdings) {
-        let &Passing { shard, from, to } = passing;
+    fn relocate(&mut self, relocation: &Relocation, holdings: &mut Holdings) {
+        let &Relocation { shard, from, to } = relocation;
         self.taken[usize::from(shard.0)].retain(|pair| *pair != from);
         self.loads[from.1] -= 1;
         holdings[from.1].remove(&(from.0, shard));

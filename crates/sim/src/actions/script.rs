@@ -1,7 +1,7 @@
-//! The same actions as scripts: what they come to must be the same, under all faults.
+//! Runs actions as Lua scripts, which must give the same results under all faults.
 
 use api::{Call, CallError, ListEnd, ListOperation, Operation, Outcome, PushRule};
-use resp::{ParsedReply, Reply, ReplyLimits, ReplyParser};
+use resp::Reply;
 
 /// Calls one command, or the same with each of two keys.
 const SCRIPT: &str = "
@@ -12,19 +12,19 @@ end
 if #KEYS == 1 then return replies[1] end
 return replies";
 
-/// The script that does what a call does; nothing when there is none that is answered alike.
+/// The script equivalent to a call, if one gives the same reply.
 pub(crate) fn scripted(call: &Call, only_shard: bool, shard_count: u16) -> Option<Call> {
-    let (keys, words) = match &call.operation {
+    let (keys, arguments) = match &call.operation {
         Operation::Batch(batch) => {
             let mut parts = batch.parts.iter();
             let first = parts.next().filter(|_| batch.parts.len() == 2)?;
             let second = parts.next().filter(|part| part.operation == first.operation)?;
-            (vec![first.key.clone(), second.key.clone()], words(&first.operation)?)
+            (vec![first.key.clone(), second.key.clone()], arguments(&first.operation)?)
         }
-        operation => (vec![call.key.clone()], words(operation)?),
+        operation => (vec![call.key.clone()], arguments(operation)?),
     };
     let head = [b"EVAL".to_vec(), SCRIPT.into(), keys.len().to_string().into()];
-    let command = head.into_iter().chain(keys).chain(words).collect();
+    let command = head.into_iter().chain(keys).chain(arguments).collect();
     let database = call.keyspace.0.checked_sub(1)?;
     let levels = [call.read, call.write];
     let shard = only_shard.then_some(shard_count);
@@ -33,7 +33,7 @@ pub(crate) fn scripted(call: &Call, only_shard: bool, shard_count: u16) -> Optio
 }
 
 /// A command that does what an operation does to its key.
-fn words(operation: &Operation) -> Option<Vec<Vec<u8>>> {
+fn arguments(operation: &Operation) -> Option<Vec<Vec<u8>>> {
     let with = |name: &str, rest: Vec<Vec<u8>>| {
         Some([name.as_bytes().to_vec()].into_iter().chain(rest).collect())
     };
@@ -60,13 +60,10 @@ fn words(operation: &Operation) -> Option<Vec<Vec<u8>>> {
     }
 }
 
-/// What the reply of a script says, as the outcome of the call that it stands for.
+/// Converts a script's reply to the outcome of the equivalent call.
 pub(crate) fn outcome_of(outcome: Outcome) -> Outcome {
     let Outcome::Value(reply) = &outcome else { return outcome };
-    match ReplyParser::new(ReplyLimits::default()).parse(reply) {
-        Ok(ParsedReply::Complete { reply, .. }) => outcome_of_reply(reply),
-        other => panic!("a script is answered with a reply, not {other:?}"),
-    }
+    outcome_of_reply(crate::applications::parse(reply))
 }
 
 fn outcome_of_reply(reply: Reply) -> Outcome {

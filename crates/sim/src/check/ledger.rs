@@ -1,21 +1,21 @@
-//! The ledger tells the truth: while a node says that a peer has a write, the peer has it, and when
-//! all is over, every write has been reported. A disk that loses what it had makes true reports
-//! false; then nothing is claimed until all owners have become equal.
+//! The ledger is accurate: a peer has every write that the ledger records for it, and every write
+//! is eventually reported. After data loss on a disk, the check is suspended until all owners are
+//! equal again.
 
 use causality::{Clock, NodeId};
 
 use super::Checker;
-use crate::machine::Body;
+use crate::machine::SimStore;
 use crate::observed::Observed;
 use crate::world::World;
 
-/// How many turns pass at least between two looks; in a big cluster, as many as it has pairs.
+/// The minimum number of turns between checks; it grows with the cluster.
 const EVERY: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Ledger {
     turns: usize,
-    is_wounded: bool,
+    has_lost_data: bool,
 }
 
 impl Checker for Ledger {
@@ -25,20 +25,24 @@ impl Checker for Ledger {
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
         match observed {
-            Observed::Wounded { .. } => self.is_wounded = true,
-            Observed::Settled => self.is_wounded = false,
+            Observed::DataLost { .. } => self.has_lost_data = true,
+            Observed::Settled => self.has_lost_data = false,
             Observed::Turned { .. } => self.turns += 1,
             _ => {}
         }
         let every = EVERY.max(world.machines.len().pow(2));
         let is_due =
             matches!(observed, Observed::Turned { .. }) && self.turns.is_multiple_of(every);
-        if is_due && !self.is_wounded && !world.setup.has_changes() { look(world) } else { Ok(()) }
+        if is_due && !self.has_lost_data && !world.setup.has_changes() {
+            look(world)
+        } else {
+            Ok(())
+        }
     }
 }
 
 /// A node, and its clocks by rising shard.
-type Held<'a> = (&'a node::Node<Body>, Vec<(u16, Clock)>);
+type Held<'a> = (&'a node::Node<SimStore>, Vec<(u16, Clock)>);
 
 fn look(world: &World<'_>) -> Result<(), String> {
     let up = world.machines.iter().filter_map(|machine| machine.process.as_ref());
@@ -78,7 +82,7 @@ fn lacking((process, mine): &Held<'_>, (peer, theirs): &Held<'_>) -> u64 {
     count
 }
 
-/// Writes that a node has not reported; nothing when all are.
+/// Writes that a node has not reported; `None` when all are.
 pub(super) fn unreported(world: &World<'_>) -> Option<String> {
     let mut processes = world.machines.iter().filter_map(|machine| machine.process.as_ref());
     let open = processes.find(|process| process.open_writes() > 0)?;

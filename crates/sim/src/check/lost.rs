@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Checker, Shown};
 use crate::actions::{Action, Seen};
+use crate::history::Record;
 use crate::world::World;
 
 pub(super) struct Lost;
@@ -24,13 +25,7 @@ impl Checker for Lost {
 }
 
 fn check_sum(world: &World<'_>, shown: &Shown, sum: i64) -> Result<(), String> {
-    let (mut least, mut most) = (0, 0);
-    for record in world.history.of(shown.place) {
-        let Action::Add { by, .. } = record.action else { continue };
-        let sure = if record.is_promised() { by } else { 0 };
-        least += sure.min(by);
-        most += sure.max(by);
-    }
+    let (least, most) = world.history.sum_bounds(shown.place, Record::is_promised);
     if (least..=most).contains(&sum) {
         return Ok(());
     }
@@ -42,8 +37,8 @@ fn check_items(world: &World<'_>, shown: &Shown, items: &BTreeSet<u64>) -> Resul
     let sure_until = shown.answered.plus(world.setup.clock_error_ms(world.now));
     let needed = world.history.of(shown.place).filter_map(|record| match record.action {
         Action::Put { item, .. } => {
-            let lasts = world.history.ends_of(record).0.is_none_or(|end| end > sure_until);
-            let is_safe = record.is_promised() && lasts && !world.history.may_be_out(record);
+            let lasts = world.history.expiry_bounds(record).0.is_none_or(|end| end > sure_until);
+            let is_safe = record.is_promised() && lasts && !world.history.may_be_removed(record);
             is_safe.then_some(item)
         }
         _ => None,

@@ -1,4 +1,4 @@
-//! What a read shows of the writes that it must see, whichever promise says that it must.
+//! Checks a read against the writes that it must see; shared by several checkers.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use crate::actions::{self, Action, Seen};
 use crate::history::Record;
 use crate::world::World;
 
-/// Holds an answered read to the writes that it must see.
+/// Checks that a read reflects every earlier durable write that `must_see` selects.
 pub(super) fn check(
     world: &World<'_>,
     read: &Record,
@@ -30,13 +30,7 @@ fn check_sum(
     must_see: impl Fn(&Record) -> bool,
     sum: i64,
 ) -> Result<(), String> {
-    let (mut least, mut most) = (0, 0);
-    for record in world.history.of(read.action.place()) {
-        let Action::Add { by, .. } = record.action else { continue };
-        let sure = if must_see(record) { by } else { 0 };
-        least += sure.min(by);
-        most += sure.max(by);
-    }
+    let (least, most) = world.history.sum_bounds(read.action.place(), must_see);
     if (least..=most).contains(&sum) {
         return Ok(());
     }
@@ -51,17 +45,18 @@ fn check_items(
     items: &BTreeSet<u64>,
 ) -> Result<(), String> {
     let (place, node) = (read.action.place(), read.node + 1);
-    let answered = read.answered_well().unwrap_or(read.asked);
+    let answered = read.succeeded_at().unwrap_or(read.asked);
     let lasts_until = answered.plus(world.setup.clock_error_ms(world.now));
     for record in world.history.of(place) {
         match record.action {
             Action::Put { item, .. } if !items.contains(&item) && must_see(record) => {
-                let lasts = world.history.ends_of(record).0.is_none_or(|end| end > lasts_until);
-                if lasts && !world.history.may_be_out(record) {
+                let lasts =
+                    world.history.expiry_bounds(record).0.is_none_or(|end| end > lasts_until);
+                if lasts && !world.history.may_be_removed(record) {
                     return Err(format!("{item} of {place} is not shown at n{node}"));
                 }
             }
-            Action::Take { item, .. }
+            Action::Remove { item, .. }
                 if items.contains(&item)
                     && must_see(record)
                     && removal::is_final(world, record) =>
@@ -74,9 +69,8 @@ fn check_items(
     Ok(())
 }
 
-/// For numbers, all concurrent versions are looked at: whatever replaced a version was minted
-/// after it. What is shown of them is decided by time, so a plain read is held to it only while
-/// all clocks are right.
+/// A register must show each such write or a later one. A plain read picks among siblings by
+/// timestamp, so it is checked only when clocks are exact.
 fn check_numbers(
     world: &World<'_>,
     read: &Record,
@@ -84,7 +78,7 @@ fn check_numbers(
     seen: &BTreeSet<u64>,
 ) -> Result<(), String> {
     let place = read.action.place();
-    let is_wide = matches!(read.action, Action::LookWide { .. });
+    let is_wide = matches!(read.action, Action::ReadSiblings { .. });
     if !is_wide && world.setup.clock_error_ms(world.now) > 1 {
         return Ok(());
     }

@@ -8,12 +8,11 @@ use crate::history::Record;
 use crate::observed::Observed;
 use crate::world::{START, World};
 
-/// How long ago the oldest write was answered that a command does not show; none for a write, and
-/// when nothing is missing. A promise of no staleness at all would be broken by so much.
+/// The age of the oldest acknowledged write that a read misses; 0 for a write or a fresh read.
 pub(crate) fn behind_ms(world: &World<'_>, read: &Record) -> u64 {
     let lacks_older = |age_ms: u64| {
         let then = read.asked.minus(age_ms);
-        let is_older = |write: &Record| write.answered_well().is_some_and(|at| at < then);
+        let is_older = |write: &Record| write.succeeded_at().is_some_and(|at| at < then);
         shows::check(world, read, is_older).is_err()
     };
     if !read.action.is_read() || !lacks_older(0) {
@@ -46,7 +45,7 @@ impl Checker for Stale {
         // The two clocks may be wrong in different directions.
         let recent = read.asked.minus(bound_ms + 2 * world.setup.clock_error_ms(world.now));
         shows::check(world, read, |write| {
-            write.is_at_owners(recent) && write.answered_well().is_some_and(|at| at < recent)
+            write.is_at_owners(recent) && write.succeeded_at().is_some_and(|at| at < recent)
         })
     }
 }

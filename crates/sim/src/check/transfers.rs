@@ -8,19 +8,18 @@ use causality::{Clock, NodeId};
 use placement::{MemberState, Placement, Replication, ShardCount, ShardId, View, ViewHash};
 
 use super::{Checker, Shown};
-use crate::machine::Body;
+use crate::describe;
+use crate::machine::SimStore;
 use crate::observed::Observed;
-use crate::tell;
 use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct Transfers {
     /// What each node held last, by shard.
     held: BTreeMap<usize, BTreeMap<u16, Clock>>,
-    /// What each node had of the shards that it gave up, or lost with its disk, and has not held
-    /// since. What it gave up others were proven to have.
+    /// The clocks of the shards that each node has dropped or lost and not held since.
     passed_on: BTreeMap<(usize, u16), Clock>,
-    /// By which view each node acted at the end of its last turn.
+    /// Each node's view at the end of its last turn.
     views: BTreeMap<usize, (ViewHash, View)>,
     is_checked: bool,
 }
@@ -35,8 +34,8 @@ impl Checker for Transfers {
             return Ok(());
         }
         match observed {
-            // What a machine had that is lost for good, others may have heard of before.
-            Observed::Wounded { at } if !world.machines[*at].is_lost => {
+            // A permanently lost machine keeps its entry: peers may act on its earlier reports.
+            Observed::DataLost { at } if !world.machines[*at].is_lost => {
                 // Until it is back, no peer can know that it has less now.
                 let lost = self.held.remove(at).unwrap_or_default().into_iter();
                 self.passed_on.extend(lost.map(|(shard, clock)| ((*at, shard), clock)));
@@ -44,7 +43,7 @@ impl Checker for Transfers {
             }
             Observed::Turned { at } => {
                 let Some(process) = &world.machines[*at].process else { return Ok(()) };
-                nobody_was_removed_unasked(world, process)?;
+                check_removals(world, process)?;
                 let before = self.held.remove(at).unwrap_or_default();
                 let now = process.shard_summaries().into_iter();
                 // A node that regains a shard is responsible for it once it has fetched it; until
@@ -76,18 +75,18 @@ impl Checker for Transfers {
         if !world.setup.has_changes() || std::mem::replace(&mut self.is_checked, true) {
             return Ok(());
         }
-        everybody_holds_what_it_owns(world)
+        check_ownership(world)
     }
 }
 
 impl Transfers {
-    /// Every owner of when all is settled, by the view of the node that gave a shard up, has what
-    /// it gave up. Where its turn brought another view, it may have gone by the one before.
+    /// Checks that every future owner, in the dropping node's view, has the dropped data. If the
+    /// view changed in this turn, the previous one is accepted too.
     fn check_given_up(
         &self,
         world: &World<'_>,
         at: usize,
-        process: &node::Node<Body>,
+        process: &node::Node<SimStore>,
         given_up: (u16, &Clock),
     ) -> Result<(), String> {
         let judged = self.check_owners(world, process, &process.roster().view, given_up);
@@ -102,7 +101,7 @@ impl Transfers {
     fn check_owners(
         &self,
         world: &World<'_>,
-        process: &node::Node<Body>,
+        process: &node::Node<SimStore>,
         view: &View,
         (shard, clock): (u16, &Clock),
     ) -> Result<(), String> {
@@ -110,17 +109,17 @@ impl Transfers {
         for owner in owners(world, &view.settled(), shard)? {
             let at = world.index(owner);
             let held = self.held.get(&at).and_then(|held| held.get(&shard));
-            // It may have passed it on before this node heard that there are others.
+            // The owner may already have handed the shard off under a newer view.
             let held = held.or_else(|| self.passed_on.get(&(at, shard)));
             let missing = clock.difference(held.unwrap_or(&Clock::new()));
-            // What of a retired actor was not known has another name now.
+            // Late operations of a retired actor are minted again under new dots.
             let is_renamed = |actor| {
                 let process = world.machines[at].process.as_ref();
                 process.is_none_or(|process| process.has_retired(shard, actor))
             };
             if held.is_none() || !missing.iter().all(|(actor, _)| is_renamed(*actor)) {
-                let held = held.map_or_else(|| "nothing".into(), tell::clock);
-                let (to, gave) = (owner.0, tell::clock(clock));
+                let held = held.map_or_else(|| "nothing".into(), describe::clock);
+                let (to, gave) = (owner.0, describe::clock(clock));
                 return Err(format!(
                     "n{from} gave up shard {shard} with {gave}, of which n{to} has {held}"
                 ));
@@ -130,7 +129,7 @@ impl Transfers {
     }
 }
 
-/// The owners of a shard by a view; computed anew, not taken from a node.
+/// The owners of a shard by a view; computed independently of the nodes.
 fn owners(world: &World<'_>, view: &View, shard: u16) -> Result<Vec<NodeId>, String> {
     let copies = Replication::Same(world.setup.replication);
     let count =
@@ -141,7 +140,7 @@ fn owners(world: &World<'_>, view: &View, shard: u16) -> Result<Vec<NodeId>, Str
     Ok(table.owners(ShardId(shard)).map(|member| NodeId(member.0)).collect())
 }
 
-fn nobody_was_removed_unasked(world: &World<'_>, process: &node::Node<Body>) -> Result<(), String> {
+fn check_removals(world: &World<'_>, process: &node::Node<SimStore>) -> Result<(), String> {
     let removed = process.members().into_iter();
     let mut removed = removed.filter(|member| member.state.is_out());
     match removed.find(|member| !world.orders.dismissed.contains(&member.id)) {
@@ -152,7 +151,7 @@ fn nobody_was_removed_unasked(world: &World<'_>, process: &node::Node<Body>) -> 
 
 /// How many owners a shard has when members are at rest. A datacenter has fewer members than copies
 /// when a machine was lost before it had taken the place of another.
-fn owner_count(world: &World<'_>, process: &node::Node<Body>) -> usize {
+fn owner_count(world: &World<'_>, process: &node::Node<SimStore>) -> usize {
     let mut members: BTreeMap<String, usize> = BTreeMap::new();
     for member in process.members().into_iter().filter(|one| one.state == MemberState::Active) {
         *members.entry(member.datacenter).or_default() += 1;
@@ -160,7 +159,7 @@ fn owner_count(world: &World<'_>, process: &node::Node<Body>) -> usize {
     members.values().map(|count| (*count).min(usize::from(world.setup.replication))).sum()
 }
 
-fn everybody_holds_what_it_owns(world: &World<'_>) -> Result<(), String> {
+fn check_ownership(world: &World<'_>) -> Result<(), String> {
     let mut agreed: Option<Vec<Vec<NodeId>>> = None;
     for machine in &world.machines {
         let Some(process) = &machine.process else { continue };

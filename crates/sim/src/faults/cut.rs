@@ -11,7 +11,7 @@ use crate::world::World;
 
 #[derive(Debug)]
 struct Cut {
-    /// The ways that are cut.
+    /// The directed links that are cut.
     ways: Vec<(usize, usize)>,
     span_ms: u64,
 }
@@ -70,13 +70,13 @@ impl Fault for Cut {
         self.span_ms
     }
 
-    fn strike(&self, world: &mut World<'_>) -> Result<(), String> {
+    fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
         self.ways.iter().for_each(|(from, to)| world.cut(*from, *to));
         Ok(())
     }
 
     fn end(&self, world: &mut World<'_>) -> Result<(), String> {
-        self.ways.iter().for_each(|(from, to)| world.mend(*from, *to));
+        self.ways.iter().for_each(|(from, to)| world.heal(*from, *to));
         Ok(())
     }
 }

@@ -1,10 +1,9 @@
-//! What every node thinks of every other, kept as one table, and when a judgement began.
+//! The matrix of each node's liveness as seen by every other node.
 //!
 //! Invariant: `suspects` and `downs` are the column sums of the table over the observers that run.
 
 use gossip::Liveness;
 
-/// All opinions.
 #[derive(Debug)]
 pub(crate) struct Opinions {
     count: usize,
@@ -20,17 +19,17 @@ pub(crate) struct Opinions {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Opinion {
-    Well,
+    Alive,
     Suspect,
     Down,
 }
 
 impl Opinions {
-    /// All think well of all.
+    /// All nodes start as alive.
     pub(crate) fn new(count: usize) -> Self {
         Self {
             count,
-            table: vec![Opinion::Well; count * count],
+            table: vec![Opinion::Alive; count * count],
             suspects: vec![0; count],
             downs: vec![0; count],
             suspected: Vec::new(),
@@ -40,7 +39,7 @@ impl Opinions {
 
     pub(crate) fn change(&mut self, now: u64, observer: usize, subject: usize, seen: Liveness) {
         let opinion = match seen {
-            Liveness::Unknown | Liveness::Alive => Opinion::Well,
+            Liveness::Unknown | Liveness::Alive => Opinion::Alive,
             Liveness::Suspect => Opinion::Suspect,
             Liveness::Down => Opinion::Down,
         };
@@ -48,7 +47,7 @@ impl Opinions {
         let before = std::mem::replace(held, opinion);
         self.uncount(before, subject);
         match opinion {
-            Opinion::Well => {}
+            Opinion::Alive => {}
             Opinion::Suspect => {
                 if self.suspects[subject] == 0 && self.downs[subject] == 0 {
                     self.suspected.push((now, subject));
@@ -66,7 +65,7 @@ impl Opinions {
 
     fn uncount(&mut self, opinion: Opinion, subject: usize) {
         match opinion {
-            Opinion::Well => {}
+            Opinion::Alive => {}
             Opinion::Suspect => self.suspects[subject] -= 1,
             Opinion::Down => self.downs[subject] -= 1,
         }
@@ -76,12 +75,12 @@ impl Opinions {
     pub(crate) fn forget_observer(&mut self, observer: usize) {
         for subject in 0..self.count {
             let held = &mut self.table[observer * self.count + subject];
-            let before = std::mem::replace(held, Opinion::Well);
+            let before = std::mem::replace(held, Opinion::Alive);
             self.uncount(before, subject);
         }
     }
 
-    /// Whether as many nodes as run take another one for down.
+    /// Whether all running nodes consider the subject down.
     pub(crate) fn is_down_for_all(&self, subject: usize, up_count: usize) -> bool {
         self.downs[subject] as usize >= up_count
     }

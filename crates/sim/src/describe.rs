@@ -1,4 +1,4 @@
-//! Events and messages in words, for the trace.
+//! Formats events and messages for the trace.
 
 use causality::{Actor, Clock, Counters};
 use cells::OwnedOp;
@@ -6,7 +6,7 @@ use node::{Event, Outbox};
 use wire::Message;
 use wire::shard::GroupsGiven;
 
-/// A number that tells kinds of events apart.
+/// A tag for the kind of event, for the trace hash.
 pub(crate) const fn number(event: &Event) -> u64 {
     match event {
         Event::Called { .. } => 1,
@@ -18,11 +18,11 @@ pub(crate) const fn number(event: &Event) -> u64 {
     }
 }
 
-/// An event; nothing for one that is told elsewhere.
+/// Describes an event; `None` for one that is traced elsewhere.
 pub(crate) fn event(event: &Event) -> Option<String> {
     match event {
         Event::Called { .. } => None,
-        Event::Received { from, message } => Some(format!("<- n{} {}", from.0, words(message))),
+        Event::Received { from, message } => Some(format!("<- n{} {}", from.0, describe(message))),
         Event::LinkUp(peer) => Some(format!("link to n{} up", peer.0)),
         Event::LinkDown(peer) => Some(format!("link to n{} down", peer.0)),
         Event::Gone(peer) => Some(format!("n{} is gone", peer.0)),
@@ -42,7 +42,7 @@ pub(crate) fn outbox(out: &Outbox) -> String {
     text
 }
 
-fn words(message: &Message) -> String {
+fn describe(message: &Message) -> String {
     let kind = message.kind();
     match message {
         Message::Replicate { shard, ops, .. } => {
