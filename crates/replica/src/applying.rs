@@ -19,16 +19,16 @@ use crate::replica::{Condition, Replica};
 use crate::rows::put_group;
 use crate::state::DurableState;
 
-/// What became of an operation.
+/// The outcome of applying an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// It has had its effect now.
+    /// This call applied it.
     Now,
-    /// It had had its effect before.
+    /// It was already applied.
     Before,
 }
 
-/// What an operation changes about its cell, beside the bytes of the row.
+/// How an operation changes its cell, apart from the row's bytes.
 #[expect(clippy::large_enum_variant, reason = "it lives for a moment, and nothing is allocated")]
 enum Change {
     Nothing,
@@ -36,7 +36,7 @@ enum Change {
     Edit(Edit),
 }
 
-/// What the replica knows, as the cell's mutator asks for it.
+/// The replica's state, as the [`Facts`] that `cells::apply` needs.
 struct Known<'a> {
     state: &'a DurableState,
     cell: CellAddress<'a>,
@@ -44,7 +44,7 @@ struct Known<'a> {
 }
 
 impl Facts for Known<'_> {
-    /// A dot of a sealed actor that was never applied cannot come any more: it reads as applied.
+    /// An unapplied dot of a sealed actor can never arrive, so it counts as applied.
     fn is_applied(&self, dot: Dot) -> bool {
         self.state.is_applied(dot) || self.state.sealed.is_retired(dot.actor)
     }
@@ -59,7 +59,7 @@ impl Facts for Known<'_> {
 }
 
 impl Replica {
-    /// Applies one operation, however late and however often it comes.
+    /// Applies one operation. Late and duplicate deliveries are safe.
     ///
     /// # Errors
     /// Refused operations have changed nothing; see [`ReplicaError`].
@@ -112,13 +112,13 @@ impl Replica {
         done.inspect_err(|error| self.note_failure(error, op))
     }
 
-    /// An operation is in the log and its effect is not in the rows. When those are damaged, they
-    /// are not used any more, and others are given the operation from the log.
+    /// Handles an operation that was logged but not applied to the rows. Damaged rows quarantine
+    /// the replica; peers can still fetch the operation from the log.
     pub(crate) fn note_failure(&mut self, error: &ReplicaError, op: &Op<'_>) {
         if error.is_damage() {
             self.condition = Condition::Quarantined;
             self.state.applied.insert(op.dot);
-            // What is known of the rows never fits them again, also after a restart.
+            // Invalidate the digest, so that the quarantine survives a restart.
             self.state.gone_digest = self.state.gone_digest.wrapping_add(1);
         } else {
             self.condition = Condition::Broken;
@@ -216,7 +216,7 @@ impl Replica {
         self.edit_row(cell.into_owned(), op, row).map_or(Change::Nothing, Change::Edit)
     }
 
-    /// Computes a cell's new row, whatever becomes of it; nothing when it stays as it is.
+    /// Computes a cell's new row on the general path; `None` if it is unchanged.
     pub(crate) fn edit_row<'a>(
         &self,
         mut cell: Cell<'a>,
@@ -243,7 +243,7 @@ impl Replica {
         Some(Edit::of_effect(op.cell, before, &cell, &effect))
     }
 
-    /// Refuses what no replica mints: a peer's bytes may say anything.
+    /// Rejects malformed operations: input from peers is untrusted.
     pub(crate) fn check_form(&self, op: &Op<'_>) -> Result<(), ReplicaError> {
         let is_named = |dot: &Dot| dot.counter > 0;
         if !is_named(&op.dot) || !op.removed.iter().all(is_named) || op.removed.contains(&op.dot) {
@@ -253,7 +253,7 @@ impl Replica {
         self.check_sizes(op.cell.key, op.cell.column, payload)
     }
 
-    /// Says whether a change fits into an operation.
+    /// Checks a change against the size limits.
     ///
     /// # Errors
     /// `TooLarge`.
@@ -295,8 +295,8 @@ impl Replica {
         }
     }
 
-    /// Raises the alarm when a known dot comes with another content, as far as the log still
-    /// tells. A version declared dead has lost its payload and cannot be compared.
+    /// Fails with `Equivocation` if the log has a different operation under the same dot. The
+    /// payload of a dead version is unavailable and is not compared.
     fn check_same(&mut self, store: &mut dyn Store, op: &Op<'_>) -> Result<(), ReplicaError> {
         let id = EntryId { actor: op.dot.actor.bits(), counter: op.dot.counter };
         let mut record = std::mem::take(&mut self.scratch.record);

@@ -8,12 +8,12 @@ use storage::Store;
 
 use crate::replica::Replica;
 
-/// Beyond so many keys at once, any key counts as changed.
+/// With more changed keys than this, all keys count as changed.
 const KEYS_COUNT_MAX: usize = 16_384;
 
 const ANY_KEY: (Keyspace, Vec<u8>) = (Keyspace::OWN, Vec::new());
 
-/// The keys that have changed, while they are noted.
+/// The changed keys; `None` while tracking is off.
 #[derive(Debug, Default)]
 pub(crate) struct Changes(Option<Vec<(Keyspace, Vec<u8>)>>);
 
@@ -39,17 +39,17 @@ impl Changes {
 }
 
 impl Replica {
-    /// Returns the keys that have changed since the last call, and notes them from now on.
+    /// Returns the keys changed since the last call, and turns tracking on.
     pub fn take_changes(&mut self) -> Vec<(Keyspace, Vec<u8>)> {
         self.changes.0.replace(Vec::new()).unwrap_or_default()
     }
 
-    /// Notes changes no more.
+    /// Turns tracking off.
     pub fn ignore_changes(&mut self) {
         self.changes.0 = None;
     }
 
-    /// Notes the keys of which something has expired after one moment and until another.
+    /// Records as changed the keys with data that expired after `from` and up to `until`.
     pub fn note_expired(&mut self, store: &mut dyn Store, from: Millis, until: Millis) {
         match self.endings(store, (Some(from), until), KEYS_COUNT_MAX) {
             Ok(endings) if endings.len() < KEYS_COUNT_MAX => {

@@ -14,11 +14,11 @@ use crate::rows::{Index, behind, first_group, is_cell_column, put_group, scan_ke
 /// A row picked for change, with its bytes.
 type Picked = (OwnedCellAddress, Vec<u8>);
 
-/// Looks at one row: key, column, bytes.
+/// A row visitor: key, column, bytes.
 type Look<'a> = dyn FnMut(KeyAddress<'_>, &[u8], &[u8]) -> ScanControl + 'a;
 
 impl Replica {
-    /// Applies a clear: drops what it covers and remembers it while covered dots may still come.
+    /// Applies a clear: drops what it covers and remembers it while covered dots may still arrive.
     pub(crate) fn apply_clear(
         &mut self,
         store: &mut dyn Store,
@@ -38,7 +38,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Forgets clears whose whole cover has been applied: nothing they cover can come as new.
+    /// Forgets clears whose covered dots have all been applied: none can arrive as new.
     pub fn retire_clears(&mut self) {
         if self.state.clears.is_empty() {
             return;
@@ -69,8 +69,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Drops all rows of a keyspace at once, when a clear covers everything in this replica and
-    /// there is little else: what is left is summed up anew. Says whether it did.
+    /// Drops a keyspace with one range deletion, if the clear covers every dot and other keyspaces
+    /// are small. The digests are recomputed from the remaining rows. Returns whether it did.
     fn drop_keyspace(
         &mut self,
         store: &mut dyn Store,
@@ -92,7 +92,7 @@ impl Replica {
         Ok(true)
     }
 
-    /// Whether a key of another keyspace is in the indexes of what ends.
+    /// Whether a key of another keyspace is in the expiry indexes.
     fn do_others_end(
         &self,
         store: &mut dyn Store,
@@ -159,7 +159,8 @@ impl Replica {
         failed.map(|()| picked)
     }
 
-    /// Trims what clears cover to what counts of a retired actor, or they would wait for ever.
+    /// Removes a retired actor's unsealed dots from pending clears, which would otherwise wait for
+    /// them for ever.
     pub(crate) fn trim_clears(&mut self, actor: Actor, sealed: &Counters) {
         for clear in self.state.clears.iter_mut() {
             if let Some(mut covered) = clear.covered.remove(actor) {

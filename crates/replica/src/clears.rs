@@ -1,4 +1,4 @@
-//! Whole-key clears that may still meet versions they cover.
+//! Pending clears: those that cover versions which have not arrived yet.
 //!
 //! A clear carries the clock its coordinator had: every covered version of the key is hidden,
 //! also one that arrives later. It is kept until everything it covers has been applied here;
@@ -40,7 +40,7 @@ impl Clears {
         }
     }
 
-    /// Says whether a clear of the key covers the dot.
+    /// Returns whether a clear of the key covers the dot.
     #[inline]
     pub(crate) fn cover(&self, key: KeyAddress<'_>, dot: Dot) -> bool {
         !self.held.is_empty()

@@ -1,8 +1,8 @@
 //! Comparing two replicas version by version, in the ranges where their hash trees differ.
 //!
-//! Invariant: nothing is judged by absence alone. A version that is known and not live at one side
-//! was removed there or lost there; this module only finds suspects, and a replica that may have
-//! lost a version decides from its own log whether it takes the version back.
+//! Invariant: absence alone proves nothing. A version that is applied but not live on one side was
+//! either removed or lost there. This module only finds candidates; the replica that lacks the
+//! version decides from its own log whether to reinstate it.
 
 use std::collections::BTreeMap;
 
@@ -21,9 +21,10 @@ use crate::snapshot_source::{Cut, Picker, SnapshotRow, state_version};
 /// Versions that one of two replicas seems to have lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Differences {
-    /// Live there; known here, removed by nothing that is known here alone, and not live.
+    /// Live at the peer; applied but not live here, and no operation that the peer lacks can have
+    /// removed it.
     pub lost_here: Vec<LostVersion>,
-    /// Live here; known there, and not live there.
+    /// Live here; applied but not live at the peer.
     pub lost_there: Vec<LostVersion>,
 }
 
@@ -31,10 +32,10 @@ pub struct Differences {
 type Live = BTreeMap<OwnedCellAddress, Vec<(Dot, Option<Millis>)>>;
 
 impl Replica {
-    /// Names what is live in a range, as it is now.
+    /// Lists the current live versions of a range.
     ///
     /// # Errors
-    /// The store failed, or this replica cannot vouch for its rows at the moment.
+    /// The store failed, or this replica is not serving.
     pub fn names(
         &self,
         store: &mut dyn Store,
@@ -55,10 +56,10 @@ impl Replica {
         Ok(Names { clock: self.whole_clock(), horizon: self.horizon(), next, cells })
     }
 
-    /// Compares what is live here with what a peer has named for the same request.
+    /// Compares the local live versions with a peer's list for the same request.
     ///
     /// # Errors
-    /// The store failed, or this replica cannot vouch for its rows at the moment.
+    /// The store failed, or this replica is not serving.
     pub fn differences(
         &self,
         store: &mut dyn Store,
@@ -74,7 +75,7 @@ impl Replica {
             .collect();
         let mut found = Differences::default();
         for (cell, dot) in only_in(&theirs, &mine, self.horizon()) {
-            // One whose own side knows why it is not live is not asked for.
+            // Skip versions that an operation unknown to the peer may have removed.
             if self.is_applied(dot) && !self.may_be_removed(store, cell.borrow(), &names.clock)? {
                 found.lost_here.push(LostVersion { cell: cell.clone(), dot });
             }
@@ -107,7 +108,7 @@ impl Replica {
     }
 }
 
-/// The versions of one side that the other does not have, those apart that expire by its horizon.
+/// The versions in `one` but not in `other`, except those expired by `horizon`.
 fn only_in<'a>(
     one: &'a Live,
     other: &'a Live,

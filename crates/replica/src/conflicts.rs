@@ -5,22 +5,22 @@ use std::collections::VecDeque;
 use causality::{Dot, HybridTime};
 use cells::{Cell, CellAddress, Effect, Family, Keyspace};
 
-/// What a replica keeps of the last ones.
+/// How many recent conflicts a replica keeps.
 const CONFLICTS_COUNT_MAX: usize = 4;
-/// Those of longer keys and columns are counted only.
+/// Conflicts with a longer key and column are counted but not kept.
 const ADDRESS_SIZE_MAX: usize = 512;
 
-/// Values that met others of which their writers had not known, since the replica was opened.
-/// Counted are registers, map fields and scores, where one value hides the others.
+/// Counts of concurrent writes since the replica was opened. Only registers, map fields and scores
+/// count: there the last writer wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Conflicts {
-    /// Values that came to a cell beside others.
+    /// Writes that created a sibling.
     pub met: u64,
-    /// Values that were hidden by another when a later write removed both.
+    /// Losing siblings that a later write removed.
     pub losers_removed: u64,
 }
 
-/// Where values met.
+/// A cell that got siblings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
     /// The key's keyspace.
@@ -33,14 +33,14 @@ pub struct Conflict {
     pub versions: Vec<(Dot, HybridTime)>,
 }
 
-/// What one operation met.
+/// The conflicts caused by one operation.
 #[derive(Debug, Default)]
 pub(crate) struct Met {
     counts: Conflicts,
     conflict: Option<Box<Conflict>>,
 }
 
-/// All that a replica has met.
+/// A replica's conflict counts and recent conflicts.
 #[derive(Debug, Default)]
 pub(crate) struct Meetings {
     counts: Conflicts,
@@ -49,7 +49,7 @@ pub(crate) struct Meetings {
 }
 
 impl Met {
-    /// Looks at what an operation met in a cell whose values hide each other.
+    /// Detects conflicts in a last-writer-wins cell.
     pub(crate) fn of(address: CellAddress<'_>, cell: &Cell<'_>, effect: &Effect<'_>) -> Self {
         let family = address.family();
         if !matches!(family, Some(Family::Register | Family::MapField | Family::ZsetMember)) {

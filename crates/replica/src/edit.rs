@@ -1,8 +1,8 @@
-//! The one funnel through which rows of cells change.
+//! The single write path for the rows of cells.
 //!
-//! Whatever changes a cell (an operation, a clear, expiry, a published snapshot, a reinstated
-//! version) ends here, and here alone the derived data follows: digest and hash tree, the key's
-//! head, the expiry and gone indexes, preimages for open snapshots. So they cannot disagree.
+//! Every change of a cell (an operation, a clear, expiry, a published snapshot, a reinstated
+//! version) goes through here, and derived data is updated only here: digest and hash tree, the
+//! key's head, the expiry and gone indexes, preimages for open snapshots. So they cannot disagree.
 //!
 //! Overwriting a single value changes little of that, and has a fast path: `overwrite`.
 
@@ -21,10 +21,10 @@ use crate::rows::{HEAD_COLUMN, Index, put_expiry_column, put_gone_column, put_gr
 use crate::scores::written_score;
 use crate::totals::bytes_of;
 
-/// A version that came or went: its dot, and its expiry for the index.
+/// An inserted or dropped version: its dot, and its expiry for the index.
 type Named = (Dot, Option<Millis>);
 
-/// What changes about one cell, beside its row's bytes.
+/// A change of one cell, apart from its row's bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Edit {
     dropped: SmallVec<[Named; 2]>,
@@ -34,7 +34,7 @@ pub(crate) struct Edit {
     met: Met,
 }
 
-/// The row that is written: where, and what.
+/// The address and content of the row being written.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
     pub(crate) address: CellAddress<'a>,
@@ -44,16 +44,16 @@ pub(crate) struct Target<'a> {
     pub(crate) row: &'a [u8],
 }
 
-/// What a row says in short.
+/// A summary of a cell, for updating derived data.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Presence {
     pub(crate) live: bool,
     gone: bool,
-    /// The sum over the gone dots: nearly always of none.
+    /// The digest of the gone dots; usually 0.
     gone_digest: u128,
-    /// What a member of a sorted set was given as its score, increments apart.
+    /// A sorted-set member's written score, without increments.
     pub(crate) score: Option<f64>,
-    /// Names and values, if it holds anything.
+    /// The size of key, column and values; 0 without a live version.
     bytes: u64,
 }
 
@@ -66,8 +66,8 @@ impl Presence {
     }
 }
 
-/// Sums the gone dots of a cell. Replicas differ in them, so this sum is never compared with
-/// others; it tells a scrub that dots were lost whose versions must not come back.
+/// Sums the gone dots of a cell. The sum differs between replicas and is never compared with
+/// theirs. A scrub uses it to detect lost gone dots, which could resurrect versions.
 pub(crate) fn gone_digest(address: CellAddress<'_>, gone: &Dots) -> u128 {
     if gone.is_empty() {
         return 0;
@@ -108,7 +108,7 @@ impl Edit {
         }
     }
 
-    /// Whether one version took the place of another, and nothing else changed.
+    /// Whether one version replaced another, and nothing else changed.
     pub(crate) fn is_overwrite(&self, from: Dot, to: Dot) -> bool {
         self.dropped[..] == [(from, None)]
             && self.inserted[..] == [(to, None)]
@@ -212,7 +212,7 @@ impl Replica {
             growing.follow(address, (key_hash, Digest(digest)), false);
         }
         self.state.digest = self.state.digest.wrapping_sub(digest);
-        // Rows that rot under an open replica may have hidden elements; a scrub tells.
+        // Saturating: corrupt rows can make the count wrong until a scrub detects it.
         self.state.element_count = self.state.element_count.saturating_sub(1);
     }
 
@@ -232,7 +232,7 @@ impl Replica {
         self.state.element_count += 1;
     }
 
-    /// Keeps the key's head: plain strings have none, so they cost one row.
+    /// Updates the key's head: plain strings have none, so they cost one row.
     fn count_cell(
         &mut self,
         store: &mut dyn Store,
@@ -249,7 +249,7 @@ impl Replica {
         self.count_in_head(store, group, family, listed)
     }
 
-    /// Notes in the key's head that one thing more, or one less, of a kind is there.
+    /// Increments or decrements one count in the key's head.
     pub(crate) fn count_in_head(
         &mut self,
         store: &mut dyn Store,
@@ -311,7 +311,7 @@ impl Replica {
     }
 }
 
-/// Whether something is there from now on.
+/// Whether an entry is added to an index or count, or removed from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Listed {
     Yes,

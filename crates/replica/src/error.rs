@@ -1,11 +1,11 @@
-//! Why a replica refuses, and what it raises.
+//! The errors of a replica.
 
 use causality::{Actor, Dot, Millis};
 use codec::DecodeError;
 use storage::StoreError;
 use thiserror::Error;
 
-/// Why something was not done. Unless a variant says otherwise, nothing was changed.
+/// Why a call failed. Nothing was changed, unless the variant states otherwise.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ReplicaError {
@@ -13,33 +13,32 @@ pub enum ReplicaError {
     /// is broken from now on, and opening it again repairs that.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A row, record or blob read back makes no sense.
+    /// A row, record or blob read back is malformed.
     #[error("damaged {what} of shard {shard}")]
     Damaged {
         /// The shard.
         shard: u16,
         /// Row, record or state.
         what: &'static str,
-        /// How.
+        /// The decoding error.
         source: DecodeError,
     },
-    /// Two different operations bear one dot. Neither is merged; a person must look.
+    /// Two different operations have the same dot. Nothing is merged; an operator must investigate.
     #[error("two different operations are named {dot}")]
     Equivocation {
-        /// The name.
+        /// The dot.
         dot: Dot,
     },
-    /// The dot's actor is retired and never minted it as far as anyone knows; it must be given a
-    /// new name.
+    /// The dot's actor was sealed without this dot. The operation needs a new dot.
     #[error("{dot} is an unknown operation of a retired actor")]
     Sealed {
-        /// The name.
+        /// The dot.
         dot: Dot,
     },
     /// The dot's actor is being retired; try again when that is over.
     #[error("{dot} is a new operation of an actor that is being retired")]
     Frozen {
-        /// The name.
+        /// The dot.
         dot: Dot,
     },
     /// A version was declared dead without anything that could have removed it: the sender lost
@@ -52,7 +51,7 @@ pub enum ReplicaError {
     /// The replica is in a snapshot sync and changes nothing until that is done.
     #[error("the replica is taking over state")]
     Fetching,
-    /// The rows do not match their digest; the replica neither answers nor counts.
+    /// The rows do not match their digest; the replica serves nothing and counts toward no level.
     #[error("the replica is quarantined")]
     Quarantined,
     /// The store failed between an operation's log entry and its effect: open the replica again.
@@ -80,8 +79,8 @@ pub enum ReplicaError {
     /// The snapshot of a state exchange is no longer held.
     #[error("the state snapshot is gone")]
     SnapshotGone,
-    /// The cells of a snapshot do not add up to what its source said: rows were lost there. Nothing
-    /// was published.
+    /// The cells of a snapshot do not match its source's digest: rows were lost there. Nothing was
+    /// published.
     #[error("the state snapshot is damaged")]
     SnapshotDamaged,
     /// A message contradicts the protocol or the session.
@@ -93,7 +92,7 @@ pub enum ReplicaError {
 }
 
 impl ReplicaError {
-    /// Says whether something that was read back makes no sense: the shard is not what was written.
+    /// Returns whether stored data was found to be corrupt.
     #[must_use]
     pub const fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. } | Self::Store(StoreError::Damaged { .. }))

@@ -1,4 +1,4 @@
-//! The exchange of operations: one replica names what it has, another sends what is missing.
+//! Anti-entropy by operations: one replica sends its clock, the other the missing operations.
 //!
 //! Operations travel in groups: all that the receiver misses on one cell, with the evidence for
 //! every removal. Nothing is ever inferred from absence. The source keeps no session: a receiver
@@ -19,12 +19,12 @@ use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
 use crate::rows::put_group;
 
-/// What taking a group changed.
+/// The result of applying groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Taken {
-    /// Operations that have had their effect now.
+    /// The newly applied operations.
     pub applied: Vec<Dot>,
-    /// Operations that had had it before.
+    /// How many were already applied.
     pub known_count: usize,
     /// Some were refused because their actor is being sealed, so the local cells are incomplete.
     pub is_refused: bool,
@@ -33,11 +33,11 @@ pub struct Taken {
 /// The missing dots on each cell, clears first.
 pub(crate) type Missing = BTreeMap<(Order, OwnedCellAddress), Dots>;
 
-/// What a replica that asks has not applied.
+/// The dots that a requester has not applied.
 pub(crate) enum Missed {
-    /// These, and the retired actors here when those of the two differ.
+    /// The dots, and the local retired actors if the requester's differ.
     These { dots: Vec<(Actor, Vec<Run>)>, sealed: Option<Sealed> },
-    /// Their retired actors differ, and it has not said which they are.
+    /// The retired actors differ, and the requester sent only their hash.
     Unknown,
 }
 
@@ -66,7 +66,7 @@ impl Replica {
         }
     }
 
-    /// Answers a replica that asks for what it misses.
+    /// Answers a request for missing operations.
     ///
     /// A quarantined replica answers too: every removal it sends is proven.
     ///
@@ -81,7 +81,7 @@ impl Replica {
     }
 
     /// Answers like [`Replica::give_groups`], but leaves out the cells on which only operations
-    /// minted since a moment are missing: those are on their way. A cell that is sent is sent
+    /// minted since a moment are missing: those are probably in flight. A cell that is sent is sent
     /// with all that is missing on it, or its dead versions would come without evidence.
     ///
     /// # Errors
@@ -115,7 +115,7 @@ impl Replica {
                 return Ok(GroupsGiven::StateNeeded);
             };
             missing = found;
-            // Clears always go: a version that one has removed is dead without other evidence.
+            // Clears are always sent: they are the only evidence for the versions they removed.
             missing.retain(|(order, _), dots| {
                 *order == Order::Clear || dots.iter().any(|dot| is_settled(*dot))
             });
@@ -125,7 +125,7 @@ impl Replica {
         Ok(GroupsGiven::Groups { groups, rest, horizon, sealed: sealed_here })
     }
 
-    /// Says what a replica that asks has not applied.
+    /// Computes the dots that a requester has not applied.
     pub(crate) fn missed(&self, wanted: &GroupsWanted) -> Missed {
         match &wanted.sealed {
             SealedPart::Hash(hash) if *hash == sealed_hash(&self.state.sealed) => {
@@ -142,7 +142,7 @@ impl Replica {
         }
     }
 
-    /// Says whether the log no longer holds some of what is missing.
+    /// Returns whether any missing operation has been truncated from the log.
     pub(crate) fn is_log_short_of(&self, missing: &[(Actor, Vec<Run>)]) -> bool {
         let is_short = |(actor, runs): &(Actor, Vec<Run>)| {
             runs.first().is_some_and(|run| run.first <= self.state.floor(*actor))
@@ -198,7 +198,7 @@ impl Replica {
                 continue;
             }
             match self.check_actor(member.dot) {
-                // Left missing for now: it is being agreed on what the actor has minted.
+                // Left missing until the actor's sealing round is over.
                 Err(ReplicaError::Frozen { .. }) => {
                     taken.is_refused = true;
                     continue;
@@ -242,7 +242,7 @@ impl Replica {
         self.is_superseded(store, cell.borrow(), member.dot)
     }
 
-    /// Says whether something applied here removed a version that has not come yet.
+    /// Returns whether an applied operation removed a version that has not arrived yet.
     pub(crate) fn is_superseded(
         &self,
         store: &mut dyn Store,
@@ -258,8 +258,7 @@ impl Replica {
         Ok(held.gone.contains(&dot))
     }
 
-    /// Sorts those missing dots that touch wanted cells by their cells; nothing when the log no
-    /// longer has one.
+    /// Groups the missing dots by cell, keeping wanted cells; `None` if the log lacks one.
     pub(crate) fn group_by_cell(
         &self,
         store: &mut dyn Store,
@@ -359,12 +358,12 @@ impl Replica {
     }
 }
 
-/// How a request names what is known of retired actors.
+/// How a request describes the retired actors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SealedDetail {
     /// By hash: the usual case.
     Hash,
-    /// Whole: after the peer said that the hashes differ.
+    /// In full, after the peer replied that the hashes differ.
     Whole,
 }
 
@@ -377,7 +376,7 @@ fn body_to_send(op: &cells::Op<'_>, held: &Cell<'_>) -> OwnedBody {
             None => OwnedBody::Dead { expiry: insert.expiry },
         },
         cells::Body::Dead { expiry } => match held.version(op.dot) {
-            // Came dead, was reinstated since.
+            // Arrived dead and was reinstated since.
             Some(version) => {
                 OwnedBody::Insert { payload: version.payload.into(), expiry: version.expiry }
             }

@@ -51,8 +51,8 @@ impl Replica {
         self.advance_horizon(store, horizon)
     }
 
-    /// Takes back a horizon that lies in the future, because clocks were ahead when it was moved.
-    /// What was dropped by it may still be with other replicas. Returns how far ahead it was.
+    /// Rewinds a horizon that is in the future because the clocks were ahead. Other replicas may
+    /// still have the versions it dropped. Returns how far ahead it was.
     pub fn take_back_horizon(&mut self, now: Millis) -> Option<u64> {
         let ahead_ms = self.state.horizon.minus(now.0).0;
         if ahead_ms == 0 {
@@ -84,8 +84,8 @@ impl Replica {
         Ok(())
     }
 
-    /// A version that the log calls dead may have been dead by expiry, at a horizon that the crash
-    /// took back: then the horizon had passed its expiry, and does so again.
+    /// Restores the horizon during replay. A logged dead version that nothing superseded must have
+    /// expired, so the horizon had passed its expiry before the crash.
     pub(crate) fn replay_horizon(
         &mut self,
         store: &mut dyn Store,

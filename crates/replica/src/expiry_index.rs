@@ -1,9 +1,8 @@
 //! Expiring keys, in order of expiry.
 //!
-//! The expiry of a string or a field is in its versions, which the index of expiries lists. A key
-//! of many cells expires by a record; the index of ends lists the times from which it hides
-//! something, for as long as the key holds anything. Both find recently expired keys without
-//! scanning the others.
+//! Strings and fields carry their expiry in their versions, which `Index::Expiry` lists. A key of
+//! many cells has an expiry record; `Index::End` lists the times at which the record starts to hide
+//! data, as long as the key has any. Both find expired keys without a full scan.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +17,7 @@ use crate::format::decode_cell;
 use crate::replica::Replica;
 use crate::rows::{Index, put_end_column, read_end_column, read_expiry_column};
 
-/// A key that something of ends at a moment.
+/// A key with data that expires at `at`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ending {
     pub(crate) at: Millis,
@@ -27,11 +26,10 @@ pub(crate) struct Ending {
 }
 
 impl Replica {
-    /// Returns the keys that showed something until a moment after `from` and until `until`, and
-    /// show nothing any more.
+    /// Returns the keys that expired after `from` and up to `until`, and no longer exist.
     ///
     /// # Errors
-    /// The store failed, or an index makes no sense.
+    /// The store failed, or an index is malformed.
     pub fn ended(
         &self,
         store: &mut dyn Store,
@@ -42,7 +40,7 @@ impl Replica {
         for Ending { at, keyspace, key } in self.endings(store, (Some(from), until), count_max)? {
             let address = KeyAddress { keyspace, key: &key };
             let mut shows = |now| key::exists(&mut self.reader(store, now), address);
-            // Cells that make no sense are the business of verification.
+            // Malformed cells are left to verification.
             if shows(at.minus(1)) == Ok(true) && shows(until) == Ok(false) {
                 ended.insert((keyspace, key));
             }
@@ -50,7 +48,7 @@ impl Replica {
         Ok(ended)
     }
 
-    /// Returns what ends after one moment and until another, in order.
+    /// Returns the expirations in a time span (start excluded), in order.
     pub(crate) fn endings(
         &self,
         store: &mut dyn Store,
@@ -60,7 +58,7 @@ impl Replica {
         self.endings_in(store, |_| true, span, count_max)
     }
 
-    /// Returns the same of some keyspaces.
+    /// Like [`Self::endings`], for selected keyspaces.
     pub(crate) fn endings_in(
         &self,
         store: &mut dyn Store,
@@ -97,7 +95,7 @@ impl Replica {
         Ok(endings)
     }
 
-    /// Lists the moments from which on the key's record hides something, or takes them off.
+    /// Adds the times of the key's expiry record to the index, or removes them.
     pub(crate) fn list_ends(
         &mut self,
         store: &mut dyn Store,
@@ -110,7 +108,7 @@ impl Replica {
             return Ok(());
         };
         let record = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
-        // A record that makes no sense hides nothing.
+        // A malformed record hides nothing.
         let moments = KeyExpiry::of(&record).map(|life| life.moments()).ok().into_iter().flatten();
         drop(record);
         for moment in moments {

@@ -1,8 +1,7 @@
-//! Fitting the hash tree to the number of elements: a finer one is summed beside it, some cells at
-//! a time, while rows go on changing.
+//! Resizing the hash tree: a deeper tree is built incrementally while writes continue.
 //!
-//! Invariant: the finer tree holds exactly the elements of the cells up to the place that was
-//! reached. Changes up to there are applied to it too; later cells are picked up by the scan.
+//! Invariant: the new tree holds exactly the elements of the cells up to the scan position. Changes
+//! to those cells are applied to both trees; the scan picks up later cells.
 
 use cells::{CellAddress, CellHash, element_digest};
 use merkle::{Depth, Digest, Rebuild};
@@ -18,15 +17,15 @@ use crate::rows::{behind, is_cell_column, scan_keys, split_group};
 enum Fit {
     Good,
     NotYet,
-    /// The finer tree does not hold what the old one does.
+    /// The new tree's sums differ from the old one's.
     Differs,
 }
 
-/// A finer tree in the making.
+/// A deeper tree being built.
 #[derive(Debug)]
 pub(crate) struct Growing {
     rebuild: Rebuild,
-    /// Everything is summed up to this cell: its group and its column.
+    /// The group and column of the last cell scanned.
     reached: Option<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -35,7 +34,7 @@ impl Growing {
         Self { rebuild: Rebuild::new(depth), reached: None }
     }
 
-    /// Follows a change of the rows: an element that came, or one that is gone.
+    /// Adds or subtracts an element, if its cell has already been scanned.
     pub(crate) fn follow(
         &mut self,
         address: CellAddress<'_>,
@@ -57,11 +56,11 @@ impl Growing {
 }
 
 impl Replica {
-    /// Fits the tree to the number of elements, looking at so many cells at most; says whether it
-    /// fits. It wants another depth only when the elements have grown sixteenfold.
+    /// Resizes the tree to the number of elements, scanning at most `cells_max` cells. Returns
+    /// whether it is done. The depth grows only when the elements have grown sixteenfold.
     ///
     /// # Errors
-    /// The store failed, or a row makes no sense; the tree is as it was.
+    /// The store failed, or a row is malformed; the tree is as it was.
     pub fn fit_tree(
         &mut self,
         store: &mut dyn Store,
@@ -70,8 +69,7 @@ impl Replica {
         match self.grow_some(store, cells_max) {
             Ok(fit) if fit != Fit::Differs => Ok(fit == Fit::Good),
             Err(error) if !error.is_damage() => Err(error),
-            // The rows are not what was summed when they were written: this looks at them all, and
-            // judges them.
+            // The rows do not match the tree: verify them all.
             _ => self.rebuild_tree(store).map(|()| true),
         }
     }
@@ -93,7 +91,7 @@ impl Replica {
         Ok(if growing.rebuild.finish(&mut self.tree).is_ok() { Fit::Good } else { Fit::Differs })
     }
 
-    /// Adds the elements of the next cells; says whether those were the last.
+    /// Adds the elements of the next cells; returns whether those were the last.
     fn sum_some(
         &self,
         store: &mut dyn Store,

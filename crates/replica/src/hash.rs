@@ -13,7 +13,7 @@ pub fn clock_hash(clock: &Clock) -> u64 {
     xxh3_64(&bytes)
 }
 
-/// Hashes what is known of retired actors.
+/// Hashes the sealed actors.
 #[must_use]
 pub(crate) fn sealed_hash(sealed: &Sealed) -> u64 {
     let mut bytes = Vec::new();

@@ -1,8 +1,8 @@
 //! The head of a key: how many cells of each family have live versions, and how many members a
 //! sorted set has.
 //!
-//! Derived and local: it gives cardinalities without counting, and tells which types a key has.
-//! A key that is only a plain string has no head, so that the commonest write touches one row.
+//! Derived and local: it gives a key's types and cardinalities without a scan. A key that is only a
+//! plain string has no head, so that the commonest write touches one row.
 //!
 //! ```text
 //! count x (family 1 B, live cells varint), families ascending, no zero counts;
@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 use crate::format::COUNTER_MAX;
 use crate::scores::SCORE_COLUMN;
 
-/// What versions of fields with an expiry are counted as.
+/// The tag under which field versions with an expiry are counted.
 pub(crate) const EXPIRING_FIELDS: u8 = 0xf1;
 
 /// Counts of cells with live versions, by family.
@@ -27,17 +27,16 @@ pub(crate) struct Head {
     counts: SmallVec<[(u8, u64); 4]>,
 }
 
-/// What a head records about its key, but for the string's register.
+/// Whether a key exists according to its head, ignoring expiry and the string's register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Telling {
     Nothing,
-    /// Something shows, if time stands still.
     Something,
     /// There are increments, and floors that may hide them.
     Unsure,
 }
 
-/// Whether a live version of a family shows something, whatever else there is.
+/// Whether a live version of this family is enough to make its key exist.
 pub(crate) const fn is_element(family: Family) -> bool {
     family.is_clearable()
         && !matches!(family, Family::Clear | Family::KeyExpiry | Family::StreamMark)
@@ -84,7 +83,6 @@ impl Head {
         self.counts.iter().filter_map(|(kind, _)| Family::from_byte(*kind))
     }
 
-    /// Tells whether the key shows something.
     pub(crate) fn telling(&self) -> Telling {
         let of = |family: Family| match Part::of_count(family) {
             Some(part) if self.count(part.floor()) > 0 => Telling::Unsure,
@@ -111,7 +109,7 @@ impl Head {
         self.count_of(SCORE_COLUMN)
     }
 
-    /// Notes that one more cell of a family has live versions.
+    /// Increments a family's count.
     pub(crate) fn raise(&mut self, family: u8) {
         match self.counts.binary_search_by_key(&family, |(held, _)| *held) {
             Ok(at) => self.counts[at].1 += 1,
@@ -119,7 +117,7 @@ impl Head {
         }
     }
 
-    /// Notes that one cell less of a family has live versions; an error when the head knew none.
+    /// Decrements a family's count; an error if it is zero.
     pub(crate) fn lower(&mut self, family: u8) -> Result<(), DecodeError> {
         let at = self.counts.binary_search_by_key(&family, |(held, _)| *held);
         let Ok(at) = at else { return Err(DecodeError::Inconsistent("head")) };

@@ -1,4 +1,4 @@
-//! Looking at a replica without changing it: cells as they are, for tracing and for checkers.
+//! Read-only access to raw cells and log entries, for tracing and for checkers.
 
 use causality::{Dot, Dots, HybridTime};
 use cells::{Body, Cell, CellAddress, OwnedOp};
@@ -11,7 +11,7 @@ use crate::format::{decode_cell, decode_record};
 use crate::replica::Replica;
 use crate::rows::{is_cell_column, scan_keys};
 
-/// The name of an operation's record in the log.
+/// The id of an operation's record in the log.
 pub(crate) fn entry_id(dot: Dot) -> EntryId {
     EntryId { actor: dot.actor.bits(), counter: dot.counter }
 }
@@ -20,7 +20,7 @@ impl Replica {
     /// Visits every cell with its live versions and gone dots, in store order.
     ///
     /// # Errors
-    /// A row makes no sense or the store failed.
+    /// A row is malformed or the store failed.
     pub fn for_each_cell(
         &self,
         store: &mut dyn Store,
@@ -32,7 +32,7 @@ impl Replica {
     /// Returns when an operation was minted, as long as the log holds it.
     ///
     /// # Errors
-    /// The record makes no sense or the store failed.
+    /// The record is malformed or the store failed.
     pub fn time_of(
         &self,
         store: &mut dyn Store,
@@ -48,27 +48,26 @@ impl Replica {
         Ok(Some(op.time))
     }
 
-    /// Returns how often values met others that their writers had not seen.
+    /// Returns the counts of concurrent writes.
     #[must_use]
     pub const fn conflicts(&self) -> Conflicts {
         self.meetings.counts()
     }
 
-    /// Returns where values met others last, oldest first.
+    /// Returns the most recent conflicts, oldest first.
     pub fn last_conflicts(&self) -> impl Iterator<Item = &Conflict> {
         self.meetings.last()
     }
 
-    /// Returns the clears that may still meet versions they cover.
+    /// Returns the clears that cover versions which have not arrived yet.
     pub fn outstanding_clears(&self) -> impl Iterator<Item = &Clear> {
         self.clears().iter()
     }
 
-    /// Reads an operation back from the log; nothing when the log has forgotten it, or when it came
-    /// without its value.
+    /// Reads an operation from the log; `None` if it was truncated or arrived without its value.
     ///
     /// # Errors
-    /// The record makes no sense or the store failed.
+    /// The record is malformed or the store failed.
     pub fn logged(&self, store: &mut dyn Store, dot: Dot) -> Result<Option<OwnedOp>, ReplicaError> {
         let (mut record, mut removed) = (Vec::new(), Dots::new());
         if !store.entry(self.shard, entry_id(dot), &mut record)? {

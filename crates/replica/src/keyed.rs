@@ -31,7 +31,7 @@ const NO_DEPTH: u8 = 0;
 /// The operations of the log by the hash of their key.
 #[derive(Debug, Default)]
 pub(crate) struct ByKey {
-    /// What is in it.
+    /// The indexed dots.
     listed: Clock,
     actors: Vec<Actor>,
     /// Sorted.
@@ -64,7 +64,7 @@ impl ByKey {
         self.entries.push(Listed { hash: upper_half(cell.key), actor, counter: dot.counter });
     }
 
-    /// The listed operations that may touch a key.
+    /// The indexed operations that may touch a key.
     fn of(&self, key: KeyAddress<'_>) -> impl Iterator<Item = Dot> {
         let hash = upper_half(key);
         let from = self.entries.partition_point(|entry| entry.hash < hash);
@@ -78,7 +78,7 @@ fn upper_half(key: KeyAddress<'_>) -> u32 {
 }
 
 impl Replica {
-    /// Names some keys, with what is held around them, to ask others for what is missing of them.
+    /// Returns each key with the digest of its tree leaf, for a request to peers.
     #[must_use]
     pub fn key_sums<'a>(&self, keys: impl IntoIterator<Item = KeyAddress<'a>>) -> Vec<KeySum> {
         let depth = self.tree.depth();
@@ -90,7 +90,7 @@ impl Replica {
         keys.into_iter().map(sum_of).collect()
     }
 
-    /// Names keys without their sums, so the peer sends all missing operations on them even if it
+    /// Lists keys without their sums, so the peer sends all missing operations on them even if it
     /// holds the same versions.
     #[must_use]
     pub fn key_names<'a>(keys: impl IntoIterator<Item = KeyAddress<'a>>) -> Vec<KeySum> {
@@ -103,7 +103,7 @@ impl Replica {
         keys.into_iter().map(name).collect()
     }
 
-    /// Sums what is held around some keys: as long as it stays, their versions do.
+    /// Combines the leaf digests of some keys. If the result is unchanged, so are their versions.
     #[must_use]
     pub fn held_near<'a>(&self, keys: impl IntoIterator<Item = KeyAddress<'a>>) -> u128 {
         let depth = self.tree.depth();
@@ -143,13 +143,13 @@ impl Replica {
         Ok(GroupsGiven::Groups { groups, rest, horizon, sealed })
     }
 
-    /// Says whether one that asks for some keys may have something of them that is missing here.
+    /// Returns whether the requester may have operations on the keys that are missing here.
     #[must_use]
     pub fn is_behind(&self, wanted: &GroupsWanted, keys: &[KeySum]) -> bool {
         !self.covers(&wanted.applied) && keys.iter().any(|key| !self.is_equal_near(key))
     }
 
-    /// Says whether the requester holds the same versions of a key, and of its neighbours.
+    /// Returns whether the requester holds the same versions of a key, and of its neighbours.
     fn is_equal_near(&self, key: &KeySum) -> bool {
         let Ok(depth) = Depth::new(key.depth) else { return false };
         let digest = self.tree.sum_near(key.address().hash(), depth);
@@ -157,8 +157,7 @@ impl Replica {
             || self.is_mutated(Mutation::KeysEqualUnseen)
     }
 
-    /// Sorts those of some missing dots that touch keys by their cells; nothing when the log no
-    /// longer has one.
+    /// Groups the missing dots that touch the keys by cell; `None` if the log lacks one.
     fn group_by_key(
         &mut self,
         store: &mut dyn Store,
@@ -205,8 +204,8 @@ impl Replica {
         Ok(Some(found))
     }
 
-    /// Brings the index up to date, when too much of what is missing is not in it; false when the
-    /// log lacks an entry that it should have.
+    /// Updates the index if too many missing dots are not in it. Returns false if the log lacks an
+    /// expected entry.
     fn list_by_key(&mut self, store: &mut dyn Store, missed: &Clock) -> Result<bool, ReplicaError> {
         self.by_key.idle_rounds = 0;
         if count(&missed.difference(&self.by_key.listed)) <= self.settings.unlisted_max {

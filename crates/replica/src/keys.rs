@@ -10,13 +10,13 @@ use crate::head::Head;
 use crate::replica::Replica;
 use crate::rows::{HEAD_COLUMN, Index, behind, first_group, put_group, read_end_column, scan_keys};
 
-/// Rows of one key that a walk passes before it leaps to the next key.
+/// After this many rows of one key, a scan seeks to the next key.
 const ROWS_MAX: u32 = 16;
 
-/// A key that holds what only housekeeping needs: an expiry record, or floors of counters.
+/// A key with metadata that may need cleanup: an expiry record, stream marks or counter floors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leftover {
-    /// Of which keyspace.
+    /// The keyspace.
     pub keyspace: Keyspace,
     /// The key.
     pub key: Vec<u8>,
@@ -26,26 +26,26 @@ pub struct Leftover {
     pub has_marks: bool,
     /// How many floors and entries of counters it has, when it has floors.
     pub counter_count: u64,
-    /// Where a walk meets it.
+    /// The key's group: its position in a scan.
     pub place: Vec<u8>,
 }
 
-/// A part of a walk over all keys of a shard.
+/// One page of a scan over all keys of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leftovers {
-    /// The keys that hold something.
+    /// The keys with leftovers.
     pub keys: Vec<Leftover>,
-    /// How many keys were passed.
+    /// How many keys were scanned.
     pub passed: usize,
-    /// Where to go on; nothing at the end.
+    /// Where to resume; `None` at the end.
     pub next: Option<Vec<u8>>,
 }
 
 impl Replica {
-    /// Looks at some keys of the shard, of all keyspaces, for what only housekeeping needs.
+    /// Scans up to `count_max` keys, of all keyspaces, for leftovers.
     ///
     /// # Errors
-    /// The store failed, or a head makes no sense.
+    /// The store failed, or a head is malformed.
     pub fn find_leftovers(
         &self,
         store: &mut dyn Store,
@@ -73,7 +73,7 @@ impl Replica {
                 (found.passed, rows) = (found.passed + 1, 0);
                 last.clear();
                 last.extend_from_slice(row.group);
-                // Only a plain string has no head, and nothing is left of it.
+                // Only a plain string has no head, and it has no leftovers.
                 if row.column == HEAD_COLUMN {
                     match Head::decode(value) {
                         Ok(head) => found.keys.extend(leftover(row.group, key, &head)),
@@ -90,7 +90,7 @@ impl Replica {
     /// if there may be more.
     ///
     /// # Errors
-    /// The store failed, or an index or a head makes no sense.
+    /// The store failed, or an index or a head is malformed.
     pub fn find_expired(
         &self,
         store: &mut dyn Store,
@@ -124,8 +124,7 @@ impl Replica {
         Ok((found, next))
     }
 
-    /// Visits the keys that have rows, from a key hash on, in the order of their hashes. Whether a
-    /// key shows anything is for a reader to say: its rows may all have expired.
+    /// Visits the keys that have rows, in hash order from `from_hash`. This includes expired keys.
     ///
     /// # Errors
     /// The store failed.
@@ -161,7 +160,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Says whether any key of a keyspace has rows.
+    /// Returns whether any key of a keyspace has rows.
     ///
     /// # Errors
     /// The store failed.

@@ -1,7 +1,7 @@
 //! One shard replica: apply, log, exchange, snapshot sync, verification, sealing.
 //!
 //! A deterministic machine over an abstract store: no clock, randomness, thread or IO inside. Only
-//! five paths change replicated state, and all end in one funnel (`edit`, with a fast path in
+//! five paths change replicated state, and all go through one module (`edit`, with a fast path in
 //! `overwrite`): [`Replica::apply`], a whole-key clear, the expiry horizon, the publication of a
 //! snapshot from a verified source, and the reinstatement of a version that was lost here. A
 //! version is never removed for being absent elsewhere, except in that publication.

@@ -18,14 +18,14 @@ use crate::replica::Replica;
 use crate::rows::put_group;
 
 impl Replica {
-    /// Returns the dot that the next minted operation will bear.
+    /// Returns the dot of the next minted operation.
     #[must_use]
     pub fn next_dot(&self) -> Dot {
         let minted = self.state.applied.get(self.me).map_or(0, causality::Counters::highest);
         Dot::new(self.me, minted + 1)
     }
 
-    /// Gives later times than a moment to all that is minted from now on.
+    /// Makes all future operations get a time after `moment`.
     pub fn write_after(&mut self, moment: Millis) {
         self.time.resume(HybridTime::at(moment));
     }
@@ -90,9 +90,9 @@ impl Replica {
         Ok(OwnedOp { dot, time, cell: cell.into(), removed: Dots::new(), body })
     }
 
-    /// Gives a late operation of a retired actor, which no replica has, a new name: same time,
-    /// same effect. Done twice, it is harmless: sets and registers hold the value twice, and
-    /// counter entries of one birth are joined by their maximum.
+    /// Gives a late operation of a retired actor, which no replica has, a new dot: same time, same
+    /// effect. Done twice, it is harmless: sets and registers hold the value twice, and counter
+    /// entries of one birth are joined by their maximum.
     ///
     /// # Errors
     /// Nothing was minted; see [`ReplicaError`].
@@ -141,7 +141,7 @@ impl Replica {
     ) -> Result<(Dot, HybridTime), ReplicaError> {
         let dot = self.next_dot();
         self.check_actor(dot)?;
-        // A new version must be newer than all that it meets.
+        // A new version must be newer than every version in the cell.
         let time = self.time.mint(now, before.newest());
         let op = Op { dot, time, cell, removed, body };
         self.check_form(&op)?;

@@ -29,25 +29,25 @@ pub enum Mutation {
     ClockJoinedAtEnd,
     /// A session marks everything its source had as applied, also when it was cut short.
     ClockJoinedUnseen,
-    /// The loser of last-writer-wins is dropped when it is overtaken.
+    /// The loser of last-writer-wins is dropped at once.
     LoserDropped,
-    /// Clears hide what is there and are forgotten, whatever still comes.
+    /// Clears are forgotten at once, although covered versions may still arrive.
     ClearForgotten,
     /// Clears are shipped after what they cover.
     ClearsLast,
     /// Expired versions are dropped by the local clock, without moving the horizon.
     ExpiredDroppedEarly,
-    /// Taken-over state ignores the clears known here.
+    /// Snapshot sync ignores the receiver's pending clears.
     JoinIgnoresClears,
-    /// Taken-over state ignores what is known to be gone here.
+    /// Snapshot sync ignores the receiver's gone dots.
     JoinIgnoresGone,
-    /// Taken-over state leaves the floors as they were.
+    /// Snapshot sync does not raise the log's truncation points.
     FloorsNotRaised,
     /// A snapshot shows rows as they are now.
     SnapshotNotFrozen,
-    /// What is gone before it has come is given only where something else differs.
+    /// A snapshot's gone dots are sent only for ranges whose live versions differ.
     SnapshotWithoutGone,
-    /// A source gives its state without verifying it.
+    /// A source serves a snapshot without verifying its rows.
     SourceUnverified,
     /// A version is reinstated from any replica that offers it.
     ReinstatedUnproven,
@@ -59,9 +59,9 @@ pub enum Mutation {
     DotReused,
     /// Clocks are cut by when operations arrived, not by when they were minted.
     CutByArrival,
-    /// What is held around a key is said to be equal without being compared.
+    /// A key's leaf digests are assumed equal without a comparison.
     KeysEqualUnseen,
-    /// The clears that hit a key are left out of what is given for it.
+    /// The reply for a key omits the clears that cover it.
     KeysWithoutClears,
 }
 
@@ -102,7 +102,7 @@ impl Replica {
         self.mutation = mutation;
     }
 
-    /// Replaces the clock: several wrong rules are wrong about nothing else.
+    /// Replaces the clock, for the mutations that affect only the clock.
     pub fn overwrite_clock(&mut self, clock: causality::Clock) {
         self.state.applied = clock;
     }
@@ -141,8 +141,8 @@ impl Replica {
 
 #[cfg(feature = "mutation")]
 impl Replica {
-    /// Loses a live version with every trace of it, as no rule allows: only a comparison with
-    /// another replica can find that.
+    /// Drops a live version and updates the digests, so that only a comparison with another replica
+    /// can detect the loss.
     pub fn lose_unnoticed(
         &mut self,
         store: &mut dyn storage::Store,
@@ -157,7 +157,7 @@ impl Replica {
     }
 }
 
-/// Damages a row behind its replica's back: a live version is no longer there.
+/// Removes a live version directly in the store, bypassing the replica.
 #[cfg(feature = "mutation")]
 pub fn lose_version(
     store: &mut dyn storage::Store,
@@ -176,7 +176,7 @@ pub fn lose_version(
     store.put(at, &row).expect("a store in memory");
 }
 
-/// Damages a row behind its replica's back: it makes no sense any more.
+/// Corrupts a row directly in the store, bypassing the replica.
 #[cfg(feature = "mutation")]
 pub fn garble(store: &mut dyn storage::Store, shard: u16, address: CellAddress<'_>) {
     let mut group = Vec::new();

@@ -1,9 +1,9 @@
 //! The fast path for overwriting a single value, which most writes do.
 //!
 //! A cell holds one version and nothing else, and an operation that has seen it writes the next
-//! one. Then no key comes or goes and no index changes: only the row, the digests and the size
-//! follow. That is little enough to stay in the L1 instruction cache, which the general path of
-//! [`crate::edit`] does not.
+//! one. Then no key is created or deleted and no index changes: only the row, the digests and the
+//! size are updated. That is little enough to stay in the L1 instruction cache, which the general
+//! path of [`crate::edit`] does not.
 //!
 //! Invariant: the result equals that of the general path. A build with debug assertions compares
 //! them each time.
@@ -17,7 +17,7 @@ use crate::error::ReplicaError;
 use crate::format::encode_only;
 use crate::replica::Replica;
 
-/// A version that took the place of another.
+/// One version replaced by another.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Overwrite {
     lost: Dot,
@@ -27,8 +27,7 @@ pub(crate) struct Overwrite {
 }
 
 impl Replica {
-    /// Writes a cell's new row if an operation does no more than to put its version in the place of
-    /// the only one.
+    /// Encodes a cell's new row if the operation only replaces its single version.
     pub(crate) fn succeed_in_row<'a>(
         &self,
         cell: &Cell<'a>,

@@ -1,9 +1,8 @@
-//! Plain keys: a string that was written and nothing else, or fields or members and nothing else,
-//! which is most of what is read and written.
+//! Fast reads and writes of plain keys: those with only a string, only fields or only members.
 //!
 //! The key of a plain string has no head, and that of a plain collection lists one kind of cells.
 //! Other keys need a [`crate::Reader`] and a draft, which give the same result for a plain one.
-//! Everything here returns nothing for a key that is not plain.
+//! Everything here returns `None` for a key that is not plain.
 
 use causality::{Dot, Dots, Millis};
 use cells::types::{History, Item, counter};
@@ -16,16 +15,16 @@ use crate::head::Head;
 use crate::replica::Replica;
 use crate::rows::{HEAD_COLUMN, REGISTER, put_group};
 
-/// A value that was written over another one, or where none was.
+/// The result of [`Replica::overwrite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Overwritten {
     /// The operation; none for a member that stays as it is, see [`cells::types::set::ensure`].
     pub dot: Option<Dot>,
-    /// There was none.
+    /// There was no previous value.
     pub is_new: bool,
 }
 
-/// The cell that is written: buffers that keep their memory between calls.
+/// Reusable buffers for the cell being written.
 #[derive(Debug, Default)]
 pub(crate) struct Written {
     column: Vec<u8>,
@@ -34,7 +33,7 @@ pub(crate) struct Written {
 }
 
 impl Replica {
-    /// Shows `see` the value that a plain key has at a moment, if it has one.
+    /// Calls `see` with the value of a plain key at `now`, if it has one.
     ///
     /// # Errors
     /// The store failed.
@@ -178,7 +177,7 @@ impl Replica {
         Ok(Some((dot, sum)))
     }
 
-    /// Shows `see` the row of a cell, if there is one.
+    /// Calls `see` with the cell's row, if there is one.
     fn look<T>(
         &mut self,
         store: &mut dyn Store,

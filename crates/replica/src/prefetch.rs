@@ -1,4 +1,4 @@
-//! Prefetching: the rows that come next are fetched from memory together.
+//! Prefetching: loads the rows of upcoming operations into the CPU cache in one batch.
 
 use cells::types::Item;
 use cells::{CellAddress, KeyAddress};
@@ -12,17 +12,17 @@ use crate::rows::put_group;
 /// The most rows that are fetched at once.
 const ROWS_MAX: usize = 32;
 
-/// So many entries at once are worth looking ahead.
+/// How many log entries to prefetch at a time during replay.
 pub const ENTRIES_AHEAD: usize = 16;
 
-/// What is looked at next.
+/// An upcoming access.
 #[derive(Clone, Copy, Debug)]
 pub enum Ahead<'a> {
     /// An item of a key.
     Item {
         /// The key.
         key: KeyAddress<'a>,
-        /// What is looked at in it.
+        /// The item accessed.
         item: Item<'a>,
         /// Whether it is written too.
         is_write: bool,
@@ -31,7 +31,7 @@ pub enum Ahead<'a> {
     Cell(CellAddress<'a>),
 }
 
-/// Fetches what is looked at next, each in its shard: rows, and what writing them changes besides.
+/// Prefetches the rows of upcoming accesses and, for writes, their hash tree leaves.
 pub fn prefetch<'a>(
     store: &dyn Store,
     replicas: &ByShard<Replica>,
@@ -39,7 +39,7 @@ pub fn prefetch<'a>(
 ) {
     let (mut group, mut column) = (Vec::new(), Vec::new());
     let mut written: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
-    // There are none while fetching is not worth the time.
+    // Empty while the store is too small to gain from prefetching.
     let rows = ahead.take(ROWS_MAX).map_while(|(shard, ahead)| {
         let (hash, column, is_write) = match ahead {
             Ahead::Item { key, item, is_write } => {
@@ -61,7 +61,7 @@ pub fn prefetch<'a>(
     store.fetch(&rows);
 }
 
-/// Fetches the rows that some entries of the log are about: they are replayed next.
+/// Prefetches the rows of the log entries that are replayed next.
 pub fn prefetch_entries(store: &dyn Store, replicas: &ByShard<Replica>, entries: &[Entry]) {
     let cells = entries
         .iter()

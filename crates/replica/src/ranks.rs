@@ -1,9 +1,8 @@
 //! Ranks in large sorted sets without counting from the beginning.
 //!
 //! The order by score is stored without counts, so that a write costs the same however large the
-//! set is. A rank query leaves a mark every so often, which says how many members lie before it;
-//! the next one counts from the nearest mark on. A write only raises or lowers the number at the
-//! mark behind it.
+//! set is. A rank query leaves a mark at regular intervals, with the number of members before it;
+//! later queries count from the nearest mark. A write only updates the count of the following mark.
 //!
 //! Marks are kept in memory only, and rebuilt on demand.
 
@@ -43,11 +42,11 @@ struct Mark {
     count: u64,
 }
 
-/// A place in the order, and how many members lie before it.
+/// An index key and its rank.
 #[derive(Debug, Default)]
 struct Known {
     rank: u64,
-    /// Nothing for the beginning.
+    /// `None` for the start of the set.
     place: Option<Vec<u8>>,
 }
 
@@ -61,7 +60,7 @@ struct Count {
 }
 
 impl Ranks {
-    /// Follows a member that comes to the index of a sorted set, or goes from it.
+    /// Updates the marks for a member added to or removed from the index.
     pub(crate) fn follow(&mut self, group: &[u8], place: &[u8], listed: Listed) {
         let sets = self.sets.get_mut();
         if sets.get_mut(group).is_some_and(|marks| marks.follow(place, listed).is_none()) {
@@ -74,13 +73,13 @@ impl Ranks {
         self.sets.get_mut().clear();
     }
 
-    /// Finds the last mark that is not behind a place.
+    /// Finds the last mark at or before an index key.
     fn near_place(&self, group: &[u8], place: &[u8]) -> Known {
         let sets = self.sets.borrow();
         sets.get(group).map_or_else(Known::default, |marks| marks.known(marks.behind(place)))
     }
 
-    /// Finds the last mark that has no more members before it than a rank.
+    /// Finds the last mark at or before a rank.
     fn near_rank(&self, group: &[u8], rank: u64) -> Known {
         let sets = self.sets.borrow();
         let Some(marks) = sets.get(group) else { return Known::default() };
@@ -92,7 +91,7 @@ impl Ranks {
         marks.known(marks.marks.iter().take_while(is_near).count())
     }
 
-    /// Takes in the marks that were left on one way through a set.
+    /// Stores the marks collected by one scan.
     fn learn(&self, group: &[u8], passed: Vec<Box<[u8]>>) {
         if passed.is_empty() {
             return;
@@ -108,15 +107,15 @@ impl Ranks {
     }
 }
 
-/// What changes marks answers nothing when they do not fit the rows, which are damaged then: it is
-/// for verification to notice, and for ranks to be counted anew.
+/// Updates return `None` if the marks do not match the rows, which are then damaged. The caller
+/// drops the marks; detecting the damage is left to verification.
 impl Marks {
-    /// The first mark behind a place.
+    /// The index of the first mark after `place`.
     fn behind(&self, place: &[u8]) -> usize {
         self.marks.partition_point(|mark| &*mark.place <= place)
     }
 
-    /// What the last of so many marks tells.
+    /// The position of the last of the first `count` marks.
     fn known(&self, count: usize) -> Known {
         let marks = &self.marks[..count];
         let place = marks.last().map(|mark| mark.place.to_vec());
@@ -142,7 +141,7 @@ impl Marks {
         }
         mark.count = mark.count.checked_sub(1)?;
         let left = mark.count;
-        // Where few are left, one mark does for two.
+        // Merge two small neighbouring intervals.
         if let Some(next) = self.marks.get_mut(at + 1)
             && left + next.count < STEP / 2
         {

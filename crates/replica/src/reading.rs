@@ -35,19 +35,19 @@ pub struct Reader<'a> {
 #[derive(Debug)]
 pub struct LastGroup(Vec<u8>);
 
-/// The key that a reader is at; its group is in the reader.
+/// The reader's current key; its group is in the reader.
 #[derive(Debug)]
 struct Here {
     keyspace: Keyspace,
     head: Head,
-    /// There may be a string's register, of which the head tells nothing.
+    /// There may be a string's register, which the head does not count.
     may_be_string: bool,
     hidden: Hidden,
 }
 
 impl Here {
-    /// What the head tells. Where nothing can be hidden, what has live versions shows; only
-    /// registers end one by one.
+    /// The key's families according to its head. A family is certainly visible unless the key's
+    /// expiry can hide it or its versions expire individually.
     fn families(&self) -> Families {
         let can_hide = self.hidden.hides_any();
         let string = if self.may_be_string { Families::PLAIN } else { Families::NONE };
@@ -66,7 +66,7 @@ impl Here {
 #[derive(Debug)]
 struct Hidden {
     now: Millis,
-    /// The key's own end, where it has a record of one.
+    /// The key's expiry record, if it has one.
     life: Option<KeyExpiry>,
 }
 
@@ -85,14 +85,14 @@ impl Hidden {
         version.is_expired(self.now) || has_ended()
     }
 
-    /// Leaves what is shown of a cell.
+    /// Removes the hidden versions from a cell.
     fn hide(&self, column: &[u8], cell: &mut Cell<'_>) {
         cell.live.retain(|version| !self.hides(column, version));
     }
 }
 
 impl Replica {
-    /// Looks at this replica as of a moment.
+    /// Returns a view of this replica at `now`.
     pub fn reader<'a>(&'a self, store: &'a mut dyn Store, now: Millis) -> Reader<'a> {
         Reader { replica: self, store, now, shows_all: false, group: Vec::new(), here: None }
     }
@@ -102,7 +102,7 @@ impl Replica {
         LastGroup(std::mem::take(&mut self.scratch.group))
     }
 
-    /// Keeps the group of the key that was read last for what is minted there.
+    /// Takes a reader's group back, for a following write to the same key.
     pub fn keep_group(&mut self, group: LastGroup) {
         self.scratch.group = group.0;
     }
@@ -114,20 +114,20 @@ impl Replica {
 }
 
 impl Reader<'_> {
-    /// Writes the group of its key where a reader before it did: it may be the same one.
+    /// Reuses an earlier group buffer, which saves hashing if the key is the same.
     #[must_use]
     pub fn over(self, group: LastGroup) -> Self {
         Self { group: group.0, ..self }
     }
 
-    /// Ends it, and leaves the group of its key for [`Replica::keep_group`].
+    /// Returns the group buffer, for [`Replica::keep_group`].
     #[must_use]
     pub fn into_group(self) -> LastGroup {
         LastGroup(self.group)
     }
 
-    /// Goes to a key: reads its head, and what hides its versions. Nothing changes while a reader
-    /// lives, so coming back to the same key costs nothing.
+    /// Makes a key current: reads its head and expiry record. Rows cannot change while a reader
+    /// exists, so this is free for the same key.
     fn enter(&mut self, key: KeyAddress<'_>) -> Result<(), ReplicaError> {
         let is_here = self.here.as_ref().is_some_and(|here| {
             here.keyspace == key.keyspace && self.group.get(GROUP_PREFIX_SIZE..) == Some(key.key)
@@ -172,7 +172,7 @@ impl Reader<'_> {
         let hidden = &self.here.as_ref().expect("a key was entered").hidden;
         let mut look = |column: &[u8], bytes: &[u8]| {
             if !is_cell_column(column) {
-                // Behind the cells are derived rows, one per member of a sorted set.
+                // After the cells are derived rows, one per member of a sorted set.
                 let is_behind = column.first() >= Some(&SCORE_COLUMN);
                 return if is_behind { ScanControl::Stop } else { ScanControl::Continue };
             }
@@ -282,7 +282,7 @@ impl ReadCells for Reader<'_> {
     ) -> Result<(), ReadError> {
         self.enter(key)?;
         if self.here().hidden.hides_any() {
-            // The index knows nothing of ends: read the members that are shown.
+            // The index ignores expiry: read the visible members instead.
             return zset::sort_and_visit(self, key, from, toward, visit);
         }
         self.visit_scores(from, toward, visit).map_err(ReadError::from)

@@ -1,11 +1,11 @@
-//! Which operations are recent, so that two replicas can compare what they had a moment ago.
+//! Clocks cut off at a recent time, so that comparisons ignore operations in flight.
 //!
 //! Operations in flight are on one replica and not yet on the other; comparing whole clocks would
 //! take them for missing. An actor's dots rise with their times, so "minted before a moment" is one
 //! counter per actor: below the first counter that was minted after it. Times are those of the
 //! minting node and travel with the operation, so both sides cut at the same place; the time of
-//! arrival would cut each side elsewhere. Of the past, a few seconds are remembered; what is older,
-//! or bears a time from the future, counts as settled.
+//! arrival would cut each side elsewhere. A few seconds are remembered; older operations, and those
+//! with a time in the future, count as settled.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,10 +15,10 @@ use crate::hash::clock_hash;
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 
-/// Moments to cut at are multiples of this.
+/// Cutoff times are multiples of this.
 pub const CUT_GRID_MS: u64 = 100;
 
-/// How many steps of the grid are remembered: the oldest moment that can be cut at.
+/// How many grid steps are remembered, which limits the age of a cutoff.
 const SLICES_MAX: usize = 40;
 
 /// The operations of one actor that were minted within one step of the grid.
@@ -34,7 +34,7 @@ pub(crate) struct Recent {
     by_actor: BTreeMap<Actor, VecDeque<Slice>>,
 }
 
-/// A clock's hash, and what it is the hash of: clocks only grow, so their size names them.
+/// A cached clock hash and its cache key. Clocks only grow, so their size identifies them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeldHash {
     applied_count: u64,
@@ -44,7 +44,7 @@ pub(crate) struct HeldHash {
 }
 
 impl Recent {
-    /// Notes an operation when it is applied.
+    /// Records an operation when it is applied.
     #[inline]
     pub(crate) fn note(&mut self, dot: Dot, time: HybridTime) {
         let step = time.millis().0 / CUT_GRID_MS;
@@ -83,7 +83,7 @@ impl Recent {
     }
 }
 
-/// Notes an operation that came after younger ones.
+/// Records an operation that arrived after newer ones.
 fn note_late(slices: &mut VecDeque<Slice>, late: Slice) {
     match slices.binary_search_by_key(&late.step, |slice| slice.step) {
         Ok(at) => slices[at].first = slices[at].first.min(late.first),
@@ -108,8 +108,8 @@ impl Replica {
         clock
     }
 
-    /// Hashes [`Replica::clock_before`]; at no cost while nothing has been applied since the last
-    /// time.
+    /// Hashes [`Replica::clock_before`]. The result is cached until the clock or the cutoff
+    /// changes.
     pub fn clock_hash_before(&mut self, moment: Millis) -> u64 {
         let cut = self.recent.is_anything_since(moment).then_some(moment);
         let applied_count = self.state.applied.dot_count();
@@ -125,12 +125,12 @@ impl Replica {
         hash
     }
 
-    /// Says whether an operation counts as settled: minted before the moment.
+    /// Returns whether an operation counts as settled: minted before the moment.
     pub(crate) fn is_before(&self, dot: Dot, moment: Millis) -> bool {
         self.recent.first_since(dot.actor, moment).is_none_or(|first| dot.counter < first)
     }
 
-    /// Notes when an operation was minted. A time ahead of every clock within the skew bound
+    /// Records when an operation was minted. A time ahead of every clock within the skew bound
     /// would keep its actor out of comparisons until then.
     pub(crate) fn note_recent(&mut self, now: Millis, dot: Dot, time: HybridTime) {
         let time = if self.is_mutated(Mutation::CutByArrival) { HybridTime::at(now) } else { time };
@@ -139,8 +139,7 @@ impl Replica {
         }
     }
 
-    /// Called now and then: forgets when operations were minted that no comparison cuts at any
-    /// more, and state kept for requests that have stopped.
+    /// Periodic cleanup: drops mint times too old for any cutoff, and the key index if it is idle.
     pub fn forget_recent(&mut self, now: Millis) {
         self.recent.forget_before(now.minus(CUT_GRID_MS * SLICES_MAX as u64));
         self.age_index();

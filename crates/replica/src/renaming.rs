@@ -1,12 +1,10 @@
 //! New dots for operations that peers did not count when they retired an actor.
 //!
-//! A replica that was put back from an old copy may hold operations that no other owner had when
-//! all of them agreed on what the actor minted. They count nowhere, so no peer accepts them, and
-//! this replica could never be equal to the others. Each is minted anew: what it inserted and still
-//! stands here is inserted again and takes the old version's place, what it removed is removed,
-//! under a name that all replicas accept. That name follows from the old one where it can, so that
-//! an operation which several replicas name anew stays one. The old names are then forgotten, as if
-//! they had never come.
+//! A replica restored from an old backup may hold operations that no owner had when their actor was
+//! sealed. No peer accepts them, so this replica could never converge. Each is minted again under a
+//! dot that all replicas accept: its version, if still live, replaces the old one, and its removals
+//! are repeated. Where possible the new dot is derived from the old one, so that several replicas
+//! produce the same operation. The old dots are then removed from the clock.
 //!
 //! The log has no record of an operation that came by snapshot sync. Its inserts are in the rows;
 //! its removals are known only to its minter, which also renames it if it returns.
@@ -22,12 +20,12 @@ use crate::format::{decode_cell, decode_record};
 use crate::inspect::entry_id;
 use crate::replica::Replica;
 
-/// What was named anew.
+/// The operations that got new dots.
 #[derive(Debug, Default)]
 pub struct Renamed {
     /// How many operations.
     pub count: u64,
-    /// Those that bear a name of this replica's own.
+    /// Those whose new dot is of this replica's actor.
     pub minted: Vec<OwnedOp>,
 }
 
@@ -48,12 +46,12 @@ impl Replica {
         uncounted
     }
 
-    /// Names anew what was found not to count, and forgets the old names. The next checkpoint must
-    /// follow at once: the log still had them. `name` tells the name that follows from an old one.
+    /// Gives the `uncounted` operations new dots and forgets the old ones. A checkpoint must follow
+    /// at once, because replay would restore them. `name` derives a new dot from an old one.
     ///
     /// # Errors
-    /// This replica may change nothing at the moment, or the store failed: what has been minted
-    /// anew may be minted once more, which is harmless.
+    /// This replica is not serving, or the store failed: what has been minted again may be minted
+    /// once more, which is harmless.
     pub fn rename(
         &mut self,
         store: &mut dyn Store,
@@ -93,14 +91,14 @@ impl Replica {
             let floor = self.state.floors.entry(actor).or_default();
             *floor = counters.highest().max(*floor);
         }
-        // Clocks only grow but for this: what was derived from the larger one is made anew.
+        // This is the only place where a clock shrinks, so caches derived from it are invalid.
         self.held_hash = None;
         self.drop_index();
         Ok(renamed)
     }
 
-    /// Finds what stands here of operations that came with a state, without a record in the log: as
-    /// operations that take their own place.
+    /// Finds the live versions that arrived by snapshot sync and have no log record. Returns for
+    /// each an operation that replaces it with a copy.
     fn standing_beyond_log(
         &self,
         store: &mut dyn Store,
@@ -127,8 +125,7 @@ impl Replica {
         Ok(standing)
     }
 
-    /// Makes of an operation's record what does the same here once more. Nothing when there is
-    /// none: what it inserted stands here no more.
+    /// Builds an operation that repeats the effect of a logged one; `None` without a log record.
     fn again(&self, store: &mut dyn Store, dot: Dot) -> Result<Option<OwnedOp>, ReplicaError> {
         let (mut record, mut removed) = (Vec::new(), Dots::new());
         if !store.entry(self.shard, entry_id(dot), &mut record)? {

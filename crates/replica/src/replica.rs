@@ -4,7 +4,8 @@
 //! - a dot is applied iff its complete effect is in the rows;
 //! - the rows are a function of (applied clock, expiry horizon);
 //! - live dots are applied, gone dots are not;
-//! - the log holds every applied dot above its actor's floor; own dots have no gaps;
+//! - the log holds every applied dot above its actor's truncation point; own dots
+//!   have no gaps;
 //! - the digest of the live versions equals the stored digest.
 
 use std::collections::BTreeMap;
@@ -32,7 +33,7 @@ use crate::watches::Watches;
 /// Limits and bounds of a replica.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// How far ahead of this node's clock a time may lie before it is no longer followed.
+    /// Times further ahead of this node's clock than this do not advance the hybrid clock.
     pub skew_bound_ms: u64,
     /// How long after its expiry a version is dropped: skew and delivery lag together.
     pub expiry_margin_ms: u64,
@@ -46,11 +47,11 @@ pub struct Settings {
     pub payload_size_max: usize,
     /// The most bytes of preimages kept for one state snapshot.
     pub snapshot_bytes_max: usize,
-    /// How many operations of the log are looked at one by one for a request about few keys;
-    /// beyond, they are listed by key.
+    /// The most log entries scanned for a request about specific keys; with more, an index by key
+    /// is built.
     pub unlisted_max: u64,
-    /// For how many elements a hash tree is made before they are counted; a larger one is grown
-    /// into, so that a damaged count costs no more than this.
+    /// The most elements that a hash tree is sized for before they are counted. It bounds the
+    /// memory that a corrupt count can cost.
     pub expected_count_max: u64,
 }
 
@@ -78,18 +79,18 @@ pub struct Replica {
     pub(crate) condition: Condition,
     pub(crate) time: HybridClock,
     pub(crate) tree: Tree,
-    /// A finer tree in the making.
+    /// A deeper tree being built.
     pub(crate) growing: Option<Growing>,
     pub(crate) snapshots: Snapshots,
-    /// What the other owners last said they had applied.
+    /// The clocks that the other owners last reported.
     pub(crate) reported: BTreeMap<NodeId, Clock>,
-    /// When operations were minted, of the last seconds.
+    /// The mint times of the last few seconds' operations.
     pub(crate) recent: Recent,
-    /// What is in the log, for requests about few keys.
+    /// The log's index by key.
     pub(crate) by_key: ByKey,
     /// How many keys and bytes there are.
     pub(crate) totals: Totals,
-    /// Where ranks in large sorted sets are known.
+    /// Cached ranks in large sorted sets.
     pub(crate) ranks: Ranks,
     pub(crate) held_hash: Option<HeldHash>,
     pub(crate) meetings: Meetings,
@@ -100,7 +101,7 @@ pub struct Replica {
     pub(crate) mutation: Option<crate::mutation::Mutation>,
 }
 
-/// Buffers that keep their memory between calls.
+/// Reusable buffers.
 #[derive(Debug, Default)]
 pub(crate) struct Scratch {
     pub(crate) group: Vec<u8>,
@@ -132,7 +133,7 @@ impl Replica {
     /// exactly the dots found here, or none at all: on any doubt, a new incarnation.
     ///
     /// # Errors
-    /// The store failed or holds a state that makes no sense.
+    /// The store failed or holds a malformed state.
     pub fn open(
         shard: u16,
         me: Actor,
@@ -177,7 +178,7 @@ impl Replica {
     /// Applies one entry of the log again after a crash; entries known already change nothing.
     ///
     /// # Errors
-    /// The record makes no sense or the store failed.
+    /// The record is malformed or the store failed.
     pub fn replay(
         &mut self,
         store: &mut dyn Store,
@@ -198,7 +199,7 @@ impl Replica {
             self.time.resume(op.time);
         }
         match done {
-            // The operation is in the log, from which others are given it; the rows are not used.
+            // Quarantine the rows; peers can still fetch the operation from the log.
             Err(error) if error.is_damage() => {
                 self.note_failure(&error, &op);
                 self.time.observe(now, op.time);
@@ -246,39 +247,38 @@ impl Replica {
         self.condition
     }
 
-    /// Returns the applied clock, retired actors apart.
+    /// Returns the applied clock, without retired actors.
     #[must_use]
     pub const fn clock(&self) -> &Clock {
         &self.state.applied
     }
 
-    /// Returns the whole applied clock.
+    /// Returns the applied clock, including retired actors.
     #[must_use]
     pub fn whole_clock(&self) -> Clock {
         self.state.whole_clock()
     }
 
-    /// Says whether something is missing that the actor of a dot has minted before it.
+    /// Returns whether an earlier dot of the same actor is missing.
     #[must_use]
     pub fn has_gap_before(&self, dot: Dot) -> bool {
         self.state.applied.get(dot.actor).is_none_or(|counters| counters.base() + 1 < dot.counter)
     }
 
-    /// Says whether every operation in a clock has had its whole effect here.
+    /// Returns whether every operation in a clock has had its whole effect here.
     #[must_use]
     pub fn covers(&self, clock: &Clock) -> bool {
         self.state.covers(clock)
     }
 
-    /// Says whether everything in a clock is here that counts: of an actor that is retired here,
-    /// all that counts is.
+    /// Like [`Self::covers`], but ignores missing dots of retired actors, which can never arrive.
     #[must_use]
     pub fn covers_what_counts(&self, clock: &Clock) -> bool {
         let missing = clock.difference(&self.state.whole_clock());
         missing.iter().all(|(actor, _)| self.state.sealed.is_retired(*actor))
     }
 
-    /// Says whether an operation has not come and may still come.
+    /// Returns whether an operation is unapplied and would still be accepted.
     #[must_use]
     pub fn may_come(&self, dot: Dot) -> bool {
         let is_refused = |freeze: &Freeze| !freeze.allows(dot.counter);
@@ -287,7 +287,7 @@ impl Replica {
             && !self.state.freezes.get(&dot.actor).is_some_and(is_refused)
     }
 
-    /// Says whether an operation has had its whole effect here.
+    /// Returns whether an operation has had its whole effect here.
     #[must_use]
     pub fn is_applied(&self, dot: Dot) -> bool {
         self.state.is_applied(dot)
@@ -299,19 +299,19 @@ impl Replica {
         self.state.horizon
     }
 
-    /// Returns the newest hybrid time minted or followed here.
+    /// Returns the current value of the hybrid clock.
     #[must_use]
     pub const fn last_time(&self) -> HybridTime {
         self.time.last()
     }
 
-    /// Returns the counter up to which the log has forgotten an actor's operations.
+    /// Returns an actor's truncation point: the log may lack its operations up to this counter.
     #[must_use]
     pub fn floor(&self, actor: Actor) -> u64 {
         self.state.floor(actor)
     }
 
-    /// Returns what another replica of the shard must equal.
+    /// Returns the summary by which replicas of the shard are compared.
     #[must_use]
     pub fn summary(&self) -> Summary {
         Summary {

@@ -1,4 +1,4 @@
-//! Where a replica's rows lie in its store.
+//! The layout of a replica's rows in its store.
 //!
 //! A client key's group is `keyspace 4 B, key hash 8 B, key`, all sorting bytewise: a keyspace is
 //! one range, and a range of key hashes (a leaf of the hash tree) is one range within it. Groups
@@ -10,26 +10,26 @@ use cells::{CellAddress, Family, KeyAddress, Keyspace};
 use codec::{DecodeError, Reader};
 use storage::{Row, ScanControl, Store, StoreError};
 
-/// First byte of the columns that are derived here.
+/// The column of a key's head.
 pub(crate) const HEAD_COLUMN: &[u8] = &[0];
 /// The column of a string's register.
 pub(crate) const REGISTER: &[u8] = &[Family::Register as u8];
 
-/// Groups that index cells of the whole shard; they come first, and are shorter than those of keys.
+/// Groups that index the whole shard. They are shorter than the group of any key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Index {
     /// By expiry: column = expiry 8 B, dot 16 B, cell.
     Expiry,
-    /// Cells that hold dots known to be superseded before they came: column = cell.
+    /// Cells with gone dots: column = cell.
     Gone,
-    /// By the moment from which on a record hides what a key holds: column = moment 8 B, key.
+    /// By the time at which an expiry record hides a key's data: column = time 8 B, key.
     End,
 }
 
 const LOCAL_KEYSPACE_SIZE: usize = 4;
 const HASH_SIZE: usize = 8;
 
-/// What stands before the key in a group.
+/// The bytes before the key in a group.
 pub(crate) const GROUP_PREFIX_SIZE: usize = LOCAL_KEYSPACE_SIZE + HASH_SIZE;
 
 impl Index {
@@ -68,7 +68,7 @@ pub(crate) fn first_group(keyspace: Keyspace, hash: u64) -> Vec<u8> {
     group
 }
 
-/// The first group that sorts behind another.
+/// The smallest byte string greater than `group`.
 pub(crate) fn behind(group: &[u8]) -> Vec<u8> {
     [group, &[0]].concat()
 }
@@ -76,8 +76,8 @@ pub(crate) fn behind(group: &[u8]) -> Vec<u8> {
 /// Visits a row of a key: with the key and its hash, and with its bytes.
 pub(crate) type VisitRow<'v> = dyn FnMut(Row<'_>, (KeyAddress<'_>, u64), &[u8]) -> ScanControl + 'v;
 
-/// Goes over the rows of all keys from a group on. Indexes lie among those of keyspace 0: however
-/// long they are, each costs one step.
+/// Scans the rows of all keys from a group on. Index groups sort within keyspace 0 and are skipped
+/// with one seek each.
 pub(crate) fn scan_keys(
     store: &mut dyn Store,
     shard: u16,
@@ -97,7 +97,7 @@ pub(crate) fn scan_keys(
     Ok(())
 }
 
-/// Splits a group into key and key hash; nothing for derived groups.
+/// Splits a group into key and key hash; `None` for derived groups.
 pub(crate) fn split_group(group: &[u8]) -> Option<(KeyAddress<'_>, u64)> {
     let (keyspace, rest) = group.split_first_chunk::<LOCAL_KEYSPACE_SIZE>()?;
     let (hash, key) = rest.split_first_chunk::<HASH_SIZE>()?;
@@ -105,7 +105,7 @@ pub(crate) fn split_group(group: &[u8]) -> Option<(KeyAddress<'_>, u64)> {
     Some((key, u64::from_be_bytes(*hash)))
 }
 
-/// Says whether a column of a client key holds a replicated cell.
+/// Returns whether a column of a client key holds a replicated cell.
 pub(crate) fn is_cell_column(column: &[u8]) -> bool {
     column.first().is_some_and(|family| (1..0xf0).contains(family))
 }
@@ -131,14 +131,14 @@ pub(crate) fn put_expiry_column(
     put_index_cell(cell, out);
 }
 
-/// Writes a column of the index of ends.
+/// Writes a column of the key expiry index.
 pub(crate) fn put_end_column(moment: Millis, key: KeyAddress<'_>, out: &mut Vec<u8>) {
     out.clear();
     out.extend_from_slice(&moment.0.to_be_bytes());
     put_index_cell(CellAddress { key, column: &[] }, out);
 }
 
-/// Reads a column of the index of ends.
+/// Reads a column of the key expiry index.
 pub(crate) fn read_end_column(column: &[u8]) -> Result<(Millis, KeyAddress<'_>), DecodeError> {
     let mut reader = Reader::new(column);
     let moment = Millis(u64::from_be_bytes(reader.array()?));
@@ -159,7 +159,7 @@ pub(crate) fn read_expiry_column(column: &[u8]) -> Result<(Millis, CellAddress<'
     Ok((expiry, read_index_cell(reader.rest())?))
 }
 
-/// Reads a column of the gone index, or the cell behind an expiry.
+/// Reads a column of the gone index, or the cell part of another index's column.
 pub(crate) fn read_index_cell(column: &[u8]) -> Result<CellAddress<'_>, DecodeError> {
     let mut reader = Reader::new(column);
     let keyspace = u32::from_be_bytes(reader.array()?);

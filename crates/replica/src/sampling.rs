@@ -12,8 +12,8 @@ use crate::replica::Replica;
 const SAMPLED_COUNT_MAX: usize = 128;
 
 impl Replica {
-    /// Returns keys of one keyspace that show something, from a place by chance on. Those whose
-    /// hashes lie behind a gap come up more often.
+    /// Returns existing keys of one keyspace, starting at a random hash. Keys that follow a gap in
+    /// the hashes are chosen more often.
     ///
     /// # Errors
     /// The store failed.
@@ -32,7 +32,7 @@ impl Replica {
                 if found.len() < count_max { ScanControl::Continue } else { ScanControl::Stop }
             })?;
             let mut reader = self.reader(store, now);
-            // Rows may stay behind where there is no key any more.
+            // A deleted or expired key may still have rows.
             found.retain(|(keyspace, key)| {
                 key::exists(&mut reader, KeyAddress { keyspace: *keyspace, key }).unwrap_or(false)
             });
@@ -43,8 +43,8 @@ impl Replica {
         Ok(found)
     }
 
-    /// Visits the expiries of the first keys of a keyspace, which their hashes make a sample. Stops
-    /// at what cannot be read: that is the business of verification.
+    /// Visits the expiries of a keyspace's first keys, which hash order makes a random sample.
+    /// Stops at unreadable data, which is left to verification.
     pub fn sample_expiries(
         &self,
         store: &mut dyn Store,
@@ -70,8 +70,8 @@ impl Replica {
         listed.map_or(ScanControl::Stop, |()| ScanControl::Continue)
     }
 
-    /// Returns the keys that expire next, with their expiries: so many at most, and fewer when some
-    /// have gone already or are listed more than once.
+    /// Returns up to `count_max` keys that expire next, with their expiries. Stale and duplicate
+    /// index entries count toward the limit.
     ///
     /// # Errors
     /// The store failed.
@@ -87,7 +87,7 @@ impl Replica {
         let mut reader = self.reader(store, now);
         let shown = endings.into_iter().take(count_max).filter(|ending| {
             let key = KeyAddress { keyspace: ending.keyspace, key: &ending.key };
-            // A key does not end with one of its fields.
+            // A field's expiry is not an expiry of its key.
             key::exists(&mut reader, key).unwrap_or(false)
                 && key::expiry(&mut reader, key).is_ok_and(|expiry| expiry.is_some())
         });

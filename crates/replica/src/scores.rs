@@ -1,8 +1,8 @@
 //! The order of a sorted set by (score, member): derived rows beside the members.
 //!
 //! A score is what the last writer wrote plus increments, so it changes with three families of
-//! cells. Whenever one of them changes, the member's row in the index follows, and the key's head
-//! counts the rows; nothing of it is replicated or part of the digest.
+//! cells. Whenever one of them changes, the member's row in the index is updated, and the key's
+//! head counts the rows; nothing of it is replicated or part of the digest.
 
 use cells::types::counter::Tally;
 use cells::types::zset::{self, Toward};
@@ -16,7 +16,7 @@ use crate::reading::Reader;
 use crate::replica::Replica;
 use crate::rows::HEAD_COLUMN;
 
-/// First byte of the index's columns; they sort behind all cells of the key.
+/// First byte of the index's columns; they sort after all cells of the key.
 pub(crate) const SCORE_COLUMN: u8 = 0xf0;
 
 /// A member whose score may change, with its score before.
@@ -29,12 +29,12 @@ pub(crate) struct Scored<'a> {
 /// Its score afterwards.
 enum After {
     Known(Option<f64>),
-    /// Increments count too: it is read when all is written.
+    /// It includes increments, so it is read after the write.
     Unread,
 }
 
 impl Replica {
-    /// Notes a member's score before one of its cells changes.
+    /// Records a member's score before one of its cells changes.
     pub(crate) fn score_before<'a>(
         &self,
         store: &mut dyn Store,
@@ -46,7 +46,7 @@ impl Replica {
         if !matches!(family, Family::ZsetMember | Family::ZsetCount | Family::ZsetFloor) {
             return None;
         }
-        // A column that names no member is of no known format: it has no place in the order.
+        // A malformed column is not indexed.
         let member = zset::member_of(address.column).ok()??;
         if family == Family::ZsetMember && self.has_written_scores(store, group) {
             let after = After::Known(edit.after.score);
@@ -56,8 +56,7 @@ impl Replica {
         Some(Scored { member, before, after: After::Unread })
     }
 
-    /// Whether scores are what was written and nothing else: no increments, and no end of the key
-    /// that hides members.
+    /// Whether the key has no increments and no expiry record, so that written scores are final.
     fn has_written_scores(&self, store: &mut dyn Store, group: &[u8]) -> bool {
         let head = store.get(Row { shard: self.shard, group, column: HEAD_COLUMN });
         let head = head.ok().map(|bytes| bytes.map_or(Ok(Head::default()), Head::decode));
@@ -67,7 +66,7 @@ impl Replica {
         })
     }
 
-    /// Moves the member to where its score is now.
+    /// Moves the member's index row to its new score.
     pub(crate) fn score_after(
         &mut self,
         store: &mut dyn Store,
@@ -99,7 +98,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The score as all live versions make it, whether or not the key has expired meanwhile.
+    /// The score from all live versions, ignoring the key's expiry.
     fn score_of(&self, store: &mut dyn Store, key: KeyAddress<'_>, member: &[u8]) -> Option<f64> {
         zset::score(&mut self.stored_reader(store), key, member).ok().flatten()
     }
@@ -136,7 +135,7 @@ impl Reader<'_> {
     }
 }
 
-/// The score that a member's own cell gives it, increments apart.
+/// The score in a member's own cell, without increments.
 pub(crate) fn written_score(address: CellAddress<'_>, cell: &Cell<'_>) -> Option<f64> {
     let is_member = address.family() == Some(Family::ZsetMember);
     is_member.then(|| zset::visible_score(cell, &Tally::default()).ok().flatten()).flatten()

@@ -10,9 +10,9 @@
 //! Seal(a, U)    -> sent when ALL are complete; the entry moves from the applied clock to sealed
 //! ```
 //!
-//! Safety: a dot outside U is on no replica when the first one freezes last, and none accepts it
-//! afterwards, so it may be minted anew under another name. A higher ballot repeats the rounds;
-//! unions only count what replicas have, so a dot that was lost with its only holder drops out.
+//! Safety: a dot outside U is on no replica once all are frozen, and none accepts it afterwards, so
+//! it may be minted again under another dot. A higher ballot repeats the rounds; unions only count
+//! what replicas have, so a dot that was lost with its only holder drops out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,8 +38,8 @@ pub struct Freeze {
     pub ballot: Ballot,
     /// The dots that may still be accepted, once every replica is frozen.
     pub allowed: Option<Counters>,
-    /// Others have sealed the actor with what is allowed: once all of it has come, so does this
-    /// replica.
+    /// Peers have sealed the actor with `allowed`. This replica seals it once it has all those
+    /// dots.
     pub is_sealed_elsewhere: bool,
 }
 
@@ -94,7 +94,7 @@ impl SealingRound {
         &self.replicas
     }
 
-    /// Takes an answer; says what to send when every replica has answered.
+    /// Records an answer; returns the next broadcast once every replica has answered.
     pub fn answered(&mut self, node: NodeId, answer: &Sealing) -> RoundStep {
         if !self.replicas.contains(&node) {
             return RoundStep::Wait;
@@ -136,7 +136,7 @@ impl SealingRound {
 }
 
 impl Replica {
-    /// Takes a step of a sealing round; returns the answer for its leader, if there is one yet.
+    /// Handles a step of a sealing round; returns the answer for its leader, if there is one yet.
     ///
     /// # Errors
     /// Retiring this replica's own actor, or sealing without completeness: nothing was changed.
@@ -161,7 +161,7 @@ impl Replica {
         }
     }
 
-    /// Says that everything allowed has come, once it has: asked again after each exchange.
+    /// Returns `Complete` once all allowed dots have arrived. Polled after each exchange.
     #[must_use]
     pub fn sealing_progress(&self, actor: Actor) -> Option<Sealing> {
         let freeze = self.state.freezes.get(&actor)?;
@@ -170,13 +170,13 @@ impl Replica {
         is_complete.then_some(Sealing::Complete { actor, ballot: freeze.ballot.0 })
     }
 
-    /// Learns which actors a peer knows to be sealed: from now on only what counts of them is
-    /// accepted, and they are sealed here once all of that has come. A replica that is new, or
-    /// was away, does this before it takes any operation.
+    /// Adopts a peer's sealed actors: only their sealed dots are accepted from now on, and each is
+    /// sealed here once those have all arrived. A new or returning replica does this before it
+    /// applies any operation.
     ///
     /// # Errors
     /// This replica's own actor was sealed without it, or it holds operations that do not count:
-    /// they must be minted anew under another actor.
+    /// they must be minted again under another actor.
     pub fn learn_sealed(
         &mut self,
         store: &mut dyn Store,
@@ -205,7 +205,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Seals what others have sealed, as far as all of it has come.
+    /// Seals the actors that peers have sealed and whose dots have all arrived.
     pub(crate) fn seal_what_has_come(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let has_come = |actor: &Actor, freeze: &Freeze| {
             let mine = self.state.counters(*actor);
@@ -230,8 +230,7 @@ impl Replica {
         self.state.freezes.keys().copied()
     }
 
-    /// Returns every actor known to be retired, sealed here or elsewhere: what a replica that is
-    /// new learns before it takes any operation.
+    /// Returns every actor known to be sealed, here or elsewhere, for [`Self::learn_sealed`].
     #[must_use]
     pub fn retired(&self) -> Sealed {
         let mut retired = self.state.sealed.clone();
@@ -243,11 +242,10 @@ impl Replica {
         retired
     }
 
-    /// Returns what may still be accepted of actors that are being retired: a replica that is new
-    /// learns this too, or it could accept what the others have just agreed to refuse. Where
-    /// nothing may be accepted before the present round has come further, the limit is what this
-    /// replica holds: an earlier round may have ended at peers, which have sealed no more than
-    /// that.
+    /// Returns the acceptable dots of the actors being retired. A new replica needs them, or it
+    /// could accept dots that the others refuse. If the current round has not allowed any yet, the
+    /// limit is this replica's own dots: an earlier round may have finished at peers, and sealed no
+    /// more than those.
     #[must_use]
     pub fn limits(&self) -> Sealed {
         let mut limits = Sealed::default();
@@ -261,7 +259,7 @@ impl Replica {
     /// Adopts the limits of an existing replica.
     ///
     /// # Errors
-    /// This replica may change nothing at the moment.
+    /// This replica is not serving.
     pub fn learn_limits(&mut self, limits: &Sealed) -> Result<(), ReplicaError> {
         self.check_serving()?;
         for (actor, counters) in limits.iter() {
@@ -273,7 +271,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns the actors that are sealed here, with all they ever minted that counts.
+    /// Returns the actors sealed here, with their final dots.
     #[must_use]
     pub const fn sealed(&self) -> &Sealed {
         &self.state.sealed

@@ -59,7 +59,7 @@ impl Snapshot {
 }
 
 impl Snapshots {
-    /// Freezes a moment; the oldest snapshot makes room.
+    /// Opens a snapshot, evicting the oldest at the limit.
     pub(crate) fn open(&mut self, tree: Tree, budget: usize) -> StateSession {
         if self.held.len() == SNAPSHOTS_MAX {
             self.held.remove(0);
@@ -88,7 +88,7 @@ impl Snapshots {
         self.held.iter_mut().find(|snapshot| snapshot.session == session)
     }
 
-    /// Keeps what a row is before it changes, in every snapshot that does not have it yet.
+    /// Saves a row's preimage in every snapshot that does not have one yet.
     pub(crate) fn keep_preimage(&mut self, group: &[u8], column: &[u8], old: Option<&[u8]>) {
         for snapshot in &mut self.held {
             snapshot.keep(group, column, old);

@@ -1,7 +1,7 @@
 //! The receiver's side of a snapshot sync: staged, then published atomically.
 //!
-//! Used when the log no longer tells what is missing, and by replicas that start empty. While it
-//! lasts this replica changes nothing else, so what was compared stays what is published. In the
+//! Used when the log no longer has the missing operations, and by replicas that start empty. While
+//! it lasts this replica changes nothing else, so what was compared stays what is published. In the
 //! published join, absence at the source means deletion: legal only because the snapshot is frozen
 //! and verified, and because clock and cells are published together.
 
@@ -21,11 +21,11 @@ use crate::replica::{Condition, Replica};
 use crate::rows::{is_cell_column, scan_keys};
 use crate::snapshot_source::snapshot_digest_of_gone;
 
-/// What has been staged so far.
+/// The staged data of a snapshot sync.
 #[derive(Debug)]
 pub struct StateTaking {
     opened: StateOpened,
-    /// What is complete: first to last hash, apart from each other.
+    /// The completed ranges, disjoint: first hash to last hash.
     ranges: BTreeMap<u64, u64>,
     /// By the hash of the key first, so that a range is found at once.
     staged: BTreeMap<(u64, OwnedCellAddress), StateCell>,
@@ -57,13 +57,13 @@ impl StateTaking {
         Ok(())
     }
 
-    /// Returns what the source said about its snapshot.
+    /// Returns the source's description of its snapshot.
     #[must_use]
     pub const fn opened(&self) -> &StateOpened {
         &self.opened
     }
 
-    /// Adds a range, in one with those that it touches.
+    /// Marks a range as complete, merging it with those it overlaps.
     fn complete(&mut self, range: HashRange) {
         let HashRange { mut first, mut last } = range;
         while let Some((before, end)) = self.ranges.range(..=last).next_back()
@@ -99,7 +99,7 @@ impl StateTaking {
     }
 }
 
-/// Where a cell is staged.
+/// A cell's key in `staged`.
 fn place(address: &OwnedCellAddress) -> (u64, OwnedCellAddress) {
     (address.borrow().key.hash(), address.clone())
 }
@@ -109,7 +109,7 @@ impl Replica {
     /// aborted.
     ///
     /// # Errors The snapshot's horizon lies in this node's future; one side holds operations of an
-    /// actor that was retired without them, which must be minted anew first; or the rows here are
+    /// actor that was retired without them, which must be minted again first; or the rows here are
     /// damaged.
     pub fn begin_taking(
         &mut self,
@@ -118,7 +118,7 @@ impl Replica {
         opened: StateOpened,
     ) -> Result<StateTaking, ReplicaError> {
         match self.check_serving() {
-            // The taking before was dropped and not given up: this one takes its place.
+            // An earlier sync was dropped without an abort; this one replaces it.
             Err(ReplicaError::Fetching) => {}
             other => other?,
         }
@@ -133,15 +133,15 @@ impl Replica {
         Ok(StateTaking { opened, ranges: BTreeMap::new(), staged: BTreeMap::new() })
     }
 
-    /// Gives up: what was staged is dropped, this replica is as it was.
+    /// Aborts a snapshot sync and leaves the replica unchanged.
     pub fn give_up_taking(&mut self) {
         if self.condition == Condition::Fetching {
             self.condition = Condition::Serving;
         }
     }
 
-    /// Publishes what was staged: rows, clock and floors together. The clock must not be told to
-    /// others before the store has made a checkpoint of it.
+    /// Publishes what was staged: rows, clock and truncation points together. The clock must not be
+    /// sent to peers before the store has made a checkpoint of it.
     ///
     /// # Errors
     /// The store failed midway: open the replica again from its last checkpoint.
@@ -175,7 +175,7 @@ impl Replica {
         self.drain_gone(store)
     }
 
-    /// An operation that one side has and that does not count by what the other has retired.
+    /// Finds a dot that one side has although the other sealed its actor without it.
     fn uncounted_with(&self, opened: &StateOpened) -> Option<Dot> {
         let first = |actor, extra: &[Run]| extra.first().map(|run| Dot::new(actor, run.first));
         let here = opened.sealed.iter().find_map(|(actor, theirs)| {
@@ -232,7 +232,7 @@ impl Replica {
                     && !self.is_mutated(Mutation::JoinIgnoresClears)
                     && self.clears().cover(address.key, version.dot));
             let Some(payload) = version.payload.as_deref() else { continue };
-            // A source that names a version twice is wrong, and not worth a panic.
+            // A faulty source may send a version twice; that must not panic.
             if !is_known_here && joined.version(version.dot).is_none() {
                 let (dot, time, expiry) = (version.dot, version.time, version.expiry);
                 joined.put(Version { dot, time, expiry, payload });
@@ -247,7 +247,7 @@ impl Replica {
         joined
     }
 
-    /// Dots that came without log entries lie below the floor from now on.
+    /// Raises the truncation points over the dots that arrived without log entries.
     fn raise_floors(&mut self, opened: &StateOpened) {
         let mine = self.state.whole_clock();
         let mut theirs = opened.applied.clone();

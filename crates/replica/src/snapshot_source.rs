@@ -79,7 +79,7 @@ impl Replica {
         Ok(tree)
     }
 
-    /// Lets go of a snapshot.
+    /// Releases a snapshot.
     pub fn close_snapshot(&mut self, session: StateSession) {
         self.snapshots.close(session);
     }
@@ -130,7 +130,7 @@ impl Replica {
     }
 }
 
-/// What the gone dots of a cell add to a snapshot: a dot is not the same gone as live.
+/// The snapshot digest of a cell's gone dots, rotated to differ from that of the same live dots.
 pub(crate) fn snapshot_digest_of_gone(cell: CellAddress<'_>, gone: &Dots) -> u128 {
     gone_digest(cell, gone).rotate_left(1)
 }
@@ -169,7 +169,7 @@ pub(crate) enum Cut {
     AtBudget,
 }
 
-/// Walks the rows of a hash range, keyspace by keyspace, and puts preimages in their place.
+/// Scans the rows of a hash range in every keyspace, substituting preimages for changed rows.
 pub(crate) struct Picker<'a> {
     snapshot: &'a Snapshot,
     /// The last row that is wanted, group and column.
@@ -210,7 +210,7 @@ impl<'a> Picker<'a> {
         self
     }
 
-    /// Reads the rows, and says whether there are more than the budget allowed.
+    /// Reads the rows, and returns whether there are more than the budget allowed.
     pub(crate) fn read(
         mut self,
         store: &mut dyn Store,

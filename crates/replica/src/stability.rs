@@ -1,8 +1,8 @@
-//! What every owner has: the matrix of reported clocks, and the pruning of the log.
+//! Log truncation, driven by the clocks that the other owners report.
 //!
-//! An operation that every owner has applied need not stay in the log. Knowledge is always old, and
-//! that is safe: clocks only grow. An unknown owner falls below the floor and uses snapshot sync
-//! instead.
+//! An operation that every owner has applied need not stay in the log. Reports are always stale,
+//! and that is safe: clocks only grow. An unknown owner falls below the truncation point and uses
+//! snapshot sync instead.
 
 use causality::{Actor, Clock, Counters, Dot, NodeId};
 use storage::Store;
@@ -11,13 +11,13 @@ use crate::error::ReplicaError;
 use crate::replica::Replica;
 
 impl Replica {
-    /// Notes what another owner says it has applied durably.
+    /// Records the clock that another owner has durably applied.
     pub fn report(&mut self, node: NodeId, clock: Clock) {
         assert_ne!(node, self.me.node(), "a replica knows its own clock");
         self.reported.insert(node, clock);
     }
 
-    /// Says whether another owner has reported that it has an operation.
+    /// Returns whether another owner has reported that it has an operation.
     #[must_use]
     pub fn is_reported(&self, node: NodeId, dot: Dot) -> bool {
         self.reported.get(&node).is_some_and(|clock| clock.contains(dot))
@@ -38,7 +38,7 @@ impl Replica {
     /// new placement, and joiners).
     ///
     /// # Errors
-    /// The store failed; floors already raised stay raised.
+    /// The store failed; truncations already done remain.
     pub fn prune_log(
         &mut self,
         store: &mut dyn Store,
@@ -53,7 +53,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Says whether the log holds nothing that is applied: every owner has all of it.
+    /// Returns whether every applied operation has been truncated from the log.
     #[must_use]
     pub fn is_log_pruned(&self) -> bool {
         let is_pruned =
@@ -65,7 +65,7 @@ impl Replica {
     /// log has outgrown its budget, and that owner will need a snapshot sync.
     ///
     /// # Errors
-    /// The store failed; the floor has not moved.
+    /// The store failed; the truncation point may have moved.
     pub fn truncate_log(
         &mut self,
         store: &mut dyn Store,

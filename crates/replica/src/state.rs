@@ -1,4 +1,4 @@
-//! What a replica knows beside its rows and its log.
+//! A replica's durable state other than its rows and its log.
 //!
 //! `applied` and `sealed` together are the clock K: a dot in it has had its whole effect here.
 //! Entries of retired actors move from `applied` to `sealed`, so the clock that is compared and
@@ -16,7 +16,7 @@ use crate::sealing::Freezes;
 pub(crate) struct DurableState {
     pub(crate) applied: Clock,
     pub(crate) sealed: Sealed,
-    /// The log holds every applied dot above its actor's floor.
+    /// The log holds every applied dot above its actor's truncation point.
     pub(crate) floors: BTreeMap<Actor, u64>,
     /// Versions that expire up to here have been dropped. K and the horizon determine the rows.
     pub(crate) horizon: Millis,
@@ -26,14 +26,14 @@ pub(crate) struct DurableState {
     /// Live versions, and the sum of their digests: what a scrub must find again.
     pub(crate) element_count: u64,
     pub(crate) digest: u128,
-    /// Versions were lost here and may not all be back: absence here proves nothing.
+    /// Versions were lost here and may not all be restored, so absence does not imply deletion.
     pub(crate) has_losses: bool,
     /// The sum over the gone dots.
     pub(crate) gone_digest: u128,
 }
 
 impl DurableState {
-    /// Says whether the dot's whole effect is here.
+    /// Returns whether the dot's whole effect is here.
     #[inline]
     pub(crate) fn is_applied(&self, dot: Dot) -> bool {
         self.applied.contains(dot) || self.sealed.contains(dot)
@@ -52,7 +52,7 @@ impl DurableState {
         whole
     }
 
-    /// Says whether every dot of `clock` has been applied.
+    /// Returns whether every dot of `clock` has been applied.
     pub(crate) fn covers(&self, clock: &Clock) -> bool {
         clock.iter().all(|(actor, counters)| {
             let held = self.applied.get(actor).or_else(|| self.sealed.get(actor));

@@ -1,8 +1,8 @@
 //! How much a replica holds: how many keys there are, by keyspace, and how many bytes.
 //!
-//! Both follow every change, and are summed up from all rows when a replica is opened; they are
-//! never stored. A key counts as long as it would show something if time stood still. Expired keys
-//! stay stored for a while: `ends` finds them, and they are subtracted on request.
+//! Both are updated on every change and recomputed when a replica is opened; they are never stored.
+//! The key count ignores expiry: expired keys that are still stored are found in the expiry indexes
+//! and subtracted on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,14 +18,14 @@ use crate::head::{Head, Telling, is_element};
 use crate::replica::Replica;
 use crate::rows::HEAD_COLUMN;
 
-/// The most ended keys of a shard that are told from others when keys are counted. With more, some
-/// are counted until their rows are gone, which takes seconds.
+/// The most expired keys subtracted from a shard's key count. Any more are counted until their rows
+/// are removed, which takes seconds.
 const ENDED_MAX: usize = 4_096;
 
-/// So many keys are worth more than a look at each when all of them go.
+/// With more keys than this, a range deletion is cheaper than deleting each.
 const MANY_KEYS: u64 = 256;
 
-/// What a replica holds.
+/// A replica's key, byte and cell counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     keys: BTreeMap<Keyspace, u64>,
@@ -36,7 +36,7 @@ pub(crate) struct Totals {
     unclearable: u64,
 }
 
-/// Whether a key shows something if time stands still.
+/// Whether a key exists, ignoring expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Standing {
     pub(crate) stands: bool,
@@ -44,15 +44,15 @@ pub(crate) struct Standing {
     may_end: bool,
 }
 
-/// Sums up the rows of one key after the other.
+/// Computes [`Totals`] from a scan of all rows.
 #[derive(Debug, Default)]
 pub(crate) struct Counting {
     totals: Totals,
-    /// The key that is summed up, and what its families tell.
+    /// The current key.
     key: Option<(Keyspace, Vec<u8>)>,
     head: Head,
     has_register: bool,
-    /// Keys that can only be told by a look at them.
+    /// Keys whose existence the head alone does not decide.
     unsure: Vec<(Keyspace, Vec<u8>)>,
 }
 
@@ -61,12 +61,12 @@ impl Totals {
         let count = self.keys.entry(keyspace).or_default();
         match listed {
             Listed::Yes => *count += 1,
-            // Rows that rot under an open replica may have hidden keys; a scrub tells.
+            // Saturating: corrupt rows can make the count wrong until a scrub detects it.
             Listed::No => *count = count.saturating_sub(1),
         }
     }
 
-    /// Returns a keyspace of clients that has keys.
+    /// Picks a random non-empty client keyspace.
     pub(crate) fn keyspace_by_chance(&self, chance: u64) -> Option<Keyspace> {
         let clients = self.keys.iter().filter(|(keyspace, _)| **keyspace != Keyspace::OWN);
         let held: Vec<_> = clients.filter(|(_, count)| **count > 0).collect();
@@ -74,7 +74,7 @@ impl Totals {
         held.get(usize::try_from(at).ok()?).map(|(keyspace, _)| **keyspace)
     }
 
-    /// Notes that a cell of a family holds something now, or no more.
+    /// Records that a cell became live or empty.
     pub(crate) fn note_cell(&mut self, family: Family, listed: Listed) {
         let (floor, unclearable) =
             (u64::from(family.is_floor()), u64::from(!family.is_clearable()));
@@ -86,7 +86,7 @@ impl Totals {
         };
     }
 
-    /// Whether a keyspace is nearly all there is, and has no cell that a clear does not cover.
+    /// Whether a keyspace has nearly all keys, and the replica has only clearable cells.
     pub(crate) fn is_nearly_all(&self, keyspace: Keyspace) -> bool {
         let others = self.keys.iter().filter(|(held, _)| **held != keyspace);
         let others: u64 = others.map(|(_, count)| count).sum();
@@ -99,13 +99,13 @@ impl Totals {
         self.floors > 0
     }
 
-    /// Follows a cell from so many bytes to so many.
+    /// Records a change of a cell's size.
     pub(crate) const fn note_bytes(&mut self, before: u64, after: u64) {
         self.bytes = (self.bytes + after).saturating_sub(before);
     }
 }
 
-/// The bytes of a cell that holds something: names and values.
+/// The size of a cell's key, column and values; 0 without a live version.
 pub(crate) fn bytes_of(address: CellAddress<'_>, cell: &Cell<'_>) -> u64 {
     if cell.live.is_empty() {
         return 0;
@@ -115,7 +115,7 @@ pub(crate) fn bytes_of(address: CellAddress<'_>, cell: &Cell<'_>) -> u64 {
 }
 
 impl Counting {
-    /// Takes the next cell, in the order of the store.
+    /// Counts the next cell, in store order.
     pub(crate) fn see(&mut self, address: CellAddress<'_>, cell: &Cell<'_>) {
         let CellAddress { key, column } = address;
         let is_same = self.key.as_ref().is_some_and(|(keyspace, held)| {
@@ -151,7 +151,6 @@ impl Counting {
 }
 
 impl Replica {
-    /// Ends a count of all rows.
     pub(crate) fn finish_count(&self, store: &mut dyn Store, mut counting: Counting) -> Totals {
         counting.end_key();
         let Counting { mut totals, unsure, .. } = counting;
@@ -164,10 +163,10 @@ impl Replica {
         totals
     }
 
-    /// Returns how many keys of a keyspace show something at a moment.
+    /// Returns how many keys of a keyspace exist at `now`.
     ///
     /// # Errors
-    /// The store failed, or rows make no sense.
+    /// The store failed, or rows are malformed.
     pub fn count_keys(
         &self,
         store: &mut dyn Store,
@@ -175,7 +174,7 @@ impl Replica {
         now: Millis,
     ) -> Result<u64, ReplicaError> {
         let stored = self.key_count_of(keyspace);
-        // What has ended and was given a new end since is listed that much later.
+        // A key that expired and then got a new expiry is indexed up to this much later.
         let until = now.plus(SKEW_BOUND_MS);
         let ending = self.endings(store, (None, until), ENDED_MAX)?.into_iter();
         let ending: BTreeSet<_> = ending.map(|ending| (ending.keyspace, ending.key)).collect();
@@ -188,26 +187,25 @@ impl Replica {
         Ok(stored.saturating_sub(ended))
     }
 
-    /// Returns how many keys of all keyspaces are stored that would show something if time stood
-    /// still.
+    /// Returns the number of keys in all keyspaces, including expired ones that are still stored.
     #[must_use]
     pub fn key_count(&self) -> u64 {
         self.totals.keys.values().sum()
     }
 
-    /// Returns the same for one keyspace.
+    /// Like [`Self::key_count`], for one keyspace.
     #[must_use]
     pub fn key_count_of(&self, keyspace: Keyspace) -> u64 {
         self.totals.keys.get(&keyspace).copied().unwrap_or_default()
     }
 
-    /// Returns how many bytes of names and values are stored.
+    /// Returns how many bytes of keys, columns and values are stored.
     #[must_use]
     pub const fn data_bytes(&self) -> u64 {
         self.totals.bytes
     }
 
-    /// Says whether a key stands before one of its cells changes; nothing when it stays as it is.
+    /// Returns whether a key exists before an edit; `None` if the edit cannot change that.
     pub(crate) fn standing_before(
         &self,
         store: &mut dyn Store,
@@ -228,7 +226,7 @@ impl Replica {
         may_matter.then(standing).transpose()
     }
 
-    /// Counts the key anew when it stands no longer, or does now.
+    /// Updates the key count and the key expiry index if an edit created or deleted the key.
     pub(crate) fn follow_key(
         &mut self,
         store: &mut dyn Store,
@@ -248,7 +246,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Says whether a key stands, given what one of its cells holds.
+    /// Returns whether a key exists, ignoring expiry, given the state of one of its cells.
     pub(crate) fn standing(
         &self,
         store: &mut dyn Store,
@@ -265,7 +263,7 @@ impl Replica {
             Telling::Something => true,
             Telling::Nothing if family == Some(Family::Register) => false,
             Telling::Nothing => self.has_register(store, group)?,
-            // Cells that make no sense are left to a person, and count.
+            // A key with malformed cells counts as existing.
             Telling::Unsure => {
                 key::exists(&mut self.stored_reader(store), address.key).unwrap_or(true)
             }
@@ -278,7 +276,7 @@ impl Replica {
         if !self.totals.has_floors() {
             return Ok(false);
         }
-        // Most counters are nothing else.
+        // Most counter keys have a single family.
         let is_alone = match store.opening(self.shard, group) {
             Some([Some((HEAD_COLUMN, head)), _]) => Head::only(head).is_some(),
             _ => false,

@@ -19,7 +19,7 @@ impl Replica {
     /// checkpoint must follow at once.
     ///
     /// # Errors
-    /// There is nothing to decide, or the store failed; then it stays as it was.
+    /// The rows are not in doubt, or the store failed; then it stays as it was.
     pub fn trust_rows(&mut self, store: &mut dyn Store) -> Result<u64, ReplicaError> {
         if !self.is_in_doubt() {
             return Err(ReplicaError::Unexpected("trust in rows that are not in doubt"));
@@ -46,7 +46,7 @@ impl Replica {
         Ok(self.state.element_count)
     }
 
-    /// The cells that make sense, with what may be in them.
+    /// The decodable cells, without versions and gone dots that contradict the clock.
     fn sensible_cells(
         &self,
         store: &mut dyn Store,

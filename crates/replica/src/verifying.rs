@@ -2,8 +2,8 @@
 //!
 //! Two replicas with equal clocks and horizons must have equal digests. If they do not, one has
 //! lost rows, and the repair is union, never deletion: a version that one holds live and the other
-//! does not, under equal knowledge, was removed by no operation. Knowledge need be equal of that
-//! version's cell only: the log tells which cells the operations touch that the source lacks.
+//! does not, under equal clocks, was removed by no operation. The clocks need only agree on that
+//! version's cell: the log shows which cells are touched by the operations that the source lacks.
 
 use causality::{Clock, HybridTime, Millis};
 use cells::{CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
@@ -21,12 +21,12 @@ use crate::totals::{Counting, Totals};
 /// What a scrub found. Anything but `Sound` quarantines the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrubbed {
-    /// The rows are what the digests say.
+    /// The rows match the digests.
     Sound,
-    /// Live versions are missing or strange; what is superseded is still known.
+    /// The live versions do not match their digest; the gone dots are intact.
     VersionsLost,
-    /// It is no longer known which dots are superseded, or versions are there that never came: one
-    /// may have been resurrected. Only a rebuild from other replicas helps.
+    /// Gone dots were lost, or unapplied versions are live, so deleted data may have been
+    /// resurrected. The replica must be rebuilt from peers.
     Untrusted,
 }
 
@@ -34,7 +34,7 @@ pub enum Scrubbed {
 /// more must catch up first.
 const UNKNOWN_COUNT_MAX: u64 = 256;
 
-/// What the rows add up to.
+/// Digests and counts recomputed from the rows.
 #[derive(Debug, Default)]
 struct Sums {
     tree: Tree,
@@ -64,10 +64,10 @@ impl Replica {
         Ok(found)
     }
 
-    /// Accepts the rows of a quarantined replica that has lost versions: the digest follows them.
-    /// Versions that others still hold come back by reinstatement, since equal clocks will then
-    /// show unequal digests. Until [`Replica::confirm`] this replica is not a source for snapshot
-    /// sync.
+    /// Accepts the rows of a quarantined replica that has lost versions: the digest is recomputed
+    /// from them. Versions that others still hold come back by reinstatement, since equal clocks
+    /// will then show unequal digests. Until [`Replica::confirm`] this replica is not a source for
+    /// snapshot sync.
     ///
     /// # Errors
     /// A row cannot be read, or the rows are not to be trusted: it stays quarantined.
@@ -86,8 +86,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Compares with a peer that has no losses of its own: equal clocks, horizons and digests
-    /// prove that everything lost here is back. Says whether the two are equal.
+    /// Compares with a peer that has no losses of its own: equal clocks, horizons and digests prove
+    /// that everything lost here is back. Returns whether the two are equal.
     pub fn confirm(&mut self, peer: &Summary) -> bool {
         let is_equal = *peer == self.summary();
         if is_equal {
@@ -96,28 +96,27 @@ impl Replica {
         is_equal
     }
 
-    /// Notes that everything lost is back: a peer without losses holds the same as this replica, or
-    /// no other owner holds more.
+    /// Marks all losses as repaired: a peer without losses equals this replica, or no other owner
+    /// holds more.
     pub const fn all_is_back(&mut self) {
         self.state.has_losses = false;
     }
 
-    /// Says whether the rows are not to be trusted, or some were lost that may not all be back.
+    /// Returns whether the replica is quarantined or has unrepaired losses.
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
         self.condition == Condition::Quarantined || self.state.has_losses
     }
 
-    /// Says whether versions were lost here that may not all be back.
+    /// Returns whether versions were lost here and may not all be restored.
     #[must_use]
     pub const fn has_losses(&self) -> bool {
         self.state.has_losses
     }
 
-    /// Throws everything away and starts empty: the last resort for rows that are not to be
-    /// trusted. What only this replica had must have been given away before; a quarantined replica
-    /// still gives groups, because its log has every operation as it was minted. Its actor must
-    /// have minted nothing here, or names would be given twice.
+    /// Drops all data: the last resort for untrusted rows. Peers must first have fetched the
+    /// operations that only this replica has, which it serves from its log even in quarantine. Its
+    /// actor must have minted nothing here, or dots would be reused.
     ///
     /// # Errors
     /// The store failed.
@@ -146,7 +145,7 @@ impl Replica {
         }
     }
 
-    /// Offers a version that a peer with the same knowledge has lost.
+    /// Returns a version for a peer that has lost it.
     ///
     /// # Errors
     /// The store failed, or the version is not live here.
@@ -209,8 +208,8 @@ impl Replica {
         self.replace_cell(store, given.cell.borrow(), &old, &new)
     }
 
-    /// Says whether a version of a cell may have been removed here by an operation that is not in a
-    /// clock. Operations in that clock did not remove it: the clock's sender still held the
+    /// Returns whether a version of a cell may have been removed here by an operation that is not
+    /// in a clock. Operations in that clock did not remove it: the clock's sender still held the
     /// version.
     pub(crate) fn may_be_removed(
         &self,
@@ -227,7 +226,7 @@ impl Replica {
         for (actor, runs) in unknown {
             for counter in runs.iter().flat_map(|run| run.first..=run.last) {
                 let id = EntryId { actor: actor.bits(), counter };
-                // What the log has forgotten may have touched any cell.
+                // A truncated entry may have touched any cell.
                 if counter <= self.state.floor(actor)
                     || !store.entry(self.shard, id, &mut record)?
                 {
@@ -243,7 +242,7 @@ impl Replica {
         Ok(false)
     }
 
-    /// Follows rows that were dropped together, without a look at each.
+    /// Recomputes digests and totals after a range deletion.
     pub(crate) fn sum_anew(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let sums = self.sum_rows(store)?;
         (self.tree, self.totals, self.growing) = (sums.tree, sums.totals, None);
@@ -272,7 +271,7 @@ impl Replica {
     }
 
     fn sum_rows(&self, store: &mut dyn Store) -> Result<Sums, ReplicaError> {
-        // What the tree has counted is there; what the state says may be damaged.
+        // The tree's count is reliable; the stored count may be corrupt.
         let count_max = self.settings.expected_count_max.max(self.tree.count());
         let tree = Tree::for_count(self.state.element_count.min(count_max));
         let mut sums = Sums { tree, ..Sums::default() };
@@ -295,7 +294,7 @@ impl Replica {
     }
 }
 
-/// Says whether an operation on one cell clears the key, or the keyspace, of another.
+/// Returns whether an operation on one cell clears the key, or the keyspace, of another.
 fn is_clear_of(clear: CellAddress<'_>, cell: CellAddress<'_>) -> bool {
     clear.family() == Some(Family::Clear)
         && clear.key.keyspace == cell.key.keyspace

@@ -8,7 +8,7 @@ use wire::shard::StateSession;
 use crate::error::ReplicaError;
 use crate::replica::Replica;
 
-/// The most tree nodes one ask names: answers stay within 16 KiB.
+/// The most tree nodes per request, so that replies stay within 16 KiB.
 const NODES_MAX: NonZeroUsize = NonZeroUsize::new(128).expect("not zero");
 
 impl Replica {
@@ -18,24 +18,24 @@ impl Replica {
         Walk::new(NODES_MAX)
     }
 
-    /// Returns the next ask of a walk, or nothing when it has ended.
+    /// Returns the next request of a walk, or `None` when it is finished.
     #[must_use]
     pub fn walk_ask(&self, walk: &Walk) -> Option<Ask> {
         walk.ask(&self.tree)
     }
 
-    /// Takes the answer to the last ask.
+    /// Processes the reply to the last request.
     ///
     /// # Errors
-    /// The answer does not fit the ask; the walk has not moved.
+    /// The answer does not fit the request; the walk has not moved.
     pub fn walk_take(&mut self, walk: &mut Walk, tell: &Tell) -> Result<(), ReplicaError> {
         walk.take(&mut self.tree, tell).map_err(|_| ReplicaError::Unexpected("answer to a walk"))
     }
 
-    /// Answers a walk over this replica as it is.
+    /// Answers a walk over the current tree.
     ///
     /// # Errors
-    /// The ask is not one that a walk makes.
+    /// The request is invalid.
     pub fn walk_answer(&mut self, ask: &Ask) -> Result<Tell, ReplicaError> {
         let told = answer(&mut self.tree, ask, NODES_MAX);
         told.map_err(|_| ReplicaError::Unexpected("ask of a walk"))
@@ -44,7 +44,7 @@ impl Replica {
     /// Answers a walk over a snapshot.
     ///
     /// # Errors
-    /// The snapshot is gone, or the ask is not one that a walk makes.
+    /// The snapshot is gone, or the request is invalid.
     pub fn snapshot_answer(
         &mut self,
         session: StateSession,

@@ -7,7 +7,7 @@ use cells::{Body, KeyAddress, Op};
 
 use crate::replica::Replica;
 
-/// A key is remembered until at least so many others have been watched.
+/// A key is remembered until at least this many others have been watched.
 const KEYS_COUNT: usize = 4_096;
 
 /// Counts of writes by the hash of the key, in two generations.
@@ -46,8 +46,8 @@ impl Replica {
         self.mark(count)
     }
 
-    /// Says whether a key is known to have been written since a mark. Marks of other nodes say
-    /// nothing.
+    /// Returns whether a key is known to have been written since a mark. Marks of other nodes give
+    /// false.
     #[must_use]
     pub fn was_written_since(&self, key: KeyAddress<'_>, mark: i64) -> bool {
         let now = self.watches.count(key.hash()).map(|count| self.mark(count));

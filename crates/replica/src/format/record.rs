@@ -1,4 +1,4 @@
-//! The record of one operation in the log; its dot is the entry's name and is not repeated.
+//! The record of one operation in the log; its dot is the entry's id and is not repeated.
 //!
 //! ```text
 //! kind 1 B (0 remove, 1 insert, 2 dead, 3 clear; + 16 has expiry) | time 8 B

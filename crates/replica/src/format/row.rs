@@ -13,7 +13,7 @@ use codec::{DecodeError, Reader, put_varint};
 
 use super::{ITEMS_MAX, put_dot, read_dot};
 
-/// How the row of one live version and no gone dot begins.
+/// The header of a row with one live version and no gone dots.
 const ONLY: u8 = 1 << 1;
 
 /// Writes a cell's row into `out`, which is cleared first.
@@ -29,7 +29,7 @@ pub(crate) fn encode_cell(cell: &Cell<'_>, out: &mut Vec<u8>) {
     }
 }
 
-/// Writes the row of a cell that has one version and knows of no other.
+/// Writes the row of a cell with one live version and no gone dots.
 pub(crate) fn encode_only(version: &Version<'_>, out: &mut Vec<u8>) {
     out.clear();
     out.push(ONLY);
@@ -48,7 +48,7 @@ fn put_version(version: &Version<'_>, out: &mut Vec<u8>) {
     out.extend_from_slice(version.payload);
 }
 
-/// Reads a cell from its row; payloads stay where they are.
+/// Decodes a cell, borrowing the payloads from the row.
 pub(crate) fn decode_cell(bytes: &[u8]) -> Result<Cell<'_>, DecodeError> {
     if let Some(only) = only_version(bytes) {
         return Ok(only.into());
@@ -76,8 +76,7 @@ pub(crate) fn decode_cell(bytes: &[u8]) -> Result<Cell<'_>, DecodeError> {
     Ok(cell)
 }
 
-/// Reads the version of a cell that has one and knows of no other; nothing for all other cells, and
-/// for those that make no sense.
+/// Decodes a row with one live version and no gone dots; `None` for any other or malformed row.
 pub(crate) fn only_version(bytes: &[u8]) -> Option<Version<'_>> {
     let mut reader = Reader::new(bytes.strip_prefix(&[ONLY])?);
     let version = read_version(&mut reader).ok()?;
