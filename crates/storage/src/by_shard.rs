@@ -1,4 +1,4 @@
-//! A map from shard to something, as a table: shard numbers are small and looked up all the time.
+//! A map keyed by shard, stored as a vector: shard numbers are small and lookups are frequent.
 
 use std::ops::Index;
 
@@ -15,51 +15,51 @@ impl<T> Default for ByShard<T> {
 }
 
 impl<T> ByShard<T> {
-    /// What a shard has.
+    /// Returns a shard's value.
     #[must_use]
     pub fn get(&self, shard: u16) -> Option<&T> {
         self.slots.get(usize::from(shard))?.as_deref()
     }
 
-    /// What a shard has.
+    /// Returns a shard's value mutably.
     pub fn get_mut(&mut self, shard: u16) -> Option<&mut T> {
         self.slots.get_mut(usize::from(shard))?.as_deref_mut()
     }
 
-    /// Whether a shard has anything.
+    /// Whether a shard has a value.
     #[must_use]
     pub fn contains(&self, shard: u16) -> bool {
         self.get(shard).is_some()
     }
 
-    /// Returns what the shard had before.
+    /// Sets a shard's value and returns the previous one.
     pub fn insert(&mut self, shard: u16, value: T) -> Option<T> {
         self.slot(shard).replace(Box::new(value)).map(|held| *held)
     }
 
-    /// Returns what the shard had.
+    /// Removes and returns a shard's value.
     pub fn remove(&mut self, shard: u16) -> Option<T> {
         self.slots.get_mut(usize::from(shard))?.take().map(|held| *held)
     }
 
-    /// All there is, by shard.
+    /// Iterates in shard order.
     pub fn iter(&self) -> impl Iterator<Item = (u16, &T)> {
         let slots = (0..=u16::MAX).zip(&self.slots);
         slots.filter_map(|(shard, slot)| Some((shard, slot.as_deref()?)))
     }
 
-    /// All there is, by shard.
+    /// Iterates mutably in shard order.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (u16, &mut T)> {
         let slots = (0..=u16::MAX).zip(&mut self.slots);
         slots.filter_map(|(shard, slot)| Some((shard, slot.as_deref_mut()?)))
     }
 
-    /// The shards that have something, in order.
+    /// The shards that have a value, in order.
     pub fn shards(&self) -> impl Iterator<Item = u16> {
         self.iter().map(|(shard, _)| shard)
     }
 
-    /// What they have, in the same order.
+    /// The values, in shard order.
     pub fn values(&self) -> impl Iterator<Item = &T> {
         self.slots.iter().filter_map(Option::as_deref)
     }

@@ -1,12 +1,12 @@
-//! What the store asks of a disk: named files in one directory that mostly grow at their end.
+//! The disk interface: named, mostly append-only files in one directory.
 //!
 //! Two implementations: [`RealDisk`] over a directory, and [`SimDisk`] in memory, which keeps what
 //! was written apart from what is durable and fails in every way that disks fail.
 //!
 //! Contract: bytes are durable after `sync` of their file, and a file's name (its creation,
 //! renaming or removal) after `sync_names`. Until then a crash may keep any part of what was
-//! written, in any order. The store never overwrites bytes, but for zeros that it put at the end of
-//! a file to have room there: files are appended to, replaced by renaming, removed.
+//! written, in any order. The store never overwrites bytes, except preallocated zeros at the end of
+//! a file: files are appended to, replaced by renaming, removed.
 
 mod real;
 mod simulated;
@@ -30,7 +30,7 @@ pub enum LockOutcome {
     Taken,
 }
 
-/// Makes the bytes of one file durable, wherever and whenever it is run.
+/// Syncs one file; it may run later and on any thread.
 pub type SyncTask = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
 /// Files by name within one directory.
@@ -39,11 +39,11 @@ pub trait Disk: std::fmt::Debug {
     /// of the bytes may have been written.
     ///
     /// # Errors
-    /// As the operating system says; `StorageFull` when no space is left.
+    /// Any IO error; `StorageFull` when no space is left.
     fn append(&mut self, name: &str, bytes: &[u8]) -> io::Result<()>;
 
-    /// Writes bytes into a file that is there, from an offset within it or at its end on; the file
-    /// grows when they reach further. After an error any part of the bytes may have been written.
+    /// Writes to an existing file at an offset up to its length, extending it if needed. After an
+    /// error any part of the bytes may have been written.
     ///
     /// # Errors
     /// As `append`; `NotFound` when there is no such file.
@@ -58,73 +58,73 @@ pub trait Disk: std::fmt::Debug {
     /// Fills `into` from an offset on and returns how many bytes there were: fewer only at the end.
     ///
     /// # Errors
-    /// `NotFound` when there is no such file, or as the operating system says.
+    /// `NotFound` when there is no such file, or any other IO error.
     fn read_at(&mut self, name: &str, offset: u64, into: &mut [u8]) -> io::Result<usize>;
 
     /// Returns the length of a file.
     ///
     /// # Errors
-    /// `NotFound` when there is no such file, or as the operating system says.
+    /// `NotFound` when there is no such file, or any other IO error.
     fn len(&mut self, name: &str) -> io::Result<u64>;
 
-    /// Cuts a file to a length that it already exceeds.
+    /// Truncates a file to a shorter length.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any IO error.
     fn cut(&mut self, name: &str, len: u64) -> io::Result<()>;
 
     /// Makes the bytes of a file durable.
     ///
     /// # Errors
-    /// As the operating system says. What was written since the last success may be lost even when
-    /// a later call succeeds: the caller must not trust the file any more.
+    /// Any IO error. What was written since the last success may be lost even when a later call
+    /// succeeds: the caller must not trust the file any more.
     fn sync(&mut self, name: &str) -> io::Result<()>;
 
-    /// Returns a task that makes durable what the file holds when it is run, on any thread while
-    /// the file grows. What it answers is to be taken as the answer of `sync` is.
+    /// Returns a task that syncs the file. It may run on any thread while the file grows. Its
+    /// result means the same as that of `sync`.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any IO error.
     fn sync_task(&mut self, name: &str) -> io::Result<SyncTask>;
 
     /// Makes the creations, renamings and removals of files durable.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any IO error.
     fn sync_names(&mut self) -> io::Result<()>;
 
-    /// Gives a file another name, replacing the file that had it.
+    /// Renames a file, replacing any file named `to`.
     ///
     /// # Errors
-    /// `NotFound` when there is no such file, or as the operating system says.
+    /// `NotFound` when there is no such file, or any other IO error.
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a file. Its name is gone at once, its bytes when the disk has time.
+    /// Removes a file. Its space may be freed later.
     ///
     /// # Errors
-    /// `NotFound` when there is no such file, or as the operating system says.
+    /// `NotFound` when there is no such file, or any other IO error.
     fn remove(&mut self, name: &str) -> io::Result<()>;
 
     /// Returns the names of all files, in order.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any IO error.
     fn list(&mut self) -> io::Result<Vec<String>>;
 
-    /// Tries to take the directory for this process.
+    /// Tries to lock the directory for this process.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any IO error.
     fn lock(&mut self) -> io::Result<LockOutcome>;
 
     /// Returns how many bytes can still be written.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any IO error.
     fn free_bytes(&mut self) -> io::Result<u64>;
 }
 
-/// Reads `len` bytes at an offset, all of them.
+/// Reads exactly `len` bytes at an offset.
 ///
 /// # Errors
 /// As `read_at`; `UnexpectedEof` when the file is shorter.
@@ -139,8 +139,7 @@ pub(crate) fn read_exact_at(
     Ok(bytes)
 }
 
-/// Reads `len` bytes at an offset, all of them, into a buffer that may have been used before:
-/// large memory that is new costs more than the reading.
+/// Like [`read_exact_at`], into a reused buffer: a large allocation costs more than the read.
 ///
 /// # Errors
 /// As [`read_exact_at`].

@@ -1,8 +1,8 @@
-//! The durable implementation: the operation log, the memory table and sorted tables, as one store.
+//! The durable implementation: the operation log, the memtable and sorted tables, as one store.
 //!
-//! A write goes to the log's buffer and the memory table. A turn ends with `commit_turn`, which
-//! writes the log once. A checkpoint writes the changed rows of memory to a new table, in slices;
-//! the manifest then names the table, the states of the shards and the log position in one step, so
+//! A write goes to the log's buffer and the memtable. A turn ends with `commit_turn`, which writes
+//! the log once. A checkpoint writes the changed rows of memory to a new table, in slices; the
+//! manifest then names the table, the states of the shards and the log position in one step, so
 //! rows and states can never disagree. Reads look in memory, then in the tables, newest first.
 //!
 //! Not known here: what rows and states mean, when a checkpoint is convenient, and time.
@@ -38,7 +38,7 @@ use look::{Found, LastLook};
 pub use checkpoint::Work;
 pub use open::Recovery;
 
-/// Everything appended before a moment; ordered by time.
+/// A log position that stands for everything appended before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
@@ -50,7 +50,7 @@ impl Ticket {
     }
 }
 
-/// What the store holds, in bytes and counts.
+/// The store's memory and disk usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Rows in memory.
@@ -69,7 +69,7 @@ pub struct Usage {
     pub table_count: usize,
     /// Bytes written to tables since the store was opened.
     pub table_bytes_written: u64,
-    /// Free space of the disk, when it was last asked for.
+    /// Free disk space at the last check.
     pub disk_free_bytes: u64,
     /// Free space is below the watermark: ordinary writes are refused.
     pub is_disk_low: bool,
@@ -94,37 +94,38 @@ pub struct DurableStore {
     dead_runs: dead_runs::DeadRuns,
     recent_seeks: recent_seeks::RecentSeeks,
     states: BTreeMap<u16, Arc<[u8]>>,
-    /// What the manifest file says.
+    /// The content of the manifest file.
     manifest: Manifest,
     next_table: u64,
     next_age: u64,
     checkpointing: Option<Checkpointing>,
-    /// Whether a state has changed that the next opening should find.
+    /// The owner requested a checkpoint, to make a changed state durable.
     is_checkpoint_asked: bool,
-    /// Rows of tables were dropped since the last checkpoint, which lets merges leave them out.
+    /// A range tombstone was added since the last checkpoint. Compaction can use it only after the
+    /// next one.
     has_new_void: bool,
-    /// The newest table when a merge ran out of space.
+    /// The newest table when a compaction ran out of space.
     merged_in_vain: Option<u64>,
     compaction: Option<Compaction>,
-    /// What rows in memory may take.
+    /// The memtable's budget.
     rows_bytes_max: usize,
     /// A row that was read and does not fit into memory.
     scratch: Vec<u8>,
-    /// If it found a value, that is in `scratch`.
+    /// The last lookup. A copied value is in `scratch`.
     last_look: LastLook,
-    /// Background work that was to be done when the last checkpoint began: its own, and merges.
+    /// Background work owed when the last checkpoint began, including compactions.
     asked_bytes: usize,
-    /// Background work since then.
+    /// Background work done since then.
     worked_bytes: usize,
     table_bytes_written: u64,
-    /// Bytes of tables that were dropped, when they are known.
+    /// Cached estimate of the table bytes under range tombstones.
     void_bytes: Option<u64>,
     turns_since_look: u32,
     disk_free_bytes: u64,
 }
 
 impl DurableStore {
-    /// Ends a turn: writes everything appended in one write and flushes as the policy says.
+    /// Ends a turn: writes everything appended in one write and flushes according to the policy.
     ///
     /// # Errors
     /// `Full` when the disk has no space: the turn is kept and the next call tries again. `Disk`:
@@ -143,7 +144,7 @@ impl DurableStore {
     }
 
     /// Returns the flush that the policy asks for now, to be run on any thread and handed back to
-    /// [`DurableStore::end_flush`]. Nothing while one is under way, or when none is due.
+    /// [`DurableStore::end_flush`]. `None` while one is under way, or when none is due.
     ///
     /// # Errors
     /// As [`DurableStore::commit_turn`].
@@ -151,10 +152,10 @@ impl DurableStore {
         self.log.begin_flush(&mut *self.disk, now)
     }
 
-    /// Takes note of a flush that was run; [`DurableStore::flushed`] then covers what it covered.
+    /// Records a finished flush, which advances [`DurableStore::flushed`].
     ///
     /// # Errors
-    /// As [`DurableStore::commit_turn`]: a flush that failed is never made good by a later one.
+    /// As [`DurableStore::commit_turn`]: a flush that failed cannot be retried.
     pub fn end_flush(&mut self, ended: EndedFlush) -> Result<(), StoreError> {
         self.log.end_flush(&mut *self.disk, ended)
     }
@@ -190,14 +191,12 @@ impl DurableStore {
         Ticket(self.log.synced().0)
     }
 
-    /// Visits the entries that keep the oldest part of the log from going; forgetting them frees
-    /// it.
+    /// Visits the entries that pin the oldest part of the log; forgetting them frees it.
     pub fn oldest_entries(&self, visit: impl FnMut(u16, EntryId)) {
         self.log.oldest_entries(visit);
     }
 
-    /// Ends the run: flushes and notes that nothing is missing. A checkpoint just before makes the
-    /// next opening fast.
+    /// Flushes and records a clean shutdown. A checkpoint just before makes the next opening fast.
     ///
     /// # Errors
     /// As [`DurableStore::commit_turn`]; the directory is then as after a crash.
@@ -253,7 +252,7 @@ impl DurableStore {
         Ok(None)
     }
 
-    /// Says whether any table may have rows of a group.
+    /// Returns whether any table may have rows of a group.
     fn below(tables: &[Arc<Table>], range_tombstones: &RangeTombstones, at: Hashed<'_>) -> Below {
         let floor = range_tombstones.of_group(at.row.shard, at.row.group);
         let mut tables = tables.iter().take_while(|table| table.info.age >= floor);

@@ -1,8 +1,8 @@
-//! The directory's identity and what it promised, kept apart from the data.
+//! The identity file: the store's id and durable log position, kept apart from the data.
 //!
-//! The file may live on another disk than the data, so that a restored backup or a cloned volume of
-//! the data does not bring its old promises along. It records the run number (every opening counts
-//! it up before anything else is written), and how far the log was durable at the least.
+//! The file may be on another disk than the data, so that restoring a backup or cloning the data
+//! volume does not roll it back. It records the run number (incremented by every open before any
+//! other write) and a lower bound of the durable log position.
 
 use codec::{DecodeError, Reader, put_varint};
 
@@ -17,20 +17,20 @@ const MAGIC: [u8; 8] = *b"starIDY\x01";
 /// The content of the identity file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// Names the directory; random, never changed.
+    /// The store's id: random, never changed.
     pub(crate) store: u128,
     pub(crate) cluster: u128,
     /// The last run that was begun.
     pub(crate) run: u64,
-    /// The last run of which the data tells too.
+    /// The last run that also started a log segment.
     pub(crate) run_in_data: u64,
     /// The log was durable up to here at least.
     pub(crate) durable: Position,
-    /// The run ended on purpose with the log ending here.
+    /// The end of the log at a clean shutdown.
     pub(crate) closed_at: Option<Position>,
 }
 
-/// What was found in place of an identity.
+/// The result of reading the identity file.
 #[derive(Debug)]
 pub(crate) enum Found {
     Nothing,
@@ -71,8 +71,8 @@ impl Identity {
     fn decode(payload: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(payload);
         let (store, cluster) = (reader.u128()?, reader.u128()?);
-        // The byte, the number after the runs, and what follows at the end told earlier versions
-        // whether names of operations may have been used that the log does not have.
+        // This byte, the number after the runs and the trailing bytes are unused fields of earlier
+        // releases.
         reader.byte()?;
         let (run, run_in_data) = (reader.varint()?, reader.varint()?);
         reader.varint()?;

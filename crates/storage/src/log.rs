@@ -1,8 +1,8 @@
 //! The operation log: numbered segment files that only grow.
 //!
-//! Records gather in a buffer and go out in one write a turn. A new segment begins at every opening
-//! and when one is long enough; all segments but the last are durable as a whole. A segment is
-//! removed when a checkpoint covers it and none of its entries is still needed.
+//! Records are buffered and written once per turn. A new segment begins at every opening and when
+//! one is long enough; all segments but the last are durable as a whole. A segment is removed when
+//! a checkpoint covers it and none of its entries is still needed.
 //!
 //! After a failed write or flush nothing is known about the file: the log refuses everything from
 //! then on and the store must be opened again. Only "no space left" is survived, when the half
@@ -40,7 +40,7 @@ pub(crate) use replay::Replay;
 /// A turn longer than this is written in parts.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 
-/// When a segment ends, no more than this is flushed while the owner waits.
+/// The most bytes synced inline when a segment is rolled.
 const SYNCED_AT_ONCE: u32 = 256 << 10;
 
 /// The log of one worker.
@@ -52,22 +52,22 @@ pub(crate) struct Log {
     segments: BTreeMap<u32, Segment>,
     active: u32,
     shards: ByShard<ShardLog>,
-    /// Records that are not yet written; they will stand at `written` and after.
+    /// Unwritten records; their positions start at `written`.
     buffer: Vec<u8>,
     written: Position,
     synced: Position,
-    /// The `synced` that the last record about it told.
+    /// The position in the last `Synced` record.
     stamped: Position,
     synced_at: Millis,
-    /// The segment is long enough, and ends after a flush.
+    /// The segment is full and will be rolled after the next flush.
     is_flush_wanted: bool,
-    /// A flush is under way elsewhere.
+    /// A background flush is running.
     is_flushing: bool,
     /// How far the active segment is written, for that flush.
     reach: Reach,
     /// The active segment's file may be longer than what was written.
     ahead: Ahead,
-    /// Removed once the record that says so, standing before the position, is durable.
+    /// Segments to delete once the log is durable up to the position after their `DropSegment`.
     doomed: Vec<(u32, Position)>,
     is_failed: bool,
 }
@@ -75,7 +75,7 @@ pub(crate) struct Log {
 #[derive(Debug)]
 struct Segment {
     name: String,
-    /// Sound bytes; for the last segment those that were written.
+    /// The length of the valid data; for the active segment, of the written data.
     end: u32,
     /// Entries that a peer may still ask for.
     entries: u64,
@@ -169,7 +169,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes everything logged for a shard so far void.
+    /// Discards everything logged for a shard so far.
     pub(crate) fn drop_shard(&mut self, disk: &mut dyn Disk, shard: u16) -> Result<(), StoreError> {
         self.make_room(disk)?;
         let before = self.end();
@@ -183,7 +183,7 @@ impl Log {
         Ok(())
     }
 
-    /// Ends a turn: writes what gathered and flushes as the policy says.
+    /// Ends a turn: writes the buffer and flushes according to the policy.
     pub(crate) fn commit(&mut self, disk: &mut dyn Disk, now: Millis) -> Result<(), StoreError> {
         self.write_turn(disk)?;
         if self.is_flush_due(now) {
@@ -200,7 +200,7 @@ impl Log {
         self.sync(disk)
     }
 
-    /// Ends the log where it is: flushes it, and takes off what was there for more.
+    /// Flushes the log and trims the preallocated zeros.
     pub(crate) fn close(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         self.flush(disk)?;
         let (name, end) = (&self.segments[&self.active].name, self.written.offset());
@@ -211,8 +211,8 @@ impl Log {
         Ok(())
     }
 
-    /// Removes the segments before a checkpoint that hold no entry any more. They go with the next
-    /// flush but one, when it is durable that they went on purpose.
+    /// Schedules the deletion of segments before a checkpoint that have no live entries. Each is
+    /// deleted once its `DropSegment` record is durable, so recovery does not report it as lost.
     pub(crate) fn release(
         &mut self,
         disk: &mut dyn Disk,
@@ -232,7 +232,7 @@ impl Log {
         Ok(())
     }
 
-    /// Returns where the next record will stand.
+    /// Returns the position of the next record.
     pub(crate) fn end(&self) -> Position {
         let len = u32::try_from(self.buffer.len()).expect("a turn is written in parts");
         Position::new(self.active, self.written.offset() + len)
@@ -253,7 +253,7 @@ impl Log {
         self.active
     }
 
-    /// Returns what a checkpoint at the present end must know to open the log again.
+    /// Returns the log metadata for a checkpoint at the current end.
     pub(crate) fn checkpoint(&self) -> Checkpoint {
         let oldest = self.segments.keys().next().copied().unwrap_or(self.active);
         let marks = self.shards.iter().map(|(shard, held)| (shard, held.marks.since(oldest)));
@@ -281,7 +281,7 @@ impl Log {
         (later.sum::<u64>() + self.buffer.len() as u64).saturating_sub(skipped)
     }
 
-    /// Visits the entries that keep the oldest segment from going.
+    /// Visits the entries that pin the oldest segment.
     pub(crate) fn oldest_entries(&self, mut visit: impl FnMut(u16, EntryId)) {
         let Some((&oldest, _)) = self.segments.iter().find(|(_, held)| held.entries > 0) else {
             return;
@@ -369,7 +369,7 @@ impl Log {
         self.remove_doomed(disk)
     }
 
-    /// Removes the segments that may go.
+    /// Deletes the segments whose `DropSegment` record is durable.
     fn remove_doomed(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let synced = self.synced;
         for (number, _) in self.doomed.extract_if(.., |(_, told_before)| *told_before <= synced) {

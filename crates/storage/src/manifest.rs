@@ -1,6 +1,5 @@
-//! The checkpoint file: which tables there are, the state of each shard, and up to which log
-//! position they contain everything. It is replaced whole; with it a checkpoint or a merge takes
-//! effect.
+//! The manifest: the tables, the state of each shard, and the log position that they cover.
+//! Replacing it commits a checkpoint or a compaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,10 +18,10 @@ const MAGIC: [u8; 8] = *b"starMAN\x01";
 /// Decoded counts above this are damage that a checksum missed.
 const COUNT_MAX: usize = 1 << 28;
 
-/// What the last checkpoint and the merges since have made durable.
+/// What the last checkpoint and the compactions since have made durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manifest {
-    /// Names the directory, as the identity does.
+    /// The store's id, as in the identity file.
     pub(crate) store: u128,
     /// The run that wrote this.
     pub(crate) run: u64,
@@ -36,7 +35,7 @@ pub(crate) struct Manifest {
     pub(crate) states: BTreeMap<u16, Arc<[u8]>>,
 }
 
-/// What was found in place of a manifest.
+/// The result of reading the manifest.
 #[derive(Debug)]
 pub(crate) enum Found {
     Nothing,

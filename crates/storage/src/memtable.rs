@@ -1,9 +1,9 @@
-//! The memory table: rows that changed since the last checkpoint, and rows worth keeping at hand.
+//! The memtable: rows changed since the last checkpoint, and cached clean rows.
 //!
-//! A checkpoint begins by counting the epoch up. Rows of the epoch before are frozen: they go to
+//! A checkpoint begins by incrementing the epoch. Rows of the epoch before are frozen: they go to
 //! the next sorted table as they were at that moment, in slices, while the owner goes on changing
-//! rows; a frozen row that is changed before its turn leaves its old value in the pre-images. Rows
-//! older than any running checkpoint are clean: the tables have them, so they may be evicted.
+//! rows; a frozen row that is changed before it is written leaves its old value in the pre-images.
+//! Rows older than any running checkpoint are clean: the tables have them, so they may be evicted.
 
 mod bytes;
 mod drop;
@@ -37,7 +37,7 @@ use shard::ShardRows;
 pub(crate) use freeze::Slice;
 pub(crate) use group::Known;
 
-/// What the tables say of a group that comes into memory.
+/// Whether the tables may have rows of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Below {
     /// No table has rows of it.
@@ -66,7 +66,7 @@ impl HashSeed {
     }
 }
 
-/// A row's place: its group, and the hash by which the group is found.
+/// A row's address with the hash of its group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Hashed<'a> {
     pub(crate) row: Row<'a>,
@@ -77,7 +77,7 @@ pub(crate) struct Hashed<'a> {
 #[derive(Debug)]
 struct Shards {
     held: ByShard<ShardRows>,
-    /// What has never been here is nowhere.
+    /// There were no tables at open, so a shard that is not in `held` is empty.
     are_whole: bool,
 }
 
@@ -107,7 +107,7 @@ pub(crate) struct Memtable {
 }
 
 impl Memtable {
-    /// Makes an empty table of shards that have rows elsewhere, or have none.
+    /// Creates an empty memtable; `below` is whether any tables exist.
     pub(crate) fn new(seed: HashSeed, below: Below) -> Self {
         Self {
             seed,
@@ -123,7 +123,7 @@ impl Memtable {
         }
     }
 
-    /// Tells what is known of a row, and the slot of its group.
+    /// Looks up a row; also returns the slot of its group.
     pub(crate) fn known(&mut self, at: Hashed<'_>, short: &mut Vec<u8>) -> (Known, u32) {
         let rows = self.shards.shard_mut(at.row.shard);
         let unknown = if rows.is_whole { Known::Removed } else { Known::Nothing };
@@ -155,7 +155,7 @@ impl Memtable {
         group.value(row.column)
     }
 
-    /// Changes a row; `below` is asked only when its group is not in memory yet.
+    /// Changes a row; `below` is called only when its group is not in memory yet.
     pub(crate) fn put(&mut self, at: Hashed<'_>, value: &[u8], below: impl FnOnce() -> Below) {
         let rows = self.shards.shard_mut(at.row.shard);
         let Some(slot) = rows.find(at.hash, at.row.group) else {
@@ -175,7 +175,7 @@ impl Memtable {
         }
     }
 
-    /// Removes a row; `below` is asked only when its group is not in memory yet.
+    /// Removes a row; `below` is called only when its group is not in memory yet.
     pub(crate) fn delete(&mut self, at: Hashed<'_>, below: impl FnOnce() -> Below) {
         let rows = self.shards.shard_mut(at.row.shard);
         let Some(slot) = rows.find(at.hash, at.row.group) else {
@@ -203,7 +203,7 @@ impl Memtable {
         }
     }
 
-    /// Takes in a row that a table has, to have it at hand.
+    /// Caches a row read from a table.
     pub(crate) fn load(&mut self, at: Hashed<'_>, value: &[u8]) -> u32 {
         let rows = self.shards.shard_mut(at.row.shard);
         if let Some(slot) = rows.find(at.hash, at.row.group) {
@@ -232,19 +232,19 @@ impl Memtable {
         self.shards.shard_mut(shard).is_whole = true;
     }
 
-    /// Says whether all live rows of a shard are in memory.
+    /// Returns whether all live rows of a shard are in memory.
     pub(crate) fn is_whole(&self, shard: u16) -> bool {
         self.shards.held.get(shard).map_or(self.shards.are_whole, |rows| rows.is_whole)
     }
 
-    /// Says whether all live rows of a group are in memory.
+    /// Returns whether all live rows of a group are in memory.
     pub(crate) fn is_complete(&self, at: Hashed<'_>) -> bool {
         let Some(rows) = self.shards.held.get(at.row.shard) else { return self.shards.are_whole };
         let slot = rows.find(at.hash, at.row.group);
         rows.is_whole || slot.is_some_and(|slot| rows.group(slot).is_complete)
     }
 
-    /// Brings the order of a shard's groups up to date before it is walked.
+    /// Sorts a shard's groups before a scan.
     pub(crate) fn tidy(&mut self, shard: u16) {
         if let Some(rows) = self.shards.held.get_mut(shard) {
             let before = rows.overhead_bytes();
@@ -253,8 +253,8 @@ impl Memtable {
         }
     }
 
-    /// As [`Memtable::tidy`], for the groups that are there when it begins, some at a time; true
-    /// when it is done.
+    /// Like [`Memtable::tidy`], but incremental, for the groups present at its start. True when
+    /// done.
     fn tidy_some(&mut self, shard: u16, left: &mut usize) -> bool {
         let Some(rows) = self.shards.held.get_mut(shard) else { return true };
         let before = rows.overhead_bytes();
@@ -273,7 +273,7 @@ impl Memtable {
         Some(rows.group(rows.find(at.hash, at.row.group)?).columns(range))
     }
 
-    /// Returns the groups of a tidied shard from a key on, in order.
+    /// Returns the groups of a sorted shard from a key on, in order.
     pub(crate) fn groups<'a>(
         &'a self,
         shard: u16,

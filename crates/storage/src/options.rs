@@ -9,10 +9,10 @@ pub struct Millis(pub u64);
 pub enum FlushPolicy {
     /// At the end of every turn that wrote something: acknowledged means durable.
     Always,
-    /// At the first end of a turn this long after the last time: a power failure costs at most this
-    /// much, a killed process nothing.
+    /// At the end of a turn, at most once per interval: a power failure costs at most this much, a
+    /// killed process nothing.
     Interval(Millis),
-    /// When the operating system pleases: a power failure costs its write-back delay.
+    /// Left to the operating system: a power failure costs its write-back delay.
     Os,
 }
 
@@ -21,14 +21,13 @@ pub enum FlushPolicy {
 pub struct Options {
     /// The cluster that the data belongs to; another cluster's directory is refused.
     pub cluster: u128,
-    /// Names a new directory, and keys its hashes: a random number. Not used for one that has a
-    /// name.
+    /// A random id for a new directory, which also seeds its hashes. Ignored for an existing one.
     pub store: u128,
     /// When records become durable.
     pub flush: FlushPolicy,
     /// A log segment ends when it is at least this long.
     pub segment_bytes: u32,
-    /// What the store may hold in memory, all counted.
+    /// The total memory budget.
     pub memory_bytes: usize,
     /// Below this much free space ordinary writes are refused.
     pub free_bytes_min: u64,

@@ -1,11 +1,11 @@
-//! Range tombstones: they void rows of older tables without a tombstone for each.
+//! Range tombstones: they delete rows of older tables without a tombstone for each.
 //!
-//! A floor is a table age: rows in earlier tables are void for its shard or range of groups. It is
+//! Each has a minimum table age: rows of its shard or range in earlier tables are deleted. It is
 //! dropped when no earlier table is left.
 //!
-//! The drop of a shard has a record of its own in the log, so that it counts at once, whatever
-//! checkpoint is current. The drop of a range is a change of rows like any other: it is explained
-//! by an entry of the log, and counts durably with the checkpoint that begins after it.
+//! Dropping a shard has its own log record, so it does not depend on a checkpoint. Dropping a range
+//! is an ordinary row change: replaying a log entry repeats it, and the next checkpoint makes it
+//! durable.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -22,7 +22,7 @@ pub(crate) struct RangeTombstones {
     pub(crate) ranges: Ranges,
 }
 
-/// Ranges of groups, none of which overlap: by shard and first group, the end and the floor.
+/// Disjoint ranges of groups: (shard, first group) -> (end, minimum age).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ranges {
     shards: BTreeMap<u16, ByStart>,
@@ -52,7 +52,7 @@ impl RangeTombstones {
         self.of_shard(shard).max(range)
     }
 
-    /// Encodes the range tombstones of shards; the ranges stand elsewhere.
+    /// Encodes the range tombstones of shards; the ranges are encoded separately.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, self.shards.len() as u64);
         for (shard, floor) in &self.shards {
@@ -72,7 +72,7 @@ impl RangeTombstones {
 }
 
 impl Ranges {
-    /// Adds a range with the greatest floor so far; those that it overlaps are cut.
+    /// Adds a range with the greatest minimum age so far; those that it overlaps are cut.
     pub(crate) fn insert(&mut self, shard: u16, from: &[u8], to: &[u8], age: u64) {
         if from >= to {
             return;
@@ -96,7 +96,7 @@ impl Ranges {
         self.count_bytes();
     }
 
-    /// Returns the end and the floor of the range that a group is in.
+    /// Returns the end and the minimum age of the range that a group is in.
     pub(crate) fn find(&self, shard: u16, group: &[u8]) -> Option<(&[u8], u64)> {
         let held = self.shards.get(&shard)?;
         let before = (Bound::Unbounded, Bound::Included(group));

@@ -5,7 +5,7 @@
 //! that no checkpoint covers must be quarantined and fetched from peers; for damage that a
 //! checkpoint covers only log entries are lost, so the shard cannot serve them to peers any more.
 
-/// Everything unusual about an opening.
+/// What recovery found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// The directory was empty.
@@ -18,7 +18,7 @@ pub struct Report {
     pub is_tail_lost: bool,
     /// The identity itself was damaged or missing.
     pub is_identity_lost: bool,
-    /// Bytes that were durable and are not sound any more.
+    /// Durable bytes that are now corrupt or missing.
     pub damage: Vec<Damage>,
     /// One of two copies of a small file was damaged; nothing is lost.
     pub healed: Vec<String>,
@@ -29,36 +29,36 @@ pub struct Report {
 pub struct Cut {
     /// The file that was cut.
     pub file: String,
-    /// Where.
+    /// The offset of the cut.
     pub at: u64,
     /// How much was cut off.
     pub bytes: u64,
-    /// How many sound records, never acknowledged as durable, stood behind the tear.
+    /// How many valid records, never acknowledged as durable, followed the tear.
     pub records: u64,
 }
 
-/// One damaged place.
+/// One damaged region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// Which bytes of which file, for people.
+    /// A human-readable location.
     pub what: String,
-    /// Whose data may be gone.
+    /// The shards that may have lost data.
     pub affected: Affected,
     /// A checkpoint has the effects of what was lost; only log entries are gone.
     pub is_covered: bool,
 }
 
-/// Whose data a damage may have destroyed.
+/// The shards that damage may affect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Affected {
-    /// It cannot be told: any shard.
+    /// Unknown: any shard.
     All,
-    /// Exactly these shards; none when nothing of worth was there.
+    /// Exactly these shards, possibly none.
     Shards(Vec<u16>),
 }
 
 impl Damage {
-    /// Says whether rows of some shard may be wrong, so that it must be quarantined.
+    /// Returns whether rows of some shard may be wrong, so that it must be quarantined.
     #[must_use]
     pub fn loses_rows(&self) -> bool {
         let is_nobody = matches!(&self.affected, Affected::Shards(shards) if shards.is_empty());

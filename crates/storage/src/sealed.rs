@@ -9,7 +9,7 @@ use std::io;
 use crate::disk::{Disk, read_exact_at, replace_file};
 use crate::store::StoreError;
 
-/// How much of a sealed file was sound.
+/// How many copies were valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Copies {
     Both,
@@ -18,7 +18,7 @@ pub(crate) enum Copies {
 
 pub(crate) const HEAD_BYTES: usize = 20;
 
-/// Reads a whole file, or nothing when it is not there.
+/// Reads a whole file, or `None` if it is not there.
 pub(crate) fn read(
     disk: &mut dyn Disk,
     name: &str,
@@ -69,7 +69,7 @@ pub(crate) fn checksum_of_head(magic: [u8; 8], payload_len: u64) -> crc32fast::H
     hasher
 }
 
-/// Builds what stands before the payload of a copy.
+/// Builds the header of a copy.
 pub(crate) fn head(magic: [u8; 8], payload_len: u64, checksum: u32) -> [u8; HEAD_BYTES] {
     let mut head = [0; HEAD_BYTES];
     head[..8].copy_from_slice(&magic);
@@ -78,7 +78,7 @@ pub(crate) fn head(magic: [u8; 8], payload_len: u64, checksum: u32) -> [u8; HEAD
     head
 }
 
-/// Returns the payload of a file, or nothing when both copies are damaged.
+/// Returns the payload of a file, or `None` if both copies are damaged.
 pub(crate) fn unseal(magic: [u8; 8], bytes: &[u8]) -> Option<(&[u8], Copies)> {
     let (first, second) = bytes.split_at(bytes.len() / 2);
     match (unseal_copy(magic, first), unseal_copy(magic, second)) {

@@ -1,4 +1,4 @@
-//! The trait: what a shard replica may ask of its store, and what can go wrong.
+//! The [`Store`] trait and its errors.
 
 use std::fmt;
 
@@ -15,20 +15,20 @@ pub struct Row<'a> {
     pub column: &'a [u8],
 }
 
-/// The name of a row that will be looked at soon; see [`Store::prefetched`].
+/// The hashed address of a row to prefetch; see [`Store::prefetched`].
 #[derive(Clone, Copy, Debug)]
 pub struct Prefetched {
     pub(crate) shard: u16,
-    /// Of its group.
+    /// The hash of its group.
     pub(crate) hash: u64,
-    /// Of its column.
+    /// The hash of its column.
     pub(crate) column_hash: u64,
 }
 
-/// The first rows of a group, with their columns; nothing where there are fewer.
+/// Column and value of a group's first two rows, as far as they exist.
 pub type Opening<'a> = [Option<(&'a [u8], &'a [u8])>; 2];
 
-/// Name of one entry of the operation log within its shard.
+/// The id of one entry of the operation log within its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryId {
     /// The actor that minted the operation.
@@ -42,34 +42,34 @@ pub struct EntryId {
 pub struct Entry {
     /// The shard it belongs to.
     pub shard: u16,
-    /// Its name.
+    /// Its id.
     pub id: EntryId,
     /// The record as it was appended.
     pub record: Vec<u8>,
 }
 
-/// What a visitor of a scan wants next.
+/// Whether a scan continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanControl {
-    /// Go on.
+    /// Visit the next row.
     Continue,
-    /// Enough.
+    /// End the scan.
     Stop,
 }
 
-/// What can go wrong. After any error of a reading call nothing has changed.
+/// A store's errors. A failed read changes nothing.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// Bytes read back do not match their checksum or make no sense. The shard must be quarantined.
+    /// Bytes read back do not match their checksum or are malformed. The shard must be quarantined.
     #[error("damaged {what} of shard {shard}")]
     Damaged {
         /// The shard whose data is damaged.
         shard: u16,
-        /// Which file or block, for people.
+        /// A human-readable location.
         what: String,
     },
-    /// The disk refused; what was not yet flushed may be lost, what was flushed is not.
+    /// An IO error. Unflushed data may be lost; flushed data is safe.
     #[error("disk failed while {doing}")]
     Disk {
         /// What was tried.
@@ -99,25 +99,24 @@ pub trait Store: fmt::Debug {
     /// Returns the value of one row, borrowed until the next call.
     fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError>;
 
-    /// Returns the first rows of a group by a single look; nothing when that does not tell.
+    /// Returns a group's first rows if one lookup in memory can find them.
     fn opening(&mut self, shard: u16, group: &[u8]) -> Option<Opening<'_>> {
         let _ = (shard, group);
         None
     }
 
-    /// Names a row for [`Store::fetch`]; nothing while no row is worth the time.
+    /// Hashes a row for [`Store::fetch`]; `None` while the store is too small to gain from it.
     fn prefetched(&self, row: Row<'_>) -> Option<Prefetched> {
         let _ = row;
         None
     }
 
-    /// Brings rows that will be looked at next nearer to the processor, so far as they are in
-    /// memory. Changes nothing but how long the looks take.
+    /// Prefetches rows that are in memory into the CPU cache. Affects only speed.
     fn fetch(&self, rows: &[Prefetched]) {
         let _ = rows;
     }
 
-    /// Writes one row; durable through the log entry that explains it, or the next checkpoint.
+    /// Writes one row; durable through the log entry that causes it, or the next checkpoint.
     fn put(&mut self, row: Row<'_>, value: &[u8]) -> Result<(), StoreError>;
 
     /// Removes one row if it is there.
@@ -145,7 +144,7 @@ pub trait Store: fmt::Debug {
         visit: &mut dyn FnMut(Row<'_>, &[u8]) -> ScanControl,
     ) -> Result<(), StoreError>;
 
-    /// Says whether an ordinary write may begin. Repair and removals need not ask: a reserve is
+    /// Checks whether an ordinary write may begin. Repair and removals need not ask: a reserve is
     /// kept for them and for what is under way.
     ///
     /// # Errors
@@ -154,13 +153,13 @@ pub trait Store: fmt::Debug {
         Ok(())
     }
 
-    /// Says whether writes of other replicas may be taken in. With less space than that, clients
-    /// have long been refused, and only removals and the store's own work go on.
+    /// Returns whether there is space for replicated writes. Client writes are refused much
+    /// earlier; below this limit only deletes and background work continue.
     fn has_room_for_copies(&self) -> bool {
         true
     }
 
-    /// Says how far the log is written and synced. A store without a disk has nothing to sync.
+    /// Returns how far the log is written and synced. A store without a disk has nothing to sync.
     fn log_position(&self) -> LogPosition {
         LogPosition::default()
     }
@@ -171,7 +170,7 @@ pub trait Store: fmt::Debug {
     /// Reads one entry into `record` (cleared first); false when it was never there or forgotten.
     fn entry(&mut self, shard: u16, id: EntryId, record: &mut Vec<u8>) -> Result<bool, StoreError>;
 
-    /// Hands out the entries that the last checkpoint does not cover, in order and some at a time,
+    /// Returns the entries that the last checkpoint does not cover, in order and in batches,
     /// appending them to `out`. False when there are no more. To be applied before anything else is
     /// written; the entries are in the log already.
     ///
@@ -188,25 +187,25 @@ pub trait Store: fmt::Debug {
     /// Replaces the state blob of a shard; it becomes durable with the rows at the next checkpoint.
     fn set_state(&mut self, shard: u16, state: &[u8]) -> Result<(), StoreError>;
 
-    /// Asks for a checkpoint soon: a state that no log entry explains has changed.
+    /// Requests a checkpoint soon, for a state change that is not in the log.
     fn ask_for_checkpoint(&mut self) {}
 
     /// Returns the state blob of a shard.
     fn state(&mut self, shard: u16) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// Removes every row of a range of groups, from one (inclusive) to another (exclusive), at
-    /// once: it costs what is in memory of them. One group ends before itself and a zero byte.
+    /// Removes the groups in `from..to`, at a cost proportional to their rows in memory. To drop
+    /// one group, pass it with a zero byte appended as `to`.
     fn drop_groups(&mut self, shard: u16, from: &[u8], to: &[u8]) -> Result<(), StoreError>;
 
     /// Drops every row, entry and the state of a shard.
     fn drop_shard(&mut self, shard: u16) -> Result<(), StoreError>;
 }
 
-/// Two places in a log; they compare only within one process.
+/// Two log positions, comparable only within one process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogPosition {
-    /// Where it ends.
+    /// The end of the log.
     pub end: u64,
-    /// Up to where it is on the disk.
+    /// The end of its durable part.
     pub synced: u64,
 }

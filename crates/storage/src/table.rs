@@ -1,8 +1,8 @@
-//! Sorted tables: immutable files of rows in (shard, group, column) order.
+//! Sorted tables (SSTables): immutable files of rows in (shard, group, column) order.
 //!
 //! Index and filter of every table are in memory, blocks are read when needed and kept by the
-//! cache. A table's age says which of two rows with one address is newer; a removed row stays as a
-//! tombstone until a merge includes the oldest table.
+//! cache. A table's age decides which of two rows with one address is newer; a removed row stays as
+//! a tombstone until a compaction includes the oldest table.
 
 mod block;
 mod cache;
@@ -64,13 +64,13 @@ pub(crate) fn file_name(number: u64) -> String {
     format!("table-{number:08x}")
 }
 
-/// Says whether a file name is a table's.
+/// Returns whether a file name is a table's.
 pub(crate) fn is_file_name(name: &str) -> bool {
     name.starts_with("table-")
 }
 
-/// Hashes a row's address from the hash of its group. The row without a column, which most groups
-/// have and nothing else, is as good as its group: a filter has to hold it once.
+/// Hashes a row's address from the hash of its group. A row with an empty column has its group's
+/// hash, so the filter stores it only once.
 pub(crate) fn row_hash(group_hash: u64, column: &[u8]) -> u64 {
     if column.is_empty() {
         return group_hash;
@@ -155,7 +155,7 @@ impl Table {
         Ok((found == row).then(|| value.map(<[u8]>::to_vec)))
     }
 
-    /// Counts the bytes of blocks that begin with a row that is void.
+    /// Counts the bytes of the blocks whose first row is under a range tombstone.
     pub(crate) fn void_bytes(&self, mut is_void: impl FnMut(u16, &[u8]) -> bool) -> u64 {
         let firsts = self.index.firsts();
         let void = firsts.filter(|(place, group)| is_void(place.shard, group));

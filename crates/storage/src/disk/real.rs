@@ -27,7 +27,7 @@ pub struct RealDisk {
 /// Bytes written back at a time ahead of a sync, to keep the sync short.
 const WRITE_OUT_BYTES: u64 = 1 << 20;
 
-/// A file, and how much was written to its end that the system was not yet told to write out.
+/// An open file, and the bytes written since its last writeback or sync.
 #[derive(Debug)]
 struct Opened {
     file: File,
@@ -41,7 +41,7 @@ impl RealDisk {
     /// Opens a directory, creating it and its parents when they are not there.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// Any IO error.
     pub fn open(directory: impl AsRef<Path>) -> io::Result<Self> {
         let directory = directory.as_ref().to_path_buf();
         fs::create_dir_all(&directory)?;
@@ -72,7 +72,7 @@ impl RealDisk {
         Ok(self.files.get_mut(name).expect("the file was opened just now"))
     }
 
-    /// Writes to a file that is open, and has the helper write out what has gathered.
+    /// Writes to a file, and schedules writeback once enough bytes have accumulated.
     fn write(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let held = self.opened(name)?;
         held.file.write_all_at(bytes, offset)?;
@@ -99,7 +99,7 @@ impl RealDisk {
 /// the real sync must see.
 #[cfg(target_os = "linux")]
 fn write_out(file: &File, from: u64) {
-    // The advice that what is written is not needed in memory has it written now.
+    // `DontNeed` makes the kernel start writing the dirty pages.
     let _ = rustix::fs::fadvise(file, from, None, rustix::fs::Advice::DontNeed);
 }
 
@@ -174,7 +174,7 @@ impl Disk for RealDisk {
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
-        // While a file is open its space stays taken: closing it frees that.
+        // The space is freed on the last close, which the background thread does.
         let file = match self.files.remove(name) {
             Some(held) => held.file,
             None => self.opened_apart(name)?,

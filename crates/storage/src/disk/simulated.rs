@@ -30,7 +30,7 @@ pub enum Crash {
 /// How `sync` behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncFault {
-    /// It does what it says.
+    /// It works correctly.
     Honest,
     /// It returns an error and makes nothing durable.
     Failing,
@@ -165,7 +165,7 @@ impl SimDisk {
         self.state().change_count
     }
 
-    /// Lets the change with this number fail half done, and every call after it fail altogether.
+    /// Makes the change with this number fail halfway, and all later calls fail.
     pub fn die_at(&self, change: u64) {
         self.state().dies_at = Some(change);
     }
@@ -186,18 +186,18 @@ impl SimDisk {
         self.state().sync_fault = fault;
     }
 
-    /// Lets every read of one file fail, or none.
+    /// Makes every read of one file fail, or none.
     pub fn fail_reads(&self, name: Option<&str>) {
         self.state().failing_reads = name.map(str::to_owned);
     }
 
-    /// Lets the next writing of bytes go to this offset; what it should have written stays, or is
-    /// zeros when the file grows.
+    /// Redirects the next write to this offset. The intended range keeps its old bytes, or zeros if
+    /// the file grows.
     pub fn misdirect_next_append(&self, offset: u64) {
         self.state().misdirected = Some(offset);
     }
 
-    /// Changes one stored byte, as a decaying medium does. False when there is no such byte.
+    /// Flips bits of one stored byte (bit rot). False when there is no such byte.
     pub fn flip(&self, name: &str, offset: usize, mask: u8) -> bool {
         let mut state = self.state();
         let Some(&file) = state.names.get(name) else { return false };
@@ -287,7 +287,7 @@ impl NameChange {
     }
 }
 
-/// What becomes of a change that is about to be made.
+/// Whether the process survives the next change.
 enum Fate {
     Lives,
     DiesHalfway,
@@ -453,7 +453,7 @@ impl Disk for SimDisk {
 }
 
 impl State {
-    /// Writes to a file that is there, as far as the process lives and there is space.
+    /// Writes to an existing file; only a prefix if the process dies or the disk fills up.
     fn write(&mut self, name: &str, offset: usize, bytes: &[u8], fate: &Fate) -> io::Result<()> {
         let room = self.capacity.saturating_sub(self.used());
         let misdirected = self.misdirected.take();

@@ -1,9 +1,9 @@
 //! Space that is reserved for when the disk is full.
 //!
-//! A file without content holds it. When a write finds no space the file is emptied and the write
-//! is repeated: so the log, the identity and the manifest can still be written, a node goes on
-//! reading and removing, and a store opens on a full disk. Tables get nothing of it: they are
-//! written in the background, and wait.
+//! A preallocated file holds it. When a write finds no space, the file is truncated and the write
+//! retried. So the log, the identity and the manifest can still be written, reads and deletes keep
+//! working, and a store opens on a full disk. Tables never use the reserve: they are written in the
+//! background and can wait.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use crate::table;
 
 const NAME: &str = "spare";
 
-/// A disk with space kept back.
+/// A disk with reserved space.
 #[derive(Debug)]
 pub(crate) struct WithSpare<D> {
     disk: D,
@@ -23,7 +23,7 @@ impl<D: Disk> WithSpare<D> {
         Self { disk }
     }
 
-    /// Does something again if it found no space and some was kept back.
+    /// Runs `act`; if the disk is full, releases the reserve and retries.
     fn insist<T>(
         &mut self,
         name: &str,
@@ -42,12 +42,11 @@ impl<D: Disk> WithSpare<D> {
     }
 }
 
-/// How many bytes are kept back.
 pub(crate) fn kept_back(disk: &mut dyn Disk) -> u64 {
     disk.len(NAME).unwrap_or(0)
 }
 
-/// Keeps so many bytes back, unless they are already.
+/// Reserves `bytes`, unless that much is already reserved.
 pub(crate) fn keep_back(disk: &mut dyn Disk, bytes: u64) -> io::Result<()> {
     if kept_back(disk) >= bytes {
         return Ok(());
@@ -55,7 +54,7 @@ pub(crate) fn keep_back(disk: &mut dyn Disk, bytes: u64) -> io::Result<()> {
     disk.allocate(NAME, bytes)
 }
 
-/// Gives back what a store keeps for a full disk; says whether there was anything.
+/// Releases the space reserved for a full disk; returns whether there was any.
 pub fn give_back(disk: &mut dyn Disk) -> bool {
     kept_back(disk) > 0 && disk.cut(NAME, 0).is_ok()
 }

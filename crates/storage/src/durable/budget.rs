@@ -1,9 +1,9 @@
-//! Budgets: what memory is shared among, when writes have to wait, and when they are refused.
+//! Memory and disk budgets: eviction, write stalls and refusals.
 //!
 //! Lack of memory never refuses a write: changes go to tables in the background, and while that
-//! lags, the owner accepts no input ([`DurableStore::is_crowded`]). So no state exists in which a
-//! store that has nothing to write out takes no writes. For want of disk ordinary writes are
-//! refused, before they begin ([`crate::Store::admit`]), so that no operation stops half way.
+//! lags, the owner accepts no input ([`DurableStore::is_crowded`]). A store with nothing to write
+//! out never stalls. When the disk is low, ordinary writes are refused, before they begin
+//! ([`crate::Store::admit`]), so that no operation stops half way.
 
 use super::checkpoint::Checkpointing;
 use super::compaction::Compaction;
@@ -11,25 +11,25 @@ use super::{DurableStore, Usage};
 use crate::disk::{keep_back, kept_back};
 use crate::store::StoreError;
 
-/// The reserve is this part of the budget: for what is taken in until the owner looks again.
+/// The fraction of the budget reserved for writes accepted between two stall checks.
 const RESERVE_PART: usize = 16;
-/// Rows may take this part of the budget, whatever else there is.
+/// The memtable gets at least this fraction of the budget.
 const ROWS_PART_MIN: usize = 4;
-/// So much room is made at a time: more would hold a turn up.
+/// Bytes evicted at a time; more would delay a turn.
 const ROOM_BYTES: usize = 2 << 20;
-/// A row makes room for itself in so many steps, and in one more for so many of its bytes.
+/// Eviction steps per inserted row, plus one for every `BYTES_PER_STEP` of its size.
 const STEPS: usize = 64;
 const BYTES_PER_STEP: usize = 16;
-/// Budget maintenance may take more steps.
+/// Eviction steps at the end of a turn.
 const STEPS_OF_TURN: usize = 8192;
-/// So much disk is kept back for when it is full: this part of what has to be free, up to a bound.
+/// The disk reserve is this fraction of the minimum free space, up to a bound.
 const SPARE_PART: u64 = 8;
 const SPARE_BYTES_MAX: u64 = 32 << 20;
-/// Free space is asked for once in so many turns.
+/// Turns between checks of free disk space.
 const TURNS_PER_LOOK: u32 = 64;
 
 impl DurableStore {
-    /// Returns what is held.
+    /// Returns the memory and disk usage.
     #[must_use]
     pub fn usage(&self) -> Usage {
         Usage {
@@ -53,8 +53,8 @@ impl DurableStore {
         Ok(())
     }
 
-    /// Says whether so much has changed that is in no table yet that nothing more should be taken
-    /// in until background work has made room: [`DurableStore::due_work`] then asks for more of it.
+    /// Returns whether writes should stall because dirty rows exceed the memory budget.
+    /// [`DurableStore::due_work`] then returns more work.
     #[must_use]
     pub fn is_crowded(&self) -> bool {
         let is_behind = self.checkpointing.is_some() || self.memtable.changed_count() > 0;
@@ -69,14 +69,14 @@ impl DurableStore {
         }
     }
 
-    /// Lets clean rows go until a little room is left.
+    /// Evicts clean rows until the memtable is slightly under its budget.
     fn evict(&mut self, steps_max: usize) {
         self.last_look.forget();
         let room = ROOM_BYTES.min(self.rows_bytes_max / 16);
         self.memtable.evict(self.rows_bytes_max - room, steps_max);
     }
 
-    /// Shares the budget between blocks and rows, after what everything else takes.
+    /// Splits the memory left by indexes and buffers between the block cache and the memtable.
     pub(super) fn share_memory(&mut self) {
         let reserve = self.options.memory_bytes / RESERVE_PART;
         let rest = self.options.memory_bytes.saturating_sub(self.other_bytes() + reserve);
@@ -86,7 +86,7 @@ impl DurableStore {
         self.rows_bytes_max = (rest - cache_bytes).max(self.options.memory_bytes / ROWS_PART_MIN);
     }
 
-    /// Looks after the budgets at the end of a turn.
+    /// Enforces the budgets at the end of a turn.
     pub(super) fn look_after_budgets(&mut self) -> Result<(), StoreError> {
         if self.memtable.bytes() > self.rows_bytes_max {
             self.evict(STEPS_OF_TURN);
@@ -98,24 +98,24 @@ impl DurableStore {
         Ok(())
     }
 
-    /// Asks how much space is free.
+    /// Refreshes the free space, deletes unneeded segments and restores the disk reserve.
     pub(super) fn look_at_disk(&mut self) -> Result<(), StoreError> {
         self.turns_since_look = 0;
         let free = self.disk.free_bytes();
         let free = free.map_err(|source| StoreError::Disk { doing: "asking for space", source })?;
         self.disk_free_bytes = free.saturating_add(kept_back(&mut *self.disk));
-        // What the last checkpoint covers may have been forgotten since.
+        // Entries before the last checkpoint may have been forgotten since.
         self.log.release(&mut *self.disk, self.manifest.log.position)?;
         let spare = (self.options.free_bytes_min / SPARE_PART).min(SPARE_BYTES_MAX);
         if spare > 0 && free > self.options.free_bytes_min.saturating_add(2 * spare) {
-            // Some file systems cannot promise space; then a full disk holds writes up.
+            // Some file systems cannot preallocate; a full disk then stalls writes.
             let _ = keep_back(&mut *self.disk, spare);
         }
         self.share_memory();
         Ok(())
     }
 
-    /// Says whether space is so short that nothing is taken from others either.
+    /// Returns whether space is so low that replicated writes are refused too.
     pub(super) fn is_disk_short(&self) -> bool {
         self.disk_free_bytes < self.options.free_bytes_min / 2
     }

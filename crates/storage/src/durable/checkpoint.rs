@@ -13,18 +13,18 @@ use crate::range_tombstones::Ranges;
 use crate::store::StoreError;
 use crate::table::{Table, TableInfo, TableWriter, file_name};
 
-/// Before the next checkpoint begins a changed byte is written once by this one and about twice by
-/// merges, each with an index and a filter.
+/// Write amplification: a changed byte is written once by the checkpoint and about twice by
+/// compaction, each time with an index and a filter.
 const WORK_PER_CHANGE: usize = 4;
 
-/// Each slice has to find its place again, so that it should be worth it.
+/// The smallest slice that is worth the seek to resume.
 const SLICE_BYTES: usize = 32 << 10;
 
-/// So much is done at a time while writes wait: what makes room must not wait for them.
+/// The smallest slice while writes are stalled or refused, and so cannot pace the work.
 const URGENT_BYTES: usize = 256 << 10;
 
-/// With little space left, so much log, or so many rows that may have been removed, are worth a
-/// checkpoint: it lets the log go, and merges then leave out what is gone.
+/// On a low disk, this much log or this many changed rows trigger a checkpoint, which frees the log
+/// and lets compaction drop deleted rows.
 const LOG_BYTES_ON_LOW_DISK: u64 = 4 << 20;
 const ROWS_ON_LOW_DISK: usize = 4096;
 
@@ -44,7 +44,7 @@ pub(super) struct Checkpointing {
     states: BTreeMap<u16, Arc<[u8]>>,
     ranges: Ranges,
     writer: TableWriter,
-    /// What is left is the end of the table.
+    /// Only the table's metadata is left to write.
     has_all_rows: bool,
 }
 
@@ -59,8 +59,8 @@ impl Checkpointing {
 }
 
 impl DurableStore {
-    /// Says whether the owner should set the states of its shards and begin a checkpoint: much has
-    /// changed, or much log would have to be replayed.
+    /// Returns whether the owner should set the states of its shards and begin a checkpoint: much
+    /// has changed, or much log would have to be replayed.
     #[must_use]
     pub fn is_checkpoint_due(&self) -> bool {
         let log_bytes = self.log.bytes_since(self.manifest.log.position);
@@ -98,8 +98,8 @@ impl DurableStore {
     }
 
     /// Returns how much background work is due by now, for [`DurableStore::maintain`]; 0 when it is
-    /// too little for a slice. Spread over the writes between one checkpoint and the next it holds
-    /// none of them up for long, and keeps up with any rate of them.
+    /// too little for a slice. The work is paced by the writes between two checkpoints, so it keeps
+    /// up with any write rate without long pauses.
     #[must_use]
     pub fn due_work(&self) -> usize {
         let begun = self.checkpointing.as_ref().map_or(&self.manifest.log, |running| &running.log);
@@ -116,16 +116,16 @@ impl DurableStore {
         if late < SLICE_BYTES { 0 } else { late }
     }
 
-    /// So much may have changed when the next checkpoint begins.
+    /// The dirty bytes that trigger a checkpoint.
     fn changed_bytes_max(&self) -> usize {
         self.rows_bytes_max / 3
     }
 
-    /// Does about so many bytes of background work: the running checkpoint first, then compaction.
-    /// In each turn [`DurableStore::due_work`] of it is enough.
+    /// Does about `bytes` of background work: the running checkpoint first, then compaction. In
+    /// each turn [`DurableStore::due_work`] of it is enough.
     ///
     /// # Errors
-    /// `Full`, `Disk` or `Damaged`: the checkpoint or merge is given up, nothing is lost.
+    /// `Full`, `Disk` or `Damaged`: the checkpoint or compaction is aborted, nothing is lost.
     pub fn maintain(&mut self, bytes: usize) -> Result<Work, StoreError> {
         self.worked_bytes = self.worked_bytes.saturating_add(bytes);
         let done = self.work(bytes)?;
@@ -147,7 +147,7 @@ impl DurableStore {
         self.merge_slice(bytes)
     }
 
-    /// Runs a checkpoint of this moment to its end, after any that is running.
+    /// Finishes any running checkpoint, then runs a new one to completion.
     ///
     /// # Errors
     /// As [`DurableStore::maintain`].
@@ -200,7 +200,7 @@ impl DurableStore {
         }
     }
 
-    /// Makes a set of tables and what it stands for durable and current, in one step.
+    /// Atomically commits a set of tables with its log position, states and range tombstones.
     pub(super) fn install(
         &mut self,
         tables: Vec<Arc<Table>>,
@@ -216,7 +216,8 @@ impl DurableStore {
         self.manifest.states = states;
         self.manifest.run = self.identity.run;
         self.manifest.tables = tables.iter().map(|table| table.info).collect();
-        // Rows and states are of one moment, and so are the ranges; shards are told by the log.
+        // Dropped ranges must be as of the checkpoint, like rows and states. Dropped shards are in
+        // the log, so they may be newer.
         self.manifest.range_tombstones.clone_from(&self.range_tombstones);
         self.manifest.range_tombstones.ranges = ranges;
         self.manifest.range_tombstones.forget(oldest);
@@ -230,15 +231,15 @@ impl DurableStore {
         Ok(())
     }
 
-    /// Removes a new table for which there was no space in the end. After other errors the manifest
-    /// may name it, so that it has to stay.
+    /// Removes a new table if committing it failed for lack of space. After other errors the
+    /// manifest may list it, so it must stay.
     pub(super) fn discard_if_full(
         &mut self,
         outcome: &Result<(), StoreError>,
         info: Option<TableInfo>,
     ) {
         if let (Err(StoreError::Full { .. }), Some(info)) = (outcome, info) {
-            // A file that stays behind is removed at the next opening.
+            // On failure the next open removes the file.
             let _ = self.disk.remove(&file_name(info.number));
         }
     }

@@ -1,4 +1,4 @@
-//! Compaction: a few tables that follow each other in age become one, in slices.
+//! Size-tiered compaction: tables adjacent in age are merged into one, in slices.
 //!
 //! Tables of one level are about equally large; four of them make one of the next level. When all
 //! tables together are much larger than the oldest one, or half of them was dropped, everything is
@@ -14,16 +14,16 @@ use crate::table::{Blocks, Direction, Extent, Merge, Table, TableWriter, file_na
 /// This many tables of one level are merged.
 const FAN_IN: usize = 4;
 
-/// A merge that is being written.
+/// A running compaction.
 #[derive(Debug)]
 pub(super) struct Compaction {
-    /// Numbers of the tables that go.
+    /// The numbers of the input tables.
     inputs: Vec<u64>,
     merge: Merge,
     writer: TableWriter,
-    /// Nothing older is left, so that tombstones have nothing to hide.
+    /// The oldest table is an input, so tombstones can be dropped.
     is_oldest: bool,
-    /// What is left is the end of the table.
+    /// Only the table's metadata is left to write.
     has_all_rows: bool,
 }
 
@@ -76,7 +76,7 @@ impl DurableStore {
         choose(&self.tables)
     }
 
-    /// Counts the bytes of blocks that compaction would leave out, since they were dropped.
+    /// Estimates the table bytes under range tombstones, which compaction would drop.
     fn void_bytes(&mut self) -> u64 {
         if let Some(bytes) = self.void_bytes {
             return bytes;
@@ -90,22 +90,22 @@ impl DurableStore {
         bytes
     }
 
-    /// Returns the age from which on rows go into a merge. A range counts for the tables when it
-    /// counts for the states that go with them.
+    /// Returns the minimum table age of the rows that compaction keeps. A dropped range applies
+    /// only once it is in the manifest, together with the matching states.
     fn merge_floor(&self, shard: u16, group: &[u8]) -> u64 {
         self.range_tombstones
             .of_shard(shard)
             .max(self.manifest.range_tombstones.of_group(shard, group))
     }
 
-    /// Whether space is short and a merge of all tables may free some. What it will write is not
-    /// known before; one that ran out of space is not tried again with the same tables.
+    /// Whether space is low and a major compaction may free some. Its output size is unknown in
+    /// advance, so one that ran out of space is not retried with the same tables.
     fn may_gain_space(&self) -> bool {
         let newest = self.tables.first().map(|table| table.info.number);
         self.is_disk_low() && may_hide_much(&self.tables) && self.merged_in_vain != newest
     }
 
-    /// Space that a merge leaves to others.
+    /// Free space that compaction must leave.
     const fn free_bytes_to_merge(&self) -> u64 {
         self.options.free_bytes_min / 16
     }
@@ -115,14 +115,14 @@ impl DurableStore {
         free.map_err(|source| StoreError::Disk { doing: "asking for space", source })
     }
 
-    /// A merge that runs out of space is work for nothing, over and over.
+    /// Checked up front, because a compaction that runs out of space would be retried for ever.
     fn has_space_to_merge(&mut self, first: usize, count: usize) -> Result<bool, StoreError> {
         let free = self.free_bytes()?;
         if self.may_gain_space() {
             return Ok(free > 2 * self.free_bytes_to_merge());
         }
         let bytes = self.tables[first..first + count].iter().map(|table| table.info.bytes());
-        // What is void is not written again: dropping helps when space is short.
+        // Rows under range tombstones are not rewritten, so they need no space.
         let (bytes, void) = (bytes.sum::<u64>(), self.void_bytes());
         let written = bytes.saturating_sub(void);
         let is_worth_it = void > written;
@@ -195,7 +195,7 @@ impl DurableStore {
         for table in replaced {
             self.cache.remove_table(table.info.number);
             self.recent_seeks.clear();
-            // A file that stays behind is removed at the next opening.
+            // On failure the next open removes the file.
             let _ = self.disk.remove(&file_name(table.info.number));
         }
         self.share_memory();
@@ -210,7 +210,7 @@ fn may_hide_much(tables: &[Arc<Table>]) -> bool {
     rows * 2 > oldest.info.rows
 }
 
-/// Chooses neighbours to merge: the place of the first and how many.
+/// Picks adjacent tables to compact: the index of the first, and the count.
 fn choose(tables: &[Arc<Table>]) -> Option<(usize, usize)> {
     let bytes = |table: &Arc<Table>| table.info.bytes();
     let oldest = tables.last().map_or(0, bytes);

@@ -1,4 +1,4 @@
-//! Runs of deleted rows that scans have met, so that the next scan seeks past them.
+//! A cache of tombstone runs found by scans, so that the next scan seeks past them.
 //!
 //! A queue leaves tombstones in front of its first element until they are compacted away. Without
 //! this, each pop would read all of them.
@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use crate::store::Row;
 use crate::table::Direction;
 
-/// The runs that are kept of one group, and the groups of which any are.
+/// Limits on runs per group, and on groups.
 const RUNS_COUNT_MAX: usize = 32;
 const GROUPS_COUNT_MAX: usize = 1_024;
 
-/// By the hashes of their groups.
+/// Tombstone runs by group hash.
 #[derive(Debug, Default)]
 pub(super) struct DeadRuns(BTreeMap<u64, OfGroup>);
 
@@ -22,12 +22,12 @@ pub(super) struct DeadRuns(BTreeMap<u64, OfGroup>);
 struct OfGroup {
     shard: u16,
     group: Vec<u8>,
-    /// The first column of each and the one behind its last; the least recently met first.
+    /// Half-open column ranges, least recently seen first.
     runs: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 impl DeadRuns {
-    /// Notes that no row is live between the column of a row and another one, both included.
+    /// Records that no row is live between the column of a row and another one, both included.
     pub(super) fn insert(&mut self, hash: u64, row: Row<'_>, other: &[u8]) {
         if self.0.len() == GROUPS_COUNT_MAX && !self.0.contains_key(&hash) {
             let next = self.0.range(hash..).chain(&self.0).next().map(|(next, _)| *next);
@@ -45,7 +45,7 @@ impl DeadRuns {
         held.push(first, end);
     }
 
-    /// Takes a row that is written out of its run.
+    /// Removes a newly written row from its run.
     #[inline]
     pub(super) fn split(&mut self, hash: u64, row: Row<'_>) {
         if let Some(held) = self.0.get_mut(&hash)
@@ -57,7 +57,7 @@ impl DeadRuns {
         }
     }
 
-    /// Where a scan that has come to a row may go on, if that is further.
+    /// If the row is in a run, returns the column at which the scan can resume.
     pub(super) fn skip(&self, hash: u64, row: Row<'_>, direction: Direction) -> Option<Vec<u8>> {
         let held = self.0.get(&hash)?;
         let (first, end) = &held.runs[held.find(row)?];

@@ -1,15 +1,15 @@
 //! Dropping many rows at once: a range tombstone instead of a tombstone for each row.
 //!
-//! What is in memory goes at once; what tables have of the range is void from then on, and merges
-//! leave it out. The cost is that of the groups in memory.
+//! Rows in the memtable are removed at once. Rows in tables are hidden until compaction drops them.
+//! The cost is proportional to the groups in memory.
 
 use super::DurableStore;
 use crate::store::{Row, ScanControl, Store, StoreError};
 
-/// Beyond this, ranges are dropped row by row: each read has to look among them, and the manifest
-/// holds them all.
+/// Beyond this, ranges are dropped row by row: each read searches them, and the manifest holds them
+/// all.
 const RANGES_BYTES_MAX: usize = 64 << 10;
-/// Rows removed between two looks at the next ones.
+/// Rows deleted per scan.
 const ROWS_PER_LOOK: usize = 1024;
 
 impl DurableStore {

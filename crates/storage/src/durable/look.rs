@@ -7,7 +7,7 @@
 
 use crate::store::Row;
 
-/// Which row was looked at last, if nothing has changed since.
+/// The last row looked up, if nothing has changed since.
 #[derive(Debug, Default)]
 pub(super) struct LastLook {
     found: Option<Found>,
@@ -16,10 +16,10 @@ pub(super) struct LastLook {
     column: Vec<u8>,
 }
 
-/// What there was.
+/// The result of a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// A value, which the caller has kept.
+    /// A value, which was copied to the store's scratch buffer.
     Value,
     Nothing,
     /// A value, in the group of this slot.
@@ -40,7 +40,7 @@ impl LastLook {
         self.found = None;
     }
 
-    /// What there was, if it was this row.
+    /// The cached result, if it is for this row.
     pub(super) fn of(&self, row: Row<'_>) -> Option<Found> {
         let found = self.found?;
         let is_same =

@@ -15,25 +15,25 @@ use crate::sealed::Copies;
 use crate::store::StoreError;
 use crate::table::{self, Cache, Table};
 
-/// What an opened store brings back. The entries after the checkpoint follow through
+/// The result of opening a store. The entries after the checkpoint follow through
 /// [`Store::replay`](crate::Store::replay).
 #[derive(Clone, Debug)]
 pub struct Recovery {
     /// The state blob of each shard at the last checkpoint, by shard. A shard that was dropped
     /// since is not among them.
     pub states: Vec<(u16, Vec<u8>)>,
-    /// Everything unusual.
+    /// What recovery found.
     pub report: Report,
 }
 
 impl DurableStore {
-    /// Opens a directory, or makes a new one of an empty one. The identity lies in a directory of
-    /// its own, at best on another disk; it may be the same directory.
+    /// Opens a directory, initializing it if it is empty. The identity file is best kept on another
+    /// disk, but may share the directory.
     ///
     /// # Errors
     /// `Locked` when another process has it, `Foreign` when it is another cluster's or its parts do
-    /// not belong together, `Disk` when it cannot be read or written. Damage is no error: it is
-    /// told in the report.
+    /// not belong together, `Disk` when it cannot be read or written. Damage is not an error: it is
+    /// listed in the report.
     pub fn open(
         disk: impl Disk + 'static,
         identity_disk: impl Disk + 'static,
@@ -110,7 +110,7 @@ impl DurableStore {
         Ok((store, recovery))
     }
 
-    /// Notes that the data knows of this run.
+    /// Records in the identity file that this run has started its log.
     fn settle(&mut self) -> Result<(), StoreError> {
         self.identity.durable = self.log.synced();
         self.identity.write(&mut *self.identity_disk)?;
@@ -215,7 +215,7 @@ fn known_manifest(
     Ok(fresh)
 }
 
-/// Removes drafts and tables that no manifest names.
+/// Removes temporary files, and tables that are not in the manifest.
 fn remove_leftovers(
     disk: &mut dyn Disk,
     names: &[String],

@@ -1,4 +1,4 @@
-//! Where the last scans downwards began in the tables.
+//! A cache of the table seeks of recent reverse scans.
 //!
 //! Each append to a stream or a list looks for the last element from the same row, in every table.
 //! Tables never change, so the same seek in the same tables has the same result.
@@ -41,7 +41,7 @@ impl RecentSeeks {
         }
     }
 
-    /// Lets go of all tables.
+    /// Drops all references to tables.
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }

@@ -1,4 +1,4 @@
-//! Scans: rows in memory and rows of tables in one order, memory first where both have one.
+//! Scans: merge the memtable and the tables; the memtable wins where both have a row.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::table::{Blocks, Direction, Extent, Merge};
 type VisitColumn<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ScanControl;
 type VisitRow<'a> = &'a mut dyn FnMut(Row<'_>, &[u8]) -> ScanControl;
 
-/// After so many tombstones in a row a scan looks whether their end is known.
+/// After this many consecutive tombstones, a scan checks the cache of tombstone runs.
 const PASSED_COUNT_MAX: usize = 16;
 
 impl DurableStore {
@@ -107,7 +107,7 @@ impl DurableStore {
         Ok(())
     }
 
-    /// Places a walk over the tables that may have rows of a group; nothing when none may.
+    /// Seeks in the tables that may have rows of a group; `None` if no table needs to be read.
     fn seek_group(
         &mut self,
         from: Row<'_>,

@@ -1,41 +1,41 @@
-//! Zeros ahead of the log's end, so that a flush has nothing but bytes to make durable.
+//! Preallocation: zeros after the log's end, so that a flush need not update file metadata.
 //!
 //! When a file grows, a flush has its new length to write as well, in another place of the disk.
 //! Where every turn is flushed, a write that needs room therefore appends zeros, which the next
-//! turns overwrite. Zeros are no record: they say where the log ends. They never reach beyond the
-//! length at which a segment ends, so that a segment with a successor has none.
+//! turns overwrite. Zeros are not a valid record and mark where the log ends. They never reach
+//! beyond the length at which a segment ends, so that a segment with a successor has none.
 
 use std::io;
 
 use crate::disk::Disk;
 use crate::options::FlushPolicy;
 
-/// So many bytes of log share one growth of the file.
+/// Bytes preallocated at a time.
 const AHEAD_BYTES: u32 = 128 << 10;
 
-/// Where a segment's file ends, which may be behind the end of what was written to it.
+/// The length of a segment's file, including preallocated zeros.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ahead {
     file_end: u32,
-    /// Growth is worth avoiding up to here.
+    /// No preallocation beyond this offset.
     limit: u32,
 }
 
 impl Ahead {
-    /// Starts with a file that ends with its bytes.
+    /// Starts with a file of length `end`, without preallocation.
     pub(super) fn new(policy: FlushPolicy, segment_bytes: u32, end: u32) -> Self {
         Self { file_end: end, limit: if policy == FlushPolicy::Always { segment_bytes } else { 0 } }
     }
 
-    /// Says whether there are zeros behind an end.
+    /// Returns whether the file extends past `end`.
     pub(super) fn is_beyond(self, end: u32) -> bool {
         self.file_end > end
     }
 
-    /// Writes bytes behind the end of what was written. They come back as they were.
+    /// Writes `bytes` at `end`, preallocating if needed. The buffer is left unchanged.
     ///
     /// # Errors
-    /// As the disk says; when it says `StorageFull`, there was no space for the bytes alone.
+    /// Any IO error; `StorageFull` only if the bytes do not fit even without preallocation.
     pub(super) fn write(
         &mut self,
         disk: &mut dyn Disk,
@@ -60,7 +60,7 @@ impl Ahead {
         disk.write_at(name, u64::from(end), bytes)
     }
 
-    /// Takes the zeros, and whatever else is there, off the end.
+    /// Truncates the file to `end`.
     pub(super) fn trim(&mut self, disk: &mut dyn Disk, name: &str, end: u32) -> io::Result<()> {
         disk.cut(name, u64::from(end))?;
         self.file_end = end;

@@ -1,9 +1,8 @@
 //! Asynchronous log flushes: the owner runs the flush elsewhere and is notified when it ends.
 //!
-//! One flush is under way at a time. It covers what is written until it runs; what is written after
-//! that waits for the next one, so that a slow disk serves more turns with each flush. A segment
-//! that ends is flushed on the spot, so that a flush of it that ends later has nothing left to
-//! report.
+//! One flush runs at a time and covers everything written before it starts, so a slow disk batches
+//! more turns per flush. A segment is synced inline when it is rolled; a background flush of it
+//! that finishes later changes nothing.
 
 use std::fmt;
 use std::io;
@@ -24,7 +23,7 @@ impl Reach {
         Self(Arc::new(AtomicU32::new(offset)))
     }
 
-    /// Notes that the bytes before an offset were handed to the operating system.
+    /// Records that the bytes before an offset were handed to the operating system.
     pub(super) fn set(&self, offset: u32) {
         self.0.store(offset, Ordering::Release);
     }
@@ -41,7 +40,7 @@ pub struct PendingFlush {
     reach: Reach,
 }
 
-/// How a flush went, for the store that asked for it.
+/// The result of a flush, to be passed back to the store.
 #[derive(Debug)]
 pub struct EndedFlush {
     outcome: io::Result<()>,
@@ -49,7 +48,7 @@ pub struct EndedFlush {
 }
 
 impl PendingFlush {
-    /// Waits for the disk.
+    /// Runs the flush, blocking until it is done.
     #[must_use]
     pub fn run(self) -> EndedFlush {
         // Read before the flush begins: what is written while it runs may not be in it.
@@ -65,7 +64,7 @@ impl fmt::Debug for PendingFlush {
 }
 
 impl Log {
-    /// Writes what gathered, without flushing it.
+    /// Writes the buffer without flushing it.
     pub(crate) fn write_turn(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         self.write(disk)?;
         self.roll_if_long(disk)?;
@@ -92,7 +91,7 @@ impl Log {
         Ok(Some(PendingFlush { task, segment: self.active, reach: self.reach.clone() }))
     }
 
-    /// Takes note of a flush that has ended.
+    /// Records a finished flush.
     pub(crate) fn end_flush(
         &mut self,
         disk: &mut dyn Disk,

@@ -45,8 +45,8 @@ impl ShardIndex {
         self.actors[place].1.find(id.counter)
     }
 
-    /// Removes the entries of an actor up to and including a counter that stand before `before`,
-    /// and tells the position of each.
+    /// Removes an actor's entries up to and including a counter that are located before `before`,
+    /// and calls `forgotten` with the position of each.
     pub(crate) fn forget(
         &mut self,
         actor: u64,

@@ -2,16 +2,16 @@
 //!
 //! Clients answered at the end of a flush will soon write again. A flush that begins at once misses
 //! them, and each client waits for two flushes instead of one: writers fall apart into groups that
-//! wait for each other. So the next flush waits until as many have come as there were, but only for
-//! a part of what a flush takes, so that waiting in vain costs little.
+//! wait for each other. So the next flush waits until as many writers are waiting as last time, but
+//! only for a fraction of a flush's duration, so that a useless wait costs little.
 
 use std::time::Duration;
 
-/// The part of a flush's time that the next one waits, and for how long at most.
+/// The delay is this fraction of the last flush's duration, up to a bound.
 const TIMEOUT_PART: u32 = 4;
 const TIMEOUT_MAX: Duration = Duration::from_millis(1);
 
-/// What the last flush says about the next one.
+/// Derives the next flush's delay from the last flush.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FlushPace {
     expected_count: usize,
@@ -19,14 +19,13 @@ pub struct FlushPace {
 }
 
 impl FlushPace {
-    /// Takes note of a flush: how long it took, and how many it served or wait already.
+    /// Records a flush: its duration, and how many writers it served or are already waiting.
     pub fn ended(&mut self, took: Duration, count: usize) {
         self.expected_count = count;
         self.delay = (took / TIMEOUT_PART).min(TIMEOUT_MAX);
     }
 
-    /// Returns for how long the next flush waits when so many wait for it: not at all when no other
-    /// writer is expected.
+    /// Returns the delay of the next flush; zero if no more writers are expected.
     #[must_use]
     pub fn delay(&self, waiting_count: usize) -> Duration {
         if waiting_count >= self.expected_count { Duration::ZERO } else { self.delay }

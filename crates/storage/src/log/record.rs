@@ -1,7 +1,7 @@
 //! The bytes of one log record.
 //!
 //! ```text
-//! 0   checksum  u32   of bytes 4.. xor the place, so that a record elsewhere is not a record
+//! 0   checksum  u32   of bytes 4.. xor the position, so a misplaced record is invalid
 //! 4   marker    u8    0xD7
 //! 5   kind      u8
 //! 6   shard     u16   0 when the record is of no shard
@@ -20,7 +20,7 @@ const MARKER: u8 = 0xD7;
 /// No record is longer; a longer length field is damage.
 pub(crate) const BODY_BYTES_MAX: usize = 1 << 30;
 
-/// A place in the log: segment number above, byte offset below, so that later is greater.
+/// A log position: segment number in the high half, byte offset in the low half.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position(pub(crate) u64);
 
@@ -44,7 +44,7 @@ impl Position {
     }
 }
 
-/// What a record says.
+/// The content of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Body<'a> {
     /// First of each segment: the run that writes it, where the segment before it ends, and the
@@ -54,7 +54,7 @@ pub(crate) enum Body<'a> {
     Entry { id: EntryId, record: &'a [u8] },
     /// Entries of an actor up to a counter are not needed any more.
     Forget { actor: u64, through: u64 },
-    /// Everything before this place is void for the shard.
+    /// Discards all earlier records of the shard.
     DropShard,
     /// Everything before this position was durable when this record was written.
     Synced { through: Position },
@@ -71,13 +71,13 @@ pub(crate) struct Record<'a> {
 }
 
 impl Record<'_> {
-    /// Says whether the record takes a sequence number of its shard.
+    /// Returns whether the record takes a sequence number of its shard.
     pub(crate) fn is_counted(&self) -> bool {
         matches!(self.body, Body::Entry { .. } | Body::Forget { .. } | Body::DropShard)
     }
 }
 
-/// Appends the bytes of a record that will stand at `at`.
+/// Encodes a record for position `at`.
 pub(crate) fn encode(out: &mut Vec<u8>, at: Position, record: &Record<'_>) {
     let place = out.len();
     let mut start = [0; 16];
@@ -112,7 +112,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, at: Position, record: &Record<'_>) {
     out[place..place + 4].copy_from_slice(&sum.to_le_bytes());
 }
 
-/// Reads the record at the front of `bytes`, which stand at `at`, and its length.
+/// Decodes the record at the front of `bytes`, read from position `at`, and returns its length too.
 pub(crate) fn decode(bytes: &[u8], at: Position) -> Option<(Record<'_>, usize)> {
     let header: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
     let body_len = u32_at(header, 8)? as usize;
@@ -148,7 +148,7 @@ fn decode_body(kind: u8, body: &[u8]) -> Option<Body<'_>> {
     })
 }
 
-/// Returns the length of the record whose header stands at the front, unchecked.
+/// Returns the record length from a header, without verifying the checksum.
 pub(crate) fn claimed_len(header: &[u8; HEADER_BYTES]) -> Option<usize> {
     let body_len = u32_at(header, 8)? as usize;
     (header[4] == MARKER && body_len <= BODY_BYTES_MAX).then_some(HEADER_BYTES + body_len)

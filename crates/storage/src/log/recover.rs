@@ -1,12 +1,12 @@
-//! Opening the log again: every segment is read, damage is told apart from a torn tail, and the
-//! entries after the checkpoint are handed out in order.
+//! Log recovery: reads every segment, distinguishes damage from a torn tail, and prepares the
+//! replay of the entries after the checkpoint.
 //!
-//! Bytes that were durable must be sound. What was durable is known from outside the bytes in
-//! question: a segment that has a successor was flushed as a whole, later records tell how far the
-//! log was flushed, and so do the checkpoint and the identity. A hole before that is damage: it is
+//! Bytes that were durable must be valid. The durable position is known independently of them: a
+//! segment that has a successor was flushed as a whole, later records state how far the log was
+//! flushed, and so do the checkpoint and the identity. A hole before that is damage: it is
 //! reported, and what follows it is still used. A hole after that is a torn tail: the log is cut
-//! there. Zeros up to the end of the last file were written ahead: there the log ends. Nothing is
-//! ever skipped silently.
+//! there. Zeros up to the end of the last file were preallocated and mark the end of the log.
+//! Nothing is ever skipped silently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,23 +21,23 @@ use crate::options::{Millis, Options};
 use crate::report::{Affected, Cut, Damage, Report};
 use crate::store::StoreError;
 
-/// What a checkpoint knows of the log.
+/// The log metadata stored in a checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
     /// The rows contain everything logged before this position.
     pub(crate) position: Position,
-    /// The segments that were there.
+    /// The segments that existed.
     pub(crate) segments: Vec<u32>,
-    /// What earlier records made void, by shard.
+    /// The discarded entries, by shard.
     pub(crate) shards: BTreeMap<u16, ShardMarks>,
 }
 
-/// Which earlier entries of a shard do not count any more.
+/// Which earlier entries of a shard are discarded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ShardMarks {
-    /// Everything before this position is void.
+    /// Everything before this position is discarded.
     pub(crate) dropped: Position,
-    /// (actor, counter, position): void up to the counter when before the position.
+    /// (actor, counter, position): entries up to the counter and before the position are discarded.
     pub(crate) forgotten: Vec<(u64, u64, Position)>,
 }
 
@@ -69,31 +69,30 @@ impl ShardMarks {
     }
 }
 
-/// A log that was opened, and what it tells beside its entries.
+/// A recovered log.
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) log: Log,
     pub(crate) replay: Replay,
     /// Where the log ended when it was found.
     pub(crate) end: Position,
-    /// The run that begins.
+    /// The number of the new run.
     pub(crate) run: u64,
-    /// The last run before that wrote a segment.
     /// Shards that were dropped after the checkpoint.
     pub(crate) dropped: Vec<u16>,
 }
 
-/// Where a segment stands among those found.
+/// Whether a segment is the last one.
 #[derive(Clone, Copy)]
 enum Place {
-    /// It has a follower, which knows its end unless it is damaged.
+    /// It has a successor, whose start record gives its length unless that record is damaged.
     Before {
         limit: Option<u32>,
     },
     Last,
 }
 
-/// What the reading of all segments adds up to.
+/// The state of the scan over all segments.
 struct Scan<'a> {
     checkpoint: &'a Checkpoint,
     /// Everything before this was durable.
@@ -107,17 +106,16 @@ struct Scan<'a> {
     dropped_segments: BTreeSet<u32>,
     /// Shards of which records are missing since the last segment start.
     gaps: BTreeSet<u16>,
-    /// Which damage in the report is not yet known to concern certain shards only.
+    /// Indexes of the reported damage that is not yet attributed to specific shards.
     holes: Vec<usize>,
-    /// Numbers that were never given to a segment: after a restored copy the log goes on behind
-    /// everything that was known of the lost one.
+    /// Unused segment numbers: after a restore, numbering continues past the lost log's.
     skipped: BTreeSet<u32>,
-    /// Runs of absent segments (the first, the one behind the last), and the shards they had.
+    /// Half-open ranges of missing segments, and the shards they affect.
     absent: Vec<(u32, u32, BTreeSet<u16>)>,
     end: Position,
     run: u64,
     is_last_stillborn: bool,
-    /// Memory for a segment, used again: what is new costs more than the reading.
+    /// A reused segment buffer: allocating costs more than reading.
     buffer: Vec<u8>,
 }
 
@@ -252,7 +250,7 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    /// Says whether the last segment's creation never finished: nothing was ever written to it.
+    /// Returns whether the last segment's creation never finished: nothing was ever written to it.
     fn is_stillborn(&self, number: u32, bytes: &[u8]) -> bool {
         self.durable.segment() < number && parse(bytes, number, 0).records.is_empty()
     }
@@ -381,7 +379,7 @@ impl<'a> Scan<'a> {
         self.is_counting = true;
     }
 
-    /// A complete count before `number` says exactly which shards lost records to the damage.
+    /// Uses the sequence gaps before segment `number` to attribute damage to shards.
     fn attribute_gaps(&mut self, number: u32, report: &mut Report) {
         let gaps = std::mem::take(&mut self.gaps);
         let start = Position::new(number, 0);
@@ -402,8 +400,8 @@ impl<'a> Scan<'a> {
     fn report_missing(&self, found: &BTreeSet<u32>, report: &mut Report) {
         let mut expected: BTreeSet<u32> = self.checkpoint.segments.iter().copied().collect();
         let first_later = expected.last().map_or(1, |last| last + 1);
-        // A segment whose creation never finished says nothing of those before it: after a restored
-        // copy its number lies behind all that was known of the lost one.
+        // A half-created segment does not imply that its predecessors existed: after a restore,
+        // numbers are skipped.
         let last = found.iter().rev().nth(usize::from(self.is_last_stillborn));
         expected.extend(first_later..=last.copied().unwrap_or(0));
         for number in expected.difference(found) {
@@ -439,8 +437,7 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// Takes what is torn or was written ahead off the last segment and makes the rest durable, before
-/// it gets a follower.
+/// Truncates the last segment's torn or preallocated tail and syncs it, before the next is created.
 fn settle_last(disk: &mut dyn Disk, name: &str, end: Position) -> std::io::Result<()> {
     if disk.len(name)? > u64::from(end.offset()) {
         disk.cut(name, u64::from(end.offset()))?;
@@ -448,8 +445,8 @@ fn settle_last(disk: &mut dyn Disk, name: &str, end: Position) -> std::io::Resul
     disk.sync(name)
 }
 
-/// Returns where zeros begin that reach to the end of the last segment. They are no hole: what was
-/// written behind them is as if it had not been, and whether it was durable is told by others.
+/// Returns the start of the last segment's trailing zeros, which are not a hole. If they replace
+/// durable records, the comparison with the durable position detects that.
 fn end_before_zeros(bytes: &[u8], parsed: &mut Parsed<'_>) -> Option<u32> {
     let last = parsed.holes.last().filter(|hole| hole.end as usize == bytes.len())?;
     let is_zero = bytes[last.start as usize..].iter().all(|byte| *byte == 0);
@@ -466,7 +463,7 @@ fn load(disk: &mut dyn Disk, segment: u32, into: &mut Vec<u8>) -> Result<(), Sto
         .map_err(|source| StoreError::Disk { doing: "reading the log", source })
 }
 
-/// Returns where a segment ends, as its follower's first record says.
+/// Returns a segment's length from its successor's start record.
 fn previous_end(bytes: &[u8], follower: u32, segment: u32) -> Option<u32> {
     let (record, _) = super::record::decode(bytes, Position::new(follower, 0))?;
     match record.body {

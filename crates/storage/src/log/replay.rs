@@ -1,7 +1,6 @@
 //! Replays the entries after the checkpoint, in batches.
 //!
-//! A segment is read at once and handed out in small parts, so that what the owner is given fits
-//! into the processor's cache and its memory is used again for the next part.
+//! A segment is read whole and returned in small batches that fit the CPU cache.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +9,10 @@ use super::segment::{file_name, parse_some};
 use crate::disk::{Disk, read_exact_into};
 use crate::store::{Entry, StoreError};
 
-/// About so much of the log is handed out at a time.
+/// The approximate size of a batch.
 const PART_BYTES: usize = 256 << 10;
 
-/// What is still to be handed out.
+/// The progress of a replay.
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
     next: Position,
@@ -21,13 +20,13 @@ pub(crate) struct Replay {
     dropped: BTreeMap<u16, Position>,
     /// The bytes of a segment.
     buffer: Vec<u8>,
-    /// Which one that is.
+    /// The number of the segment in `buffer`.
     loaded: Option<u32>,
 }
 
 impl Replay {
-    /// Starts at a position, in segments that end where `ends` says; what stands before the
-    /// position that `dropped` has for its shard is void. The buffer is memory to use.
+    /// Starts at `next`. `ends` has the segments' lengths; entries before their shard's position in
+    /// `dropped` are skipped. Only the allocation of `buffer` is used.
     pub(super) fn new(
         next: Position,
         ends: BTreeMap<u32, u32>,

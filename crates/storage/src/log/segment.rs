@@ -1,7 +1,7 @@
-//! Reading one segment back: its sound records, and the holes between them.
+//! Reading one segment back: its valid records, and the holes between them.
 //!
-//! A record is sound only at the place it was written for, so after damage the next sound record is
-//! found by trying every byte. What a hole means (a torn tail or real damage) is for the caller.
+//! A record is valid only at the position it was written for, so after damage the next valid record
+//! is found by trying every byte. What a hole means (a torn tail or real damage) is for the caller.
 
 use std::ops::Range;
 
@@ -10,11 +10,11 @@ use super::record::{Body, Position, Record, decode};
 /// The content of a segment file.
 #[derive(Debug, Default)]
 pub(crate) struct Parsed<'a> {
-    /// Sound records with their offsets, in order.
+    /// Valid records with their offsets, in order.
     pub(crate) records: Vec<(u32, Record<'a>)>,
-    /// Ranges that hold no sound record, in order; the last one may reach the end.
+    /// Ranges that hold no valid record, in order; the last one may reach the end.
     pub(crate) holes: Vec<Range<u32>>,
-    /// Everything before this position was durable, says some record.
+    /// The highest position in a `Synced` record.
     pub(crate) synced: Position,
 }
 
@@ -34,8 +34,7 @@ pub(crate) fn parse(bytes: &[u8], segment: u32, from: u32) -> Parsed<'_> {
     parse_some(bytes, segment, from, usize::MAX).0
 }
 
-/// Reads records from an offset on, so many bytes of them or a little more, and tells where the
-/// next ones stand unless that was all.
+/// Reads about `bytes_max` of records from an offset; also returns where to resume, if anywhere.
 pub(crate) fn parse_some(
     bytes: &[u8],
     segment: u32,

@@ -5,10 +5,10 @@
 
 use std::ops::Deref;
 
-/// Some bytes, of which up to so many lie in place.
+/// A byte string, inline up to `SHORT` bytes.
 #[derive(Clone, Debug)]
 pub(crate) enum Bytes<const SHORT: usize> {
-    /// What lies behind them is zero.
+    /// Length and bytes, padded with zeros.
     Short(u8, [u8; SHORT]),
     Long(Box<[u8]>),
 }
@@ -25,8 +25,7 @@ impl<const SHORT: usize> Bytes<SHORT> {
         }
     }
 
-    /// Replaces bytes that may be there by others, in the same place if they fit there exactly:
-    /// most values keep their length.
+    /// Replaces a value, reusing its allocation if the length is the same, as it usually is.
     pub(crate) fn replace(held: &mut Option<Self>, bytes: Option<&[u8]>) {
         match (held, bytes) {
             (Some(Self::Long(held)), Some(bytes)) if held.len() == bytes.len() => {
@@ -36,7 +35,7 @@ impl<const SHORT: usize> Bytes<SHORT> {
         }
     }
 
-    /// Counts the bytes that lie elsewhere.
+    /// The number of bytes on the heap.
     pub(crate) fn size_elsewhere(&self) -> usize {
         match self {
             Self::Short(..) => 0,

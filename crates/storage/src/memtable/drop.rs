@@ -6,8 +6,8 @@ use super::{Memtable, row_bytes};
 use crate::store::Row;
 
 impl Memtable {
-    /// Removes the groups from one key (inclusive) to another (exclusive). What tables have of them
-    /// must count as void from now on.
+    /// Removes the groups from one key (inclusive) to another (exclusive). The caller must add a
+    /// range tombstone for the tables.
     pub(crate) fn drop_groups(&mut self, shard: u16, from: &[u8], to: &[u8]) {
         for slot in self.slots_between(shard, from, to) {
             if self.freeze.is_some() {
@@ -39,7 +39,7 @@ impl Memtable {
         self.group_count -= 1;
     }
 
-    /// Removes the rows of a group one by one: the checkpoint under way still wants what they were.
+    /// Deletes a group's rows one by one, because the running checkpoint needs their pre-images.
     fn empty(&mut self, shard: u16, slot: u32) {
         let rows = self.shards.held.get_mut(shard).expect("it has the slot");
         let group = rows.group(slot);

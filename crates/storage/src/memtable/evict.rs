@@ -1,29 +1,26 @@
 //! Evicts clean rows when memory is short.
 //!
-//! A clock hand goes round all groups; it spares each that was used since it last passed, and those
-//! that changed since the last checkpoint. When it has gone all the way round without finding
-//! anything it rests until a checkpoint makes rows clean: looking again for every write would cost
-//! more than it finds. It takes few steps at a time, since the caller waits for it.
+//! CLOCK eviction over all groups: it skips dirty groups and those used since its last pass. After
+//! a full round without success it pauses until a checkpoint makes rows clean. Each call takes few
+//! steps, since the caller waits for it.
 //!
-//! A large collection is evicted in parts, so that one that is written continuously, or that is
-//! larger than memory, is no obstacle: of it, only the rows that changed stay. Each of its rows is
-//! a step.
+//! A large collection is evicted row by row, so that only its dirty rows stay even if it is written
+//! continuously or is larger than memory. Each row counts as a step.
 
 use super::Memtable;
 
-/// Where the hand is and how long it has found nothing.
+/// The position of the clock hand.
 #[derive(Debug, Default)]
 pub(crate) struct Eviction {
     shard: u16,
     slot: u32,
-    /// Of the large collection in that slot, the rows up to this column were looked at.
+    /// The last column examined in the large collection in that slot.
     within: Option<Box<[u8]>>,
-    /// How often it has passed the end since it found something.
+    /// Wraparounds since the last progress.
     pub(super) fruitless_rounds: u8,
 }
 
-/// The hand rests after so many ends: between the first and the last it has seen every group, and
-/// those that it spared at first a second time.
+/// Eviction pauses after this many wraparounds, which include two full passes.
 const ROUNDS_MAX: u8 = 3;
 
 impl Eviction {
@@ -64,8 +61,8 @@ impl Memtable {
         }
     }
 
-    /// Lets go what may go of the group in a slot, of a large one after looking at so many rows at
-    /// most; the hand then points to what comes next. Returns how many rows it looked at.
+    /// Evicts the group in a slot if possible, examining at most `rows_max` rows of a large one,
+    /// and advances the hand. Returns the number of rows examined.
     fn evict_at(&mut self, shard: u16, slot: u32, rows_max: usize) -> usize {
         let held = &mut self.shards.held;
         let rows = held.get_mut(shard).expect("the hand points to a shard that is there");
@@ -75,7 +72,7 @@ impl Memtable {
             self.eviction.go_to(shard, slot + 1);
             return 0;
         }
-        // Within a large collection the hand has passed its mark already.
+        // When resuming within a collection, its used bit was already checked.
         if self.eviction.within.is_none() && std::mem::take(&mut group.is_used) {
             self.eviction.fruitless_rounds = 0;
             self.eviction.go_to(shard, slot + 1);

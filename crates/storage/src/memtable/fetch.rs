@@ -1,9 +1,7 @@
 //! Prefetches rows that will be read soon.
 //!
-//! In a large store a lookup finds its group in none of the processor's caches and waits for memory
-//! three or four times, one time after the other: for the entry of its hash, for the slot, for the
-//! row. Given many rows in advance, prefetching goes step by step through all of them, so that the
-//! waits of one step run at the same time.
+//! In a large store a lookup takes three or four dependent cache misses: hash entry, slot, row.
+//! Prefetching does each step for a whole batch of rows, so that the misses overlap.
 
 use std::hint::black_box;
 
@@ -12,18 +10,17 @@ use super::group::{Body, Group};
 use super::many::Many;
 use crate::store::Prefetched;
 
-/// Rows that take less than this are mostly at hand.
+/// A smaller memtable mostly fits the CPU cache.
 const AT_HAND_BYTES: usize = 4 << 20;
-/// So many rows at once keep the processor busy and are still there when they are needed.
+/// Enough rows to overlap the misses, and few enough to stay cached until they are used.
 const AT_ONCE: usize = 16;
 
 impl Memtable {
-    /// Says whether fetching is worth its time.
     pub(crate) const fn are_far(&self) -> bool {
         self.bytes > AT_HAND_BYTES
     }
 
-    /// Fetches rows, where they are in memory.
+    /// Prefetches those rows that are in the memtable.
     pub(crate) fn fetch(&self, rows: &[Prefetched]) {
         for rows in rows.chunks(AT_ONCE) {
             let held = |row: &Prefetched| Some((self.shards.held.get(row.shard)?, *row));
@@ -47,7 +44,7 @@ impl Memtable {
     }
 }
 
-/// Reads something of each of some groups, so that their waits run at the same time.
+/// Touches several groups, so that their cache misses overlap.
 pub(super) fn touch_groups<'a>(
     groups: impl Iterator<Item = &'a Group> + Clone,
     touch: impl Fn(&Group),
@@ -56,7 +53,7 @@ pub(super) fn touch_groups<'a>(
     groups.for_each(touch);
 }
 
-/// Reads a byte of every line of memory that some bytes lie in, up to a bound.
+/// Reads one byte of each cache line of `bytes`, up to a bound.
 pub(super) fn touch_lines(bytes: &[u8]) {
     const LINE_SIZE: usize = 64;
     const LINES_MAX: usize = 4;

@@ -5,16 +5,16 @@
 //! epoch 4 B | column length 2 B | value length 2 B, or REMOVED | column | value
 //! ```
 //!
-//! So a lookup costs one cache miss, and the space overhead is small. What would grow larger than
+//! So a lookup costs one cache miss, and the space overhead is small. A group larger than
 //! [`SIZE_MAX`] is held in leaves.
 
 use std::ops::{Bound, Range, RangeBounds};
 
 use super::group::{Column, Epoch};
 
-/// Moving the rows behind one that grows must cost less than a hash table does.
+/// Small enough that shifting rows costs less than a hash table would.
 const SIZE_MAX: usize = 1024;
-/// The length of a value that is none.
+/// The value length that marks a tombstone.
 const REMOVED: u16 = u16::MAX;
 const LEN_SIZE: usize = 2;
 const HEAD_SIZE: usize = 8;
@@ -32,7 +32,7 @@ pub(crate) struct FewRows<'a> {
 }
 
 impl Few {
-    /// Begins with one row; nothing when that is too large already.
+    /// Creates a group with one row; `None` if it is too large.
     pub(crate) fn new(group: &[u8], row: Column<'_>) -> Option<Self> {
         if LEN_SIZE + group.len() > SIZE_MAX {
             return None;
@@ -84,8 +84,8 @@ impl Few {
         FewRows { data: &rows.data[..rows.data.len() - behind.data.len()] }
     }
 
-    /// Writes a row and returns the epoch of its change before, if it was here. Nothing is written,
-    /// and nothing returned, when there is no room.
+    /// Writes a row and returns its previous epoch, if it existed. The outer `None` means that it
+    /// does not fit and was not written.
     pub(crate) fn set(&mut self, (column, epoch, value): Column<'_>) -> Option<Option<Epoch>> {
         let (place, before) = self.place_of(column);
         let kept = value.unwrap_or_default();
@@ -104,14 +104,14 @@ impl Few {
         Some(before)
     }
 
-    /// Takes a row away altogether. True when none is left.
+    /// Removes a row without a tombstone. True if no rows are left.
     pub(crate) fn take(&mut self, column: &[u8]) -> bool {
         let (place, _) = self.place_of(column);
         self.resize(place, 0);
         self.rows().next().is_none()
     }
 
-    /// Forgets removed rows that changed in an epoch or before.
+    /// Drops the tombstones of epochs up to `flushed`.
     pub(crate) fn remove_tombstones(&mut self, flushed: Epoch) {
         let is_over = |(_, epoch, value): &Column<'_>| value.is_none() && *epoch <= flushed;
         while let Some((column, _, _)) = self.rows().find(is_over) {
@@ -124,7 +124,7 @@ impl Few {
         LEN_SIZE + usize::from(u16::from_le_bytes([self.data[0], self.data[1]]))
     }
 
-    /// Where a row stands, with its epoch, or where it would.
+    /// A row's byte range and epoch, or the empty range at which to insert it.
     fn place_of(&self, column: &[u8]) -> (Range<usize>, Option<Epoch>) {
         let mut rows = self.rows();
         loop {
@@ -139,7 +139,7 @@ impl Few {
         }
     }
 
-    /// Makes room of another size where something stands; what is behind it moves.
+    /// Resizes a byte range, shifting the bytes after it.
     fn resize(&mut self, place: Range<usize>, size: usize) {
         if place.len() == size {
             return;

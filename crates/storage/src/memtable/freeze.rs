@@ -1,4 +1,4 @@
-//! Writing out the rows as they were when a checkpoint began, and evicting clean rows.
+//! Flushing the memtable: writes out the rows as they were when a checkpoint began.
 
 use std::cmp::Ordering;
 use std::ops::Bound;
@@ -17,11 +17,11 @@ pub(crate) struct Freeze {
     flushed: Epoch,
     /// Changed rows of this epoch and before are frozen.
     epoch: Epoch,
-    /// Rows of shards before this one are written,
+    /// The shard being written; earlier ones are done.
     shard: u32,
-    /// and of this one those up to here.
+    /// The progress within that shard.
     within: Option<Reached>,
-    /// Frozen values of rows that were changed before their turn.
+    /// Frozen values of rows that were changed before they were written.
     pre_images: ByShard<PreImages>,
     /// Memory of the pre-images.
     pub(super) pre_images_bytes: usize,
@@ -35,7 +35,7 @@ struct Reached {
     column: Option<Vec<u8>>,
 }
 
-/// Looking at a group that has nothing to write counts as so many bytes of a slice.
+/// Skipping a clean group counts as this many bytes of a slice.
 const LOOK_BYTES: usize = 32;
 
 /// Whether there are more frozen rows.
@@ -76,7 +76,7 @@ impl Freeze {
         }
     }
 
-    /// Lets go what was kept of a shard.
+    /// Frees a shard's pre-images.
     pub(super) fn drop_shard(&mut self, shard: u16) {
         self.pre_images_bytes -=
             self.pre_images.remove(shard).map_or(0, |pre_images| pre_images.bytes());
@@ -123,7 +123,7 @@ impl Memtable {
     /// The frozen rows are in no durable table: they count as changed again.
     pub(crate) fn freeze_failed(&mut self) {
         if let Some(freeze) = self.freeze.take() {
-            // What was new to the order then is not all that will be new next time.
+            // Restart the sort: the next checkpoint must include the groups added meanwhile.
             let shard = u16::try_from(freeze.shard).ok();
             if let Some(rows) = shard.and_then(|shard| self.shards.held.get_mut(shard)) {
                 let before = rows.overhead_bytes();
@@ -135,7 +135,7 @@ impl Memtable {
         }
     }
 
-    /// Hands out the next frozen rows in order, about `bytes_max` of them.
+    /// Emits the next frozen rows in order, about `bytes_max` of them.
     pub(crate) fn frozen<E>(
         &mut self,
         bytes_max: usize,
@@ -182,7 +182,7 @@ impl Memtable {
             place += 1;
             let group = rows.group_mut(slot);
             if group.is_gone() {
-                // Another group with its key may be next to it: neither may stand for the other.
+                // A live group with the same key may follow, so this must not be the resume point.
                 continue;
             }
             let behind = resumed.take().filter(|reached| reached.group == group.key());
@@ -215,8 +215,8 @@ impl Memtable {
     }
 }
 
-/// Hands out the frozen rows of one group behind a column, and returns where it stopped if it did.
-/// Those that were changed since are in the group too, if only as removed.
+/// Emits a group's frozen rows after a column, and returns where it stopped, if early. Rows changed
+/// since the freeze are still in the group, at least as tombstones.
 fn frozen_group<E>(
     (slot, group): (u32, &Group),
     shard: u16,

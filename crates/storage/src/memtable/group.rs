@@ -13,7 +13,7 @@ use super::many::{Many, ManyRows};
 use super::one::One;
 use crate::store::Opening;
 
-/// Counts the checkpoints begun; a row changed in an earlier epoch than the running one is older.
+/// The number of checkpoints begun. Each row is stamped with the epoch of its last change.
 pub(crate) type Epoch = u32;
 
 /// The epoch of rows that came from the tables.
@@ -24,9 +24,9 @@ pub(crate) const LOADED: Epoch = 0;
 pub(crate) struct Group {
     /// The newest epoch of any row.
     pub(crate) epoch: Epoch,
-    /// Used since the evicting hand last passed.
+    /// Used since the clock hand last passed.
     pub(crate) is_used: bool,
-    /// All live rows of the group are here; the tables need not be asked.
+    /// All live rows of the group are here; the tables need not be read.
     pub(crate) is_complete: bool,
     /// No table has rows of the group; a removed row needs no tombstone.
     pub(crate) is_absent_below: bool,
@@ -38,14 +38,14 @@ pub(crate) enum Body {
     One(One),
     Few(Few),
     Many(Box<Many>),
-    /// The group is no longer here; its key keeps the order of slots sound until the next tidying.
+    /// A removed group. Its key keeps the sorted slots searchable until the next sweep.
     Gone(Box<[u8]>),
 }
 
-/// What a group knows of a row.
+/// The result of a row lookup in the memtable.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Known {
-    /// It is here.
+    /// It is in memory.
     Live,
     /// It is in memory and short: its value was copied to the caller.
     Copied,
@@ -57,12 +57,12 @@ pub(crate) enum Known {
 
 /// The longest value that is copied rather than looked up twice.
 const SHORT_SIZE_MAX: usize = 1024;
-/// So many rows are looked at for the first live ones.
+/// The most rows examined to find the first live ones.
 const OPENING_MAX: usize = 8;
-/// A collection of more rows than this goes from memory in parts.
+/// A collection with more rows is evicted row by row.
 const WHOLE_MAX: usize = 1024;
 
-/// Two groups fill one line of memory, and none begins in one and ends in another.
+/// Exactly two groups fit a cache line.
 const _: () = assert!(size_of::<Group>() == 32);
 
 impl Group {
@@ -75,7 +75,7 @@ impl Group {
         }
     }
 
-    /// Reads what a look at the group will read first, so that it need not wait.
+    /// Prefetches the start of the group's data.
     pub(crate) fn fetch(&self) {
         match &self.body {
             Body::One(one) => one.fetch(),
@@ -105,8 +105,8 @@ impl Group {
         }
     }
 
-    /// Says what is known of a row. To look a row up among many takes longer than to copy a short
-    /// value, so such a value is copied to `short` and need not be looked up again.
+    /// Looks up a row. A short value of a large group is copied to `short`, which is cheaper than a
+    /// second lookup.
     pub(crate) fn known(&self, column: &[u8], short: &mut Vec<u8>) -> Known {
         match self.row(column) {
             Some((_, Some(value)))
@@ -144,8 +144,7 @@ impl Group {
         }
     }
 
-    /// Writes a row that is known here or not, and returns the epoch of its change before. Many
-    /// rows are found by hashes with this seed.
+    /// Inserts or overwrites a row and returns its previous epoch. Large groups hash with `seed`.
     pub(crate) fn set(
         &mut self,
         seed: HashSeed,
@@ -180,8 +179,7 @@ impl Group {
         many.set(row)
     }
 
-    /// Returns the first live rows; nothing when removed ones stand before them, of which there may
-    /// be many.
+    /// Returns the first two live rows; `None` if too many tombstones precede them.
     pub(crate) fn opening(&self) -> Option<Opening<'_>> {
         fn first<'a>(mut rows: impl Iterator<Item = Column<'a>>) -> Option<Opening<'a>> {
             let mut live = [None; 2];
@@ -223,13 +221,13 @@ impl Group {
         }
     }
 
-    /// Says whether the group has so many rows that it goes from memory in parts.
+    /// Returns whether the group is large enough to be evicted row by row.
     pub(crate) fn goes_in_parts(&self) -> bool {
         matches!(&self.body, Body::Many(many) if many.len() > WHOLE_MAX)
     }
 
-    /// Lets clean rows of a collection go, those behind a column first, after looking at so many at
-    /// most. Returns how many it looked at, and where it stopped: nothing at the end.
+    /// Evicts clean rows after a column, examining at most `rows_max`. Returns the number examined,
+    /// and where to resume unless the end was reached.
     pub(crate) fn release(
         &mut self,
         flushed: Epoch,
@@ -245,7 +243,7 @@ impl Group {
         released
     }
 
-    /// Forgets removed rows that the tables know as removed.
+    /// Drops the tombstones that are already in a table.
     pub(crate) fn remove_tombstones(&mut self, flushed: Epoch) {
         match &mut self.body {
             Body::Few(few) => few.remove_tombstones(flushed),
@@ -254,7 +252,7 @@ impl Group {
         }
     }
 
-    /// Takes a row away altogether. True when the group has no rows left.
+    /// Removes a row without a tombstone. True if no rows are left.
     pub(crate) fn take(&mut self, column: &[u8]) -> bool {
         match &mut self.body {
             Body::One(one) => one.row().0 == column,
@@ -268,8 +266,8 @@ impl Group {
     }
 }
 
-/// Memory that an allocator takes for so many bytes, estimated: its sizes come in steps of a
-/// quarter of a power of two.
+/// Memory that an allocator takes for `bytes`, estimated: its sizes come in steps of a quarter of a
+/// power of two.
 pub(super) fn allocated(bytes: usize) -> usize {
     let step = (bytes.next_power_of_two() / 8).max(8);
     bytes.next_multiple_of(step)
@@ -307,7 +305,7 @@ impl DoubleEndedIterator for Columns<'_> {
     }
 }
 
-/// Says whether a range ends before it begins, or holds nothing.
+/// Returns whether a range ends before it begins, or holds nothing.
 fn is_empty(range: &(Bound<&[u8]>, Bound<&[u8]>)) -> bool {
     match range {
         (Bound::Excluded(start), Bound::Excluded(end)) => start >= end,

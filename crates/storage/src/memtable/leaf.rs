@@ -1,4 +1,4 @@
-//! Rows of a large group that are neighbours, in one allocation.
+//! Adjacent rows of a large group, in one allocation.
 //!
 //! Beside each row is a byte of its column's hash, so that a lookup compares hardly more than one
 //! column.
@@ -12,7 +12,7 @@ use super::fetch::touch_lines;
 use super::group::{Column, Epoch, allocated};
 use super::name::Name;
 
-/// The most rows of a leaf: one more moves half of them on average.
+/// The most rows in a leaf; an insert shifts half of them on average.
 pub(super) const SIZE_MAX: usize = 32;
 
 /// Rows in order.
@@ -22,17 +22,17 @@ pub(super) struct Leaf {
     rows: Vec<Held>,
 }
 
-/// One row, in a line of memory of its own.
+/// One row, in its own cache line.
 #[derive(Debug)]
 #[repr(align(64))]
 pub(super) struct Held {
     pub(super) column: Name,
     pub(super) epoch: Epoch,
-    /// Nothing when the row was removed.
+    /// `None` for a tombstone.
     pub(super) value: Option<Value>,
 }
 
-/// A value. One that is short lies beside its column: the row of a set's member does.
+/// A value. Short ones, such as the row of a set member, are inline.
 pub(super) type Value = Bytes<22>;
 
 const _: () = assert!(size_of::<Held>() == 64);
@@ -48,7 +48,7 @@ impl Leaf {
         &self.rows
     }
 
-    /// The rows, all read a little, so that a walk waits for memory twice and not at each row.
+    /// The rows, prefetched so that their cache misses overlap.
     pub(super) fn rows_at_hand(&self) -> &[Held] {
         black_box(self.rows.iter().fold(0, |all, held| all ^ held.epoch));
         self.rows.iter().filter_map(|held| held.value.as_deref()).for_each(touch_lines);
@@ -63,7 +63,7 @@ impl Leaf {
         self.places(hash).find(|at| self.rows[*at].column.as_bytes() == column)
     }
 
-    /// The rows whose columns may have a hash.
+    /// The rows whose tag matches a hash.
     pub(super) fn likely(&self, hash: u64) -> impl Iterator<Item = &Held> {
         self.places(hash).map(|at| &self.rows[at])
     }
@@ -72,7 +72,7 @@ impl Leaf {
         memchr_iter(tag(hash), &self.tags[..self.rows.len()])
     }
 
-    /// Reads a little of the leaf, so that the rest is at hand soon.
+    /// Prefetches the leaf.
     pub(super) fn touch(&self) {
         black_box((self.tags[0], self.rows.len()));
     }
@@ -92,7 +92,7 @@ impl Leaf {
         held
     }
 
-    /// Keeps the rows before a place, and returns a leaf with the others.
+    /// Keeps the rows before `at`, and returns a leaf with the others.
     pub(super) fn split_off(&mut self, at: usize) -> Self {
         let mut rest = Self::new();
         rest.tags[..self.rows.len() - at].copy_from_slice(&self.tags[at..self.rows.len()]);

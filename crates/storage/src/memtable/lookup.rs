@@ -1,13 +1,12 @@
-//! From the hash of a key to its slot: one array, so that a lookup touches one cache line.
+//! An open-addressing hash table from key hash to slot; a lookup touches one cache line.
 //!
-//! An entry is the upper half of the hash beside the slot. Entries are at or after the place that
-//! their half hash points to, without a gap (linear probing; a removal moves followers back).
-//! Places rise with hashes, so that growing is one walk through old and new memory, which touches
-//! neither slots nor keys.
+//! An entry is the upper half of the hash and the slot. It uses linear probing with backward-shift
+//! deletion. Buckets are ordered by hash, so growing is one sequential pass that touches neither
+//! slots nor keys.
 
-/// Empty places hold this; a slot is kept one higher.
+/// Marks an empty bucket; slots are stored plus one.
 const EMPTY: u64 = 0;
-/// The array grows when more than this of eight places are taken, by half.
+/// The maximum load, in eighths. Beyond it the array grows by half.
 const EIGHTHS_MAX: usize = 6;
 
 /// All slots of one shard, by hash.
@@ -45,18 +44,18 @@ impl Lookup {
         }
     }
 
-    /// Reads the place where a hash is looked for first.
+    /// Prefetches a hash's home bucket.
     pub(crate) fn touch(&self, hash: u64) {
         std::hint::black_box(self.entries.get(self.home(half(hash))).copied());
     }
 
-    /// Puts another slot in the place of one that is there.
+    /// Points an existing entry to another slot.
     pub(crate) fn replace(&mut self, hash: u64, slot: u32, next: u32) {
         let place = self.place_of(hash, slot);
         self.entries[place] = entry(hash, next);
     }
 
-    /// Takes a slot out that is there.
+    /// Removes an existing entry.
     pub(crate) fn remove(&mut self, hash: u64, slot: u32) {
         let mut hole = self.place_of(hash, slot);
         let mut place = hole;
@@ -76,7 +75,7 @@ impl Lookup {
         self.count -= 1;
     }
 
-    /// Takes the entries out whose hashes have one of the [`Lookup::bits`].
+    /// Moves the entries with `bit` set in their [`Lookup::bits`] to a new table.
     pub(crate) fn split_off(&mut self, bit: usize) -> Self {
         let len = self.entries.len() / 2 + 8;
         let [mut kept, mut taken] = [0; 2].map(|count| Self { entries: vec![EMPTY; len], count });
@@ -88,7 +87,7 @@ impl Lookup {
         taken
     }
 
-    /// The bits of a hash that tell least about its place.
+    /// The stored half of a hash. Its low bits barely affect the bucket.
     pub(crate) const fn bits(hash: u64) -> usize {
         (hash >> 32) as u32 as usize
     }
@@ -132,7 +131,7 @@ impl Lookup {
         if place + 1 == self.entries.len() { 0 } else { place + 1 }
     }
 
-    /// Counts the steps from one place on to another.
+    /// The probe distance between two buckets.
     fn distance(&self, from: usize, to: usize) -> usize {
         if to >= from { to - from } else { to + self.entries.len() - from }
     }

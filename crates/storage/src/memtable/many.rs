@@ -1,8 +1,8 @@
-//! The rows of one group that one allocation should not hold: found by hash, walked in order.
+//! The rows of a large group: looked up by hash, scanned in order.
 //!
-//! Rows are stored in leaves, in order, and a hash table gives the leaf of each. So a lookup waits
-//! for memory three times at any size, and prefetching overlaps the waits of several; a scan reads
-//! whole leaves.
+//! Rows are stored in leaves, in order, and a hash table gives the leaf of each. So a lookup takes
+//! three cache misses at any size, and prefetching overlaps those of several; a scan reads whole
+//! leaves.
 
 use std::collections::{BTreeMap, btree_map};
 use std::hint::black_box;
@@ -25,7 +25,7 @@ pub(crate) struct Many {
     /// The leaf of each row.
     lookup: Parts,
     leaves: Vec<Leaf>,
-    /// Leaves by the least column that may stand in each; that of the first is empty.
+    /// Leaves by their lower bound; that of the first is empty.
     order: BTreeMap<Name, u32>,
     free: Vec<u32>,
     removed_count: usize,
@@ -41,7 +41,7 @@ pub(crate) struct ManyRows<'a> {
     back: slice::Iter<'a, Held>,
 }
 
-/// A place between rows: the least column of the leaf, the leaf, and how many rows are before.
+/// A position between rows: the leaf's lower bound, the leaf, and the index in it.
 type Place<'a> = (&'a Name, u32, usize);
 
 impl Many {
@@ -80,8 +80,7 @@ impl Many {
         self.order.values().flat_map(|leaf| self.leaf(*leaf).rows()).map(Held::row)
     }
 
-    /// Reads what looks at some rows will read, each known by the hash of its column, step by step,
-    /// so that their waits run at the same time.
+    /// Prefetches rows by column hash, one level at a time, so that the cache misses overlap.
     pub(super) fn fetch(wanted: &[(&Self, u64)]) {
         wanted.iter().for_each(|(many, hash)| many.lookup.touch(*hash));
         let leaves = wanted.iter().filter_map(|(many, hash)| {
@@ -143,8 +142,8 @@ impl Many {
         }
     }
 
-    /// Lets clean rows go behind a column, after looking at so many at most. Returns how many it
-    /// looked at, and where it stopped.
+    /// Evicts clean rows after a column, examining at most `rows_max`. Returns the number examined,
+    /// and where to resume.
     pub(super) fn release(
         &mut self,
         flushed: Epoch,
@@ -177,7 +176,7 @@ impl Many {
         }
     }
 
-    /// Puts a row that is not there into its leaf.
+    /// Inserts a new row, splitting its leaf if it is full.
     fn insert(&mut self, hash: u64, held: Held) {
         let (_, leaf, at) = self.place(&held.column, false);
         if self.leaf(leaf).rows().len() < SIZE_MAX {
@@ -185,7 +184,7 @@ impl Many {
             self.leaves[leaf as usize].insert(at, hash, held);
             return;
         }
-        // Rows that come in order fill one leaf after the other.
+        // Sequential inserts leave full leaves.
         let is_last = at == SIZE_MAX && self.end().1 == leaf;
         let kept = if is_last { SIZE_MAX } else { SIZE_MAX / 2 };
         let rest = self.leaves[leaf as usize].split_off(kept);
@@ -224,7 +223,7 @@ impl Many {
         self.seed.hash_column(column)
     }
 
-    /// The leaf of a row, and its place there.
+    /// The leaf of a row, and its index there.
     fn find(&self, hash: u64, column: &[u8]) -> Option<(u32, usize)> {
         let mut place = None;
         let leaf = self.lookup.find(hash, |leaf| {
@@ -234,7 +233,7 @@ impl Many {
         leaf.zip(place)
     }
 
-    /// The place before a column, or behind it.
+    /// The position just before a column, or just after it.
     fn place(&self, column: &Name, is_behind: bool) -> Place<'_> {
         let mut up_to = self.order.range(..=column);
         let (from, leaf) = up_to.next_back().expect("there is a leaf for every column");
@@ -242,7 +241,7 @@ impl Many {
         (from, *leaf, self.leaf(*leaf).rows().partition_point(is_before))
     }
 
-    /// The place behind all rows.
+    /// The position after the last row.
     fn end(&self) -> Place<'_> {
         let (from, leaf) = self.order.last_key_value().expect("there is a leaf for every column");
         (from, *leaf, self.leaf(*leaf).rows().len())

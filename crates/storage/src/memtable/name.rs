@@ -1,21 +1,20 @@
 //! The column of a row in memory: short ones are stored inline.
 //!
-//! To find the place of a new row in a large collection some twenty columns are compared. Were each
-//! an allocation of its own, nearly every comparison would wait for memory, and a write would cost
-//! the more the larger its collection is.
+//! An insert into a large collection compares about twenty columns. If each were on the heap,
+//! nearly every comparison would be a cache miss.
 
 use std::cmp::Ordering;
 
 use super::bytes::Bytes;
 
-/// The longest column that lies in place.
+/// The longest inline column.
 const SHORT_SIZE_MAX: usize = 30;
 
 /// A column; ordered as its bytes are.
 #[derive(Clone, Debug)]
 pub(crate) struct Name(Bytes<SHORT_SIZE_MAX>);
 
-/// Two lie in one line of memory.
+/// Two fit a cache line.
 const _: () = assert!(size_of::<Name>() == 32);
 
 impl Name {
@@ -55,8 +54,7 @@ impl Ord for Name {
         else {
             return self.as_bytes().cmp(other.as_bytes());
         };
-        // What lies behind a short column is zero, so that words tell the order, and of two that
-        // are alike so far the shorter one is first.
+        // Inline columns are zero-padded, so compare 64-bit words and break ties by length.
         for at in PARTS {
             let (word, others) = (word(bytes, at), word(others_bytes, at));
             if word != others {

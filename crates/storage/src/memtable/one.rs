@@ -17,9 +17,9 @@ pub(crate) struct One {
     data: Vec<u8>,
 }
 
-/// Where the parts of a row stand.
+/// The offsets of a row's parts.
 struct Parts {
-    /// The byte whose lowest bit says that the row is removed.
+    /// The byte whose lowest bit marks a tombstone.
     flag_at: usize,
     group_at: usize,
     column_at: usize,
@@ -52,7 +52,7 @@ impl One {
         (&before[parts.column_at..], (!is_removed).then_some(value))
     }
 
-    /// Reads something of each part, so that all of it is at hand soon.
+    /// Prefetches the row.
     pub(crate) fn fetch(&self) {
         touch_lines(&self.data);
     }
@@ -79,12 +79,12 @@ impl One {
     }
 }
 
-/// Counts the bytes of a length.
+/// The encoded size of a length.
 fn head_len(len: usize) -> usize {
     len.checked_ilog2().map_or(1, |log| log as usize / 7 + 1)
 }
 
-/// Reads a length and returns it with the place behind it.
+/// Reads a varint and returns it with the offset after it.
 fn len_at(data: &[u8], mut at: usize) -> (usize, usize) {
     let (mut len, mut shift) = (0, 0);
     loop {

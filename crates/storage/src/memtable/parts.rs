@@ -2,14 +2,13 @@
 
 use super::lookup::Lookup;
 
-/// There is one more part for every so many entries.
+/// The average partition size at which another partition is split off.
 const ENTRIES_PER_PART: usize = 1 << 14;
 
-/// From hashes to slots, in parts by some bits of the hash.
+/// A hash table partitioned by some bits of the hash.
 #[derive(Debug)]
 pub(super) struct Parts {
-    /// A part that stands above half of the next power of two has what would be in the part so much
-    /// below, if it were not there (linear hashing).
+    /// Linear hashing: partition `i + 2^k` is split off partition `i`.
     parts: Vec<Lookup>,
     count: usize,
 }
@@ -36,7 +35,7 @@ impl Parts {
         self.parts[part].insert(hash, slot);
     }
 
-    /// Lets a hash lead to another slot.
+    /// Points an existing entry to another slot.
     pub(super) fn replace(&mut self, hash: u64, slot: u32, next: u32) {
         let part = self.part(hash);
         self.parts[part].replace(hash, slot, next);
@@ -52,7 +51,7 @@ impl Parts {
         self.parts[self.part(hash)].find(hash, is_it)
     }
 
-    /// Reads the place where a hash is looked for first.
+    /// Prefetches a hash's home bucket.
     pub(super) fn touch(&self, hash: u64) {
         self.parts[self.part(hash)].touch(hash);
     }

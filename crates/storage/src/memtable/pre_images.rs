@@ -1,8 +1,8 @@
 //! The values that a shard's rows had when a checkpoint began, if they changed before it reached
 //! them.
 //!
-//! They are stored contiguously, in arrival order, and are found by hash: a write that leaves one
-//! here touches little beside what it copies. All are freed at once, with their shard.
+//! They are stored contiguously, in arrival order, and are found by hash: saving one costs little
+//! more than the copy. All are freed at once, with their shard.
 //!
 //! ```text
 //! slot of the group 4 B | column length 4 B | value length 4 B, or REMOVED | column | value
@@ -18,7 +18,7 @@ const STEPS_PER_CHUNK: usize = 1 << 12;
 const CHUNK_SIZE: usize = STEP * STEPS_PER_CHUNK;
 /// The first chunk: most shards keep little.
 const CHUNK_SIZE_MIN: usize = 1 << 10;
-/// The length of a value that is none.
+/// The value length that marks a tombstone.
 const REMOVED: u32 = u32::MAX;
 const HEAD_SIZE: usize = 12;
 /// Memory of an entry of the hash table, estimated.
@@ -27,7 +27,7 @@ const ENTRY_SIZE: usize = 12;
 /// Rows by the slot of their group and their column.
 #[derive(Debug)]
 pub(super) struct PreImages {
-    /// Leads to the number of a chunk and the steps within it, as one number.
+    /// Maps to a chunk number and an offset in steps, packed into one number.
     lookup: Parts,
     chunks: Vec<Vec<u8>>,
     chunk_bytes: usize,
@@ -70,7 +70,7 @@ impl PreImages {
         self.lookup.insert(hash(seed, place), at);
     }
 
-    /// Returns what a row was: nothing within when it was removed.
+    /// Returns a row's pre-image; the inner `None` is a tombstone.
     pub(super) fn get(&self, seed: HashSeed, place: Place<'_>) -> Option<Option<&[u8]>> {
         let is_it = |at| self.row(at).0 == place;
         let at = self.lookup.find(hash(seed, place), is_it)?;

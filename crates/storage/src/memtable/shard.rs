@@ -1,28 +1,28 @@
 //! The groups of one shard: found by hash in one step, walked in key order by scans.
 //!
-//! Groups live in numbered slots. The order of slots is tidied only when a scan needs it: new
-//! groups are sorted in, those that are gone are taken out, and only then are their slots used
-//! again. A checkpoint, which has time, has new groups sorted in some at a time.
+//! Groups live in numbered slots, which are sorted lazily when a scan needs it: new groups are
+//! merged in, and the slots of removed groups are freed for reuse. A checkpoint sorts
+//! incrementally.
 
 use super::fetch::touch_groups;
 use super::group::{Body, Group};
 use super::lookup::Lookup;
 use super::sorting::Sorting;
 
-/// Slots of vanished groups wait for the next tidying until they are this part of all.
+/// Removed groups are swept once they take this fraction of the slots.
 const GONE_PART_MAX: usize = 4;
-/// How many groups a walk touches at once, before it looks at the first of them.
+/// How many groups a scan prefetches at a time.
 const TOUCHED_AT_ONCE: usize = 16;
 
 /// All groups of one shard that are in memory.
 #[derive(Debug, Default)]
 pub(crate) struct ShardRows {
-    /// All live rows of the shard are here; the tables need not be asked.
+    /// All live rows of the shard are here; the tables need not be read.
     pub(crate) is_whole: bool,
     lookup: Lookup,
     slots: Vec<Group>,
     free: Vec<u32>,
-    /// Slots by key, those of vanished groups included.
+    /// Slots by key, those of removed groups included.
     sorted: Vec<u32>,
     /// Slots not yet in `sorted`, in no order.
     unsorted: Vec<u32>,
@@ -39,12 +39,12 @@ impl ShardRows {
         self.lookup.find(hash, |slot| self.group(slot).key() == key)
     }
 
-    /// Reads the place where a group is looked for first.
+    /// Prefetches a hash's home bucket.
     pub(crate) fn touch_place(&self, hash: u64) {
         self.lookup.touch(hash);
     }
 
-    /// Returns the group that a hash most likely means, without a look at its key.
+    /// Returns the first group that matches a hash, without comparing keys.
     pub(crate) fn likely(&self, hash: u64) -> Option<&Group> {
         self.lookup.find(hash, |_| true).map(|slot| self.group(slot))
     }
@@ -79,7 +79,6 @@ impl ShardRows {
         slot
     }
 
-    /// Takes a group out.
     pub(crate) fn remove(&mut self, hash: u64, slot: u32) {
         let group = &mut self.slots[slot as usize];
         let key = Box::from(group.key());
@@ -115,8 +114,8 @@ impl ShardRows {
         }
     }
 
-    /// Brings the groups that are there now into the order, some at a time, for about so many bytes
-    /// of work. True when they are.
+    /// Sorts incrementally, for about `left` bytes of work. True once the groups present at the
+    /// start are sorted.
     pub(crate) fn tidy_some(&mut self, left: &mut usize) -> bool {
         if self.sorting.is_none() && self.unsorted.is_empty() {
             return true;
@@ -134,30 +133,30 @@ impl ShardRows {
         true
     }
 
-    /// Gives up what [`ShardRows::tidy_some`] has begun.
+    /// Abandons an incremental sort.
     pub(crate) fn stop_tidying(&mut self) {
         self.sorting = None;
     }
 
-    /// Returns the place in the order, as it was last tidied, of the first group at or after a key.
+    /// Returns the index in `sorted` of the first group at or after a key.
     pub(crate) fn place(&self, key: &[u8]) -> usize {
         self.sorted.partition_point(|slot| self.group(*slot).key() < key)
     }
 
-    /// Returns the slots of the groups within a range of keys, as the order was last tidied.
+    /// Returns the slots of the groups within a range of keys, as of the last sort.
     pub(crate) fn slots_between(&self, from: &[u8], to: &[u8]) -> Vec<u32> {
         let places = self.place(from)..self.place(to).max(self.place(from));
         let there = self.sorted[places].iter().filter(|slot| !self.group(**slot).is_gone());
         there.copied().collect()
     }
 
-    /// Returns the slot at a place in the order. Neighbours in the order are far apart in memory,
-    /// so that some are touched together: then the waits for them run at the same time.
+    /// Returns the slot at an index of `sorted`. Adjacent groups are far apart in memory, so they
+    /// are prefetched in batches.
     pub(crate) fn at_place(&self, place: usize) -> Option<u32> {
         self.at_place_of(place, |_| true)
     }
 
-    /// As [`ShardRows::at_place`], touching only groups that are of use.
+    /// As [`ShardRows::at_place`], prefetching only the groups that match a predicate.
     pub(crate) fn at_place_of(
         &self,
         place: usize,

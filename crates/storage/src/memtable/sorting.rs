@@ -1,8 +1,7 @@
 //! Sorts new groups into the order of their shard, incrementally.
 //!
-//! Runs of them are sorted where they stand; then the runs and the order so far are merged into a
-//! new order. Those that come meanwhile wait for the next time. Moving slots meanwhile restarts the
-//! sort.
+//! A merge sort: runs of new slots are sorted in place, then merged with the existing order. Groups
+//! added meanwhile wait for the next sort. A sweep restarts it.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -12,31 +11,30 @@ use std::ops::Range;
 use super::fetch::touch_groups;
 use super::group::Group;
 
-/// So many groups are sorted at once.
+/// Groups per run.
 const RUN_LEN: usize = 128;
-/// So many groups are touched together, before a look at the first of them.
+/// Groups prefetched at a time.
 const TOUCHED_AT_ONCE: usize = 16;
-/// Bringing one group into order counts as so many bytes of work, and so does copying more of those
-/// that were in order before.
+/// The work, in bytes, of sorting one group, or of copying `COPIED_PER_GROUP` sorted ones.
 const GROUP_BYTES: usize = 256;
 const COPIED_PER_GROUP: usize = 64;
 
-/// An order that is being made.
+/// A sort in progress.
 #[derive(Debug)]
 pub(super) struct Sorting {
-    /// So many of the new slots take part,
+    /// How many new slots are being sorted.
     count: usize,
-    /// and so many stand in sorted runs.
+    /// How many of them are in sorted runs.
     sorted_count: usize,
-    /// Where each run goes on, and where it ends.
+    /// The unmerged part of each run.
     runs: Vec<Range<usize>>,
-    /// The next key of each run, by its head, with the number of the run.
+    /// The abbreviated next key of each run, and the run's number.
     heads: BinaryHeap<Reverse<(u64, usize)>>,
-    /// Bytes that the keys of all runs have in common.
+    /// The length of the common prefix of all new keys.
     shared: usize,
-    /// So many of the order so far are merged,
+    /// How many slots of the existing order are merged.
     taken: usize,
-    /// and so many were touched.
+    /// How many of them were prefetched.
     touched: usize,
     merged: Vec<u32>,
 }
@@ -55,7 +53,7 @@ impl Sorting {
         }
     }
 
-    /// Goes on until about so many bytes of work are done. True when all are in order.
+    /// Does about `left` bytes of work. True when the sort is done.
     pub(super) fn step(
         &mut self,
         slots: &[Group],
@@ -131,7 +129,7 @@ impl Sorting {
         slot
     }
 
-    /// Lets the next key of a run take part.
+    /// Pushes a run's next key onto the heap.
     fn advance(&mut self, number: usize, slots: &[Group], new: &[u32]) {
         let run = self.runs[number].clone();
         if run.start.is_multiple_of(TOUCHED_AT_ONCE) {
@@ -143,7 +141,7 @@ impl Sorting {
         }
     }
 
-    /// Touches what comes next in the order so far, unless little of it will be looked at.
+    /// Prefetches the next groups of the existing order, unless most will be skipped.
     fn touch_ahead(&mut self, slots: &[Group], old: &[u32]) {
         if self.taken >= self.touched && old.len() < self.count * TOUCHED_AT_ONCE {
             touch(slots, &old[self.taken..]);
@@ -152,7 +150,7 @@ impl Sorting {
     }
 }
 
-/// Reads a little of the keys that come next, so that their waits run at the same time.
+/// Prefetches the next keys.
 fn touch(slots: &[Group], next: &[u32]) {
     let next = next.iter().take(TOUCHED_AT_ONCE).map(|slot| &slots[*slot as usize]);
     touch_groups(next, |group| {
@@ -160,8 +158,8 @@ fn touch(slots: &[Group], next: &[u32]) {
     });
 }
 
-/// Sorts slots by key and returns how many bytes all keys share. Keys are all over memory, so that
-/// most comparisons are made on the eight bytes behind what is shared, kept beside the slot.
+/// Sorts slots by key and returns the length of the common prefix. To avoid cache misses, most
+/// comparisons use an abbreviated key stored with the slot.
 fn sort_slots(slots: &[Group], these: &mut [u32]) -> usize {
     let key = |slot: u32| slots[slot as usize].key();
     let Some(first) = these.first().map(|slot| key(*slot)) else { return usize::MAX };
@@ -179,8 +177,7 @@ fn sort_slots(slots: &[Group], these: &mut [u32]) -> usize {
     shared
 }
 
-/// Counts the leading slots for which `is_before` holds, looking near the front first: the next
-/// place of a walk in order is seldom far.
+/// Counts the leading slots for which `is_before` holds, by galloping search.
 fn count_before(slots: &[u32], is_before: impl Fn(u32) -> bool) -> usize {
     let mut reach = 1;
     while reach < slots.len() && is_before(slots[reach]) {
@@ -194,7 +191,7 @@ fn shared_len(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(one, other)| one == other).count()
 }
 
-/// The eight bytes behind what all keys share.
+/// The abbreviated key: the eight bytes after the common prefix.
 fn head(key: &[u8], shared: usize) -> u64 {
     let mut head = [0; 8];
     let rest = &key[shared..];

@@ -1,4 +1,4 @@
-//! The rows of one stretch of one shard, in order, as a table stores them.
+//! A table block: consecutive rows of one shard.
 //!
 //! ```text
 //! frame   checksum u32 (of all that follows, xor the place) | form u8 | shard u16 | raw length u32
@@ -9,20 +9,20 @@
 //!
 //! `back` is the distance to the row of the same block that holds the group's bytes; 0 means they
 //! are here. Rows are reached by number, so a block can be searched and walked both ways without
-//! unpacking it. Decoding is total: bytes that make no sense are `None`.
+//! unpacking it. Decoding is total: malformed bytes give `None`.
 
 use codec::{Reader, put_varint};
 
 use crate::store::Row;
 
 const FRAME_BYTES: usize = 11;
-/// The rows are stored as they are.
+/// No compression.
 const FORM_PLAIN: u8 = 0;
 
 /// A row of a table: its value, or the fact that it was removed.
 pub(crate) type Stored<'a> = (Row<'a>, Option<&'a [u8]>);
 
-/// Where the parts of a row stand in a block: start and length.
+/// Offset and length of each part of a row within its block.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Parts {
     group: (u32, u32),
@@ -76,7 +76,7 @@ impl BlockBuilder {
         self.raw.len()
     }
 
-    /// Appends the stored form of the block, which will stand at a salt's place, and starts anew.
+    /// Appends the encoded block and resets the builder. `salt` ties the checksum to its location.
     pub(crate) fn finish(&mut self, salt: u32, out: &mut Vec<u8>) {
         for offset in &self.offsets {
             self.raw.extend_from_slice(&offset.to_le_bytes());
@@ -138,7 +138,7 @@ impl Block {
         self.raw.capacity() + size_of::<Self>()
     }
 
-    /// Returns a row by its number; `None` past the end or when the bytes make no sense.
+    /// Returns a row by its number; `None` past the end or when the bytes are malformed.
     pub(crate) fn row(&self, number: usize) -> Option<Stored<'_>> {
         self.parts(number).map(|parts| self.stored(parts))
     }
@@ -150,7 +150,7 @@ impl Block {
         (row, parts.value.map(part))
     }
 
-    /// Finds the parts of a row; `None` past the end or when the bytes make no sense.
+    /// Finds the parts of a row; `None` past the end or when the bytes are malformed.
     pub(crate) fn parts(&self, number: usize) -> Option<Parts> {
         if number >= self.count {
             return None;
@@ -201,7 +201,7 @@ impl Block {
         self.part(reader, len)
     }
 
-    /// Takes the next bytes of a reader that ends with the rows, as their place and length.
+    /// Consumes `len` bytes and returns their offset and length. The reader must end with the rows.
     fn part(&self, reader: &mut Reader<'_>, len: usize) -> Option<(u32, u32)> {
         let start = self.offsets_at - reader.rest().len();
         reader.take(len).ok()?;

@@ -1,7 +1,6 @@
 //! A cache of recently read blocks, within a byte budget.
 //!
-//! Second-chance eviction: a hand goes round, spares each block that was used since it last passed
-//! and takes the others.
+//! It uses second-chance (CLOCK) eviction.
 
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use super::block::Block;
 
 type Key = (u64, usize);
 
-/// Blocks in memory by table and number. The map is never walked.
+/// Blocks in memory by table and number. The map is never iterated.
 #[derive(Debug)]
 pub(crate) struct Cache {
     places: HashMap<Key, usize>,
@@ -62,7 +61,7 @@ impl Cache {
         }
     }
 
-    /// Lets the blocks of a table go.
+    /// Evicts all blocks of a table.
     pub(crate) fn remove_table(&mut self, table: u64) {
         for place in (0..self.slots.len()).rev() {
             if self.slots[place].key.0 == table {

@@ -1,4 +1,4 @@
-//! Walking tables in order, either way, and several of them at once as if they were one.
+//! Table cursors in both directions, and a merging iterator over several tables.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ pub(crate) enum Direction {
 /// Which part of the tables to walk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// Only the shard where the walk starts; damage elsewhere is no matter.
+    /// Only the starting shard, so that damage in other shards has no effect.
     Shard,
     Everything,
 }
 
-/// A place in one table.
+/// A position in one table.
 #[derive(Clone, Debug)]
 struct Cursor {
     table: Arc<Table>,
@@ -32,11 +32,11 @@ struct Cursor {
     block: Option<Arc<Block>>,
     block_number: usize,
     row_number: usize,
-    /// The row at the place, found once for all comparisons.
+    /// The current row, decoded once for all comparisons.
     parts: Option<Parts>,
 }
 
-/// Rows of several tables in one order; of rows with one address the newest.
+/// Merges several tables in order; the newest table wins for each address.
 #[derive(Clone, Debug)]
 pub(crate) struct Merge {
     /// Newest first.
@@ -73,12 +73,12 @@ impl Merge {
             .eq(tables.iter().map(Arc::as_ptr))
     }
 
-    /// Returns the memory of the blocks that it is at.
+    /// Returns the size of the cursors' current blocks.
     pub(crate) fn block_bytes(&self) -> usize {
         self.cursors.iter().filter_map(|cursor| Some(cursor.block.as_ref()?.memory_bytes())).sum()
     }
 
-    /// Returns the next row, or nothing at the end.
+    /// Returns the next row, or `None` at the end.
     pub(crate) fn row(&self) -> Result<Option<Stored<'_>>, StoreError> {
         match self.front {
             Some(front) => Ok(self.cursors[front].row()),
@@ -192,7 +192,7 @@ impl Cursor {
         Some(self.block.as_ref()?.stored(self.parts?))
     }
 
-    /// Finds the row at the place, after the place has changed.
+    /// Decodes the current row after a move.
     fn find_parts(&mut self) -> Result<(), StoreError> {
         self.parts = match &self.block {
             Some(block) if self.row_number < block.count() => {

@@ -1,8 +1,8 @@
-//! The end of a table in pieces: index and filter, twice in a row, each copy behind its checksum.
+//! Writes a table's footer incrementally: two checksummed copies of its index and filter.
 //!
-//! It grows with the table, and no single turn should wait for all of it. The checksum stands
-//! before what it covers, so the content is gone through three times: for the checksum, and for
-//! each copy. What a whole file would be is for [`crate::sealed`] to say.
+//! The footer grows with the table, so no single turn should write all of it. The checksum precedes
+//! the content, which is therefore encoded three times: for the checksum and for each copy. The
+//! format is that of [`crate::sealed`].
 
 use crc32fast::Hasher;
 
@@ -11,16 +11,16 @@ use super::filter::Filter;
 use super::index::Index;
 use crate::sealed::{HEAD_BYTES, checksum_of_head, head};
 
-/// A piece is about so long.
+/// The approximate size of a piece.
 pub(super) const PIECE_BYTES: usize = 32 << 10;
 const COPIES: u8 = 2;
 
-/// How far the end is written.
+/// The progress of writing a footer.
 #[derive(Debug)]
 pub(super) struct Ending {
     content_bytes: u64,
     checksum: Hasher,
-    /// The head of each copy, when the checksum is known.
+    /// The header of each copy, when the checksum is known.
     head: Option<[u8; HEAD_BYTES]>,
     copies_left: u8,
     place: Place,
@@ -45,12 +45,12 @@ impl Ending {
         }
     }
 
-    /// Counts the bytes of all of it.
+    /// The size of the whole footer.
     pub(super) fn bytes(&self) -> u64 {
         u64::from(COPIES) * (HEAD_BYTES as u64 + self.content_bytes)
     }
 
-    /// Goes one piece further, and appends what is to be written of it. False at the end.
+    /// Processes one piece and appends its output, if any. False when done.
     pub(super) fn step(&mut self, index: &Index, filter: &Filter, out: &mut Vec<u8>) -> bool {
         if self.copies_left == 0 {
             return false;
@@ -77,7 +77,7 @@ impl Ending {
         true
     }
 
-    /// Appends a piece of the content, and says whether it was the last one.
+    /// Appends a piece of the content, and returns whether it was the last one.
     fn put_piece(&mut self, index: &Index, filter: &Filter, out: &mut Vec<u8>) -> bool {
         let next = match self.place {
             Place::Index(from) => match index.encode_some(from, PIECE_BYTES, out) {

@@ -1,8 +1,7 @@
-//! A set of hashes that may err on one side: "absent" is certain, "possible" is wrong about one
-//! time in a hundred.
+//! A table's Bloom filter, with about 1 % false positives.
 //!
 //! A split block Bloom filter (Putze, Sanders, Singler 2007; as in Parquet): a hash picks one block
-//! of 32 bytes and sets one bit in each of its eight words, so that asking touches one cache line.
+//! of 32 bytes and sets one bit in each of its eight words, so that a query touches one cache line.
 
 use std::hint::black_box;
 
@@ -35,8 +34,7 @@ impl Filter {
         Self { blocks: vec![[0; WORDS]; blocks] }
     }
 
-    /// Adds some hashes. Their blocks are far apart in memory: they are read first, so that the
-    /// waits for them run at the same time.
+    /// Adds hashes. Their blocks are prefetched first, so that the cache misses overlap.
     pub(crate) fn insert_all(&mut self, hashes: &[u64]) {
         let blocks = hashes.iter().map(|hash| self.blocks[self.block(*hash)][0]);
         black_box(blocks.fold(0, |all, word| all ^ word));
@@ -65,8 +63,8 @@ impl Filter {
         (varint_len(self.blocks.len() as u64) + self.blocks.len() * BLOCK_BYTES) as u64
     }
 
-    /// Appends a part of about so many bytes that begins with a block, or with the count before
-    /// all, and returns the block that the next part begins with, if there is one.
+    /// Encodes about `bytes` starting at block `from`, after the block count if `from` is 0.
+    /// Returns the block to resume at, if any.
     pub(crate) fn encode_some(
         &self,
         from: usize,

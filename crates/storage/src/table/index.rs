@@ -15,7 +15,7 @@ pub(crate) struct Index {
     entry_bytes: u64,
 }
 
-/// Where one block stands in the file.
+/// The location of one block in the file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BlockPlace {
     pub(crate) offset: u64,
@@ -46,12 +46,11 @@ impl Index {
         self.entry_bytes += varints as u64 + lens.iter().sum::<u64>();
     }
 
-    /// Returns where a block stands.
     pub(crate) fn block(&self, number: usize) -> Option<BlockPlace> {
         self.blocks.get(number).copied()
     }
 
-    /// Walks the places of blocks with the group of their first row.
+    /// Iterates over the blocks, with the group of each one's first row.
     pub(crate) fn firsts(&self) -> impl Iterator<Item = (BlockPlace, &[u8])> {
         self.blocks.iter().map(|block| (*block, self.key(block).0))
     }
@@ -72,8 +71,8 @@ impl Index {
         varint_len(self.blocks.len() as u64) as u64 + self.entry_bytes
     }
 
-    /// Appends a part that begins with a block, or with the count before all. It ends when it is
-    /// long enough; what comes back is the block that the next part begins with, if there is one.
+    /// Encodes about `bytes` starting at block `from`, after the block count if `from` is 0.
+    /// Returns the block to resume at, if any.
     pub(crate) fn encode_some(
         &self,
         from: usize,
@@ -112,7 +111,7 @@ impl Index {
         Ok(index.fitted())
     }
 
-    /// Gives back memory that was kept for more blocks.
+    /// Frees unused capacity.
     pub(crate) fn fitted(mut self) -> Self {
         self.blocks.shrink_to_fit();
         self.keys.shrink_to_fit();

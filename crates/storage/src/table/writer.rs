@@ -1,7 +1,7 @@
 //! Writing a table: rows come in order, blocks go out, index and filter follow in pieces.
 //!
-//! File: blocks without gaps, then the sealed index and filter. The table does not count before the
-//! manifest names it, so a half written file is no harm.
+//! File: contiguous blocks, then the footer with index and filter. A table is not used until the
+//! manifest lists it, so a half-written file is harmless.
 
 use super::block::BlockBuilder;
 use super::ending::{Ending, PIECE_BYTES};
@@ -32,7 +32,7 @@ pub(crate) struct TableWriter {
     group_hash: u64,
     index: Index,
     filter: Filter,
-    /// What the filter is to hold of the block that is built.
+    /// The current block's hashes, not yet added to the filter.
     hashes: Vec<u64>,
     buffer: Vec<u8>,
     /// Bytes of the blocks, written or in the buffer.
@@ -104,8 +104,7 @@ impl TableWriter {
         if self.buffer.len() >= WRITE_BYTES { self.write(disk) } else { Ok(()) }
     }
 
-    /// Goes about so many bytes further with what follows the rows; at least one piece. `Done`
-    /// when the table is durable.
+    /// Writes about `bytes` of the footer, at least one piece. `Done` when the table is durable.
     pub(crate) fn end_some(
         &mut self,
         disk: &mut dyn Disk,
@@ -137,7 +136,7 @@ impl TableWriter {
         Ok(Work::Done)
     }
 
-    /// Returns the table that was ended, or nothing when it has no rows.
+    /// Returns the finished table; `None` if it has no rows.
     pub(crate) fn finish(self) -> Option<Table> {
         let ending = self.ending?;
         let info = TableInfo {
@@ -154,7 +153,7 @@ impl TableWriter {
 
     /// Removes what was written.
     pub(crate) fn abandon(self, disk: &mut dyn Disk) {
-        // A file that stays behind is removed at the next opening.
+        // On failure the next open removes the file.
         let _ = disk.remove(&self.name);
     }
 

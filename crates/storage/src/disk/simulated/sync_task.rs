@@ -36,7 +36,7 @@ impl State {
 }
 
 impl File {
-    /// Makes everything written so far durable, even when the file has lost its name meanwhile.
+    /// Makes everything written so far durable, even when the file was unlinked meanwhile.
     fn settle(&mut self) {
         self.pending.clear();
         self.durable.clone_from(&self.live);
