@@ -13,7 +13,7 @@ pub struct Keyspace(pub u32);
 codec::coded_struct!(Keyspace { 0 });
 
 impl Keyspace {
-    /// The cluster's own: its users, and its settings. No client's call reaches it.
+    /// The system keyspace, for users and settings. Clients cannot access it.
     pub const OWN: Self = Self(0);
 }
 
@@ -106,7 +106,7 @@ impl Family {
         Self::ALL.get(usize::from(byte).checked_sub(1)?).copied()
     }
 
-    /// Says whether a whole-key clear hides the family's versions. Counter entries and their
+    /// Returns whether a whole-key clear hides the family's versions. Counter entries and their
     /// floors carry the effect of superseded values, so a clear raises floors instead.
     #[must_use]
     pub const fn is_clearable(self) -> bool {
@@ -121,7 +121,7 @@ impl Family {
         )
     }
 
-    /// Says whether a version of this family hides what a counter was before it was reset.
+    /// Returns whether this family holds counter floors, which record resets.
     #[must_use]
     pub const fn is_floor(self) -> bool {
         matches!(self, Self::RegisterFloor | Self::MapFloor | Self::ZsetFloor)
@@ -146,13 +146,13 @@ impl KeyAddress<'_> {
 }
 
 impl<'a> CellAddress<'a> {
-    /// Names a cell.
+    /// Creates an address.
     #[must_use]
     pub const fn new(keyspace: Keyspace, key: &'a [u8], column: &'a [u8]) -> Self {
         Self { key: KeyAddress { keyspace, key }, column }
     }
 
-    /// Returns the family, or nothing for a column of a future format.
+    /// Returns the family, or `None` for a column of a future format.
     #[must_use]
     pub fn family(self) -> Option<Family> {
         Family::from_byte(*self.column.first()?)

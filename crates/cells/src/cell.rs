@@ -1,4 +1,4 @@
-//! The dotted cell: live versions by dot, and dots known to be superseded before they came.
+//! The dotted cell: live versions by dot, and dots known to be superseded before they arrived.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ pub struct Version<'a> {
     pub dot: Dot,
     /// When, for ties and ages.
     pub time: HybridTime,
-    /// From when on it is no longer there.
+    /// When it expires.
     pub expiry: Option<Millis>,
     /// The value.
     pub payload: &'a [u8],
@@ -29,20 +29,20 @@ pub struct Cell<'a> {
 }
 
 impl<'a> From<Version<'a>> for Cell<'a> {
-    /// The cell of one version that knows of no other.
+    /// A cell with one live version and no gone dots.
     fn from(only: Version<'a>) -> Self {
         Self { live: smallvec![only], gone: Dots::new() }
     }
 }
 
 impl<'a> Cell<'a> {
-    /// Says whether nothing is worth keeping.
+    /// Returns whether there are no live versions and no gone dots.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.live.is_empty() && self.gone.is_empty()
     }
 
-    /// Says whether a live version has an expiry.
+    /// Returns whether a live version has an expiry.
     #[must_use]
     pub fn has_expiry(&self) -> bool {
         self.live.iter().any(|version| version.expiry.is_some())
@@ -78,21 +78,21 @@ impl<'a> Cell<'a> {
         Some(self.live.remove(at))
     }
 
-    /// Puts a live version in its place; its dot must not be live.
+    /// Inserts a live version; its dot must not be live.
     pub fn put(&mut self, version: Version<'a>) {
         let at = self.live.partition_point(|held| held.dot < version.dot);
         assert!(self.live.get(at).is_none_or(|held| held.dot != version.dot), "dot is live twice");
         self.live.insert(at, version);
     }
 
-    /// Notes that a dot that has not come yet is superseded.
+    /// Records that a dot that has not arrived yet is superseded.
     pub fn mark_gone(&mut self, dot: Dot) {
         if let Err(at) = self.gone.binary_search(&dot) {
             self.gone.insert(at, dot);
         }
     }
 
-    /// Forgets a gone dot; says whether it was one.
+    /// Forgets a gone dot; returns whether it was one.
     pub fn unmark_gone(&mut self, dot: Dot) -> bool {
         let found = self.gone.binary_search(&dot);
         found.map(|at| self.gone.remove(at)).is_ok()
@@ -106,7 +106,7 @@ impl Version<'_> {
         (self.time, self.dot)
     }
 
-    /// Says whether the version is over at a moment.
+    /// Returns whether the version has expired at `at`.
     #[must_use]
     pub fn is_expired(&self, at: Millis) -> bool {
         self.expiry.is_some_and(|expiry| expiry <= at)

@@ -1,4 +1,4 @@
-//! What a data type asks for: cells to read, and changes to make.
+//! The interface between data types and a replica: reading cells, and proposing changes.
 //!
 //! A command on a data type reads through [`ReadCells`] and returns [`Change`]s; the coordinator
 //! gives each a dot and a time and applies it. So the types know no replica.
@@ -9,7 +9,7 @@ use thiserror::Error;
 use crate::types::zset::{self, Toward};
 use crate::{Cell, Families, KeyAddress};
 
-/// One change to one cell, before it has a name.
+/// One change to one cell, before it has a dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// Family byte and subkey of the cell.
@@ -23,13 +23,13 @@ pub struct Change {
 /// Whether a scan goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadControl {
-    /// Next cell, please.
+    /// Visit the next cell.
     Continue,
-    /// Enough.
+    /// End the scan.
     Stop,
 }
 
-/// Reading failed below; nothing was changed.
+/// The underlying read failed; nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("reading failed: {0}")]
 pub struct ReadError(pub String);
@@ -107,20 +107,19 @@ pub trait ReadCells {
         zset::count_shown(self, key)
     }
 
-    /// Tells what is known of the key's families without looking at its cells: it saves looking for
-    /// what most keys do not have.
+    /// Returns which families the key may have, so that callers can skip reading the others.
     fn families(&mut self, key: KeyAddress<'_>) -> Result<Families, ReadError> {
         let _ = key;
         Ok(Families::UNKNOWN)
     }
 
-    /// The moment as of which expiry is judged.
+    /// The time against which expiries are checked.
     fn now(&self) -> Millis;
 
-    /// Names all operations that were applied here, if one of them bears a time from a moment on;
-    /// nothing otherwise.
+    /// Returns the applied clock if any operation's time is at or after `moment`, else an empty
+    /// one.
     fn written_since(&self, moment: Millis) -> Clock;
 
-    /// Says whether every operation of a clock is applied here, or can never come.
+    /// Returns whether every operation of a clock is applied here, or can never come.
     fn has_all(&self, clock: &Clock) -> bool;
 }

@@ -1,8 +1,8 @@
-//! What is known of a key's families without looking at its cells.
+//! A summary of a key's families, available without reading its cells.
 
 use crate::Family;
 
-/// Which families of a key may have versions that show, and which certainly have.
+/// Which families of a key may have visible versions, and which certainly do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Families {
     possible: u32,
@@ -17,13 +17,13 @@ impl Families {
     /// Nothing but the string's register can be there.
     pub const PLAIN: Self = Self { possible: bit(Family::Register), certain: 0 };
 
-    /// Notes that a family may have versions that show.
+    /// Records that a family may have visible versions.
     #[must_use]
     pub const fn with_possible(self, family: Family) -> Self {
         Self { possible: self.possible | bit(family), ..self }
     }
 
-    /// Notes that a family has versions that show.
+    /// Records that a family has visible versions.
     #[must_use]
     pub const fn with_certain(self, family: Family) -> Self {
         let known = self.with_possible(family);
@@ -36,13 +36,13 @@ impl Families {
         self.possible & !bit(Family::Register) == 0
     }
 
-    /// Whether a family may have versions that show; a no is certain.
+    /// Whether a family may have visible versions; `false` is certain.
     #[must_use]
     pub const fn may_show(self, family: Family) -> bool {
         self.possible & bit(family) != 0
     }
 
-    /// Whether a family has versions that show; a yes is certain.
+    /// Whether a family has visible versions; `true` is certain.
     #[must_use]
     pub const fn surely_shows(self, family: Family) -> bool {
         self.certain & bit(family) != 0

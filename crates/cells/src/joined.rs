@@ -1,9 +1,9 @@
-//! Bytes that are hashed as one piece: that is several times faster than hashing them one by one.
+//! Concatenation for hashing: a one-shot hash is several times faster than a streaming one.
 
-/// What fits here is not allocated for.
+/// Inputs up to this size stay on the stack.
 const SHORT_SIZE_MAX: usize = 128;
 
-/// Hands out a number in `HEAD_SIZE` bytes and some parts behind it, in one piece.
+/// Calls `see` with the concatenation of `head` and `parts`.
 pub(crate) fn joined<T, const HEAD_SIZE: usize>(
     head: [u8; HEAD_SIZE],
     parts: [&[u8]; 2],

@@ -9,13 +9,13 @@ use crate::{CellAddress, Keyspace};
 /// One operation. It touches exactly one cell, or hides the versions of one key or keyspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op<'a> {
-    /// Its name.
+    /// Its unique id.
     pub dot: Dot,
     /// When it was minted.
     pub time: HybridTime,
     /// The cell it changes.
     pub cell: CellAddress<'a>,
-    /// The dots it supersedes in that cell; exactly those, whether they came or not.
+    /// The dots it supersedes in that cell; exactly those, whether they have arrived or not.
     pub removed: &'a [Dot],
     /// What it does.
     pub body: Body<'a>,
@@ -43,7 +43,7 @@ pub enum Body<'a> {
 pub struct Insert<'a> {
     /// The value.
     pub payload: &'a [u8],
-    /// From when on it is no longer there.
+    /// When it expires.
     pub expiry: Option<Millis>,
 }
 
@@ -59,10 +59,10 @@ impl Body<'_> {
     }
 }
 
-/// An operation that owns its bytes, for what waits in queues and messages.
+/// An operation that owns its bytes, for queues and messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnedOp {
-    /// Its name.
+    /// Its unique id.
     pub dot: Dot,
     /// When it was minted.
     pub time: HybridTime,
@@ -94,7 +94,7 @@ pub enum OwnedBody {
     Insert {
         /// The value.
         payload: Box<[u8]>,
-        /// From when on it is no longer there.
+        /// When it expires.
         expiry: Option<Millis>,
     },
     /// Inserted a version that the sender no longer holds.
@@ -119,7 +119,7 @@ impl OwnedOp {
         }
     }
 
-    /// Returns how many bytes the value that it writes has.
+    /// Returns the size of the inserted value.
     #[must_use]
     pub fn payload_size(&self) -> usize {
         match &self.body {

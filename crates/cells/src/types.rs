@@ -1,8 +1,9 @@
 //! The data types: pure functions over the cells of one key.
 //!
-//! A function reads through [`ReadCells`](crate::ReadCells) what one replica shows, answers, and
-//! puts its changes into a [`Draft`]. What it removes is exactly what it saw (observed-remove), so
-//! what it did not see survives. Nothing here knows a node, a network or a disk.
+//! A function reads a replica's visible cells through [`ReadCells`](crate::ReadCells), returns a
+//! result, and puts its changes into a [`Draft`]. What it removes is exactly what it saw
+//! (observed-remove), so what it did not see survives. Nothing here knows a node, a network or a
+//! disk.
 
 mod answer;
 mod draft;

@@ -1,8 +1,8 @@
-//! The bound of an answer that may hold one element many times, and so outgrow what is stored.
+//! A size limit for replies, which can repeat an element and so exceed the stored data.
 
 use super::TypeError;
 
-/// What one command, or one transaction, may be answered with, in bytes.
+/// The largest reply to one command or transaction, in bytes.
 pub const ANSWER_SIZE_MAX: usize = 256 << 20;
 
 /// How many bytes an answer has so far.

@@ -6,10 +6,10 @@
 //! entries, of what exceeds their floors. A reset raises floors to what it saw, so increments that
 //! it did not see survive exactly, and concurrent resets are one.
 //!
-//! Siblings of one entry or floor are joined by their maximum: an entry only grows, so a version
-//! of it that comes twice, or late under a new name, changes nothing. For the same reason an entry
-//! may be deleted only when its floor hides all of it, and the floor must outlive every copy of
-//! the entry that may still come: see [`sweep`].
+//! Siblings of one entry or floor are joined by their maximum: an entry only grows, so a version of
+//! it that comes twice, or late under a new dot, changes nothing. For the same reason an entry may
+//! be deleted only when its floor hides all of it, and the floor must outlive every copy of the
+//! entry that may still arrive: see [`sweep`].
 //!
 //! ```text
 //! column:  family | subkey of the register | birth actor 8 B | birth counter 8 B (big-endian)
@@ -51,14 +51,14 @@ pub enum Part {
     Zset,
 }
 
-/// What has been added and subtracted in all, in units of the seventeenth place.
+/// The totals added and subtracted, in units of 10^-17.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Amounts {
     plus: u128,
     minus: u128,
 }
 
-/// One birth of a counter as one replica shows it.
+/// The entry and floor of one birth.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Entry {
     counted: Amounts,
@@ -162,7 +162,7 @@ impl Entry {
 }
 
 impl Tally {
-    /// Returns the entry of a birth, which begins with nothing.
+    /// Returns the entry of a birth, creating it if needed.
     fn entry(&mut self, birth: Dot) -> &mut Entry {
         let at = self.find(birth).unwrap_or_else(|at| {
             self.entries.insert(at, (birth, Entry::default()));
@@ -175,8 +175,8 @@ impl Tally {
         self.entries.binary_search_by_key(&birth, |(birth, _)| *birth)
     }
 
-    /// Returns what all increments that were not reset come to; nothing when there are none.
-    /// Nothing and zero differ: a counter that was raised and lowered again is there.
+    /// Returns the sum of the increments that were not reset; `None` if there are none. That
+    /// differs from zero: a counter that was incremented and decremented again exists.
     #[must_use]
     pub fn total(&self) -> Option<Fixed> {
         let mut excesses = self.entries.iter().filter(|(_, entry)| !entry.is_reset()).peekable();
@@ -188,8 +188,8 @@ impl Tally {
     /// Adds to the counter through the minter's own entry, or a new one.
     pub fn add(&self, part: Part, subkey: &[u8], amount: Fixed, draft: &mut Draft) {
         let me = draft.actor();
-        // The newest own entry. Should an old copy of a deleted one have come back, then its floor
-        // says how far it had come.
+        // Use the newest own entry. If it is a stale copy of a deleted entry, its floor has the
+        // latest totals.
         let mut own = self.entries.iter().rev().filter(|(birth, _)| birth.actor == me);
         let found = own.find_map(|(birth, entry)| {
             let is_live = !entry.counted_dots.is_empty();
@@ -284,8 +284,8 @@ pub fn tallies<R: ReadCells>(
     Ok(tallies)
 }
 
-/// Says whether any counter of a part of the key has an increment that was not reset; it looks no
-/// further than the first one.
+/// Returns whether any counter of a part of the key has an increment that was not reset; it looks
+/// no further than the first one.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -320,15 +320,15 @@ pub enum Fate {
     /// The entry, once its floor hides all of it: this replica is the owner and will never write
     /// to it again, or the owner is retired and every replica has all that it minted.
     Owned,
-    /// The floor as well: no operation of the birth can come any more, under no name, because
-    /// every replica has all of them.
+    /// The floor as well: no operation of the birth can come any more, under any dot, because every
+    /// replica has all of them.
     Settled,
 }
 
 /// Deletes what is left of counters that were reset: entries hidden by their floors, and floors
-/// that have nothing to hide. `fate` says what is known of a birth; a floor deleted too early
-/// would let a late copy of its entry count again. `stored` shows what is stored, hidden or not:
-/// a floor whose entry is hidden has something to hide.
+/// that have nothing to hide. `fate` returns what may be deleted of a birth; a floor deleted too
+/// early would let a late copy of its entry count again. `stored` must include expired versions: an
+/// expired entry still needs its floor.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -420,8 +420,8 @@ fn read_birth(bytes: &[u8], family: Family) -> Result<Dot, TypeError> {
         .map_err(|_| TypeError::Malformed(family))
 }
 
-/// Splits an amount into its digits without zeros behind the point, and how many places stay.
-/// Most amounts are whole, and dividing 128 bits is slow.
+/// Splits an amount into its digits without trailing decimal zeros, and the number of decimal
+/// places. Most amounts are whole, and dividing 128 bits is slow.
 fn without_zeros(amount: u128) -> (u128, u8) {
     if amount.is_multiple_of(ONE) {
         return (amount / ONE, 0);
@@ -434,7 +434,8 @@ fn without_zeros(amount: u128) -> (u128, u8) {
     (digits, places)
 }
 
-/// Most amounts are whole, so trailing zeros are left out: one byte says how many places stay.
+/// Most amounts are whole, so trailing zeros are left out: one byte holds the number of decimal
+/// places.
 fn put_amount(out: &mut Vec<u8>, amount: u128) {
     let (digits, places) = without_zeros(amount);
     let high = u64::try_from(digits >> 64).expect("half of 128 bits");

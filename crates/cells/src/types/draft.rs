@@ -15,14 +15,14 @@ pub struct Draft {
     scope: Scope,
     history: History,
     changes: Vec<Change>,
-    /// What is written has to be later than this.
+    /// The changes must get times after this.
     after: Millis,
 }
 
 /// Whether another node may have changed or removed the visible data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum History {
-    /// Others may have, and their changes may still come.
+    /// Others may have, and their changes may still arrive.
     Shared,
     /// No other node ever had the key.
     Own,
@@ -39,7 +39,7 @@ enum Scope {
 /// A clear that covers exactly the versions of some neighbouring cells.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeClear {
-    /// The column of the clear, which says where those cells are.
+    /// The column of the clear, which encodes the range.
     pub column: Vec<u8>,
     /// The versions.
     pub covered: Clock,
@@ -106,14 +106,14 @@ impl Draft {
         self.push(Change { column, removed, insert: Some((payload, expiry)) });
     }
 
-    /// Adds a change that only removes; nothing when there is nothing to remove.
+    /// Adds a change that only removes, unless `removed` is empty.
     pub(crate) fn remove(&mut self, column: Vec<u8>, removed: Dots) {
         if !removed.is_empty() {
             self.push(Change { column, removed, insert: None });
         }
     }
 
-    /// Asks for times later than a moment.
+    /// Requires the changes to get times after `moment`.
     pub(crate) fn write_after(&mut self, moment: Millis) {
         self.after = self.after.max(moment);
     }
@@ -136,7 +136,7 @@ impl Draft {
         self.next.actor
     }
 
-    /// Says whether the key must be cleared before the changes are made.
+    /// Returns whether the key must be cleared before the changes are made.
     #[must_use]
     pub fn clears_key(&self) -> bool {
         self.scope == Scope::WholeKey
@@ -160,7 +160,7 @@ impl Draft {
         self.changes
     }
 
-    /// Says whether nothing at all is to be done.
+    /// Returns whether there is no change and no clear.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.scope == Scope::Cells && self.changes.is_empty()

@@ -10,7 +10,7 @@ use crate::{Family, KeyAddress, ReadCells, ReadControl};
 /// The cells of one family, by subkey.
 #[derive(Debug)]
 pub struct Elements<'r, 'k, R> {
-    /// Where they are read.
+    /// The reader.
     pub cells: &'r mut R,
     /// The key.
     pub key: KeyAddress<'k>,
@@ -21,14 +21,14 @@ pub struct Elements<'r, 'k, R> {
 /// The members of a sorted set, by [index key](super::zset::index_key).
 #[derive(Debug)]
 pub struct Scores<'r, 'k, R> {
-    /// Where they are read.
+    /// The reader.
     pub cells: &'r mut R,
     /// The key.
     pub key: KeyAddress<'k>,
 }
 
 impl<R: ReadCells> Elements<'_, '_, R> {
-    /// Returns at most `limit` subkeys behind `after` that fit, in bytewise order.
+    /// Returns at most `limit` subkeys greater than `after` that match `fits`, in bytewise order.
     ///
     /// # Errors
     /// Reading failed.

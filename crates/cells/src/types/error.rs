@@ -9,10 +9,10 @@ use crate::{Family, ReadError};
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TypeError {
-    /// Reading failed below.
+    /// The underlying read failed.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A stream refused.
+    /// A stream command failed.
     #[error(transparent)]
     Stream(#[from] StreamError),
     /// A payload or column is not of the format of its family.
@@ -30,7 +30,7 @@ pub enum TypeError {
     /// The number would leave the range of floats.
     #[error("increment would produce NaN or Infinity")]
     NotFinite,
-    /// The register has so many concurrent values that one more would drown it.
+    /// The write would exceed the register's sibling limit.
     #[error("{count} concurrent values, at most {limit}: resolve them with their context")]
     Siblings {
         /// How many it would have.

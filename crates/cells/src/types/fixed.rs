@@ -11,7 +11,7 @@ pub struct Fixed(i128);
 
 const PLACES: i64 = 17;
 const ONE: i128 = 10i128.pow(17);
-/// Any number of so many digits fits 128 bits with sign.
+/// Any number with this many digits fits an `i128`.
 const DIGIT_COUNT_MAX: usize = 38;
 
 impl Fixed {
@@ -22,13 +22,13 @@ impl Fixed {
     /// The greatest number.
     pub const MAX: Self = Self::from_integer(i64::MAX);
 
-    /// Takes an integer.
+    /// Converts an integer.
     #[must_use]
     pub const fn from_integer(value: i64) -> Self {
         Self(value as i128 * ONE)
     }
 
-    /// Takes a float, rounded to seventeen places; nothing when it is out of range.
+    /// Converts a float, rounded to seventeen places; `None` if it is out of range.
     #[must_use]
     pub fn from_float(value: f64) -> Option<Self> {
         if !value.is_finite() {
@@ -38,14 +38,14 @@ impl Fixed {
         Self::parse(format!("{value:e}").as_bytes())
     }
 
-    /// Reads `-12.5e3`, rounded to seventeen places; nothing when it is no number or out of range.
+    /// Reads `-12.5e3`, rounded to seventeen places; `None` if it is not a number or out of range.
     #[must_use]
     pub fn parse(text: &[u8]) -> Option<Self> {
         Self::parse_any(text)?.bounded()
     }
 
-    /// Adds two numbers where they, or their sum, are beyond the range, and shows the sum; all
-    /// three have 64 binary digits, as in Redis. Nothing when one is far beyond.
+    /// Adds and formats numbers outside the range. Operands and sum are rounded to 64 significant
+    /// bits, as in Redis. `None` if they overflow the 128-bit representation.
     pub(crate) fn sum_beyond(left: &[u8], right: &[u8]) -> Option<String> {
         let [left, right] = [left, right].map(|text| Self::parse_any(text)?.with_64_digits());
         let sum = Self(left?.0.checked_add(right?.0)?);
@@ -85,19 +85,19 @@ impl Fixed {
         Self(self.0.checked_add(other.0)?).bounded()
     }
 
-    /// Adds, stopping at the ends of the range.
+    /// Adds, saturating at the bounds.
     #[must_use]
     pub fn saturating_add(self, other: Self) -> Self {
         Self(self.0.saturating_add(other.0)).clamp(Self::MIN, Self::MAX)
     }
 
-    /// Subtracts, stopping at the ends of the range.
+    /// Subtracts, saturating at the bounds.
     #[must_use]
     pub fn saturating_sub(self, other: Self) -> Self {
         Self(self.0.saturating_sub(other.0)).clamp(Self::MIN, Self::MAX)
     }
 
-    /// Returns the integer it is; nothing when it has a fraction.
+    /// Converts to an integer; `None` if there is a fraction.
     #[must_use]
     pub fn to_integer(self) -> Option<i64> {
         (self.0 % ONE == 0).then(|| i64::try_from(self.0 / ONE).ok()).flatten()
@@ -115,9 +115,9 @@ impl Fixed {
         if self.0 < 0 { (0, units) } else { (units, 0) }
     }
 
-    /// Sums up, in units of the last place, stopping at the ends of the range only in the end.
+    /// Sums values in units of the last place. Only the final result is clamped.
     pub(crate) fn of_sum(parts: impl Iterator<Item = i128>) -> Self {
-        // Halves are summed apart: that many cannot overflow.
+        // Sum the 64-bit halves separately, so that nothing overflows.
         let mask = i128::from(u64::MAX);
         let halves = parts.map(|part| (part >> 64, part & mask));
         let (high, low) = halves.fold((0i128, 0i128), |sum, part| (sum.0 + part.0, sum.1 + part.1));
@@ -182,7 +182,7 @@ fn scale(digits: &[u8], shift: i64) -> Option<i128> {
         let factor = 10i128.checked_pow(u32::try_from(shift).ok()?)?;
         return value.checked_mul(factor);
     }
-    // Whatever is divided by more than its own size rounds to nothing.
+    // A divisor too large for `i128` rounds any value to zero.
     let Some(divisor) = u32::try_from(-shift).ok().and_then(|places| 10i128.checked_pow(places))
     else {
         return Some(0);

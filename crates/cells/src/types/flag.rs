@@ -1,7 +1,7 @@
-//! The flag: on or off; a bias says which wins when both were written concurrently.
+//! The flag: on or off; a bias decides which wins when both were written concurrently.
 //!
-//! Both switches write a token over the tokens they saw, so the bias is the reader's: one flag
-//! read with another bias is still the same everywhere.
+//! Enabling and disabling both write a token that supersedes the observed ones. The bias applies
+//! only on read, so replicas converge whichever is used.
 
 use super::walk::live_dots;
 use super::{Draft, TypeError};
@@ -16,7 +16,7 @@ pub enum Switch {
     On,
 }
 
-/// What a flag shows that was switched both ways concurrently.
+/// Which state wins between concurrent writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bias {
     /// Enabling wins.
@@ -41,7 +41,7 @@ pub fn set<R: ReadCells>(
     Ok(())
 }
 
-/// Returns the flag's state; nothing when it was never switched, or removed.
+/// Returns the flag's state; `None` if it was never switched, or removed.
 ///
 /// # Errors
 /// Reading failed, or a `Malformed` cell.
@@ -62,7 +62,7 @@ pub fn get<R: ReadCells>(
     })?
 }
 
-/// Removes the flag; says whether it was there.
+/// Removes the flag; returns whether it existed.
 ///
 /// # Errors
 /// Reading failed.

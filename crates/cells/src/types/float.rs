@@ -1,6 +1,6 @@
 //! Floats as C's `strtod` reads them, and so Redis: decimal, hexadecimal, or infinite.
 
-/// Reads a number. Not a number is none; what is out of range becomes zero or infinite.
+/// Parses a number. NaN gives `None`; out-of-range values become zero or infinite.
 #[must_use]
 pub fn parse(text: &[u8]) -> Option<f64> {
     let text = std::str::from_utf8(text).ok()?;

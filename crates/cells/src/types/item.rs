@@ -1,4 +1,4 @@
-//! Where a whole value stands in a key: its string, one field of its map, one member of its set.
+//! Addresses a single value of a key: its string, a map field or a set member.
 
 use super::{map, register};
 use crate::{Family, Version};
@@ -10,7 +10,7 @@ pub enum Item<'a> {
     String,
     /// A field of the map.
     Field(&'a [u8]),
-    /// A member of the set, which has no value beside being there.
+    /// A member of the set; it has no value.
     Member(&'a [u8]),
 }
 
@@ -44,8 +44,7 @@ impl Item<'_> {
         }
     }
 
-    /// Returns the value of a version that is the only one; nothing when its payload makes no
-    /// sense.
+    /// Returns the value of a cell's only version; `None` if its payload is malformed.
     #[must_use]
     pub fn value_of<'v>(self, only: &Version<'v>) -> Option<&'v [u8]> {
         match self {

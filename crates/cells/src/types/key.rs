@@ -1,7 +1,8 @@
-//! The key as a whole: which type it shows, when it ends, what deleting it takes.
+//! Operations on a whole key: its type, its expiry and its deletion.
 //!
 //! Types live in cells of their own families, so replicas that wrote different types to one key
-//! lose nothing: the newest type shows, the others are reported, and deleting takes all of them.
+//! lose nothing: the newest type is visible, the others are reported, and deleting removes all of
+//! them.
 
 use std::collections::BTreeSet;
 
@@ -15,16 +16,16 @@ use crate::{Cell, Change, Families, Family, KeyAddress, ReadCells, ReadControl};
 /// A key of more cells than this is deleted by a clear, which costs about a hundred bytes.
 const CELL_COUNT_MAX: usize = 4;
 
-/// How many cells tell when a key was written.
+/// How many cells are sampled to estimate a key's last write.
 const TELLING_COUNT_MAX: usize = 8;
 
 /// Where the cells of types begin.
 const FIRST_TYPE: [u8; 1] = [Family::Register as u8];
 
-/// Sees one cell of a type, with its family and column.
+/// Visits one cell of a type, with its family and column.
 type Visit<'v> = dyn FnMut(Family, &[u8], &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
 
-/// What a key can show.
+/// The type of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// A string with its counters.
@@ -45,7 +46,7 @@ pub enum Kind {
     Stream,
 }
 
-/// What a key shows, and what concurrent writers of other types left beside it.
+/// A key's visible type, and other types written concurrently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kinds {
     /// The type with the newest live version.
@@ -67,7 +68,7 @@ impl Kind {
         Self::Stream,
     ];
 
-    /// Returns the type of a family; nothing for what belongs to no type.
+    /// Returns the type that a family belongs to, if any.
     #[must_use]
     pub const fn of(family: Family) -> Option<Self> {
         match family {
@@ -108,7 +109,7 @@ impl Kind {
     }
 }
 
-/// Returns what the key shows; nothing when there is no such key.
+/// Returns the key's types; `None` if it does not exist.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -135,8 +136,7 @@ pub fn kinds<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<
     Ok(shown.map(|shown| Kinds { shown, hidden: present.collect() }))
 }
 
-/// Says whether the key shows this type or nothing, as far as that is known without a look at its
-/// cells; a yes is certain.
+/// Returns true if the key is certain, without reading its cells, to be absent or of this type.
 ///
 /// # Errors
 /// Reading failed.
@@ -154,7 +154,7 @@ pub fn is_at_most<R: ReadCells>(
     Ok(!Kind::ALL.into_iter().any(|other| other != kind && may_show(other)))
 }
 
-/// Says whether there is such a key.
+/// Returns whether the key exists.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -162,7 +162,7 @@ pub fn exists<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, 
     Ok(kinds(cells, key)?.is_some())
 }
 
-/// Returns about when the key was written last, by its first few cells.
+/// Estimates the time of the key's last write from its first few cells.
 ///
 /// # Errors
 /// Reading failed.
@@ -179,8 +179,8 @@ pub fn written_about<R: ReadCells>(
     Ok(newest)
 }
 
-/// Deletes the key with all its types, as far as they are seen here: a clear, or removals when
-/// that is less, and a reset of every counter. Says whether there was such a key.
+/// Deletes the observed data of all the key's types: with a clear, or with removals if there are
+/// few cells, and by resetting every counter. Returns whether the key existed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -201,8 +201,8 @@ pub fn delete<R: ReadCells>(
         }
         None => {
             draft.clear_key();
-            // The clear takes the record as well; but what that hides and a clear does not,
-            // increments, must stay hidden.
+            // The clear removes the expiry record but not increments. Write the record again, so
+            // that expired increments stay hidden.
             if record.is_spent(now) {
                 record.change(cells, None, draft);
             }
@@ -212,7 +212,7 @@ pub fn delete<R: ReadCells>(
     Ok(was_there)
 }
 
-/// Returns from when on the key is gone; nothing when it has no end.
+/// Returns the key's expiry, if it has one.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -229,8 +229,8 @@ pub fn expiry<R: ReadCells>(
     Ok(if expiry.is_some() && exists(cells, key)? { expiry } else { None })
 }
 
-/// Sets the key's expiry; says whether the key exists. Of two concurrent expiries the later one
-/// holds; a string written concurrently has its own. An expiry in the past is a deletion, which the
+/// Sets the key's expiry; returns whether the key exists. Of two concurrent expiries the later one
+/// wins; a string written concurrently has its own. An expiry in the past is a deletion, which the
 /// caller must request itself.
 ///
 /// # Errors
@@ -244,7 +244,7 @@ pub fn expire<R: ReadCells>(
     change_end(cells, key, Some(end), draft)
 }
 
-/// Removes the key's expiry; says whether the key exists and had one.
+/// Removes the key's expiry; returns whether the key exists and had one.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -296,18 +296,18 @@ pub struct ReapLimits {
     /// The replica has every operation minted up to this time, so no missing write can extend a key
     /// that had expired by then.
     pub complete_until: Millis,
-    /// Records of keys that ended before this moment go too: nothing older than that is still on
-    /// its way, which the record would have to hide.
+    /// The expiry records of keys that expired before this time are removed too: no write that they
+    /// would have to hide can still arrive.
     pub forget_before: Millis,
-    /// How many cells are emptied at once.
+    /// The most cells removed per call.
     pub count_max: usize,
-    /// How many cells are looked at.
+    /// The most cells visited per call.
     pub visit_max: usize,
 }
 
-/// Removes what the key's spent record hides, resets the increments it hides, and removes the
-/// record when it hides nothing any more. `stored` shows what is stored, hidden or not. Returns the
-/// column to go on from when there are more cells; the record goes when one pass sees them all.
+/// Garbage-collects an expired key: removes the versions and resets the increments that its expiry
+/// record hides. `stored` must include hidden versions. Returns the column to resume from, if any.
+/// The record itself is removed only by a call that visits all cells.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -384,7 +384,7 @@ fn change_end<R: ReadCells>(
     Ok(true)
 }
 
-/// Says whether a type has an element, or an increment that was not reset.
+/// Returns whether a type has an element, or an increment that was not reset.
 fn shows<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -399,7 +399,7 @@ fn shows<R: ReadCells>(
         has(kind.first_family())? || kind == Kind::Stream && has(Family::StreamState)?;
     match kind.part() {
         Some(part) if !has_elements && families.may_show(part.count()) => {
-            // An increment shows unless a floor hides it.
+            // An increment is visible unless a floor hides it.
             let is_sure = families.surely_shows(part.count()) && !families.may_show(part.floor());
             Ok(is_sure || has_any(cells, key, part)?)
         }
@@ -477,7 +477,7 @@ fn reset_counters<R: ReadCells>(
     Ok(())
 }
 
-/// Visits the cells of the key's types; cells of a future format are passed over.
+/// Visits the cells of the key's types; cells of a future format are skipped.
 fn scan_types<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,

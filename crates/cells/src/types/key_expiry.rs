@@ -10,8 +10,8 @@
 //! An expired record is never simply removed: the versions it hides would reappear.
 //!
 //! ```text
-//! payload: end 8 B (all ones: never) | ended before 8 B, milliseconds, big-endian
-//!        | 1, or 2 | clock of what ends though its time is later | clock of what has ended so
+//! payload: expiry 8 B (all ones: never) | expired before 8 B, milliseconds, big-endian
+//!        | 1, or 2 | clock of later versions that expire too | clock of those already expired
 //! ```
 //!
 //! Without the last part, as earlier releases wrote it, the record covers versions written before
@@ -26,20 +26,20 @@ use crate::{Cell, Family, KeyAddress, ReadCells, Version};
 
 const NEVER: Millis = Millis(u64::MAX);
 
-/// How far the time of a version is ahead at most of the clock by which it was written.
+/// The most that a version's time may be ahead of its writer's clock.
 const AHEAD_MS: u64 = SKEW_BOUND_MS;
 
-/// The last part of a payload that names no versions, and of one that does.
+/// Payload tags: without and with the clocks of explicitly listed versions.
 const UNNAMED: u8 = 1;
 const NAMED: u8 = 2;
 
-/// When a key expires, as one replica shows it.
+/// A key's expiry record, with its siblings merged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyExpiry {
     end: Millis,
-    /// What ends then.
+    /// The versions that expire then.
     ending: Scope,
-    /// What has expired before.
+    /// The versions hidden by earlier expiries.
     ended: Scope,
     dots: Dots,
 }
@@ -98,8 +98,8 @@ impl KeyExpiry {
         cells.read(key, &Family::KeyExpiry.column(&[]), Self::of)?
     }
 
-    /// Says whether the record hides a version of a family. Registers have expiries of their own,
-    /// and a hidden floor would let what it hides count again.
+    /// Returns whether the record hides a version of a family. Registers have expiries of their
+    /// own, and hiding a floor would undo a counter's reset.
     #[must_use]
     pub fn hides(&self, family: Family, version: &Version<'_>, now: Millis) -> bool {
         let has_ended =
@@ -107,19 +107,19 @@ impl KeyExpiry {
         is_governed(family) && has_ended()
     }
 
-    /// Returns from when on the key is gone; nothing when it has no end, or has had it.
+    /// Returns the expiry, if there is one and it is in the future.
     #[must_use]
     pub fn expiry(&self, now: Millis) -> Option<Millis> {
         (self.end != NEVER && self.end > now).then_some(self.end)
     }
 
-    /// Says whether the record hides anything that is still stored, or might.
+    /// Returns whether an expiry has passed, so that the record may hide stored versions.
     #[must_use]
     pub fn is_spent(&self, now: Millis) -> bool {
         self.end <= now || !self.ended.is_empty()
     }
 
-    /// Returns the moments from which on the record hides something.
+    /// Returns the times at which the record starts to hide versions.
     pub fn moments(&self) -> impl Iterator<Item = Millis> + use<> {
         let moments = [self.ended.before, self.end].into_iter();
         moments.filter(|moment| *moment > Millis(0) && *moment != NEVER)
@@ -143,7 +143,7 @@ impl KeyExpiry {
         }
     }
 
-    /// Removes the record; only for when nothing is stored that it hides.
+    /// Removes the record. It must not hide any stored version.
     pub(crate) fn forget(&self, draft: &mut Draft) {
         draft.remove(Family::KeyExpiry.column(&[]), self.dots.clone());
     }
@@ -154,7 +154,7 @@ impl KeyExpiry {
     }
 }
 
-/// Says whether a family's versions expire with their key's record.
+/// Returns whether a family's versions expire with their key's record.
 pub(crate) const fn is_governed(family: Family) -> bool {
     match family {
         Family::Clear

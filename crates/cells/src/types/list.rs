@@ -1,7 +1,7 @@
 //! The list: one cell for each element, by position; concurrent pushes all survive, in one order.
 //!
-//! An element that is written and removed concurrently stays; one that is popped at two replicas
-//! at once is handed out twice.
+//! An element that is written and removed concurrently stays; one that is popped at two replicas at
+//! once is returned twice.
 
 use causality::Dots;
 
@@ -23,11 +23,11 @@ pub enum End {
 pub enum Side {
     /// Just before it.
     Before,
-    /// Just behind it.
+    /// Just after it.
     Behind,
 }
 
-/// One element as one replica shows it.
+/// One visible element.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Item {
     position: Vec<u8>,
@@ -69,7 +69,7 @@ pub fn push<R: ReadCells>(
     Ok(())
 }
 
-/// Takes at most `limit` elements from an end; answers them, the outermost first.
+/// Removes and returns at most `limit` elements from an end, the outermost first.
 ///
 /// # Errors
 /// Reading failed.
@@ -88,7 +88,7 @@ pub fn pop<R: ReadCells>(
     Ok(items.into_iter().map(take).collect())
 }
 
-/// Puts a value beside the first element that equals `pivot`; says whether there was one.
+/// Puts a value beside the first element that equals `pivot`; returns whether there was one.
 ///
 /// # Errors
 /// `PositionTooLong`; reading failed, or a `Malformed` cell.
@@ -106,7 +106,7 @@ pub fn insert<R: ReadCells>(
     Ok(true)
 }
 
-/// Writes over the element at an index; negative ones count from the back.
+/// Overwrites the element at an index; negative ones count from the back.
 ///
 /// # Errors
 /// `NoSuchIndex`; reading failed.
@@ -122,7 +122,7 @@ pub fn set<R: ReadCells>(
     Ok(())
 }
 
-/// Removes at most `limit` elements that equal `value`, from an end on; answers how many.
+/// Removes at most `limit` elements that equal `value`, from an end on; returns how many.
 ///
 /// # Errors
 /// Reading failed.
@@ -228,19 +228,19 @@ pub fn range<R: ReadCells>(
     Ok(values)
 }
 
-/// Which of the elements that equal a value are wanted.
+/// The options of a search for a value (`LPOS`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Search {
-    /// From which end they are looked for.
+    /// The end to start from.
     pub end: End,
-    /// How many are passed over.
+    /// How many matches to skip.
     pub skip: u64,
-    /// How many are wanted at most.
+    /// The most matches to return.
     pub limit: u64,
 }
 
 /// Returns the indices, from the front, of elements that equal `value`, in the order of the search;
-/// at most `looked_at_max` elements are looked at.
+/// at most `looked_at_max` elements are examined.
 ///
 /// # Errors
 /// Reading failed.
@@ -270,7 +270,7 @@ pub fn find<R: ReadCells>(
     Ok(found)
 }
 
-/// Returns the indices from `start` to `stop` that a list of so many elements has.
+/// Resolves `start..=stop` to an index range in a list of `count` elements.
 fn indices(count: u64, start: i64, stop: i64) -> std::ops::Range<u64> {
     let from_front = |index: i64| {
         let back = index.unsigned_abs();
@@ -285,7 +285,7 @@ fn item_at<R: ReadCells>(
     key: KeyAddress<'_>,
     index: i64,
 ) -> Result<Option<Item>, TypeError> {
-    // Walking from the nearer end; index -1 is the first one from the back.
+    // Negative indices count from the back, starting at -1.
     let (end, skipped) = if index < 0 {
         (End::Back, index.unsigned_abs() - 1)
     } else {

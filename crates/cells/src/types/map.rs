@@ -24,13 +24,13 @@ const COMPONENT_SIZE_MAX: usize = 1 << 30;
 pub struct Path(Vec<u8>);
 
 impl Path {
-    /// Names a field of the key's own map.
+    /// The path of a top-level field.
     #[must_use]
     pub fn field(name: &[u8]) -> Self {
         Self::default().child(name)
     }
 
-    /// Takes the subkey of a field's cell.
+    /// Creates a path from the subkey of a field's cell.
     #[must_use]
     pub const fn from_subkey(subkey: Vec<u8>) -> Self {
         Self(subkey)
@@ -42,7 +42,7 @@ impl Path {
         &self.0
     }
 
-    /// Names a field of the map at this path.
+    /// The path of a field nested under this one.
     #[must_use]
     pub fn child(mut self, name: &[u8]) -> Self {
         put_component(&mut self.0, name);
@@ -68,7 +68,7 @@ impl Path {
     }
 }
 
-/// Writes one component of a path behind those before it.
+/// Appends one component to a path.
 pub(crate) fn put_component(path: &mut Vec<u8>, name: &[u8]) {
     put_slice(path, name);
 }
@@ -85,7 +85,7 @@ pub fn get<R: ReadCells>(
     path.place().show(cells, key)
 }
 
-/// Writes a field; says whether it was new. Each field comes once in a draft.
+/// Writes a field; returns whether it was new. Each field may occur only once per draft.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -117,8 +117,8 @@ pub fn set_until<R: ReadCells>(
     Ok(())
 }
 
-/// Gives a field another expiry, or none. Of two concurrent ones the later holds, and a concurrent
-/// write wins over both. Increments become a part of the value, so that they expire with it.
+/// Sets or removes a field's expiry. Of two concurrent ones the later wins, and a concurrent write
+/// wins over both. Increments become a part of the value, so that they expire with it.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -150,7 +150,7 @@ pub fn expiry<R: ReadCells>(
     Ok((written.is_some() || tally.total().is_some()).then_some(expiry))
 }
 
-/// Says whether any field has an expiry.
+/// Returns whether any field has an expiry.
 ///
 /// # Errors
 /// Reading failed.
@@ -163,7 +163,7 @@ pub fn has_expiries<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<
     Ok(found)
 }
 
-/// Removes a field and resets the increments that are seen; says whether it was there.
+/// Removes a field and resets the observed increments; returns whether it existed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -176,7 +176,7 @@ pub fn remove<R: ReadCells>(
     path.place().remove(cells, key, draft)
 }
 
-/// Removes every field at or below a path, as far as it is seen here; answers how many.
+/// Removes every field at or below a path, as far as it is seen here; returns how many.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -193,7 +193,7 @@ pub fn remove_below<R: ReadCells>(
     Ok(fields.len())
 }
 
-/// Adds an integer to a field; answers the sum. An absent field counts as zero.
+/// Adds an integer to a field; returns the sum. An absent field counts as zero.
 ///
 /// # Errors
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
@@ -208,7 +208,7 @@ pub fn increment<R: ReadCells>(
     path.place().add_integer(&number, by, draft)
 }
 
-/// Adds a decimal number to a field; answers the sum. An absent field counts as zero.
+/// Adds a decimal number to a field; returns the sum. An absent field counts as zero.
 ///
 /// # Errors
 /// `NotANumber`, `NotFinite`; reading failed, or `Malformed` cells.
@@ -236,7 +236,7 @@ pub fn below<R: ReadCells>(
     Ok(fields.into_iter().map(|(path, value, _)| (path, value)).collect())
 }
 
-/// When a field was written last; those that were only ever incremented come behind all others.
+/// Orders fields by their last write; those with only increments sort last.
 pub type Rank = (bool, Option<(HybridTime, Dot)>);
 
 /// A field, its value and when it was written.

@@ -1,8 +1,8 @@
 //! A register to which counters add: what strings and map fields are made of.
 //!
-//! The value is the register's when it is no number or nothing was added, else their sum. A write
-//! resets the increments it sees; one it does not see is added to what it wrote. Increments beside
-//! a value that is no number do not show; the next write that sees them resets them.
+//! The value is the register plus the increments. A write resets the increments it observes;
+//! concurrent ones are added to the written value. If the register is not a number, increments are
+//! ignored until a write resets them.
 
 use causality::{Dots, Millis};
 
@@ -11,7 +11,7 @@ use super::walk::live_dots;
 use super::{Draft, Fixed, TypeError, float, register};
 use crate::{Family, KeyAddress, ReadCells};
 
-/// Where such a value lives in its key.
+/// The address of a register and its counter within a key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place<'a> {
     pub(crate) register: Family,
@@ -19,7 +19,7 @@ pub(crate) struct Place<'a> {
     pub(crate) subkey: &'a [u8],
 }
 
-/// Such a value as one replica shows it.
+/// A register and its counter, as read.
 #[derive(Clone, Debug)]
 pub(crate) struct Number {
     pub(crate) dots: Dots,
@@ -47,7 +47,7 @@ impl Place<'_> {
         })?
     }
 
-    /// Reads the value alone; nothing when there is none.
+    /// Reads the value alone; `None` if there is none.
     pub(crate) fn show<R: ReadCells>(
         self,
         cells: &mut R,
@@ -59,7 +59,7 @@ impl Place<'_> {
         })?
     }
 
-    /// Writes the value and resets the increments that are seen; says whether it is new.
+    /// Writes the value and resets the observed increments; returns whether it is new.
     pub(crate) fn write<R: ReadCells>(
         self,
         cells: &mut R,
@@ -75,7 +75,7 @@ impl Place<'_> {
         Ok(is_new)
     }
 
-    /// Removes the value and resets the increments that are seen; says whether it was there.
+    /// Removes the value and resets the observed increments; returns whether it existed.
     pub(crate) fn remove<R: ReadCells>(
         self,
         cells: &mut R,
@@ -88,7 +88,7 @@ impl Place<'_> {
         Ok(was_written || tally.total().is_some())
     }
 
-    /// Adds an integer; answers the sum.
+    /// Adds an integer; returns the sum.
     pub(crate) fn add_integer(
         self,
         number: &Number,
@@ -105,7 +105,7 @@ impl Place<'_> {
         Ok(sum)
     }
 
-    /// Adds a decimal number; answers the sum. What seventeen places and the range of integers
+    /// Adds a decimal number; returns the sum. What seventeen places and the range of integers
     /// cannot hold is written as a value instead, and then the last writer wins.
     pub(crate) fn add_decimal(
         self,
@@ -125,15 +125,14 @@ impl Place<'_> {
         } else if by != Fixed::ZERO {
             self.count(number, by, &text, draft);
         } else if before != text {
-            // The value shows as the sum does from now on: 1 for 1.0.
+            // Normalize the stored text: 1.0 becomes 1.
             self.replace(number, &text, draft);
         }
         Ok(text)
     }
 
-    /// Counts an increment. What was counted in all may leave the range while the sum with the
-    /// value does not: then the sum is written as a value. So it is to a field with an expiry,
-    /// which increments would outlive.
+    /// Records an increment. The sum is written as a value instead if the counter's total would
+    /// overflow, or if the field has an expiry, which increments would outlive.
     fn count(self, number: &Number, by: Fixed, sum: &[u8], draft: &mut Draft) {
         let total = number.tally.total().unwrap_or_default();
         let is_expiring_field = self.part == Part::Map && number.expiry.is_some();
@@ -165,7 +164,7 @@ impl Place<'_> {
         Ok(text)
     }
 
-    /// An increment by nothing leaves no trace in a counter, yet the value is there afterwards.
+    /// Incrementing by zero must create the value, but leaves no counter entry: write "0".
     fn begin_at_zero(self, number: &Number, draft: &mut Draft) {
         let payload = register::write_payload(b"0");
         draft.insert(self.column(), number.dots.clone(), payload, None);
@@ -177,7 +176,7 @@ impl Place<'_> {
 }
 
 impl Number {
-    /// Returns the integer that the value is, 0 when there is none; nothing for other values.
+    /// Returns the value as an integer: 0 if it is absent, `None` if it is not an integer.
     fn to_integer(&self) -> Option<i64> {
         if self.written.is_none() {
             return self.tally.total().map_or(Some(0), Fixed::to_integer);
@@ -185,13 +184,13 @@ impl Number {
         self.show().as_deref().map_or(Some(0), parse_integer)
     }
 
-    /// Returns the value; nothing when there is none.
+    /// Returns the value; `None` if there is none.
     pub(crate) fn show(&self) -> Option<Vec<u8>> {
         show(self.written.as_deref(), &self.tally)
     }
 }
 
-/// Adds what was counted to what was written.
+/// Adds the increments to the written value.
 pub(crate) fn show(written: Option<&[u8]>, tally: &Tally) -> Option<Vec<u8>> {
     let Some(total) = tally.total() else { return written.map(<[u8]>::to_vec) };
     let Some(written) = written else { return Some(total.to_string().into_bytes()) };

@@ -1,4 +1,4 @@
-//! Elements at random, without reading them all.
+//! Random sampling of elements without a full scan.
 //!
 //! Of up to `UNIFORM_COUNT_MAX` elements each has the same chance. In larger collections the
 //! choice goes down the tree of common prefixes, taking a random next byte at each branch: a few
@@ -11,26 +11,26 @@ use fastrand::Rng;
 
 use super::{AnswerSize, TypeError};
 
-/// Up to so many elements, or when a good part of all is wanted, the choice is uniform.
+/// Sampling is uniform up to this many elements, or when at least a quarter are wanted.
 const UNIFORM_COUNT_MAX: u64 = 1024;
-/// How often a choice that was made already is made again before the rest is taken in order.
+/// Random attempts per wanted element; after that, the rest is taken in order.
 const TRIES: usize = 8;
 
-/// A collection with an order, by what it can be asked.
+/// An ordered collection that supports seeks.
 pub trait Ordered {
-    /// Returns the first element at a place or behind it.
+    /// Returns the first element at or after `place`.
     ///
     /// # Errors
     /// Reading failed.
     fn first_from(&mut self, place: &[u8]) -> Result<Option<Vec<u8>>, TypeError>;
 
-    /// Returns the last element before a place, or of all.
+    /// Returns the last element before `place`, or the very last for `None`.
     ///
     /// # Errors
     /// Reading failed.
     fn last_before(&mut self, place: Option<&[u8]>) -> Result<Option<Vec<u8>>, TypeError>;
 
-    /// Visits every element in order until told to stop.
+    /// Visits the elements in order until `visit` returns false.
     ///
     /// # Errors
     /// Reading failed.
@@ -57,7 +57,7 @@ pub fn distinct(
     Ok(found)
 }
 
-/// Returns `wanted` elements of a collection of `total`, each chosen on its own.
+/// Returns `wanted` elements of a collection of `total`, sampled with replacement.
 ///
 /// # Errors
 /// Reading failed; `AnswerTooLarge`.
@@ -162,7 +162,7 @@ fn descend(from: &mut impl Ordered, rng: &mut Rng) -> Result<Option<Vec<u8>>, Ty
     }
 }
 
-/// The first place behind everything that begins with a prefix, if there is one.
+/// The smallest byte string greater than all that start with `prefix`, if any.
 fn behind(prefix: &[u8]) -> Option<Vec<u8>> {
     let kept = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
     let mut place = prefix[..=kept].to_vec();

@@ -1,11 +1,11 @@
 //! Positions in a list: byte strings that sort like the list, with room between any two.
 //!
 //! Positions are the paths of a tree whose in-order walk is the list, after Weidner and Kleppmann,
-//! "The Art of the Fugue", 2023. A node is a *run*: elements that one actor put one behind (or
-//! before) the other. An actor goes on in its own run as long as it can, so concurrent runs at one
-//! place never mix, and a thousand pushes differ in a byte or two only. Where the neighbours are
-//! another actor's, a new run takes the next free index of the shallowest level that lies between
-//! them, so that actors taking turns do not nest.
+//! "The Art of the Fugue", 2023. A node is a *run*: elements that one actor put one after (or
+//! before) the other. An actor extends its own run as long as it can, so concurrent runs at one
+//! place never interleave, and a thousand pushes differ in a byte or two only. Where the neighbours
+//! are another actor's, a new run takes the next free index of the shallowest level that lies
+//! between them, so that actors taking turns do not nest.
 //!
 //! No position is ever used twice: each holds the counter of the dot of its element.
 //!
@@ -14,7 +14,7 @@
 //! level:    place | actor, unless it is that of the level above | run counter | offset
 //! place:    40 + kind          before the element so far, at index 0
 //!           20 | index | kind  before it, at an index below 0; 60 at one above
-//!           c0, a0, e0         likewise behind it; so 20..63 < 80 < a0..e3 is the walk
+//!           c0, a0, e0         likewise after it; so 20..63 < 80 < a0..e3 is the walk
 //! kind:     1 forward, 2 actor spelled out
 //! index:    distance from 0; below 0 its complement
 //! actor:    node number | incarnation 4 B, big-endian
@@ -33,14 +33,14 @@ pub const POSITION_SIZE_MAX: usize = 1_024;
 const END: u8 = 0x80;
 /// Added to or taken from the places of index zero by the sign of the index.
 const SIGN: u8 = 0x20;
-/// Kinds of runs: bit 0 is the direction, bit 1 says that the actor is spelled out.
+/// Kinds of runs: bit 0 is the direction, bit 1 is set if the actor is encoded explicitly.
 const FORWARD: u8 = 1;
 const SPELLED: u8 = 2;
 const KINDS: u8 = FORWARD | SPELLED;
-/// Numbers below this are one byte; above, the first byte says how many follow.
+/// Numbers up to this take one byte; for larger ones, the first byte gives the length.
 const SHORT_MAX: u64 = 0xf7;
 
-/// Where a level hangs, seen from the element above it.
+/// Whether a level is a left or a right child of its parent element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Side {
     Before,
@@ -79,14 +79,14 @@ struct Level {
     end: usize,
 }
 
-/// A position taken apart.
+/// A decoded position.
 #[derive(Debug)]
 struct Parsed<'a> {
     bytes: &'a [u8],
     levels: Vec<Level>,
 }
 
-/// Returns a position between two neighbours, for the element that will bear `dot`. An absent
+/// Returns a position between two neighbours, for the element that will get `dot`. An absent
 /// neighbour is the end of the list.
 ///
 /// # Errors
@@ -120,15 +120,14 @@ impl Gap<'_> {
         }
     }
 
-    /// Tries the ways in order; every candidate is checked against the neighbours' bytes.
+    /// Tries the strategies in order; every candidate is checked against the neighbours' bytes.
     fn choose(&self) -> Option<Vec<u8>> {
         let me = self.dot.actor;
         let is_own = |neighbour: &&Parsed<'_>| neighbour.last().run.actor == me;
         let left = self.left.filter(is_own).map(|left| (left, Side::Behind));
         let right = self.right.filter(is_own).map(|right| (right, Side::Before));
         let mut own: Vec<_> = left.into_iter().chain(right).collect();
-        // The actor's last element is where it is writing; whatever it wrote before may have
-        // others' elements between.
+        // Prefer the actor's newest element: that is where it is currently inserting.
         own.sort_unstable_by_key(|(neighbour, _)| std::cmp::Reverse(neighbour.last().counter()));
         let mut own = own.into_iter();
         own.find_map(|(neighbour, side)| {
@@ -153,7 +152,7 @@ impl Gap<'_> {
         self.fits(position)
     }
 
-    /// A new run below a neighbour. Before an own element more of that kind are to be expected.
+    /// A new run as a child of a neighbour, growing away from it.
     fn branch(&self, neighbour: &Parsed<'_>, side: Side) -> Option<Vec<u8>> {
         let direction = Direction::towards(side);
         let mut position = neighbour.bytes[..neighbour.last().end].to_vec();
@@ -175,7 +174,7 @@ impl Gap<'_> {
     }
 
     fn beside_level(&self, prefix: &[u8], place: Place) -> Option<Vec<u8>> {
-        // At the front, more of that kind are to be expected.
+        // A push at the front is likely followed by more, so start a backward run.
         let is_front = self.left.is_none() && self.right.is_some();
         let side = if is_front { Side::Before } else { Side::Behind };
         let mut position = prefix.to_vec();
@@ -288,7 +287,7 @@ impl Direction {
         }
     }
 
-    /// What the bytes of an offset are combined with, so that a backward run sorts backwards.
+    /// The XOR mask for an offset's bytes, so that a backward run sorts in reverse.
     const fn flip(self) -> u8 {
         match self {
             Self::Forward => 0,
@@ -297,7 +296,7 @@ impl Direction {
     }
 }
 
-/// Appends a number as bytes that sort like it, none the beginning of another.
+/// Appends a number in an order-preserving, prefix-free encoding.
 fn put_number(out: &mut Vec<u8>, number: u64) {
     if number <= SHORT_MAX {
         out.push(u8::try_from(number).expect("one byte"));

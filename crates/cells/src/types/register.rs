@@ -1,9 +1,9 @@
-//! The register: one value, or several while writers have not seen each other.
+//! The register: one value, or siblings after concurrent writes.
 //!
-//! The last writer is shown; the others stay until a write that saw them, and when the shown one
-//! expires, the next one shows. Giving a value another expiry writes the value again, but such a
-//! touch keeps the rank of the write it repeats, so it never wins over a concurrent write of
-//! another value.
+//! The last writer wins on reads. The other siblings stay until a write observes them, and the next
+//! one becomes visible if the winner expires. Giving a value another expiry writes the value again,
+//! but such a touch keeps the rank of the write it repeats, so it never wins over a concurrent
+//! write of another value.
 //!
 //! ```text
 //! payload: 0 | value                                                   a write
@@ -29,11 +29,11 @@ const TOUCH: u8 = 1;
 /// One live value of a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sibling<'a> {
-    /// The operation that put it there.
+    /// The operation that wrote it.
     pub dot: Dot,
-    /// When.
+    /// When it was written.
     pub time: HybridTime,
-    /// From when on it is gone.
+    /// When it expires.
     pub expiry: Option<Millis>,
     /// The value.
     pub value: &'a [u8],
@@ -41,10 +41,10 @@ pub struct Sibling<'a> {
     origin: (HybridTime, Dot),
 }
 
-/// How crowded a register is after a write.
+/// How many siblings a register has after a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crowd {
-    /// As usual.
+    /// Below [`SIBLING_COUNT_WARN`].
     Few,
     /// At or above [`SIBLING_COUNT_WARN`]: a client writes without contexts.
     Many(usize),
@@ -66,7 +66,7 @@ impl<'a> Sibling<'a> {
         Ok(Self { dot, time, expiry, value: reader.rest(), origin })
     }
 
-    /// The order of the last writer; of two touches of one write the one that lasts longer.
+    /// The last-writer-wins order. Between two touches of one write, the later expiry wins.
     fn rank(&self) -> ((HybridTime, Dot), Millis, (HybridTime, Dot)) {
         (self.origin, self.expiry.unwrap_or(Millis(u64::MAX)), (self.time, self.dot))
     }
@@ -83,7 +83,7 @@ impl<'a> Sibling<'a> {
     }
 }
 
-/// Returns the live values of a register's cell, the shown one first.
+/// Returns the live values of a register's cell, the winner first.
 ///
 /// # Errors
 /// `Malformed` payloads.
@@ -106,7 +106,7 @@ pub fn winner<'a>(cell: &Cell<'a>) -> Result<Option<Sibling<'a>>, TypeError> {
     Ok(siblings(cell)?.first().copied())
 }
 
-/// Returns the value of a version that is the only one; nothing when its payload makes no sense.
+/// Returns the value of a cell's only version; `None` if its payload is malformed.
 pub(crate) fn value_of<'a>(only: &Version<'a>) -> Option<&'a [u8]> {
     Sibling::read(only).ok().map(|sibling| sibling.value)
 }
@@ -125,7 +125,7 @@ pub(crate) fn put_write(value: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(value);
 }
 
-/// Writes over everything that is live here.
+/// Overwrites all locally live versions.
 ///
 /// # Errors
 /// Reading failed.
@@ -142,8 +142,8 @@ pub fn write<R: ReadCells>(
     Ok(())
 }
 
-/// Writes over exactly the values of this cell that the client has read; all others stay beside
-/// the new one. What the client read and this replica does not have yet is superseded all the same.
+/// Supersedes exactly the versions in the client's context, including those that have not arrived
+/// here yet. All others stay as siblings.
 ///
 /// # Errors
 /// `Siblings` when too many would stay.
@@ -172,7 +172,7 @@ pub(crate) fn context_dots(context: &[Dot]) -> Dots {
     dots
 }
 
-/// Removes everything that is live here; says whether there was anything.
+/// Removes everything that is live here; returns whether there was anything.
 ///
 /// # Errors
 /// Reading failed.
@@ -188,7 +188,7 @@ pub fn remove<R: ReadCells>(
     Ok(was_there)
 }
 
-/// Gives every live value another expiry; says whether any had to be written for it.
+/// Sets the expiry of every live value; returns whether any changed.
 ///
 /// # Errors
 /// `Malformed` payloads.

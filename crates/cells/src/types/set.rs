@@ -1,13 +1,13 @@
 //! The set: one cell for each member; adding wins over a concurrent removal.
 //!
-//! Adding a member that is there writes it again: a removal elsewhere that has not seen this
-//! addition must not take it away. Where there is no elsewhere, [`ensure`] writes nothing.
+//! Adding an existing member writes it again, so that the addition wins over a concurrent removal.
+//! If no other node ever had the key, [`ensure`] skips that write.
 
 use super::walk::{live_dots, walk, walk_from};
 use super::{Draft, History, TypeError};
 use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl};
 
-/// Adds a member; says whether it was new. Each member comes once in a draft.
+/// Adds a member; returns whether it was new. Each member may occur only once per draft.
 ///
 /// # Errors
 /// Reading failed.
@@ -41,7 +41,7 @@ pub fn ensure<R: ReadCells>(
     add(cells, key, member, draft)
 }
 
-/// Removes a member; says whether it was there.
+/// Removes a member; returns whether it existed.
 ///
 /// # Errors
 /// Reading failed.
@@ -58,7 +58,7 @@ pub fn remove<R: ReadCells>(
     Ok(was_there)
 }
 
-/// Says whether a member is there.
+/// Returns whether a member is there.
 ///
 /// # Errors
 /// Reading failed.

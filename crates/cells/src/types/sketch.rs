@@ -39,7 +39,7 @@ impl Default for Sketch {
 }
 
 impl Sketch {
-    /// Adds an element; says whether a register rose.
+    /// Adds an element; returns whether a register rose.
     pub fn add(&mut self, element: &[u8]) -> bool {
         let hash = murmur64a(element);
         let index = usize::try_from(hash & (REGISTER_COUNT as u64 - 1)).expect("fourteen bits");
@@ -51,7 +51,7 @@ impl Sketch {
         rises
     }
 
-    /// Takes in every element of another sketch.
+    /// Merges another sketch into this one.
     pub fn join(&mut self, other: &Self) {
         for (mine, theirs) in self.registers.iter_mut().zip(&other.registers) {
             *mine = (*mine).max(*theirs);
@@ -101,7 +101,7 @@ impl Sketch {
     /// Reads a sketch.
     ///
     /// # Errors
-    /// The bytes are none.
+    /// The bytes are malformed.
     pub fn decode(payload: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(payload);
         let mut sketch = Self::default();
@@ -152,7 +152,7 @@ impl Sketch {
     }
 }
 
-/// Adds elements; says whether the estimate may have changed, as it does when the key is new.
+/// Adds elements; returns whether the estimate may have changed, as it does when the key is new.
 ///
 /// # Errors
 /// Reading failed, or a `Malformed` cell.
@@ -173,7 +173,7 @@ pub fn add<R: ReadCells>(
     Ok(changes)
 }
 
-/// Takes other sketches into this one.
+/// Merges other sketches into the key's.
 ///
 /// # Errors
 /// Reading failed, or a `Malformed` cell.
@@ -191,7 +191,7 @@ pub fn merge<R: ReadCells>(
     Ok(())
 }
 
-/// Returns the key's sketch; nothing when there is none.
+/// Returns the key's sketch; `None` if there is none.
 ///
 /// # Errors
 /// Reading failed, or a `Malformed` cell.

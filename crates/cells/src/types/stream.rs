@@ -96,7 +96,7 @@ coded_enum!(StreamError {
     8 => AnswerTooLarge,
 });
 
-/// What the entries cannot tell once they are removed. Appending does not write it.
+/// Metadata about removed entries. Appending does not write it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Header {
     last: StreamId,
@@ -130,10 +130,10 @@ impl Merge for Header {
     }
 }
 
-/// One stream as a replica shows it, for the length of one command. It does not see the changes
-/// that the command has drafted.
+/// A view of one stream for the duration of one command. It does not see the changes that the
+/// command has drafted.
 ///
-/// Every method fails when reading does, or when cells are malformed; others say so.
+/// Every method fails on a read error or malformed cells; other errors are documented.
 #[derive(Debug)]
 pub struct Stream<'r, 'k, R> {
     cells: &'r mut R,
@@ -206,7 +206,7 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
         Ok(self.cells.count(self.key, Family::StreamEntry)?.saturating_sub(self.trimmed.count))
     }
 
-    /// Says whether there is such a stream, be it empty.
+    /// Returns whether the stream exists, even if it is empty.
     #[must_use]
     pub const fn exists(&self) -> bool {
         self.exists
@@ -230,7 +230,7 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
         Ok(())
     }
 
-    /// Writes the header, after so many more entries were removed.
+    /// Writes the header, counting `removed_count` more removed entries.
     fn write_header(&mut self, removed_count: u64, draft: &mut Draft) -> Result<(), TypeError> {
         let removed_count = self.header.removed_count.saturating_add(removed_count);
         self.put(HEADER.to_vec(), &Header { removed_count, ..self.header }, draft)
@@ -261,7 +261,7 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
         Ok(())
     }
 
-    /// Empties a cell; says whether it held anything.
+    /// Empties a cell; returns whether it held anything.
     fn remove(&mut self, column: &[u8], draft: &mut Draft) -> Result<bool, TypeError> {
         super::register::remove(self.cells, self.key, column, draft)
     }

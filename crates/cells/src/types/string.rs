@@ -17,23 +17,23 @@ pub const STRING_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
 
 const PLACE: Place<'_> = Place { register: Family::Register, part: Part::String, subkey: &[] };
 
-/// A string as one replica shows it.
+/// A string's visible value and expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
     /// The value.
     pub value: Vec<u8>,
-    /// From when on it is gone.
+    /// When it expires.
     pub expiry: Option<Millis>,
 }
 
 /// One of the concurrent values of a string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnedSibling {
-    /// The operation that put it there.
+    /// The operation that wrote it.
     pub dot: Dot,
-    /// When.
+    /// When it was written.
     pub time: HybridTime,
-    /// From when on it is gone.
+    /// When it expires.
     pub expiry: Option<Millis>,
     /// The value as it was written, without increments.
     pub value: Vec<u8>,
@@ -57,7 +57,7 @@ pub fn shown<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<
     Ok(Some(Shown { value, expiry: expiry_of(cells, key, &number)? }))
 }
 
-/// Returns the concurrent values, the shown one first; their dots are the client's context.
+/// Returns the concurrent values, the winner first; their dots are the client's context.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -92,16 +92,16 @@ pub fn set<R: ReadCells>(
     reset(cells, key, draft)
 }
 
-/// What a client was shown of a string.
+/// The client's context for a string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     /// The siblings.
     pub dots: Vec<Dot>,
-    /// What the increments came to.
+    /// The sum of the increments.
     pub added: Fixed,
 }
 
-/// Returns what the increments come to that were not written over; nothing when there are none.
+/// Returns the sum of the increments that were not reset, if there are any.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -109,7 +109,7 @@ pub fn added<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<
     Ok(counter::tally(cells, key, Part::String, &[])?.total())
 }
 
-/// Writes the string over exactly what the client has read. What was added since stays added.
+/// Overwrites exactly the versions that the client has read. Later increments are kept.
 ///
 /// # Errors
 /// `Siblings` when too many would stay; reading failed, or `Malformed` cells.
@@ -126,7 +126,7 @@ pub fn resolve<R: ReadCells>(
     Ok(crowd)
 }
 
-/// Removes exactly what the client has read. What was added since stays.
+/// Removes exactly the versions that the client has read. Later increments are kept.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -140,7 +140,7 @@ pub fn remove_shown<R: ReadCells>(
     reset_seen(cells, key, seen.added, draft)
 }
 
-/// Resets the increments, but for what was added since they came to this.
+/// Resets the increments, then adds back the difference between their sum and `seen`.
 fn reset_seen<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -156,7 +156,7 @@ fn reset_seen<R: ReadCells>(
     Ok(())
 }
 
-/// Writes what `change` makes of the shown bytes; the expiry stays. Answers the new length.
+/// Applies `change` to the value and writes it, keeping the expiry. Returns the new length.
 ///
 /// # Errors
 /// As `change`; `TooLong`; reading failed, or `Malformed` cells.
@@ -176,7 +176,7 @@ pub fn edit<R: ReadCells>(
     Ok(value.len())
 }
 
-/// Appends bytes; answers the new length.
+/// Appends bytes; returns the new length.
 ///
 /// # Errors
 /// As [`edit`].
@@ -194,7 +194,7 @@ pub fn append<R: ReadCells>(
     edit(cells, key, extend, draft)
 }
 
-/// Overwrites bytes from `offset` on, with zeros in any gap; answers the new length.
+/// Overwrites bytes from `offset` on, with zeros in any gap; returns the new length.
 ///
 /// # Errors
 /// As [`edit`].
@@ -217,7 +217,7 @@ pub fn set_range<R: ReadCells>(
     edit(cells, key, overwrite, draft)
 }
 
-/// Adds an integer; answers the sum. An absent string counts as zero.
+/// Adds an integer; returns the sum. An absent string counts as zero.
 ///
 /// # Errors
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
@@ -233,7 +233,7 @@ pub fn increment<R: ReadCells>(
     Ok(sum)
 }
 
-/// Adds a decimal number; answers the sum. An absent string counts as zero.
+/// Adds a decimal number; returns the sum. An absent string counts as zero.
 ///
 /// # Errors
 /// `NotANumber`, `NotFinite`; reading failed, or `Malformed` cells.
@@ -244,14 +244,14 @@ pub fn increment_decimal<R: ReadCells>(
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
     let mut number = PLACE.read(cells, key)?;
-    // A sum that no counter holds is written as a value, which takes the counter's expiry.
+    // A sum that does not fit a counter is written as a value, which takes the counter's expiry.
     number.expiry = expiry_of(cells, key, &number)?;
     let sum = PLACE.add_decimal(&number, by, draft)?;
     end_with_string(cells, key, &number, draft)?;
     Ok(sum)
 }
 
-/// Removes the string and resets the increments that are seen; says whether it was there.
+/// Removes the string and resets the observed increments; returns whether it existed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -263,7 +263,7 @@ pub fn remove<R: ReadCells>(
     PLACE.remove(cells, key, draft)
 }
 
-/// Gives the register another expiry, or none.
+/// Sets or removes the register's expiry.
 pub(crate) fn touch<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -273,7 +273,7 @@ pub(crate) fn touch<R: ReadCells>(
     register::touch(cells, key, &PLACE.column(), expiry, draft)
 }
 
-/// A register's own expiry counts; increments alone have the key's, and what is new has none.
+/// The register's expiry; or the key's, if the string has only increments.
 fn expiry_of<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -286,8 +286,7 @@ fn expiry_of<R: ReadCells>(
     Ok(KeyExpiry::read(cells, key)?.expiry(now))
 }
 
-/// Resets the increments that are seen. A written string has its own expiry, so one that only they
-/// had is removed.
+/// Resets the observed increments and removes the key's expiry, which applied only to them.
 fn reset<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -306,7 +305,7 @@ fn reset<R: ReadCells>(
     Ok(())
 }
 
-/// Increments beside a written string end when it does, or never.
+/// Makes the increments of a written string expire together with it.
 fn end_with_string<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,

@@ -1,10 +1,10 @@
-//! Looking at the cells of one key: one, or all whose columns begin alike.
+//! Reading the cells of one key: a single cell, or all with a column prefix.
 
 use causality::Dots;
 
 use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl, TypeError};
 
-/// Sees one cell with its column, or what is left of it.
+/// Visits a cell, with the part of its column after the prefix.
 type Visit<'v> = dyn FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
 
 /// Returns the dots that are live in a cell: what a write or removal there supersedes.

@@ -1,8 +1,8 @@
 //! The sorted set: members with scores; adding wins over a concurrent removal.
 //!
-//! A score is what the last writer wrote plus the increments that no write has reset. The order
-//! by (score, member) is no replicated data: each replica derives it with [`index_key`] from the
-//! scores it shows.
+//! A score is what the last writer wrote plus the increments that no write has reset. The order by
+//! (score, member) is not replicated: each replica derives it with [`index_key`] from its visible
+//! scores.
 
 use std::collections::BTreeMap;
 
@@ -16,16 +16,16 @@ use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl, ReadError};
 /// Increments nearer to zero would lose more than their ninth digit in seventeen places.
 const INCREMENT_MIN: f64 = 1e-8;
 
-/// Which way through the order.
+/// The direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Toward {
-    /// Rising.
+    /// Ascending.
     Up,
-    /// Falling.
+    /// Descending.
     Down,
 }
 
-/// Returns a score as eight bytes that sort like it; both zeros are one.
+/// Encodes a score in eight order-preserving bytes; -0 and +0 are equal.
 #[must_use]
 pub fn score_key(score: f64) -> [u8; 8] {
     assert!(!score.is_nan(), "a score is a number");
@@ -36,7 +36,7 @@ pub fn score_key(score: f64) -> [u8; 8] {
     ordered.to_be_bytes()
 }
 
-/// Returns the score of its sorted bytes; nothing when they are none.
+/// Decodes a [`score_key`]; `None` for NaN.
 #[must_use]
 pub fn score_of_key(key: [u8; 8]) -> Option<f64> {
     let ordered = u64::from_be_bytes(key);
@@ -51,7 +51,7 @@ pub fn index_key(score: f64, member: &[u8]) -> Vec<u8> {
     [&score_key(score)[..], member].concat()
 }
 
-/// Splits an index key; nothing when the bytes are none.
+/// Splits an index key into score and member; `None` if it is malformed.
 #[must_use]
 pub fn split_index_key(key: &[u8]) -> Option<(f64, &[u8])> {
     let (score, member) = key.split_first_chunk::<8>()?;
@@ -84,7 +84,7 @@ pub fn sort_and_visit<R: ReadCells>(
     Ok(())
 }
 
-/// Visits index keys from a rank on by passing all before: for readers that know no ranks.
+/// Visits index keys from a rank by a linear scan: for readers without cached ranks.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -104,7 +104,7 @@ pub fn skip_and_visit<R: ReadCells>(
     })
 }
 
-/// Counts the members before an index key by passing them: for readers that know no ranks.
+/// Counts the members before an index key by a linear scan: for readers without cached ranks.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -133,8 +133,7 @@ pub fn count_shown<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<u
     Ok(members.len() as u64)
 }
 
-/// Computes the score that a member shows from its cell and its increments; nothing when it is
-/// not there.
+/// Computes a member's score from its cell and its increments; `None` if it is absent.
 ///
 /// # Errors
 /// A `Malformed` cell.
@@ -158,7 +157,7 @@ pub fn count_subkey(member: &[u8]) -> Vec<u8> {
     subkey
 }
 
-/// Returns the member whose score a cell is part of; nothing for cells of other types.
+/// Returns the member whose score a cell is part of; `None` for cells of other types.
 ///
 /// # Errors
 /// `Malformed` columns.
@@ -186,7 +185,8 @@ pub fn score<R: ReadCells>(
     cells.read(key, &Family::ZsetMember.column(member), |cell| visible_score(cell, &tally))?
 }
 
-/// Gives a member a score; says whether the member was new. Each member comes once in a draft.
+/// Gives a member a score; returns whether the member was new. Each member may occur only once per
+/// draft.
 ///
 /// # Errors
 /// `NotANumber` scores; reading failed, or `Malformed` cells.
@@ -210,11 +210,11 @@ pub fn add<R: ReadCells>(
     Ok(is_new)
 }
 
-/// Adds to a member's score; answers the new score. An absent member counts as zero. Infinite and
+/// Adds to a member's score; returns the new score. An absent member counts as zero. Infinite and
 /// huge increments, and those of less than 1e-8, are writes of the sum: the last writer wins.
 ///
 /// # Errors
-/// `NotFinite` when the sum is no number; reading failed, or `Malformed` cells.
+/// `NotFinite` when the sum is not a number; reading failed, or `Malformed` cells.
 pub fn increment<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -247,7 +247,7 @@ pub fn increment<R: ReadCells>(
     }
 }
 
-/// Removes a member; says whether it was there.
+/// Removes a member; returns whether it existed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -323,7 +323,7 @@ fn read_score(payload: &[u8]) -> Result<f64, TypeError> {
     key.and_then(score_of_key).ok_or(TypeError::Malformed(Family::ZsetMember))
 }
 
-/// Adds as decimals where both are, so that a tenth and two tenths are three tenths.
+/// Adds in decimal if the score is representable, so that 0.1 + 0.2 is 0.3.
 fn sum(score: f64, total: Fixed) -> f64 {
     if total == Fixed::ZERO {
         return score;

@@ -1,4 +1,4 @@
-//! Integers that are added to the only entry of a string's counter: what `INCR` mostly does.
+//! The fast path of `INCR`: adding an integer to a string counter with a single entry.
 
 use causality::{Actor, Dot};
 use codec::{Reader, put_varint};
@@ -6,8 +6,8 @@ use codec::{Reader, put_varint};
 use super::{Amounts, Fixed, column, read_birth};
 use crate::{Family, Version};
 
-/// Begins a counter of the string where nothing is, with an integer other than zero; `birth` is
-/// the dot that this will get. Returns the entry's column and payload.
+/// Returns the column and payload of a new counter's first entry; `None` if `by` is zero. `birth`
+/// is the dot that the change will get.
 #[must_use]
 pub fn begin(birth: Dot, by: i64) -> Option<(Vec<u8>, Vec<u8>)> {
     let begun = Amounts::default().add(Fixed::from_integer(by)).filter(|_| by != 0)?;
@@ -39,8 +39,7 @@ pub fn grow(
     before.checked_add(by)
 }
 
-/// What has been added and subtracted, where both are whole and of 63 bits: that is nearly all
-/// there is, and takes no arithmetic with 128.
+/// Decodes both totals if they are 63-bit integers. This common case avoids 128-bit arithmetic.
 fn whole_amounts(payload: &[u8]) -> Option<[i64; 2]> {
     let mut reader = Reader::new(payload);
     let mut whole = || {

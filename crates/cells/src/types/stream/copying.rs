@@ -36,7 +36,7 @@ impl StreamCopy {
         self.entries.iter().map(|(_, entry)| entry)
     }
 
-    /// Says whether a copy from outside is one that a stream could have given.
+    /// Validates a copy from an untrusted source.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let is_entry = |Entry { id, fields }: &Entry| {

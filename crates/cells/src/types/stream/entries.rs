@@ -9,7 +9,7 @@ use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
 use crate::{Cell, Family, ReadCells, ReadControl};
 
-/// What the entries of one answer may take in memory, and what each field takes besides its bytes.
+/// The memory limit for the entries of one reply, and the overhead per field.
 const ANSWER_SIZE_MAX: usize = 128 << 20;
 const FIELD_SIZE: usize = 48;
 
@@ -18,7 +18,7 @@ const FIELD_SIZE: usize = 48;
 pub struct Entry {
     /// Its id.
     pub id: StreamId,
-    /// Fields and values in turn; none for a pending entry that was deleted.
+    /// Alternating fields and values; none for a pending entry that was deleted.
     pub fields: Vec<Vec<u8>>,
 }
 coded_struct!(Entry { id, fields });
@@ -48,7 +48,7 @@ pub(super) struct Tail {
     dot: Dot,
 }
 
-/// An entry with what is stored about it.
+/// An entry with its metadata.
 #[derive(Debug)]
 pub(super) struct Stored {
     pub(super) entry: Entry,
@@ -135,7 +135,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         Ok((id, trimmed_count))
     }
 
-    /// Deletes entries, each named once; returns how many there were.
+    /// Deletes entries by distinct ids; returns how many existed.
     pub fn delete(&mut self, ids: &[StreamId], draft: &mut Draft) -> Result<u64, TypeError> {
         let mut count = 0;
         for id in ids {
@@ -182,7 +182,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
     }
 
     /// Reads entries up to a limit. Entries with the same id stay together, beyond the limit if
-    /// need be: a reader that goes on after that id would miss one.
+    /// need be: a reader that resumes after that id would miss one.
     pub(super) fn collect(
         &mut self,
         starts: Starts,
@@ -205,7 +205,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         Ok(all)
     }
 
-    /// Where a rising walk begins in the partitions that have entries from an id of their own on.
+    /// The start of a forward scan in each partition that has entries at or after `first(node)`.
     pub(super) fn starts(&self, first: impl Fn(NodeId) -> Option<StreamId>) -> Starts {
         let start = |Tail { place, .. }: &Tail| {
             let id = first(place.node)?.max(self.trimmed.through_in(place.node).next()?);
@@ -214,7 +214,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         self.tails.iter().filter_map(start).collect()
     }
 
-    /// Where a falling walk begins.
+    /// The start of a reverse scan in each partition.
     pub(super) fn ends(&self, last: StreamId) -> Starts {
         self.tails.iter().map(|tail| Place { id: last.min(tail.place.id), ..tail.place }).collect()
     }

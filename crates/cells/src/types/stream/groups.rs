@@ -1,8 +1,8 @@
 //! Consumer groups: their positions, their consumers, and the delivery of new entries.
 //!
 //! A position has an offset in each partition, so an entry that comes late with a low id is still
-//! ahead of it. Groups therefore wait for no other datacenter. Datacenters that have not heard of
-//! each other's deliveries may both deliver an entry; none is passed over.
+//! ahead of it. Groups therefore wait for no other datacenter. Datacenters that have not received
+//! each other's deliveries may both deliver an entry; none is skipped.
 
 use causality::{Clock, Counters, Dot, Millis, NodeId};
 use codec::{coded_struct, put_slice};
@@ -16,7 +16,7 @@ use crate::ReadCells;
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
 
-/// When a consumer was seen is written no more often than this, so that polling writes little.
+/// A consumer's last-seen time is updated at most this often, so that polling writes little.
 const SEEN_PRECISION_MS: u64 = 500;
 
 /// A consumer of a group.
@@ -29,7 +29,7 @@ pub struct Consumer {
 }
 coded_struct!(Consumer { group, name });
 
-/// Where a group is told to go on.
+/// The position requested for a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupStart {
     /// After this id; without it, after the entries that are here now.
@@ -42,12 +42,12 @@ coded_struct!(GroupStart { after, read_count });
 /// What a group has delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Position {
-    /// How often it was set: that wins over concurrent deliveries.
+    /// Incremented when the position is set explicitly, which wins over concurrent deliveries.
     epoch: u64,
     /// The offset of the partitions that have none of their own.
     start: StreamId,
     offsets: Offsets,
-    /// The highest id, which clients are told.
+    /// The highest delivered id, as reported to clients.
     pub(super) last: StreamId,
     pub(super) read_count: Option<u64>,
 }
@@ -58,7 +58,7 @@ impl Position {
         self.offsets.get(&node).copied().unwrap_or_default().max(self.start)
     }
 
-    /// Passes over all entries up to an id; says whether that moves it.
+    /// Skips all entries up to an id; returns whether the position moved.
     pub(super) fn skip_to(&mut self, id: StreamId) -> bool {
         let is_ahead = id > self.last;
         if is_ahead {
@@ -93,7 +93,7 @@ pub(super) fn group_column(group: &[u8]) -> Vec<u8> {
     [&GROUPS, group].concat()
 }
 
-/// What the columns of a group's consumers, or of its pending entries, begin with.
+/// The column prefix of a group's consumers or pending entries.
 pub(super) fn below(kind: [u8; 2], group: &[u8]) -> Vec<u8> {
     let mut prefix = kind.to_vec();
     put_slice(&mut prefix, group);
@@ -134,7 +134,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         self.put(group_column(group), &self.position_at(start, epoch), draft)
     }
 
-    /// Removes a group; says whether it was there.
+    /// Removes a group; returns whether it existed.
     pub fn destroy_group(&mut self, group: &[u8], draft: &mut Draft) -> Result<bool, TypeError> {
         self.expect_stream()?;
         let was_there = self.remove(&group_column(group), draft)?;
@@ -146,7 +146,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         Ok(was_there)
     }
 
-    /// Adds a consumer; says whether it is new.
+    /// Adds a consumer; returns whether it is new.
     pub fn create_consumer(&mut self, by: &Consumer, draft: &mut Draft) -> Result<bool, TypeError> {
         self.expect_group(&by.group)?;
         let is_new = self.get::<Millis>(&by.column())?.is_none();
@@ -165,7 +165,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         self.acknowledge(&by.group, &ids, draft)
     }
 
-    /// Takes entries that the group has not delivered yet; [`Stream::add_pending`] notes them.
+    /// Delivers new entries and advances the group. [`Stream::add_pending`] makes them pending.
     pub fn deliver(
         &mut self,
         by: &Consumer,
@@ -188,7 +188,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         Ok(next.into_iter().map(|stored| stored.entry).collect())
     }
 
-    /// Refuses unless there is such a group.
+    /// Fails unless the group exists.
     pub fn expect_group(&mut self, group: &[u8]) -> Result<(), TypeError> {
         self.position(group).map(|_| ())
     }

@@ -15,7 +15,7 @@ const SEQUENCES_PER_NODE: u64 = 1_000_000;
 pub struct StreamId {
     /// Usually the time at which it was added.
     pub millis: u64,
-    /// Tells entries of one millisecond apart.
+    /// Distinguishes entries of the same millisecond.
     pub sequence: u64,
 }
 coded_struct!(StreamId { millis, sequence });
@@ -23,7 +23,7 @@ coded_struct!(StreamId { millis, sequence });
 /// The id that a client asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewId {
-    /// By the time.
+    /// Generated from the current time.
     Any,
     /// The next one of this millisecond.
     Within(u64),

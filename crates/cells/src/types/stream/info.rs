@@ -1,5 +1,5 @@
-//! What is told about a stream and its groups. Counts of read entries follow Redis's rules, which
-//! give up where deleted entries make them uncertain.
+//! `XINFO`: statistics of a stream and its groups. As in Redis, read counts are unknown where
+//! deleted entries make them uncertain.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::{CONSUMERS, Entry, GROUPS, IdRange, Pending, Stream, StreamId};
 use crate::types::TypeError;
 use crate::{ReadCells, ReadControl};
 
-/// A stream in figures.
+/// Statistics of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamInfo {
     /// How many entries it has.
@@ -20,7 +20,7 @@ pub struct StreamInfo {
     pub added_count: u64,
     /// The highest id that it ever had.
     pub last: StreamId,
-    /// The highest id that was deleted, trimming apart.
+    /// The highest id that was deleted, not counting trimming.
     pub max_deleted: StreamId,
     /// How many groups it has.
     pub group_count: u64,
@@ -29,7 +29,7 @@ pub struct StreamInfo {
 }
 coded_struct!(StreamInfo { length, added_count, last, max_deleted, group_count, ends });
 
-/// A group in figures.
+/// Statistics of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupInfo {
     /// Its name.
@@ -49,7 +49,7 @@ pub struct GroupInfo {
 }
 coded_struct!(GroupInfo { name, last, read_count, lag, pending_range, pending, consumers });
 
-/// A consumer in figures.
+/// Statistics of a consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerInfo {
     /// When it read or claimed last.
@@ -61,7 +61,7 @@ pub struct ConsumerInfo {
 }
 coded_struct!(ConsumerInfo { seen, pending_count, pending });
 
-/// What counts of read entries are worked out from.
+/// The inputs for computing read counts and lag.
 pub(super) struct Extent {
     length: u64,
     added_count: u64,
@@ -97,7 +97,7 @@ impl Extent {
             && self.max_deleted >= self.first.max(id)
     }
 
-    /// How many entries were ever added up to an id, if that can be told without counting.
+    /// How many entries were ever added up to an id, if that is known without counting.
     fn count_through(&self, id: StreamId) -> Option<u64> {
         if self.added_count == 0 || id == self.last || self.length == 0 && id < self.last {
             return Some(self.added_count);

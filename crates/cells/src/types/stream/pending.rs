@@ -17,7 +17,7 @@ use crate::{ReadCells, ReadControl};
 pub(super) const FIRST: u8 = 0;
 const LATER: u8 = 1;
 
-/// How many pending entries are looked at for each one that may be claimed, as in Redis.
+/// How many pending entries are examined for each one that may be claimed, as in Redis.
 const ATTEMPTS_FACTOR: u64 = 10;
 
 /// A pending entry.
@@ -27,9 +27,9 @@ pub struct Pending {
     pub id: StreamId,
     /// When it was delivered last.
     pub delivered: Millis,
-    /// How often it was.
+    /// The delivery count.
     pub count: u64,
-    /// The consumer it was delivered to.
+    /// The claiming consumer.
     pub consumer: Vec<u8>,
 }
 coded_struct!(Pending { id, delivered, count, consumer });
@@ -41,7 +41,7 @@ pub struct PendingFilter {
     pub range: IdRange,
     /// How many at most.
     pub limit: u64,
-    /// How long ago they were delivered at least.
+    /// The minimum idle time.
     pub idle_ms: u64,
     /// Of one consumer only.
     pub consumer: Option<Vec<u8>>,
@@ -51,39 +51,39 @@ coded_struct!(PendingFilter { range, limit, idle_ms, consumer });
 /// What a claim does to the count of deliveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deliveries {
-    /// It adds so many.
+    /// Adds to the count.
     Add(u64),
-    /// It sets it.
+    /// Sets the count.
     Set(u64),
 }
 coded_enum!(Deliveries { 0 => Add(count), 1 => Set(count) });
 
-/// How pending entries go to another consumer.
+/// The options of `XCLAIM` and `XAUTOCLAIM`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The consumer it was delivered to.
     pub by: Consumer,
-    /// How long ago they were delivered at least.
+    /// The minimum idle time.
     pub idle_ms: u64,
-    /// When they count as delivered; now without it.
+    /// The delivery time to record; defaults to now.
     pub delivered: Option<Millis>,
-    /// What becomes of their counts.
+    /// How the delivery counts change.
     pub deliveries: Deliveries,
-    /// Entries that are not pending become so.
+    /// Also claim entries that are not pending.
     pub is_forced: bool,
-    /// The group passes over the entries up to this id.
+    /// The group skips the entries up to this id.
     pub last: StreamId,
 }
 coded_struct!(Claim { by, idle_ms, delivered, deliveries, is_forced, last });
 
-/// What a claim came to.
+/// The result of a claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claimed {
     /// The entries that were claimed.
     pub entries: Vec<Entry>,
     /// Entries that are pending no more because they were deleted.
     pub deleted: Vec<StreamId>,
-    /// Where a search goes on; zero at the end.
+    /// The cursor to resume from; zero at the end.
     pub next: StreamId,
 }
 coded_struct!(Claimed { entries, deleted, next });
@@ -102,7 +102,7 @@ pub(super) fn column(group: &[u8], id: StreamId, which: u8) -> Vec<u8> {
 }
 
 impl<R: ReadCells> Stream<'_, '_, R> {
-    /// Notes that entries were delivered to a consumer for the first time.
+    /// Records that entries were delivered to a consumer for the first time.
     pub fn add_pending(
         &mut self,
         by: &Consumer,
@@ -146,7 +146,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         Ok(entries)
     }
 
-    /// Acknowledges entries, each named once; returns how many were pending.
+    /// Acknowledges entries by distinct ids; returns how many were pending.
     pub fn acknowledge(
         &mut self,
         group: &[u8],
@@ -161,7 +161,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         Ok(count)
     }
 
-    /// Claims entries, each named once.
+    /// Claims entries by distinct ids.
     pub fn claim(
         &mut self,
         claim: &Claim,

@@ -10,7 +10,7 @@ use super::{
     WATERMARKS, Watermark,
 };
 
-/// Names a cell; nothing when it is no stream's.
+/// Describes a column; `None` if it is not a stream's.
 #[must_use]
 pub fn name_cell(column: &[u8]) -> Option<String> {
     if let Some(place) = Place::of(column) {
@@ -35,7 +35,7 @@ pub fn name_cell(column: &[u8]) -> Option<String> {
     })
 }
 
-/// Shows what a version holds; nothing when its cell is no stream's.
+/// Describes a payload; `None` if its column is not a stream's.
 #[must_use]
 pub fn show_version(column: &[u8], payload: &[u8]) -> Option<Vec<u8>> {
     if Place::of(column).is_some() {

@@ -1,4 +1,4 @@
-//! Trimming: the oldest entries go, as far as they are seen here.
+//! Trimming: removes the oldest of the locally observed entries.
 //!
 //! A few are removed one by one. Many are hidden at once by one cell with an offset for each
 //! partition; their rows are reclaimed afterwards, a range with each operation. Either way an entry
@@ -23,7 +23,7 @@ const RECLAIMED_COUNT_MAX: u64 = 1_024;
 /// Which entries stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// The last so many.
+    /// This many of the newest.
     Last(u64),
     /// Those from an id on.
     From(StreamId),
@@ -35,9 +35,10 @@ coded_enum!(Keep { 0 => Last(count), 1 => From(id) });
 pub struct Trim {
     /// Which entries stay at least.
     pub keep: Keep,
-    /// Entries go in blocks of so many, counted from the first one ever added, unless all go.
+    /// Entries are removed in blocks of this size, aligned to the first entry ever added, unless
+    /// all are removed.
     pub step: u64,
-    /// How many go at most.
+    /// The most entries to remove.
     pub limit: u64,
 }
 coded_struct!(Trim { keep, step, limit });
@@ -68,14 +69,14 @@ impl Merge for Trimmed {
     }
 }
 
-/// Says whether a draft leaves entries for [`Stream::reclaim`].
+/// Returns whether a draft leaves entries for [`Stream::reclaim`].
 #[must_use]
 pub fn leaves_trimmed(draft: &Draft) -> bool {
     draft.changes().iter().any(|change| change.column == TRIMMED && change.insert.is_some())
 }
 
 impl<R: ReadCells> Stream<'_, '_, R> {
-    /// Trims, as if an entry with the id `added` were there already; returns how many go.
+    /// Trims as if the entry `added` were already appended; returns how many are removed.
     pub fn trim(
         &mut self,
         Trim { keep, step, limit }: Trim,
@@ -173,8 +174,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         }
     }
 
-    /// Passes entries from one end while their ids fit, `limit` at most; returns
-    /// how many, and the last of them.
+    /// Scans up to `limit` entries from one end while `fits` holds; returns the count and the last.
     fn pass(
         &mut self,
         toward: Toward,

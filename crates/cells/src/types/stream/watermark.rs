@@ -1,9 +1,9 @@
-//! Reading so that no entry is missed by a reader that goes on from the last id it was given.
+//! Watermarks: a reader that resumes from the last id it received never misses an entry.
 //!
 //! Such a reader is given an entry only when no acknowledged entry with a lower id can follow.
 //!
 //! - A fence is a write by the primary of a datacenter: its last id. Once a majority there has it,
-//!   no primary of that datacenter gives an id at or below it, whatever its clock says.
+//!   no primary of that datacenter gives an id at or below it, whatever its clock reads.
 //! - A watermark is the lowest fence of all datacenters, with the operations that their primaries
 //!   had. At a replica that has those operations, the stream is complete up to that id.
 //!
@@ -18,7 +18,7 @@ use crate::ReadCells;
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
 
-/// No entry up to an id is missing at a replica that has some operations.
+/// A replica that covers `clock` has every entry up to `id`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watermark {
     /// The id.
@@ -40,7 +40,7 @@ pub enum Committed {
 }
 
 impl Watermark {
-    /// Returns what holds for the datacenters of both.
+    /// Combines two datacenters' watermarks into one that holds for both.
     #[must_use]
     pub fn and(mut self, other: &Self) -> Self {
         self.clock.union(&other.clock);
@@ -61,8 +61,8 @@ impl Merge for StreamId {
 }
 
 impl<R: ReadCells> Stream<'_, '_, R> {
-    /// Returns the entries after an id before which nothing can come any more, and whether others
-    /// were held back. A new watermark counts, and is kept for later readers.
+    /// Returns the entries after an id, as far as no earlier entry can still arrive, and whether
+    /// more were withheld. A `new` watermark is used and stored for later readers.
     pub fn read(
         &mut self,
         (after, limit): (StreamId, u64),
@@ -96,7 +96,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         Ok(Watermark { id, clock: self.clock() })
     }
 
-    /// Names all operations that the replica has.
+    /// Returns the replica's applied clock.
     #[must_use]
     pub fn clock(&self) -> Clock {
         self.cells.written_since(Millis(0))
