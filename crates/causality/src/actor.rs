@@ -5,11 +5,11 @@
 
 use std::fmt;
 
-/// One server process for its whole life in a cluster; assigned at join, never reused.
+/// A node's id in its cluster; assigned at join, never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u32);
 
-/// How often a node had to start counting anew; grows for ever.
+/// Distinguishes the runs of a node, each with its own counters; it only increases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u32);
 
@@ -18,7 +18,7 @@ pub struct Incarnation(pub u32);
 pub struct Actor(u64);
 
 impl Actor {
-    /// Names a node in an incarnation.
+    /// Creates an actor.
     #[must_use]
     pub const fn new(node: NodeId, incarnation: Incarnation) -> Self {
         Self((node.0 as u64) << 32 | incarnation.0 as u64)

@@ -18,7 +18,7 @@ impl Clock {
         Self { entries: Vec::new() }
     }
 
-    /// Adds one dot; says whether it was new.
+    /// Adds one dot; returns whether it was new.
     #[inline]
     pub fn insert(&mut self, dot: Dot) -> bool {
         match self.find(dot.actor) {
@@ -66,14 +66,14 @@ impl Clock {
         self.find(actor).ok().map(|at| self.entries.remove(at).1)
     }
 
-    /// Says whether the dot is in the set.
+    /// Returns whether the dot is in the set.
     #[inline]
     #[must_use]
     pub fn contains(&self, dot: Dot) -> bool {
         self.get(dot.actor).is_some_and(|counters| counters.contains(dot.counter))
     }
 
-    /// Says whether every dot of `other` is in the set.
+    /// Returns whether every dot of `other` is in the set.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         other.entries.iter().all(|(actor, theirs)| {
@@ -130,7 +130,7 @@ impl Clock {
         self.entries.iter().map(|(_, counters)| counters.count()).sum()
     }
 
-    /// Says whether the clock is empty.
+    /// Returns whether the clock is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()

@@ -2,7 +2,7 @@
 //!
 //! A context names dots and nothing else: no version vector, so it never claims to have seen what
 //! it has not. It is bound by a keyed hash to one cluster, shard and key, because a context that
-//! names dots of the future would kill writes before they are made.
+//! names dots of the future would supersede writes before they are made.
 //!
 //! ```text
 //! version 1 B | count varint
@@ -28,8 +28,7 @@ const ADDITIONS_SIZE_MAX: usize = 64;
 pub struct Context {
     /// The dots, ascending, each once.
     pub dots: Vec<Dot>,
-    /// What the additions that the client was shown came to, as their type writes it; empty for
-    /// none.
+    /// The encoded sum of the counter increments that the client read; empty if there were none.
     pub additions: Vec<u8>,
 }
 
@@ -62,13 +61,13 @@ pub enum ContextError {
     /// The bytes are not a context.
     #[error("this is not a context: {0}")]
     Malformed(#[from] DecodeError),
-    /// The hash does not fit: another key, shard or cluster, or the bytes were changed.
+    /// The hash does not match: another key, shard or cluster, or the bytes were changed.
     #[error("this context was not issued for this key of this cluster")]
     Foreign,
 }
 
 impl ContextKey {
-    /// Takes the cluster's secret.
+    /// Wraps the cluster's secret.
     #[must_use]
     pub const fn new(secret: [u8; 16]) -> Self {
         Self(secret)
@@ -100,7 +99,7 @@ impl Context {
         Self { dots, additions: Vec::new() }
     }
 
-    /// Writes the context as bytes that only this scope takes back.
+    /// Encodes the context with a MAC that binds it to `scope`.
     #[must_use]
     pub fn seal(&self, key: &ContextKey, scope: ContextScope) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.dots.len() * 10 + 16);
@@ -119,14 +118,14 @@ impl Context {
         out
     }
 
-    /// Reads a context back.
+    /// Verifies and decodes a context.
     ///
     /// # Errors
     /// [`ContextError`]: malformed, or issued for something else, or changed.
     pub fn open(bytes: &[u8], key: &ContextKey, scope: ContextScope) -> Result<Self, ContextError> {
         let (body, mac) = bytes.split_last_chunk::<MAC_SIZE>().ok_or(DecodeError::Truncated)?;
         let context = Self::decode(body)?;
-        // SipHash of a 128-bit secret: a guess succeeds once in 2^64, and a wrong one tells no
+        // SipHash of a 128-bit secret: a guess succeeds once in 2^64, and a wrong one reveals no
         // more than "wrong", so an ordinary comparison is enough.
         if scope.mac(key, body) != u64::from_le_bytes(*mac) {
             return Err(ContextError::Foreign);

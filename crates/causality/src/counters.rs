@@ -34,7 +34,7 @@ impl Counters {
         Self { base, runs: Vec::new() }
     }
 
-    /// Adds one counter; says whether it was new.
+    /// Adds one counter; returns whether it was new.
     #[inline]
     pub fn insert(&mut self, counter: u64) -> bool {
         assert!(counter > 0, "counters start at 1");
@@ -91,7 +91,7 @@ impl Counters {
         *self = kept;
     }
 
-    /// Says whether the counter is in the set.
+    /// Returns whether the counter is in the set.
     #[inline]
     #[must_use]
     pub fn contains(&self, counter: u64) -> bool {
@@ -101,7 +101,7 @@ impl Counters {
         !self.runs.is_empty() && self.contains_in_runs(counter)
     }
 
-    /// Says whether every counter of `other` is in the set.
+    /// Returns whether every counter of `other` is in the set.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         other.spans().all(|span| self.covers_run(span))
@@ -159,7 +159,7 @@ impl Counters {
         self.base + self.runs.iter().map(|run| run.count()).sum::<u64>()
     }
 
-    /// Says whether the set is empty.
+    /// Returns whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.base == 0 && self.runs.is_empty()

@@ -16,7 +16,7 @@ use crate::{Actor, Clock, Counters, Dot, Millis, NodeId, Run, Sealed};
 /// The most actors, runs or dots that one decoded value may name.
 pub const ITEMS_MAX: usize = 1 << 24;
 
-/// The highest counter that makes sense: the one that peers accept. Arithmetic with it is safe.
+/// The highest valid counter. It leaves room for arithmetic without overflow.
 pub const COUNTER_MAX: u64 = (1 << 48) - 1;
 
 /// Writes a dot.
@@ -28,7 +28,7 @@ pub fn put_dot(out: &mut Vec<u8>, dot: Dot) {
 /// Reads a dot.
 ///
 /// # Errors
-/// The bytes are no dot.
+/// The bytes are malformed.
 pub fn read_dot(reader: &mut Reader<'_>) -> Result<Dot, DecodeError> {
     let actor = Actor::from_bits(reader.u64()?);
     let counter = reader.varint()?;
@@ -71,7 +71,7 @@ pub fn put_sealed(out: &mut Vec<u8>, sealed: &Sealed) {
 /// Reads the retired actors.
 ///
 /// # Errors
-/// The bytes are no such thing.
+/// The bytes are malformed.
 pub fn read_sealed(reader: &mut Reader<'_>) -> Result<Sealed, DecodeError> {
     let mut sealed = Sealed::default();
     for _ in 0..reader.count("actors", ITEMS_MAX)? {
@@ -84,7 +84,7 @@ pub fn read_sealed(reader: &mut Reader<'_>) -> Result<Sealed, DecodeError> {
 /// Reads a clock.
 ///
 /// # Errors
-/// The bytes are no clock.
+/// The bytes are malformed.
 pub fn read_clock(reader: &mut Reader<'_>) -> Result<Clock, DecodeError> {
     let mut clock = Clock::new();
     for _ in 0..reader.count("actors", ITEMS_MAX)? {
@@ -101,7 +101,7 @@ pub fn read_clock(reader: &mut Reader<'_>) -> Result<Clock, DecodeError> {
 /// Reads the counters of one actor.
 ///
 /// # Errors
-/// The bytes are no counters.
+/// The bytes are malformed.
 pub fn read_counters(reader: &mut Reader<'_>) -> Result<Counters, DecodeError> {
     let mut end = reader.varint()?;
     if end > COUNTER_MAX {

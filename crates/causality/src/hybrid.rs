@@ -6,8 +6,7 @@
 
 use std::fmt;
 
-/// How far the times that a node gives to what it writes are ahead of its clock at most, because
-/// they follow those of others.
+/// The most that observing peers' timestamps may push a node's timestamps ahead of its clock.
 pub const SKEW_BOUND_MS: u64 = 500;
 
 /// Milliseconds since the Unix epoch, as some clock saw them.
@@ -15,13 +14,13 @@ pub const SKEW_BOUND_MS: u64 = 500;
 pub struct Millis(pub u64);
 
 impl Millis {
-    /// Adds a span, stopping at the end of time.
+    /// Adds a duration, saturating.
     #[must_use]
     pub const fn plus(self, span: u64) -> Self {
         Self(self.0.saturating_add(span))
     }
 
-    /// Subtracts a span, stopping at zero.
+    /// Subtracts a duration, saturating.
     #[must_use]
     pub const fn minus(self, span: u64) -> Self {
         Self(self.0.saturating_sub(span))
@@ -80,25 +79,25 @@ impl fmt::Debug for HybridTime {
     }
 }
 
-/// The clock of one actor: strictly rising, near wall time.
+/// The hybrid logical clock of one actor: strictly increasing, near wall time.
 #[derive(Clone, Debug)]
 pub struct HybridClock {
     last: HybridTime,
-    /// The newest that was seen, also where it was not followed.
+    /// The newest time seen, including those beyond the skew bound.
     newest: HybridTime,
     bound_ms: u64,
 }
 
 impl HybridClock {
-    /// Starts a clock that never goes back behind `floor` (what was minted or seen before).
+    /// Starts a clock that never goes below `floor` (what was minted or seen before).
     #[must_use]
     pub const fn new(floor: HybridTime, bound_ms: u64) -> Self {
         Self { last: floor, newest: floor, bound_ms }
     }
 
-    /// Mints the next time: after everything minted before, and after `seen` (the newest version
-    /// that the operation meets) unless that lies beyond the bound; causal dominance, not time,
-    /// then makes the operation win.
+    /// Mints the next time: after everything minted before, and after `seen` (the newest version in
+    /// the operation's cell) unless that lies beyond the bound; causal dominance, not time, then
+    /// makes the operation win.
     pub fn mint(&mut self, now: Millis, seen: HybridTime) -> HybridTime {
         let wall = HybridTime::at(now);
         let near = if seen < self.limit(now) { seen.next() } else { HybridTime::default() };
@@ -106,18 +105,17 @@ impl HybridClock {
         self.last
     }
 
-    /// Takes up a time that this actor has minted before, however far ahead it is.
+    /// Advances to a time that this actor minted earlier, ignoring the skew bound.
     pub fn resume(&mut self, minted: HybridTime) {
         self.last = self.last.max(minted);
     }
 
-    /// Begins anew for another actor, which has minted nothing: a clock that was ahead is so no
-    /// more.
+    /// Resets for a new actor: a clock that is ahead of `now` is set back.
     pub fn begin(&mut self, now: Millis) {
         self.last = self.last.min(HybridTime::at(now));
     }
 
-    /// Notes a time that a peer's operation carries; one beyond the bound is not followed.
+    /// Advances to the time of a peer's operation, unless it is beyond the skew bound.
     pub fn observe(&mut self, now: Millis, seen: HybridTime) {
         self.note(seen);
         if seen < self.limit(now) {
@@ -125,7 +123,7 @@ impl HybridClock {
         }
     }
 
-    /// Notes that an operation with a time is here, and does not follow it.
+    /// Records a time for [`Self::newest`] without advancing the clock.
     pub fn note(&mut self, seen: HybridTime) {
         self.newest = self.newest.max(seen);
     }
@@ -136,7 +134,7 @@ impl HybridClock {
         self.newest.max(self.last)
     }
 
-    /// Returns the newest time minted or followed.
+    /// Returns the clock's current value.
     #[must_use]
     pub const fn last(&self) -> HybridTime {
         self.last

@@ -1,19 +1,19 @@
 //! Readings of a monotonic clock.
 
-/// A reading of a node's monotonic clock, in milliseconds. Whatever waits, waits by it, so a wall
-/// clock that jumps delays nothing and ends nothing early. It says nothing about the date, and
-/// nothing to other nodes: that is what [`Millis`](crate::Millis) are for.
+/// A reading of a node's monotonic clock, in milliseconds. All timeouts use it, so wall clock jumps
+/// do not affect them. It is not a date and is meaningless on other nodes; use
+/// [`Millis`](crate::Millis) for those.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(pub u64);
 
 impl Instant {
-    /// Adds a span, stopping at the end of time.
+    /// Adds a duration, saturating.
     #[must_use]
     pub const fn plus(self, span_ms: u64) -> Self {
         Self(self.0.saturating_add(span_ms))
     }
 
-    /// Subtracts a span, stopping at zero.
+    /// Subtracts a duration, saturating.
     #[must_use]
     pub const fn minus(self, span_ms: u64) -> Self {
         Self(self.0.saturating_sub(span_ms))

@@ -1,6 +1,6 @@
-//! The retired actors, each with all it ever minted that counts.
+//! The retired actors, each with its final set of dots.
 //!
-//! Unlike a clock this keeps actors whose set is empty: that nothing of them counts is knowledge.
+//! Unlike a clock, this keeps actors with an empty set, because they are retired too.
 
 use std::collections::BTreeMap;
 
@@ -18,26 +18,26 @@ impl Sealed {
         self.actors.insert(actor, counters);
     }
 
-    /// Adds every dot that counts to a clock.
+    /// Adds all sealed dots to a clock.
     pub fn add_to(&self, clock: &mut Clock) {
         for (actor, counters) in &self.actors {
             clock.insert_all(*actor, counters);
         }
     }
 
-    /// Says whether the actor is retired.
+    /// Returns whether the actor is retired.
     #[must_use]
     pub fn is_retired(&self, actor: Actor) -> bool {
         !self.actors.is_empty() && self.actors.contains_key(&actor)
     }
 
-    /// Says whether the dot is one of a retired actor that counts.
+    /// Returns whether the dot is in a retired actor's final set.
     #[must_use]
     pub fn contains(&self, dot: Dot) -> bool {
         !self.actors.is_empty() && self.get(dot.actor).is_some_and(|c| c.contains(dot.counter))
     }
 
-    /// Returns what counts of a retired actor.
+    /// Returns a retired actor's final set.
     #[must_use]
     pub fn get(&self, actor: Actor) -> Option<&Counters> {
         self.actors.get(&actor)
@@ -54,7 +54,7 @@ impl Sealed {
         self.actors.len()
     }
 
-    /// Says whether no actor is retired.
+    /// Returns whether no actor is retired.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.actors.is_empty()

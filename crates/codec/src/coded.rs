@@ -1,4 +1,4 @@
-//! Layouts that are nothing but their fields in order, stated once for both directions.
+//! Encodings that are just the fields in order, declared once for encoding and decoding.
 //!
 //! Unsigned numbers are varints, signed ones 8 bytes, little-endian. Bytes, lists and maps have
 //! their length before them. An option, a boolean and the variant of an enum take one byte.

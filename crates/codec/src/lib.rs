@@ -9,7 +9,7 @@ mod coded;
 pub use coded::Coded;
 use thiserror::Error;
 
-/// Why bytes are not a value. Nothing was changed.
+/// A decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -183,7 +183,7 @@ impl<'a> Reader<'a> {
         self.rest
     }
 
-    /// Says whether everything has been read.
+    /// Returns whether everything has been read.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.rest.is_empty()

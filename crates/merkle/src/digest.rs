@@ -1,4 +1,4 @@
-//! Digests that add up, and the short fingerprints of them that travel.
+//! Additive digests, and the short fingerprints of them that are sent to peers.
 //!
 //! Invariant: a digest is an element of the group of integers mod 2^128, so a sum does not depend
 //! on the order of its parts and every part can be taken out again. Exclusive-or is never used: in
@@ -16,19 +16,19 @@ pub struct Digest(pub u128);
 pub struct Fingerprint(pub u64);
 
 impl Digest {
-    /// The sum of nothing.
+    /// The empty sum.
     pub const ZERO: Self = Self(0);
 
     /// Returns the 64 bits that stand for this digest in a message.
     ///
     /// Two different digests share a fingerprint with probability 2^-64: a node that compares a
-    /// thousand million differing sums every hour misses one in two million years. And a miss is
-    /// not the end: it leaves one range out of a walk, while the roots, compared at 128 bits,
-    /// still differ and call for the next one.
+    /// thousand million differing sums every hour misses one in two million years. A miss is
+    /// recoverable: it leaves one range out of a walk, while the roots, compared at 128 bits, still
+    /// differ and call for the next one.
     ///
-    /// The halves are mixed, not cut off. The two sides' sums of a range differ by a constant
-    /// until it is repaired; were that constant a multiple of 2^64, the low halves would stay
-    /// equal whatever else was written. Mixed fingerprints part at the next write to the range.
+    /// The halves are mixed, not cut off. The two sides' sums of a range differ by a constant until
+    /// it is repaired; were that constant a multiple of 2^64, the low halves would stay equal
+    /// whatever else was written. Mixed fingerprints diverge at the next write to the range.
     #[must_use]
     pub fn fingerprint(self) -> Fingerprint {
         const MASK: u128 = u64::MAX as u128;

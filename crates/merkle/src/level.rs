@@ -14,7 +14,7 @@ pub(crate) struct Level {
 }
 
 impl Level {
-    /// Creates a level over nothing, up to date.
+    /// Creates an empty, up-to-date level.
     pub(crate) fn empty(level: u8) -> Self {
         let count = node_count(level);
         Self { sums: empty_sums(count), stale: vec![0; count.div_ceil(64)].into_boxed_slice() }

@@ -1,10 +1,10 @@
-//! What a walk says, and the stateless side that answers it.
+//! The messages of a tree walk, and the stateless responder.
 //!
-//! Invariants: an answer depends on the ask and the tree alone, so any ask can be repeated or
-//! answered from another copy; nothing a peer sends makes this side panic, or hold more than
+//! Invariants: an answer depends on the request and the tree alone, so any request can be repeated
+//! or answered from another copy; nothing a peer sends makes this side panic, or hold more than
 //! `nodes_max` times 16 fingerprints.
 //!
-//! Leaves to others: bytes, and matching an answer with its ask (the envelope's request id).
+//! Leaves to others: bytes, and matching an answer with its request (the envelope's request id).
 
 use std::num::NonZeroUsize;
 
@@ -17,47 +17,47 @@ use crate::tree::Tree;
 /// The fingerprints of one node's children, in key-hash order.
 pub type ChildSums = [Fingerprint; FANOUT];
 
-/// What the walking side asks.
+/// A request of the walking side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
-    /// The first ask: is your tree the same as mine? If not, show me the root's children.
+    /// The first request: compare roots, and return the root's children if they differ.
     Open {
         /// The sum of all elements, at full width: here equality means identity.
         root: Digest,
         /// The number of elements.
         count: u64,
     },
-    /// Every later ask: show me the children of these.
+    /// Every later request: return the children of these nodes.
     Nodes(Vec<NodeRef>),
 }
 
-/// What the other side answers.
+/// The responder's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Tell {
     /// Root and count are equal: there is nothing to walk.
     Same,
-    /// The children of every asked node, in the order of the ask.
+    /// The children of every requested node, in the order of the request.
     Children {
         /// The depth of the answering tree, which may have changed since the last answer.
         depth: Depth,
-        /// One entry for each asked node; for the root alone when the ask opened the walk.
+        /// One entry for each requested node; for the root alone when the request opened the walk.
         sums: Vec<ChildSums>,
     },
-    /// Some asked node has no children here: the answering tree is, or has become, too shallow.
+    /// Some requested node has no children here: the answering tree is, or has become, too shallow.
     Shallow {
         /// The depth of the answering tree.
         depth: Depth,
     },
 }
 
-/// An ask that no walk makes; there is no answer to it.
+/// An invalid request, which gets no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum AskError {
-    /// The ask names no node.
+    /// The request names no node.
     #[error("the ask names no node")]
     Empty,
-    /// The ask names more nodes than this side answers for.
+    /// The request names more nodes than this side answers for.
     #[error("the ask names {asked} nodes, more than {max}")]
     TooMany {
         /// How many nodes were named.
@@ -67,10 +67,10 @@ pub enum AskError {
     },
 }
 
-/// Answers one ask from a tree, or from a clone of it kept as a snapshot.
+/// Answers one request from a tree, or from a clone of it kept as a snapshot.
 ///
 /// # Errors
-/// The ask names no node, or more than `nodes_max`.
+/// The request names no node, or more than `nodes_max`.
 pub fn answer(tree: &mut Tree, ask: &Ask, nodes_max: NonZeroUsize) -> Result<Tell, AskError> {
     match ask {
         Ask::Open { root, count } if (*root, *count) == (tree.root(), tree.count()) => {

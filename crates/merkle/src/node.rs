@@ -22,11 +22,10 @@ const LEVEL_BITS: u32 = 4;
 /// Bits of a node reference that hold the index; the level is above them.
 const INDEX_BITS: u32 = 24;
 
-/// A leaf above this mean is too coarse: a difference would drag too many keys along.
+/// Above this mean per leaf the tree grows: one difference would transfer too many keys.
 const LEAF_ELEMENTS_MAX: u64 = 128;
 
-/// A leaf below this mean is too fine: half of the 8 that growth leaves behind, so that a count
-/// moving about one bound does not make the tree grow and shrink in turns.
+/// Below this mean per leaf the tree shrinks. It is half of the 8 after growing, for hysteresis.
 const LEAF_ELEMENTS_MIN: u64 = 4;
 
 /// A depth or node reference that no tree has; nothing was changed.
@@ -166,7 +165,7 @@ pub struct HashRange {
 }
 
 impl HashRange {
-    /// Says whether a key hash is in the range.
+    /// Returns whether a key hash is in the range.
     #[must_use]
     pub const fn contains(self, key_hash: u64) -> bool {
         self.first <= key_hash && key_hash <= self.last

@@ -12,7 +12,7 @@ use crate::level::empty_sums;
 use crate::node::Depth;
 use crate::tree::Tree;
 
-/// Finer leaves in the making.
+/// The leaves of a deeper tree being built.
 ///
 /// Sums may be taken in any order, so the owner can do either of these:
 /// - in one go: add every element, then `finish`;
@@ -56,7 +56,7 @@ impl Rebuild {
         self.leaves[self.depth.leaf_of(key_hash)] -= digest;
     }
 
-    /// Puts the rebuilt tree in the place of the old one.
+    /// Replaces the old tree with the rebuilt one.
     ///
     /// # Errors
     /// The two do not hold the same elements: the scan or the repeated changes were incomplete, or

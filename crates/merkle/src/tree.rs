@@ -27,7 +27,7 @@ pub struct Tree {
     inner: Vec<Level>,
 }
 
-/// The sum of one leaf, as a checkpoint keeps it.
+/// The sum of one leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leaf {
     /// The leaf's place among all leaves, in key-hash order.
@@ -195,7 +195,7 @@ impl Tree {
         size_of_val(&*self.leaves) + self.inner.capacity() * size_of::<Level>() + inner
     }
 
-    /// Returns the sum over the range of a key hash at a depth; nothing in a shallower tree.
+    /// Returns the sum of the node at `depth` that contains a key hash; `None` in a shallower tree.
     #[must_use]
     pub fn sum_near(&self, key_hash: u64, depth: Depth) -> Option<Digest> {
         let below = self.depth.get().checked_sub(depth.get())?;
@@ -205,7 +205,7 @@ impl Tree {
         Some(leaves.iter().fold(Digest::ZERO, |sum, leaf| sum + *leaf))
     }
 
-    /// Reads the leaf of a key hash, so that changing it soon need not wait for memory.
+    /// Prefetches the leaf of a key hash.
     pub fn fetch(&self, key_hash: u64) {
         black_box(self.leaves[self.depth.leaf_of(key_hash)]);
     }

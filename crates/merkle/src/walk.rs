@@ -1,12 +1,12 @@
-//! Finding where two trees differ: the side that keeps the state, one ask at a time.
+//! Finding where two trees differ: the side that keeps the state, one request at a time.
 //!
-//! Invariants: the frontier is in key-hash order, its deepest nodes first, so that differing
-//! ranges come out in order and the frontier never holds more than 16 nodes per level for each
-//! node of a full ask; every accepted answer makes progress, so a walk ends whatever the other
-//! side says. Both trees may change between rounds: a range that changed may then be named though
-//! it is equal by now, or be missed though it differs, and the next walk will see it.
+//! Invariants: the frontier is in key-hash order, its deepest nodes first, so that differing ranges
+//! come out in order and the frontier never holds more than 16 nodes per level for each node of a
+//! full request; every accepted answer makes progress, so a walk ends whatever the other side
+//! replies. Both trees may change between rounds: a range that changed may then be named though it
+//! is equal by now, or be missed though it differs, and the next walk will see it.
 //!
-//! Leaves to others: sending, repeating lost asks (`ask` gives the same one until an answer is
+//! Leaves to others: sending, repeating lost requests (`ask` gives the same one until an answer is
 //! taken), and what to do about the ranges found.
 //!
 //! ```text
@@ -45,31 +45,31 @@ enum Stage {
     Same,
 }
 
-/// An answer that does not fit its ask; the walk was left as it was and can ask again.
+/// An answer that does not fit its request; the walk was left as it was and can ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TellError {
     /// The walk has ended.
     #[error("an answer to a walk that has ended")]
     Unasked,
-    /// The answer is of a kind that this ask does not get.
+    /// The answer is of a kind that this request does not get.
     #[error("an answer of a kind that the ask does not get")]
     Unfitting,
-    /// The answer is about more or fewer nodes than the ask.
+    /// The answer is about more or fewer nodes than the request.
     #[error("children of {told} nodes told, of {asked} asked")]
     Incomplete {
-        /// How many nodes the ask named.
+        /// How many nodes the request named.
         asked: usize,
         /// How many nodes the answer is about.
         told: usize,
     },
-    /// The answer claims a depth that contradicts what it tells or does not tell.
+    /// The reply's depth contradicts its content.
     #[error("an answer that contradicts its depth of {}", .0.get())]
     Contradictory(Depth),
 }
 
 impl Walk {
-    /// Starts a walk whose asks name at most `nodes_max` nodes.
+    /// Starts a walk whose requests name at most `nodes_max` nodes.
     #[must_use]
     pub fn new(nodes_max: NonZeroUsize) -> Self {
         Self {
@@ -81,10 +81,10 @@ impl Walk {
         }
     }
 
-    /// Takes the answer to the current ask.
+    /// Processes the reply to the current request.
     ///
     /// # Errors
-    /// The answer does not fit the ask.
+    /// The answer does not fit the request.
     pub fn take(&mut self, tree: &mut Tree, tell: &Tell) -> Result<(), TellError> {
         let deepest = self.frontier.last().ok_or(TellError::Unasked)?.level();
         match (self.stage, tell) {
@@ -115,7 +115,7 @@ impl Walk {
         std::mem::take(&mut self.ranges)
     }
 
-    /// Returns the ask whose answer the walk needs next, or nothing when it has ended.
+    /// Returns the request whose answer the walk needs next, or `None` if it has ended.
     #[must_use]
     pub fn ask(&self, tree: &Tree) -> Option<Ask> {
         match self.stage {
@@ -127,16 +127,16 @@ impl Walk {
         }
     }
 
-    /// Says whether the walk has ended.
+    /// Returns whether the walk has ended.
     #[must_use]
     pub const fn is_done(&self) -> bool {
         self.frontier.is_empty()
     }
 
-    /// Says whether the walk has ended because the other side's root and count are equal.
+    /// Returns whether the walk has ended because the other side's root and count are equal.
     ///
-    /// A walk that ends otherwise and finds no range met trees that became equal on the way, a
-    /// tree with a wrong count, or two sums with one fingerprint: another walk tells.
+    /// A walk that ends otherwise and finds no range met trees that became equal on the way, a tree
+    /// with a wrong count, or two sums with one fingerprint: walk again to find out.
     #[must_use]
     pub fn is_same(&self) -> bool {
         self.stage == Stage::Same
@@ -170,7 +170,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Compares a node's children; those that differ are found, or go on to be asked about.
+    /// Compares a node's children. Differing leaves are reported, differing inner nodes queued.
     fn compare(
         &mut self,
         tree: &Tree,
@@ -179,7 +179,7 @@ impl Walk {
         deeper: &mut Vec<NodeRef>,
     ) {
         if node.level() >= self.depth.get() {
-            // Our own tree shrank since the ask: the node is fine enough by now.
+            // Our own tree shrank since the request: the node is fine enough by now.
             return self.found(node);
         }
         for (child, theirs) in node.children().zip(sums) {
@@ -194,7 +194,7 @@ impl Walk {
         }
     }
 
-    /// Takes note that the other tree ends at this depth: nodes there or below are fine enough.
+    /// Limits the walk to the other tree's depth, and reports the queued nodes at or below it.
     fn narrow(&mut self, depth: Depth) {
         self.depth = self.depth.min(depth);
         while let Some(node) = self.frontier.pop_if(|node| node.level() >= depth.get()) {
@@ -210,7 +210,7 @@ impl Walk {
         }
     }
 
-    /// Counts the nodes of the current ask.
+    /// Counts the nodes of the current request.
     fn asked(&self) -> usize {
         self.frontier.len().min(self.nodes_max.get())
     }
