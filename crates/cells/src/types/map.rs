@@ -176,23 +176,6 @@ pub fn remove<R: ReadCells>(
     path.place().remove(cells, key, draft)
 }
 
-/// Removes every field at or below a path, as far as it is seen here; returns how many.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn remove_below<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    path: &Path,
-    draft: &mut Draft,
-) -> Result<usize, TypeError> {
-    let fields = below(cells, key, path)?;
-    for (field, _) in &fields {
-        remove(cells, key, field, draft)?;
-    }
-    Ok(fields.len())
-}
-
 /// Adds an integer to a field; returns the sum. An absent field counts as zero.
 ///
 /// # Errors

@@ -10,7 +10,7 @@ use super::counter::Part;
 use super::number::{Number, Place};
 use super::register::Crowd;
 use super::{Draft, Fixed, KeyExpiry, TypeError, counter, register};
-use crate::{Cell, Family, KeyAddress, ReadCells};
+use crate::{Family, KeyAddress, ReadCells};
 
 /// The longest string: what one operation carries.
 pub const STRING_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
@@ -325,12 +325,4 @@ fn end_with_string<R: ReadCells>(
 
 fn check_size(size: usize) -> Result<(), TypeError> {
     if size <= STRING_SIZE_MAX { Ok(()) } else { Err(TypeError::TooLong) }
-}
-
-/// Counts the live values of the string's register.
-///
-/// # Errors
-/// Reading failed.
-pub fn sibling_count<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<usize, TypeError> {
-    Ok(cells.read(key, &PLACE.column(), |cell: &Cell<'_>| cell.live.len())?)
 }

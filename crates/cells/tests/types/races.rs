@@ -45,7 +45,7 @@ fn strings_the_last_writer_wins_and_the_loser_stays_inspectable() {
     let values: Vec<_> = siblings.iter().map(|sibling| sibling.value.as_slice()).collect();
     assert_eq!(values, [b"late".as_slice(), b"early"]);
     world.run(0, |view, draft| string::set(view, KEY, b"seen both", None, draft)).unwrap();
-    assert_eq!(world.see(0, |view| string::sibling_count(view, KEY)), 1);
+    assert_eq!(world.see(0, |view| string::siblings(view, KEY)).len(), 1);
 }
 
 #[test]

@@ -198,7 +198,7 @@ fn a_crowd_of_siblings_is_reported_and_then_refused() {
         world.run(0, |v, d| string::resolve(v, KEY, (b"v", None), &string::Seen::default(), d));
     let (count, limit) = (SIBLING_COUNT_MAX + 1, SIBLING_COUNT_MAX);
     assert_eq!(refused, Err(TypeError::Siblings { count, limit }));
-    assert_eq!(world.see(0, |view| string::sibling_count(view, KEY)), SIBLING_COUNT_MAX);
+    assert_eq!(world.see(0, |view| string::siblings(view, KEY)).len(), SIBLING_COUNT_MAX);
 }
 
 #[test]
@@ -221,6 +221,10 @@ fn maps_nest_by_path() {
     );
     assert_eq!(world.see(0, |view| map::get(view, KEY, &user)), Some(value("5")));
     assert_eq!(world.see(0, |view| map::count(view, KEY)), 4);
-    assert_eq!(world.run(0, |v, d| map::remove_below(v, KEY, &user, d)), Ok(3));
+    let fields = world.see(0, |view| map::below(view, KEY, &user));
+    assert_eq!(fields.len(), 3);
+    for (field, _) in &fields {
+        assert_eq!(world.run(0, |v, d| map::remove(v, KEY, field, d)), Ok(true));
+    }
     assert_eq!(world.see(0, |view| map::count(view, KEY)), 1);
 }
