@@ -214,14 +214,8 @@ impl Counters {
     }
 
     fn absorb_first_runs(&mut self) {
-        let absorbed = self.runs.iter().take_while(|run| run.first <= self.base + 1);
         let mut count = 0;
         let mut base = self.base;
-        for run in absorbed {
-            base = base.max(run.last);
-            count += 1;
-        }
-        // A grown base may swallow runs that it did not touch at first.
         while let Some(run) = self.runs.get(count)
             && run.first <= base.saturating_add(1)
         {
