@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use codec::{DecodeError, Reader, put_slice, put_varint};
+use codec::{Coded, DecodeError, Reader, put_slice, put_varint};
 
 use crate::disk::Disk;
 use crate::log::{Checkpoint, Position, ShardMarks};
@@ -96,7 +96,7 @@ impl Manifest {
         }
         manifest.range_tombstones = RangeTombstones::decode(&mut reader)?;
         for _ in 0..reader.count("states", COUNT_MAX)? {
-            let shard = shard(&mut reader)?;
+            let shard = u16::read(&mut reader)?;
             manifest.states.insert(shard, reader.slice("state", COUNT_MAX)?.into());
         }
         manifest.log = decode_log(&mut reader)?;
@@ -133,7 +133,7 @@ fn decode_log(reader: &mut Reader<'_>) -> Result<Checkpoint, DecodeError> {
         log.segments.push(u32::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?);
     }
     for _ in 0..reader.count("shards", COUNT_MAX)? {
-        let shard = shard(reader)?;
+        let shard = u16::read(reader)?;
         let dropped = Position(reader.varint()?);
         let mut marks = ShardMarks { dropped, forgotten: Vec::new() };
         for _ in 0..reader.count("forgotten", COUNT_MAX)? {
@@ -143,8 +143,4 @@ fn decode_log(reader: &mut Reader<'_>) -> Result<Checkpoint, DecodeError> {
         log.shards.insert(shard, marks);
     }
     Ok(log)
-}
-
-fn shard(reader: &mut Reader<'_>) -> Result<u16, DecodeError> {
-    u16::try_from(reader.varint()?).map_err(|_| DecodeError::Number)
 }

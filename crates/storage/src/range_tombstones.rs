@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use codec::{DecodeError, Reader, put_slice, put_varint};
+use codec::{Coded, DecodeError, Reader, put_slice, put_varint};
 
 /// Decoded counts above this are damage that a checksum missed.
 const COUNT_MAX: usize = 1 << 24;
@@ -64,7 +64,7 @@ impl RangeTombstones {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let mut range_tombstones = Self::default();
         for _ in 0..reader.count("range_tombstones", COUNT_MAX)? {
-            let shard = shard(reader)?;
+            let shard = u16::read(reader)?;
             range_tombstones.shards.insert(shard, reader.varint()?);
         }
         Ok(range_tombstones)
@@ -121,7 +121,7 @@ impl Ranges {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let mut ranges = Self::default();
         for _ in 0..reader.count("ranges", COUNT_MAX)? {
-            let shard = shard(reader)?;
+            let shard = u16::read(reader)?;
             let from = reader.slice("from", COUNT_MAX)?;
             let to = reader.slice("to", COUNT_MAX)?;
             ranges.insert(shard, from, to, reader.varint()?);
@@ -156,10 +156,6 @@ impl Ranges {
             ranges.iter().map(|(from, (to, age))| (*shard, &from[..], &to[..], *age))
         })
     }
-}
-
-fn shard(reader: &mut Reader<'_>) -> Result<u16, DecodeError> {
-    u16::try_from(reader.varint()?).map_err(|_| DecodeError::Number)
 }
 
 #[cfg(test)]

@@ -101,8 +101,7 @@ impl DurableStore {
     /// Refreshes the free space, deletes unneeded segments and restores the disk reserve.
     pub(super) fn look_at_disk(&mut self) -> Result<(), StoreError> {
         self.turns_since_look = 0;
-        let free = self.disk.free_bytes();
-        let free = free.map_err(|source| StoreError::Disk { doing: "asking for space", source })?;
+        let free = self.free_bytes()?;
         self.disk_free_bytes = free.saturating_add(kept_back(&mut *self.disk));
         // Entries before the last checkpoint may have been forgotten since.
         self.log.release(&mut *self.disk, self.manifest.log.position)?;

@@ -110,7 +110,7 @@ impl DurableStore {
         self.options.free_bytes_min / 16
     }
 
-    fn free_bytes(&mut self) -> Result<u64, StoreError> {
+    pub(super) fn free_bytes(&mut self) -> Result<u64, StoreError> {
         let free = self.disk.free_bytes();
         free.map_err(|source| StoreError::Disk { doing: "asking for space", source })
     }
@@ -160,7 +160,7 @@ impl DurableStore {
         }
         let end = compaction.writer.len().saturating_add(bytes as u64);
         while compaction.writer.len() < end {
-            let Some((row, value)) = compaction.merge.row()? else {
+            let Some((row, value)) = compaction.merge.row() else {
                 compaction.has_all_rows = true;
                 break;
             };

@@ -241,32 +241,22 @@ fn open_tables(
 ) -> Result<Vec<Arc<Table>>, StoreError> {
     let mut tables = Vec::new();
     for info in &manifest.tables {
-        open_table(disk, *info, &mut tables, report)?;
+        let name = table::file_name(info.number);
+        match Table::open(disk, *info)? {
+            Some((table, copies)) => {
+                if copies == Copies::One {
+                    report.healed.push(name);
+                }
+                tables.push(Arc::new(table));
+            }
+            None => report.damage.push(Damage {
+                what: format!("{name}: its index"),
+                affected: Affected::All,
+                is_covered: false,
+            }),
+        }
     }
     Ok(tables)
-}
-
-fn open_table(
-    disk: &mut dyn Disk,
-    info: table::TableInfo,
-    tables: &mut Vec<Arc<Table>>,
-    report: &mut Report,
-) -> Result<(), StoreError> {
-    let name = table::file_name(info.number);
-    match Table::open(disk, info)? {
-        Some((table, copies)) => {
-            if copies == Copies::One {
-                report.healed.push(name);
-            }
-            tables.push(Arc::new(table));
-        }
-        None => report.damage.push(Damage {
-            what: format!("{name}: its index"),
-            affected: Affected::All,
-            is_covered: false,
-        }),
-    }
-    Ok(())
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "half of a random number is random")]

@@ -97,7 +97,7 @@ impl DurableStore {
                 }
             }
         }
-        while let Some((row, value)) = merge.row()?.filter(|(row, _)| row.shard == shard) {
+        while let Some((row, value)) = merge.row().filter(|(row, _)| row.shard == shard) {
             if value.is_some_and(|value| visit(row, value) == ScanControl::Stop) {
                 return Ok(());
             }
@@ -145,10 +145,7 @@ fn walk_group<'a>(
 ) -> Result<(), StoreError> {
     let mut held = held.peekable();
     loop {
-        let stored = match &merge {
-            Some(merge) => merge.row()?,
-            None => None,
-        };
+        let stored = merge.as_deref().and_then(Merge::row);
         let stored = stored.filter(|(row, _)| row.shard == from.shard && row.group == from.group);
         let is_held_next = match (held.peek(), &stored) {
             (None, None) => return Ok(()),
@@ -188,7 +185,7 @@ fn walk_before(
     blocks: &mut Blocks<'_>,
     visit: VisitRow<'_>,
 ) -> Result<ScanControl, StoreError> {
-    while let Some((row, value)) = merge.row()?.filter(|(row, _)| *row <= held) {
+    while let Some((row, value)) = merge.row().filter(|(row, _)| *row <= held) {
         let is_hidden = row == held;
         if !is_hidden && value.is_some_and(|value| visit(row, value) == ScanControl::Stop) {
             return Ok(ScanControl::Stop);

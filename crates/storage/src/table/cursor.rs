@@ -79,11 +79,8 @@ impl Merge {
     }
 
     /// Returns the next row, or `None` at the end.
-    pub(crate) fn row(&self) -> Result<Option<Stored<'_>>, StoreError> {
-        match self.front {
-            Some(front) => Ok(self.cursors[front].row()),
-            None => Ok(None),
-        }
+    pub(crate) fn row(&self) -> Option<Stored<'_>> {
+        self.cursors[self.front?].row()
     }
 
     /// Returns the age of the table that the next row is from.
