@@ -108,7 +108,7 @@ impl Replica {
         self.scratch.record = record;
         appended?;
         // The dot is in the log: unless its effect follows, nothing may be minted or applied here.
-        let done = self.take_effect(store, now, op, before);
+        let done = self.apply_logged(store, now, op, before);
         done.inspect_err(|error| self.note_failure(error, op))
     }
 
@@ -126,16 +126,7 @@ impl Replica {
     }
 
     /// Applies an operation that is in the log already.
-    pub(crate) fn apply_logged(
-        &mut self,
-        store: &mut dyn Store,
-        now: Millis,
-        op: &Op<'_>,
-    ) -> Result<(), ReplicaError> {
-        self.take_effect(store, now, op, None)
-    }
-
-    fn take_effect<'a>(
+    pub(crate) fn apply_logged<'a>(
         &mut self,
         store: &mut dyn Store,
         now: Millis,

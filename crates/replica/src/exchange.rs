@@ -369,18 +369,12 @@ pub enum SealedDetail {
 
 fn body_to_send(op: &cells::Op<'_>, held: &Cell<'_>) -> OwnedBody {
     match &op.body {
-        cells::Body::Insert(insert) => match held.version(op.dot) {
+        // A version that arrived dead may have been reinstated since.
+        cells::Body::Insert(_) | cells::Body::Dead { .. } => match held.version(op.dot) {
             Some(version) => {
                 OwnedBody::Insert { payload: version.payload.into(), expiry: version.expiry }
             }
-            None => OwnedBody::Dead { expiry: insert.expiry },
-        },
-        cells::Body::Dead { expiry } => match held.version(op.dot) {
-            // Arrived dead and was reinstated since.
-            Some(version) => {
-                OwnedBody::Insert { payload: version.payload.into(), expiry: version.expiry }
-            }
-            None => OwnedBody::Dead { expiry: *expiry },
+            None => OwnedBody::Dead { expiry: op.body.expiry() },
         },
         cells::Body::Remove => OwnedBody::Remove,
         cells::Body::Clear(covered) => OwnedBody::Clear(covered.as_ref().clone()),

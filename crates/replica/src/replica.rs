@@ -194,7 +194,7 @@ impl Replica {
             return Ok(());
         }
         let done =
-            self.replay_horizon(store, &op).and_then(|()| self.apply_logged(store, now, &op));
+            self.replay_horizon(store, &op).and_then(|()| self.apply_logged(store, now, &op, None));
         if dot.actor == self.me {
             self.time.resume(op.time);
         }

@@ -16,7 +16,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Actor, Counters, Dot, Dots, NodeId, Sealed};
+use causality::{Actor, Counters, Dot, NodeId, Sealed};
 use cells::OwnedCellAddress;
 use storage::{Row, ScanControl, Store};
 use wire::shard::Sealing;
@@ -336,12 +336,20 @@ impl Replica {
         actor: Actor,
         counters: &Counters,
     ) -> Result<(), ReplicaError> {
+        self.retain_gone(store, |_, dot| dot.actor != actor || counters.contains(dot.counter))
+    }
+
+    /// Keeps only the gone dots, of all cells, for which `keep` holds.
+    pub(crate) fn retain_gone(
+        &mut self,
+        store: &mut dyn Store,
+        keep: impl Fn(&Self, Dot) -> bool,
+    ) -> Result<(), ReplicaError> {
         for cell in self.cells_with_gone(store)? {
             let bytes = self.read_row(store, cell.borrow())?;
             let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
             let mut new = old.clone();
-            let is_kept = |dot: &Dot| dot.actor != actor || counters.contains(dot.counter);
-            new.gone = new.gone.iter().copied().filter(is_kept).collect::<Dots>();
+            new.gone.retain(|dot| keep(self, *dot));
             self.replace_cell(store, cell.borrow(), &old, &new)?;
         }
         Ok(())

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Dot, Millis, Run};
+use causality::{Clock, Dot, Millis, Run};
 use cells::{Cell, CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
 use merkle::HashRange;
 use storage::{ScanControl, Store};
@@ -161,7 +161,7 @@ impl Replica {
             self.replace_cell(store, address.borrow(), &old, &new)?;
         }
         if !self.is_mutated(Mutation::FloorsNotRaised) {
-            self.raise_floors(&taking.opened);
+            self.raise_floors(&theirs);
         }
         self.join_clock(&taking.opened);
         self.drop_index();
@@ -172,7 +172,8 @@ impl Replica {
             self.drop_lost_gone(store, actor, counters)?;
         }
         self.seal_what_has_come(store)?;
-        self.drain_gone(store)
+        // Cells outside the ranges that differ may hold gone dots that are now applied.
+        self.retain_gone(store, |replica, dot| !replica.is_applied(dot))
     }
 
     /// Finds a dot that one side has although the other sealed its actor without it.
@@ -248,10 +249,8 @@ impl Replica {
     }
 
     /// Raises the truncation points over the dots that arrived without log entries.
-    fn raise_floors(&mut self, opened: &StateOpened) {
+    fn raise_floors(&mut self, theirs: &Clock) {
         let mine = self.state.whole_clock();
-        let mut theirs = opened.applied.clone();
-        opened.sealed.add_to(&mut theirs);
         for (actor, runs) in theirs.difference(&mine) {
             let highest = runs.last().map_or(0, |run| run.last);
             let floor = self.state.floors.entry(actor).or_default();
@@ -291,18 +290,6 @@ impl Replica {
         self.retire_clears();
         Ok(())
     }
-
-    /// Cells outside the ranges that differ may hold gone dots that the new clock knows.
-    fn drain_gone(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
-        for cell in self.cells_with_gone(store)? {
-            let bytes = self.read_row(store, cell.borrow())?;
-            let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
-            let mut new = old.clone();
-            new.gone.retain(|dot| !self.state.is_applied(*dot));
-            self.replace_cell(store, cell.borrow(), &old, &new)?;
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -316,7 +303,7 @@ mod tests {
             let mut rng = fastrand::Rng::with_seed(seed);
             let opened = StateOpened {
                 session: wire::shard::StateSession(1),
-                applied: causality::Clock::default(),
+                applied: Clock::default(),
                 sealed: causality::Sealed::default(),
                 horizon: Millis(0),
                 clears: Vec::new(),

@@ -216,15 +216,11 @@ impl<'a> Picker<'a> {
         store: &mut dyn Store,
         shard: u16,
     ) -> Result<(Vec<SnapshotRow>, Cut), ReplicaError> {
-        while let Some(from) = self.next_start() {
+        while let Some(from) = self.start.take() {
             scan_keys(store, shard, &from, &mut |row, key, bytes| self.visit(row, key, bytes))?;
             self.end_of_scan();
         }
         Ok(self.into_rows())
-    }
-
-    fn next_start(&mut self) -> Option<Vec<u8>> {
-        self.start.take()
     }
 
     fn visit(
