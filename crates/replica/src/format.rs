@@ -3,6 +3,7 @@
 //! Drawn byte by byte in `docs/formats/store.md`. Each format starts with or is governed by a
 //! version; decoders are total.
 
+pub(crate) mod layout;
 mod record;
 mod row;
 mod state;

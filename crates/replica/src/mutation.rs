@@ -166,7 +166,7 @@ pub fn lose_version(
     dot: causality::Dot,
 ) {
     let mut group = Vec::new();
-    crate::rows::put_group(address.key, &mut group);
+    crate::format::layout::put_group(address.key, &mut group);
     let at = storage::Row { shard, group: &group, column: address.column };
     let held = store.get(at).expect("a store in memory").expect("the row is there").to_vec();
     let mut cell = crate::format::decode_cell(&held).expect("the row was written whole");
@@ -180,7 +180,7 @@ pub fn lose_version(
 #[cfg(feature = "mutation")]
 pub fn garble(store: &mut dyn storage::Store, shard: u16, address: CellAddress<'_>) {
     let mut group = Vec::new();
-    crate::rows::put_group(address.key, &mut group);
+    crate::format::layout::put_group(address.key, &mut group);
     let at = storage::Row { shard, group: &group, column: address.column };
     store.put(at, &[0xff]).expect("a store in memory");
 }

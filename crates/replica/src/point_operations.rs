@@ -10,10 +10,10 @@ use cells::{Body, Cell, CellAddress, Family, Insert, KeyAddress, Op};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
+use crate::format::layout::{HEAD_COLUMN, REGISTER, put_group};
 use crate::format::{decode_cell, only_version};
-use crate::head::Head;
+use crate::index::key_metadata::Head;
 use crate::replica::Replica;
-use crate::rows::{HEAD_COLUMN, REGISTER, put_group};
 
 /// The result of [`Replica::overwrite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

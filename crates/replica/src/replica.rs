@@ -15,20 +15,20 @@ use merkle::Tree;
 use storage::{Entry, Store};
 use wire::shard::Summary;
 
-use crate::changes::Changes;
-use crate::conflicts::Meetings;
+use crate::anti_entropy::clock_cutoff::{HeldHash, Recent};
+use crate::anti_entropy::key_exchange::ByKey;
+use crate::anti_entropy::tree_resize::Growing;
 use crate::error::ReplicaError;
 use crate::format::{decode_record, decode_state, encode_state};
-use crate::growing::Growing;
-use crate::keyed::ByKey;
+use crate::index::ranks::Ranks;
+use crate::index::totals::Totals;
 use crate::point_operations::Written;
-use crate::ranks::Ranks;
-use crate::recent::{HeldHash, Recent};
 use crate::sealing::Freeze;
 use crate::snapshot::Snapshots;
 use crate::state::DurableState;
-use crate::totals::Totals;
-use crate::watches::Watches;
+use crate::tracking::changed_keys::Changes;
+use crate::tracking::conflicts::Meetings;
+use crate::tracking::watches::Watches;
 
 /// Limits and bounds of a replica.
 #[derive(Clone, Copy, Debug)]

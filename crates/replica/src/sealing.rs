@@ -14,6 +14,8 @@
 //! it may be minted again under another dot. A higher ballot repeats the rounds; unions only count
 //! what replicas have, so a dot that was lost with its only holder drops out.
 
+pub(crate) mod remint;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Counters, Dot, NodeId, Sealed};
@@ -23,9 +25,9 @@ use wire::shard::Sealing;
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
+use crate::format::layout::{Index, read_index_cell};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
-use crate::rows::{Index, read_index_cell};
 
 /// Which attempt to retire an actor this is; higher ones override.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

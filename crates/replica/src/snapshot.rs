@@ -4,6 +4,9 @@
 //! a cell of the snapshot reads its preimage, or else the row itself. A snapshot that outgrows its
 //! budget is dropped and the receiver starts again.
 
+pub(crate) mod receiver;
+pub(crate) mod source;
+
 use std::collections::BTreeMap;
 
 use merkle::Tree;

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Counters, Dot, HybridTime, Millis, Sealed};
 
-use crate::clears::Clears;
 use crate::sealing::Freezes;
+use crate::write::pending_clears::Clears;
 
 /// The part that is written as one blob with the rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -17,9 +17,9 @@ use super::{
     ITEMS_MAX, put_clock, put_counters, put_dot, put_sealed, read_clock, read_counters, read_dot,
     read_sealed,
 };
-use crate::clears::{Clear, Clears};
 use crate::sealing::{Ballot, Freeze, Freezes};
 use crate::state::DurableState;
+use crate::write::pending_clears::{Clear, Clears};
 
 const FORMAT: u8 = 1;
 

@@ -13,14 +13,14 @@ use wire::shard::{
     StateVersion,
 };
 
-use crate::edit::gone_digest;
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
+use crate::format::layout::{first_group, is_cell_column, put_group, scan_keys, split_group};
 use crate::mutation::Mutation;
+use crate::repair::scrub::Scrubbed;
 use crate::replica::Replica;
-use crate::rows::{first_group, is_cell_column, put_group, scan_keys, split_group};
 use crate::snapshot::Snapshot;
-use crate::verifying::Scrubbed;
+use crate::write::edit::gone_digest;
 
 /// A row of the snapshot: group, column, bytes.
 pub(crate) type SnapshotRow = (Vec<u8>, Vec<u8>, Vec<u8>);

@@ -12,14 +12,14 @@ use merkle::Digest;
 use smallvec::SmallVec;
 use storage::{Row, Store};
 
-use crate::conflicts::Met;
 use crate::error::ReplicaError;
 use crate::format::encode_cell;
-use crate::head::EXPIRING_FIELDS;
+use crate::format::layout::{HEAD_COLUMN, Index, put_expiry_column, put_gone_column, put_group};
+use crate::index::key_metadata::EXPIRING_FIELDS;
+use crate::index::scores::written_score;
+use crate::index::totals::bytes_of;
 use crate::replica::Replica;
-use crate::rows::{HEAD_COLUMN, Index, put_expiry_column, put_gone_column, put_group};
-use crate::scores::written_score;
-use crate::totals::bytes_of;
+use crate::tracking::conflicts::Met;
 
 /// An inserted or dropped version: its dot, and its expiry for the index.
 type Named = (Dot, Option<Millis>);

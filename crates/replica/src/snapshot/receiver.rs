@@ -13,13 +13,13 @@ use merkle::HashRange;
 use storage::{ScanControl, Store};
 use wire::shard::{StateCell, StateCells, StateOpened};
 
-use crate::clears::Clear;
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
+use crate::format::layout::{is_cell_column, scan_keys};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
-use crate::rows::{is_cell_column, scan_keys};
-use crate::snapshot_source::snapshot_digest_of_gone;
+use crate::snapshot::source::snapshot_digest_of_gone;
+use crate::write::pending_clears::Clear;
 
 /// The staged data of a snapshot sync.
 #[derive(Debug)]

@@ -11,12 +11,12 @@ use cells::types::key;
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
 use storage::{Row, Store};
 
-use crate::edit::{Edit, Listed, Presence};
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::head::{Head, Telling, is_element};
+use crate::format::layout::HEAD_COLUMN;
+use crate::index::key_metadata::{Head, Telling, is_element};
 use crate::replica::Replica;
-use crate::rows::HEAD_COLUMN;
+use crate::write::edit::{Edit, Listed, Presence};
 
 /// The most expired keys subtracted from a shard's key count. Any more are counted until their rows
 /// are removed, which takes seconds.

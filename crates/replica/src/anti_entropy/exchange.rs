@@ -11,13 +11,13 @@ use cells::{Cell, CellAddress, Family, OwnedBody, OwnedCellAddress, OwnedOp};
 use storage::{EntryId, Row, Store};
 use wire::shard::{Group, GroupsGiven, GroupsWanted, Member, Rest, SealedPart};
 
+use crate::anti_entropy::clock_hash::sealed_hash;
 use crate::error::ReplicaError;
+use crate::format::layout::put_group;
 use crate::format::{decode_cell, decode_record, record_cell};
-use crate::hash::sealed_hash;
-use crate::inspect::entry_id;
 use crate::mutation::Mutation;
+use crate::read::inspect::entry_id;
 use crate::replica::{Condition, Replica};
-use crate::rows::put_group;
 
 /// The result of applying groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use causality::{Actor, Clock, Counters, Dot, HybridTime, Millis};
 
-use crate::hash::clock_hash;
+use crate::anti_entropy::clock_hash::clock_hash;
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 

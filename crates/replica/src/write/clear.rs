@@ -4,12 +4,12 @@ use causality::{Actor, Clock, Counters};
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace, Op, OwnedCellAddress};
 use storage::{Row, ScanControl, Store};
 
-use crate::clears::Clear;
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
+use crate::format::layout::{Index, behind, first_group, is_cell_column, put_group, scan_keys};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
-use crate::rows::{Index, behind, first_group, is_cell_column, put_group, scan_keys};
+use crate::write::pending_clears::Clear;
 
 /// A row picked for change, with its bytes.
 type Picked = (OwnedCellAddress, Vec<u8>);

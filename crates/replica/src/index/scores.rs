@@ -9,12 +9,12 @@ use cells::types::zset::{self, Toward};
 use cells::{Cell, CellAddress, Family, KeyAddress, ReadControl};
 use storage::{Row, ScanControl, Store};
 
-use crate::edit::{Edit, Listed};
 use crate::error::ReplicaError;
-use crate::head::Head;
-use crate::reading::Reader;
+use crate::format::layout::HEAD_COLUMN;
+use crate::index::key_metadata::Head;
+use crate::read::reader::Reader;
 use crate::replica::Replica;
-use crate::rows::HEAD_COLUMN;
+use crate::write::edit::{Edit, Listed};
 
 /// First byte of the index's columns; they sort after all cells of the key.
 pub(crate) const SCORE_COLUMN: u8 = 0xf0;

@@ -17,7 +17,7 @@ use storage::Store;
 
 use crate::error::ReplicaError;
 use crate::format::{decode_cell, decode_record};
-use crate::inspect::entry_id;
+use crate::read::inspect::entry_id;
 use crate::replica::Replica;
 
 /// The operations that got new dots.

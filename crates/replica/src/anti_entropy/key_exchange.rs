@@ -16,8 +16,8 @@ use merkle::Depth;
 use storage::{EntryId, Store};
 use wire::shard::{GroupsGiven, GroupsWanted, KeySum, Rest};
 
+use crate::anti_entropy::exchange::{Missed, Missing};
 use crate::error::ReplicaError;
-use crate::exchange::{Missed, Missing};
 use crate::format::record_cell;
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};

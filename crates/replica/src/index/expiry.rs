@@ -11,11 +11,11 @@ use cells::types::{KeyExpiry, key};
 use cells::{CellAddress, Family, KeyAddress, Keyspace};
 use storage::{Row, ScanControl, Store};
 
-use crate::edit::Listed;
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
+use crate::format::layout::{Index, put_end_column, read_end_column, read_expiry_column};
 use crate::replica::Replica;
-use crate::rows::{Index, put_end_column, read_end_column, read_expiry_column};
+use crate::write::edit::Listed;
 
 /// A key with data that expires at `at`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 use cells::ReadControl;
 use cells::types::zset::Toward;
 
-use crate::edit::Listed;
 use crate::error::ReplicaError;
-use crate::reading::Reader;
+use crate::read::reader::Reader;
+use crate::write::edit::Listed;
 
 /// How many members lie between two marks, when they are made.
 const STEP: u64 = 512;

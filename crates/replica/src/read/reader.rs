@@ -13,10 +13,10 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::head::Head;
+use crate::format::layout::{GROUP_PREFIX_SIZE, REGISTER, is_cell_column, put_group};
+use crate::index::key_metadata::Head;
+use crate::index::scores::SCORE_COLUMN;
 use crate::replica::Replica;
-use crate::rows::{GROUP_PREFIX_SIZE, REGISTER, is_cell_column, put_group};
-use crate::scores::SCORE_COLUMN;
 
 /// A view of one replica at a moment.
 #[derive(Debug)]

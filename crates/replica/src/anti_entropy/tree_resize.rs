@@ -9,8 +9,8 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
+use crate::format::layout::{behind, is_cell_column, scan_keys, split_group};
 use crate::replica::Replica;
-use crate::rows::{behind, is_cell_column, scan_keys, split_group};
 
 /// Whether a tree fits its elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,7 +156,7 @@ mod tests {
     use storage::MemoryStore;
 
     use super::*;
-    use crate::rows::put_group;
+    use crate::format::layout::put_group;
     use crate::{Condition, Scrubbed, Settings};
 
     /// Sets one of many strings, or adds a member to one of a few sets.

@@ -5,9 +5,9 @@ use cells::{CellAddress, KeyAddress};
 use smallvec::SmallVec;
 use storage::{ByShard, Entry, Row, Store};
 
+use crate::format::layout::put_group;
 use crate::format::record_cell;
 use crate::replica::Replica;
-use crate::rows::put_group;
 
 /// The most rows that are fetched at once.
 const ROWS_MAX: usize = 32;

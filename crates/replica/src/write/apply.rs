@@ -9,15 +9,15 @@ use causality::{Dot, Dots, Millis};
 use cells::{Body, Cell, CellAddress, Facts, KeyAddress, Op, apply};
 use storage::{EntryId, Row, Store};
 
-use crate::clears::Clears;
-use crate::edit::{Edit, Presence, Target};
 use crate::error::ReplicaError;
+use crate::format::layout::put_group;
 use crate::format::{decode_cell, decode_record, encode_cell, encode_record};
 use crate::mutation::Mutation;
-use crate::overwrite::Overwrite;
 use crate::replica::{Condition, Replica};
-use crate::rows::put_group;
 use crate::state::DurableState;
+use crate::write::edit::{Edit, Presence, Target};
+use crate::write::overwrite::Overwrite;
+use crate::write::pending_clears::Clears;
 
 /// The outcome of applying an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,11 +6,11 @@ use merkle::Tree;
 use storage::{ScanControl, Store};
 
 use crate::error::ReplicaError;
+use crate::format::layout::{is_cell_column, scan_keys};
 use crate::format::{decode_cell, encode_cell};
+use crate::index::totals::Totals;
 use crate::replica::{Condition, Replica};
-use crate::rows::{is_cell_column, scan_keys};
 use crate::snapshot::Snapshots;
-use crate::totals::Totals;
 
 impl Replica {
     /// Accepts the remaining rows of a replica that is quarantined or has lost versions: drops

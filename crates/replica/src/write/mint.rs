@@ -14,8 +14,8 @@ use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
+use crate::format::layout::put_group;
 use crate::replica::Replica;
-use crate::rows::put_group;
 
 impl Replica {
     /// Returns the dot of the next minted operation.

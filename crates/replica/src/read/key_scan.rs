@@ -6,9 +6,11 @@ use cells::{Family, KeyAddress, Keyspace};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::head::Head;
+use crate::format::layout::{
+    HEAD_COLUMN, Index, behind, first_group, put_group, read_end_column, scan_keys,
+};
+use crate::index::key_metadata::Head;
 use crate::replica::Replica;
-use crate::rows::{HEAD_COLUMN, Index, behind, first_group, put_group, read_end_column, scan_keys};
 
 /// After this many rows of one key, a scan seeks to the next key.
 const ROWS_MAX: u32 = 16;

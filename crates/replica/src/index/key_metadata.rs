@@ -16,7 +16,7 @@ use codec::{DecodeError, Reader, put_varint};
 use smallvec::SmallVec;
 
 use crate::format::COUNTER_MAX;
-use crate::scores::SCORE_COLUMN;
+use crate::index::scores::SCORE_COLUMN;
 
 /// The tag under which field versions with an expiry are counted.
 pub(crate) const EXPIRING_FIELDS: u8 = 0xf1;

@@ -13,10 +13,10 @@ use wire::shard::{LostVersion, Names, StateCell, StateCellsWanted, StateVersion}
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
+use crate::format::layout::split_group;
 use crate::replica::Replica;
-use crate::rows::split_group;
 use crate::snapshot::Snapshot;
-use crate::snapshot_source::{Cut, Picker, SnapshotRow, state_version};
+use crate::snapshot::source::{Cut, Picker, SnapshotRow, state_version};
 
 /// Versions that one of two replicas seems to have lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

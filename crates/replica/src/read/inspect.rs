@@ -4,12 +4,12 @@ use causality::{Dot, Dots, HybridTime};
 use cells::{Body, Cell, CellAddress, OwnedOp};
 use storage::{EntryId, ScanControl, Store};
 
-use crate::clears::Clear;
-use crate::conflicts::{Conflict, Conflicts};
 use crate::error::ReplicaError;
+use crate::format::layout::{is_cell_column, scan_keys};
 use crate::format::{decode_cell, decode_record};
 use crate::replica::Replica;
-use crate::rows::{is_cell_column, scan_keys};
+use crate::tracking::conflicts::{Conflict, Conflicts};
+use crate::write::pending_clears::Clear;
 
 /// The id of an operation's record in the log.
 pub(crate) fn entry_id(dot: Dot) -> EntryId {

@@ -11,12 +11,12 @@ use merkle::{Digest, Tree};
 use storage::{EntryId, Store};
 use wire::shard::{Reinstate, StateVersion, Summary};
 
-use crate::edit::gone_digest;
 use crate::error::ReplicaError;
 use crate::format::{decode_cell, record_cell};
+use crate::index::totals::{Counting, Totals};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
-use crate::totals::{Counting, Totals};
+use crate::write::edit::gone_digest;
 
 /// What a scrub found. Anything but `Sound` quarantines the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

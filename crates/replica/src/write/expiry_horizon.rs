@@ -12,9 +12,9 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
+use crate::format::layout::{Index, read_expiry_column};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
-use crate::rows::{Index, read_expiry_column};
 
 impl Replica {
     /// Returns the newest horizon that this node's clock allows.

@@ -3,7 +3,7 @@
 //! A cell holds one version and nothing else, and an operation that has seen it writes the next
 //! one. Then no key is created or deleted and no index changes: only the row, the digests and the
 //! size are updated. That is little enough to stay in the L1 instruction cache, which the general
-//! path of [`crate::edit`] does not.
+//! path of [`crate::write::edit`] does not.
 //!
 //! Invariant: the result equals that of the general path. A build with debug assertions compares
 //! them each time.
@@ -12,10 +12,10 @@ use causality::Dot;
 use cells::{Body, Cell, CellHash, Family, Insert, Op, Version};
 use storage::{Row, Store};
 
-use crate::edit::Target;
 use crate::error::ReplicaError;
 use crate::format::encode_only;
 use crate::replica::Replica;
+use crate::write::edit::Target;
 
 /// One version replaced by another.
 #[derive(Clone, Copy, Debug)]

@@ -1,0 +1,9 @@
+//! The write path: minting and applying operations, clears, and dropping expired versions.
+
+pub(crate) mod apply;
+mod clear;
+pub(crate) mod edit;
+mod expiry_horizon;
+mod mint;
+pub(crate) mod overwrite;
+pub(crate) mod pending_clears;
