@@ -9,17 +9,17 @@
 //! a file: files are appended to, replaced by renaming, removed.
 
 mod real;
+mod reserve;
 mod simulated;
-mod spare;
 #[cfg(test)]
 mod tests;
 
 use std::io;
 
 pub use real::{Chore, RealDisk};
+pub use reserve::give_back;
+pub(crate) use reserve::{WithSpare, keep_back, kept_back};
 pub use simulated::{Crash, SimDisk, SyncFault};
-pub use spare::give_back;
-pub(crate) use spare::{WithSpare, keep_back, kept_back};
 
 /// Whether a directory could be locked for one process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

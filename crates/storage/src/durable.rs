@@ -10,12 +10,12 @@
 mod budget;
 mod checkpoint;
 mod compaction;
-mod dead_runs;
-mod dropping;
-mod look;
+mod last_lookup;
 mod open;
-mod recent_seeks;
+mod range_delete;
 mod scan;
+mod seek_cache;
+mod tombstone_runs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ use crate::store::{
 use crate::table::{Blocks, Cache, Direction, Table, row_hash};
 use checkpoint::Checkpointing;
 use compaction::Compaction;
-use look::{Found, LastLook};
+use last_lookup::{Found, LastLook};
 
 pub use checkpoint::Work;
 pub use open::Recovery;
@@ -91,8 +91,8 @@ pub struct DurableStore {
     tables: Vec<Arc<Table>>,
     cache: Cache,
     range_tombstones: RangeTombstones,
-    dead_runs: dead_runs::DeadRuns,
-    recent_seeks: recent_seeks::RecentSeeks,
+    dead_runs: tombstone_runs::DeadRuns,
+    recent_seeks: seek_cache::RecentSeeks,
     states: BTreeMap<u16, Arc<[u8]>>,
     /// The content of the manifest file.
     manifest: Manifest,

@@ -6,9 +6,9 @@
 
 use codec::{DecodeError, Reader, put_varint};
 
+use crate::checksummed::{Copies, seal, unseal};
 use crate::disk::Disk;
 use crate::log::Position;
-use crate::sealed::{Copies, seal, unseal};
 use crate::store::StoreError;
 
 const NAME: &str = "identity";
@@ -40,7 +40,7 @@ pub(crate) enum Found {
 
 impl Identity {
     pub(crate) fn read(disk: &mut dyn Disk) -> Result<Found, StoreError> {
-        let Some(bytes) = crate::sealed::read(disk, NAME, "reading the identity")? else {
+        let Some(bytes) = crate::checksummed::read(disk, NAME, "reading the identity")? else {
             return Ok(Found::Nothing);
         };
         let Some((payload, copies)) = unseal(MAGIC, &bytes) else { return Ok(Found::Damaged) };
@@ -52,7 +52,7 @@ impl Identity {
 
     pub(crate) fn write(&self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let bytes = seal(MAGIC, &self.encode());
-        crate::sealed::replace(disk, NAME, &bytes, "writing the identity")
+        crate::checksummed::replace(disk, NAME, &bytes, "writing the identity")
     }
 
     fn encode(&self) -> Vec<u8> {

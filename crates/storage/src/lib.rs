@@ -40,6 +40,7 @@
 //! ```
 
 mod by_shard;
+mod checksummed;
 mod disk;
 mod durable;
 mod identity;
@@ -50,7 +51,6 @@ mod memtable;
 mod options;
 mod range_tombstones;
 mod report;
-mod sealed;
 mod store;
 mod table;
 

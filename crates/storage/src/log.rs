@@ -8,10 +8,10 @@
 //! then on and the store must be opened again. Only "no space left" is survived, when the half
 //! written bytes can be cut off; the turn then stays in the buffer.
 
-mod ahead;
 mod flushing;
+mod group_commit;
 mod index;
-mod pace;
+mod preallocation;
 mod record;
 mod recover;
 mod replay;
@@ -29,10 +29,10 @@ use crate::store::{EntryId, StoreError};
 use index::ShardIndex;
 use record::{Body, HEADER_BYTES, Record};
 
-use ahead::Ahead;
 use flushing::Reach;
 pub use flushing::{EndedFlush, PendingFlush};
-pub use pace::FlushPace;
+pub use group_commit::FlushPace;
+use preallocation::Ahead;
 pub(crate) use record::Position;
 pub(crate) use recover::{Checkpoint, ShardMarks};
 pub(crate) use replay::Replay;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use codec::{Coded, DecodeError, Reader, put_slice, put_varint};
 
+use crate::checksummed::{Copies, seal, unseal};
 use crate::disk::Disk;
 use crate::log::{Checkpoint, Position, ShardMarks};
 use crate::range_tombstones::{RangeTombstones, Ranges};
-use crate::sealed::{Copies, seal, unseal};
 use crate::store::StoreError;
 use crate::table::TableInfo;
 
@@ -45,7 +45,7 @@ pub(crate) enum Found {
 
 impl Manifest {
     pub(crate) fn read(disk: &mut dyn Disk) -> Result<Found, StoreError> {
-        let Some(bytes) = crate::sealed::read(disk, NAME, "reading the manifest")? else {
+        let Some(bytes) = crate::checksummed::read(disk, NAME, "reading the manifest")? else {
             return Ok(Found::Nothing);
         };
         let Some((payload, copies)) = unseal(MAGIC, &bytes) else { return Ok(Found::Damaged) };
@@ -57,7 +57,7 @@ impl Manifest {
 
     pub(crate) fn write(&self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let bytes = seal(MAGIC, &self.encode());
-        crate::sealed::replace(disk, NAME, &bytes, "writing the manifest")
+        crate::checksummed::replace(disk, NAME, &bytes, "writing the manifest")
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -6,19 +6,19 @@
 //! Rows older than any running checkpoint are clean: the tables have them, so they may be evicted.
 
 mod bytes;
+mod column_key;
 mod drop;
 mod evict;
-mod fetch;
 mod few;
 mod freeze;
 mod group;
+mod hash_index;
 mod leaf;
-mod lookup;
 mod many;
-mod name;
 mod one;
-mod parts;
+mod partitioned_index;
 mod pre_images;
+mod prefetch;
 mod shard;
 mod sorting;
 

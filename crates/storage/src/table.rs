@@ -7,8 +7,8 @@
 mod block;
 mod cache;
 mod cursor;
-mod ending;
 mod filter;
+mod footer;
 mod index;
 mod writer;
 
@@ -17,8 +17,8 @@ use std::sync::Arc;
 use codec::{DecodeError, Reader, put_varint};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::checksummed::{Copies, unseal};
 use crate::disk::{Disk, read_exact_at};
-use crate::sealed::{Copies, unseal};
 use crate::store::{Row, StoreError};
 use block::Block;
 use filter::Filter;

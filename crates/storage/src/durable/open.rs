@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::DurableStore;
-use super::look::LastLook;
+use super::last_lookup::LastLook;
+use crate::checksummed::Copies;
 use crate::disk::{Disk, LockOutcome, WithSpare};
 use crate::identity::{self, Identity};
 use crate::log::Log;
@@ -11,7 +12,6 @@ use crate::manifest::{self, Manifest};
 use crate::memtable::{Below, HashSeed, Memtable};
 use crate::options::Options;
 use crate::report::{Affected, Damage, Report};
-use crate::sealed::Copies;
 use crate::store::StoreError;
 use crate::table::{self, Cache, Table};
 
@@ -69,8 +69,8 @@ impl DurableStore {
         let mut store = Self {
             hash_seed,
             range_tombstones: manifest.range_tombstones.clone(),
-            dead_runs: super::dead_runs::DeadRuns::default(),
-            recent_seeks: super::recent_seeks::RecentSeeks::default(),
+            dead_runs: super::tombstone_runs::DeadRuns::default(),
+            recent_seeks: super::seek_cache::RecentSeeks::default(),
             states: manifest.states.clone(),
             next_table: manifest.next_table,
             next_age: manifest.next_age,

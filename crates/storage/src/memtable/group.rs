@@ -7,10 +7,10 @@ use std::hint::black_box;
 use std::ops::{Bound, RangeBounds};
 
 use super::HashSeed;
-use super::fetch::touch_lines;
 use super::few::{Few, FewRows};
 use super::many::{Many, ManyRows};
 use super::one::One;
+use super::prefetch::touch_lines;
 use crate::store::Opening;
 
 /// The number of checkpoints begun. Each row is stamped with the epoch of its last change.

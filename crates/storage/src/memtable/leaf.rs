@@ -8,9 +8,9 @@ use std::hint::black_box;
 use memchr::memchr_iter;
 
 use super::bytes::Bytes;
-use super::fetch::touch_lines;
+use super::column_key::Name;
 use super::group::{Column, Epoch, allocated};
-use super::name::Name;
+use super::prefetch::touch_lines;
 
 /// The most rows in a leaf; an insert shifts half of them on average.
 pub(super) const SIZE_MAX: usize = 32;

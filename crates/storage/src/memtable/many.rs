@@ -11,11 +11,11 @@ use std::slice;
 
 use super::HashSeed;
 use super::bytes::Bytes;
-use super::fetch::touch_lines;
+use super::column_key::Name;
 use super::group::{Column, Epoch};
 use super::leaf::{Held, Leaf, SIZE_MAX};
-use super::name::Name;
-use super::parts::Parts;
+use super::partitioned_index::Parts;
+use super::prefetch::touch_lines;
 
 /// Rows by column.
 #[derive(Debug)]

@@ -9,7 +9,7 @@
 
 use codec::put_varint;
 
-use super::fetch::touch_lines;
+use super::prefetch::touch_lines;
 
 /// One row in one allocation.
 #[derive(Debug)]

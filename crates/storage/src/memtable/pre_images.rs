@@ -9,7 +9,7 @@
 //! ```
 
 use super::HashSeed;
-use super::parts::Parts;
+use super::partitioned_index::Parts;
 
 /// Rows begin at multiples of this.
 const STEP: usize = 16;

@@ -4,9 +4,9 @@
 //! merged in, and the slots of removed groups are freed for reuse. A checkpoint sorts
 //! incrementally.
 
-use super::fetch::touch_groups;
 use super::group::{Body, Group};
-use super::lookup::Lookup;
+use super::hash_index::Lookup;
+use super::prefetch::touch_groups;
 use super::sorting::Sorting;
 
 /// Removed groups are swept once they take this fraction of the slots.

@@ -8,8 +8,8 @@ use std::collections::BinaryHeap;
 use std::hint::black_box;
 use std::ops::Range;
 
-use super::fetch::touch_groups;
 use super::group::Group;
+use super::prefetch::touch_groups;
 
 /// Groups per run.
 const RUN_LEN: usize = 128;

@@ -4,8 +4,8 @@
 //! manifest lists it, so a half-written file is harmless.
 
 use super::block::BlockBuilder;
-use super::ending::{Ending, PIECE_BYTES};
 use super::filter::Filter;
+use super::footer::{Ending, PIECE_BYTES};
 use super::index::Index;
 use super::{Table, TableInfo, file_name, row_hash, salt};
 use crate::disk::Disk;

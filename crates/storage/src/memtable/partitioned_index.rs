@@ -1,6 +1,6 @@
 //! A [`Lookup`] that grows a part at a time, so that no insert waits for a full rehash.
 
-use super::lookup::Lookup;
+use super::hash_index::Lookup;
 
 /// The average partition size at which another partition is split off.
 const ENTRIES_PER_PART: usize = 1 << 14;

@@ -8,7 +8,7 @@ use causality::Dot;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::CellAddress;
-use crate::joined::joined;
+use crate::concat::joined;
 
 /// The hash of a cell's address, computed once per operation and combined with each dot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

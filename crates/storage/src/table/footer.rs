@@ -2,14 +2,14 @@
 //!
 //! The footer grows with the table, so no single turn should write all of it. The checksum precedes
 //! the content, which is therefore encoded three times: for the checksum and for each copy. The
-//! format is that of [`crate::sealed`].
+//! format is that of [`crate::checksummed`].
 
 use crc32fast::Hasher;
 
 use super::META_MAGIC;
 use super::filter::Filter;
 use super::index::Index;
-use crate::sealed::{HEAD_BYTES, checksum_of_head, head};
+use crate::checksummed::{HEAD_BYTES, checksum_of_head, head};
 
 /// The approximate size of a piece.
 pub(super) const PIECE_BYTES: usize = 32 << 10;
@@ -94,7 +94,7 @@ impl Ending {
 #[cfg(test)]
 mod tests {
     use super::{Ending, Filter, Index, META_MAGIC, PIECE_BYTES};
-    use crate::sealed::{Copies, seal, unseal};
+    use crate::checksummed::{Copies, seal, unseal};
     use crate::store::Row;
     use codec::Reader;
 
