@@ -18,7 +18,7 @@ use std::io;
 
 pub use real::{Chore, RealDisk};
 pub use reserve::give_back;
-pub(crate) use reserve::{WithSpare, keep_back, kept_back};
+pub(crate) use reserve::{WithReserve, reserve_space, reserved_bytes};
 pub use simulated::{Crash, SimDisk, SyncFault};
 
 /// Whether a directory could be locked for one process.

@@ -24,16 +24,16 @@ use crate::disk::Disk;
 use crate::identity::Identity;
 use crate::log::{EndedFlush, Log, PendingFlush, Replay};
 use crate::manifest::Manifest;
-use crate::memtable::{Below, HashSeed, Hashed, Known, Memtable};
+use crate::memtable::{HashSeed, Hashed, InTables, Memtable, RowLookup};
 use crate::options::{Millis, Options};
 use crate::range_tombstones::RangeTombstones;
 use crate::store::{
-    Entry, EntryId, LogPosition, Opening, Prefetched, Row, ScanControl, Store, StoreError,
+    Entry, EntryId, FirstRows, LogPosition, Prefetched, Row, ScanControl, Store, StoreError,
 };
 use crate::table::{Blocks, Cache, Direction, Table, row_hash};
 use checkpoint::Checkpointing;
 use compaction::Compaction;
-use last_lookup::{Found, LastLook};
+use last_lookup::{Found, LastLookup};
 
 pub use checkpoint::Work;
 pub use open::Recovery;
@@ -91,8 +91,8 @@ pub struct DurableStore {
     tables: Vec<Arc<Table>>,
     cache: Cache,
     range_tombstones: RangeTombstones,
-    dead_runs: tombstone_runs::DeadRuns,
-    recent_seeks: seek_cache::RecentSeeks,
+    tombstone_runs: tombstone_runs::TombstoneRuns,
+    seek_cache: seek_cache::SeekCache,
     states: BTreeMap<u16, Arc<[u8]>>,
     /// The content of the manifest file.
     manifest: Manifest,
@@ -103,24 +103,24 @@ pub struct DurableStore {
     is_checkpoint_asked: bool,
     /// A range tombstone was added since the last checkpoint. Compaction can use it only after the
     /// next one.
-    has_new_void: bool,
+    has_new_range_tombstone: bool,
     /// The newest table when a compaction ran out of space.
-    merged_in_vain: Option<u64>,
+    failed_compaction_at: Option<u64>,
     compaction: Option<Compaction>,
     /// The memtable's budget.
     rows_bytes_max: usize,
     /// A row that was read and does not fit into memory.
     scratch: Vec<u8>,
     /// The last lookup. A copied value is in `scratch`.
-    last_look: LastLook,
+    last_lookup: LastLookup,
     /// Background work owed when the last checkpoint began, including compactions.
-    asked_bytes: usize,
+    owed_bytes: usize,
     /// Background work done since then.
     worked_bytes: usize,
     table_bytes_written: u64,
     /// Cached estimate of the table bytes under range tombstones.
-    void_bytes: Option<u64>,
-    turns_since_look: u32,
+    dropped_bytes: Option<u64>,
+    turns_since_disk_check: u32,
     disk_free_bytes: u64,
 }
 
@@ -216,7 +216,7 @@ impl DurableStore {
         write(&mut self.log, &mut *self.disk)?;
         // Nothing else records a segment that has no successor yet.
         self.is_identity_changed |= self.log.segment() != segment;
-        self.look_after_budgets()
+        self.enforce_budgets()
     }
 
     fn write_identity(&mut self) -> Result<(), StoreError> {
@@ -234,15 +234,15 @@ impl DurableStore {
 
     /// Returns the tables that may have rows of a shard, newest first.
     fn tables_of(&self, shard: u16) -> impl Iterator<Item = &Arc<Table>> {
-        let floor = self.range_tombstones.of_shard(shard);
-        self.tables.iter().take_while(move |table| table.info.age >= floor)
+        let age_min = self.range_tombstones.of_shard(shard);
+        self.tables.iter().take_while(move |table| table.info.age >= age_min)
     }
 
     fn find_in_tables(&mut self, at: Hashed<'_>) -> Result<Option<Vec<u8>>, StoreError> {
         let hash = row_hash(at.hash, at.row.column);
-        let floor = self.range_tombstones.of_group(at.row.shard, at.row.group);
+        let age_min = self.range_tombstones.of_group(at.row.shard, at.row.group);
         let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
-        for table in self.tables.iter().take_while(|table| table.info.age >= floor) {
+        for table in self.tables.iter().take_while(|table| table.info.age >= age_min) {
             if table.may_contain(hash)
                 && let Some(found) = table.get(&mut blocks, at.row)?
             {
@@ -253,16 +253,24 @@ impl DurableStore {
     }
 
     /// Returns whether any table may have rows of a group.
-    fn below(tables: &[Arc<Table>], range_tombstones: &RangeTombstones, at: Hashed<'_>) -> Below {
-        let floor = range_tombstones.of_group(at.row.shard, at.row.group);
-        let mut tables = tables.iter().take_while(|table| table.info.age >= floor);
-        if tables.any(|table| table.may_contain(at.hash)) { Below::Possible } else { Below::Absent }
+    fn below(
+        tables: &[Arc<Table>],
+        range_tombstones: &RangeTombstones,
+        at: Hashed<'_>,
+    ) -> InTables {
+        let age_min = range_tombstones.of_group(at.row.shard, at.row.group);
+        let mut tables = tables.iter().take_while(|table| table.info.age >= age_min);
+        if tables.any(|table| table.may_contain(at.hash)) {
+            InTables::Possible
+        } else {
+            InTables::Absent
+        }
     }
 }
 
 impl Store for DurableStore {
     fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError> {
-        match self.last_look.of(row) {
+        match self.last_lookup.of(row) {
             Some(Found::Value) => return Ok(Some(&self.scratch)),
             Some(Found::Nothing) => return Ok(None),
             Some(Found::Live(slot)) => return Ok(self.memtable.value(row, slot)),
@@ -271,36 +279,36 @@ impl Store for DurableStore {
         let at = self.hashed(row);
         let (known, mut slot) = self.memtable.known(at, &mut self.scratch);
         match known {
-            Known::Copied => {
-                self.last_look.remember(row, Found::Value);
+            RowLookup::Copied => {
+                self.last_lookup.remember(row, Found::Value);
                 return Ok(Some(&self.scratch));
             }
-            Known::Missing => {
-                self.last_look.remember(row, Found::Nothing);
+            RowLookup::Missing => {
+                self.last_lookup.remember(row, Found::Nothing);
                 return Ok(None);
             }
-            Known::Removed => return Ok(None),
-            Known::Nothing => {
+            RowLookup::Removed => return Ok(None),
+            RowLookup::Nothing => {
                 let Some(value) = self.find_in_tables(at)? else { return Ok(None) };
                 self.make_room(value.len());
                 if self.memtable.bytes() > self.rows_bytes_max {
-                    self.last_look.forget();
+                    self.last_lookup.forget();
                     self.scratch = value;
                     return Ok(Some(&self.scratch));
                 }
                 slot = self.memtable.load(at, &value);
             }
-            Known::Live => self.last_look.remember(row, Found::Live(slot)),
+            RowLookup::Live => self.last_lookup.remember(row, Found::Live(slot)),
         }
         Ok(self.memtable.value(row, slot))
     }
 
-    fn opening(&mut self, shard: u16, group: &[u8]) -> Option<Opening<'_>> {
+    fn opening(&mut self, shard: u16, group: &[u8]) -> Option<FirstRows<'_>> {
         self.memtable.opening(self.hashed(Row { shard, group, column: &[] }))
     }
 
     fn prefetched(&self, row: Row<'_>) -> Option<Prefetched> {
-        self.memtable.are_far().then(|| self.hash_seed.prefetched(row))
+        self.memtable.is_worth_prefetching().then(|| self.hash_seed.prefetched(row))
     }
 
     fn fetch(&self, rows: &[Prefetched]) {
@@ -308,17 +316,17 @@ impl Store for DurableStore {
     }
 
     fn put(&mut self, row: Row<'_>, value: &[u8]) -> Result<(), StoreError> {
-        self.last_look.forget();
+        self.last_lookup.forget();
         self.make_room(value.len());
         let at = self.hashed(row);
         let (tables, range_tombstones) = (&self.tables, &self.range_tombstones);
-        self.dead_runs.split(at.hash, row);
+        self.tombstone_runs.split(at.hash, row);
         self.memtable.put(at, value, || Self::below(tables, range_tombstones, at));
         Ok(())
     }
 
     fn delete(&mut self, row: Row<'_>) -> Result<(), StoreError> {
-        self.last_look.forget();
+        self.last_lookup.forget();
         let at = self.hashed(row);
         let (tables, range_tombstones) = (&self.tables, &self.range_tombstones);
         self.memtable.delete(at, || Self::below(tables, range_tombstones, at));
@@ -392,12 +400,12 @@ impl Store for DurableStore {
     }
 
     fn drop_groups(&mut self, shard: u16, from: &[u8], to: &[u8]) -> Result<(), StoreError> {
-        self.last_look.forget();
+        self.last_lookup.forget();
         self.drop_range(shard, from, to)
     }
 
     fn drop_shard(&mut self, shard: u16) -> Result<(), StoreError> {
-        self.last_look.forget();
+        self.last_lookup.forget();
         self.log.drop_shard(&mut *self.disk, shard)?;
         self.memtable.drop_shard(shard);
         self.states.remove(&shard);
@@ -405,7 +413,7 @@ impl Store for DurableStore {
             checkpointing.drop_shard(shard);
         }
         self.range_tombstones.drop_shard(shard, self.next_age);
-        self.void_bytes = None;
+        self.dropped_bytes = None;
         Ok(())
     }
 }

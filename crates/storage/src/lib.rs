@@ -64,5 +64,5 @@ pub use memory::MemoryStore;
 pub use options::{FlushPolicy, Millis, Options};
 pub use report::{Affected, Cut, Damage, Report};
 pub use store::{
-    Entry, EntryId, LogPosition, Opening, Prefetched, Row, ScanControl, Store, StoreError,
+    Entry, EntryId, FirstRows, LogPosition, Prefetched, Row, ScanControl, Store, StoreError,
 };

@@ -29,10 +29,10 @@ use crate::store::{EntryId, StoreError};
 use index::ShardIndex;
 use record::{Body, HEADER_BYTES, Record};
 
-use flushing::Reach;
+use flushing::WrittenOffset;
 pub use flushing::{EndedFlush, PendingFlush};
 pub use group_commit::FlushPace;
-use preallocation::Ahead;
+use preallocation::Preallocation;
 pub(crate) use record::Position;
 pub(crate) use recover::{Checkpoint, ShardMarks};
 pub(crate) use replay::Replay;
@@ -64,11 +64,11 @@ pub(crate) struct Log {
     /// A background flush is running.
     is_flushing: bool,
     /// How far the active segment is written, for that flush.
-    reach: Reach,
+    written_offset: WrittenOffset,
     /// The active segment's file may be longer than what was written.
-    ahead: Ahead,
+    preallocation: Preallocation,
     /// Segments to delete once the log is durable up to the position after their `DropSegment`.
-    doomed: Vec<(u32, Position)>,
+    obsolete: Vec<(u32, Position)>,
     is_failed: bool,
 }
 
@@ -204,8 +204,8 @@ impl Log {
     pub(crate) fn close(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         self.flush(disk)?;
         let (name, end) = (&self.segments[&self.active].name, self.written.offset());
-        if self.ahead.is_beyond(end) {
-            let trimmed = self.ahead.trim(disk, name, end);
+        if self.preallocation.is_beyond(end) {
+            let trimmed = self.preallocation.trim(disk, name, end);
             trimmed.map_err(|source| StoreError::Disk { doing: "closing the log", source })?;
         }
         Ok(())
@@ -221,13 +221,13 @@ impl Log {
         let unneeded = self.segments.iter().filter(|(number, segment)| {
             **number < checkpoint.segment() && **number != self.active && segment.entries == 0
         });
-        let going: BTreeSet<u32> = self.doomed.iter().map(|(number, _)| *number).collect();
+        let going: BTreeSet<u32> = self.obsolete.iter().map(|(number, _)| *number).collect();
         let unneeded: Vec<u32> =
             unneeded.map(|(number, _)| *number).filter(|number| !going.contains(number)).collect();
         for segment in unneeded {
             self.make_room(disk)?;
             self.push(0, Body::DropSegment { segment });
-            self.doomed.push((segment, self.end()));
+            self.obsolete.push((segment, self.end()));
         }
         Ok(())
     }
@@ -339,10 +339,11 @@ impl Log {
             self.stamped = self.synced;
         }
         let active = self.segments.get_mut(&self.active).expect("the active segment is listed");
-        let written = self.ahead.write(disk, &active.name, active.end, &mut self.buffer);
+        let written = self.preallocation.write(disk, &active.name, active.end, &mut self.buffer);
         if let Err(source) = written {
             let is_full = source.kind() == io::ErrorKind::StorageFull;
-            let is_undone = is_full && self.ahead.trim(disk, &active.name, active.end).is_ok();
+            let is_undone =
+                is_full && self.preallocation.trim(disk, &active.name, active.end).is_ok();
             if is_undone {
                 return Err(StoreError::Full { what: "disk" });
             }
@@ -350,7 +351,7 @@ impl Log {
             return Err(StoreError::Disk { doing: "writing the log", source });
         }
         self.written = self.end();
-        self.reach.set(self.written.offset());
+        self.written_offset.set(self.written.offset());
         self.buffer.clear();
         self.segments.entry(self.active).and_modify(|held| held.end = self.written.offset());
         Ok(())
@@ -366,13 +367,15 @@ impl Log {
             }
             self.synced = self.written;
         }
-        self.remove_doomed(disk)
+        self.remove_obsolete(disk)
     }
 
     /// Deletes the segments whose `DropSegment` record is durable.
-    fn remove_doomed(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
+    fn remove_obsolete(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let synced = self.synced;
-        for (number, _) in self.doomed.extract_if(.., |(_, told_before)| *told_before <= synced) {
+        for (number, _) in
+            self.obsolete.extract_if(.., |(_, logged_before)| *logged_before <= synced)
+        {
             if let Some(segment) = self.segments.remove(&number) {
                 disk.remove(&segment.name)
                     .map_err(|source| StoreError::Disk { doing: "removing a segment", source })?;
@@ -393,7 +396,7 @@ impl Log {
             return Ok(());
         }
         assert!(self.buffer.is_empty(), "a segment ends between turns");
-        assert!(!self.ahead.is_beyond(self.written.offset()), "zeros end with the segment");
+        assert!(!self.preallocation.is_beyond(self.written.offset()), "zeros end with the segment");
         self.sync(disk)?;
         self.start_segment(disk, self.active + 1, self.written)
     }
@@ -431,8 +434,8 @@ impl Log {
         let end = u32::try_from(bytes.len()).expect("a start record is short");
         self.segments.insert(number, Segment { name, end, entries: 0 });
         self.active = number;
-        self.reach = Reach::new(end);
-        self.ahead = Ahead::new(self.policy, self.segment_bytes, end);
+        self.written_offset = WrittenOffset::new(end);
+        self.preallocation = Preallocation::new(self.policy, self.segment_bytes, end);
         self.written = Position::new(number, end);
         self.synced = self.written;
         Ok(())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use crate::store::{EntryId, Opening, Row, ScanControl, Store, StoreError};
+use crate::store::{EntryId, FirstRows, Row, ScanControl, Store, StoreError};
 
 type Columns = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -43,7 +43,7 @@ impl Store for MemoryStore {
         Ok(self.columns(row).and_then(|columns| columns.get(row.column)).map(Vec::as_slice))
     }
 
-    fn opening(&mut self, shard: u16, group: &[u8]) -> Option<Opening<'_>> {
+    fn opening(&mut self, shard: u16, group: &[u8]) -> Option<FirstRows<'_>> {
         let columns = self.columns(Row { shard, group, column: &[] });
         let mut rows = columns.into_iter().flatten();
         let mut next = || rows.next().map(|(column, value)| (column.as_slice(), value.as_slice()));
@@ -144,12 +144,12 @@ impl Store for MemoryStore {
 
     fn forget(&mut self, shard: u16, actor: u64, through: u64) -> Result<(), StoreError> {
         let Some(shard) = self.shards.get_mut(&shard) else { return Ok(()) };
-        let doomed: Vec<EntryId> = shard
+        let obsolete: Vec<EntryId> = shard
             .log
             .range(EntryId { actor, counter: 0 }..=EntryId { actor, counter: through })
             .map(|(id, _)| *id)
             .collect();
-        for id in doomed {
+        for id in obsolete {
             shard.log.remove(&id);
         }
         Ok(())

@@ -27,7 +27,7 @@ use std::ops::Bound;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::by_shard::ByShard;
-use crate::store::{Opening, Prefetched, Row};
+use crate::store::{FirstRows, Prefetched, Row};
 use evict::Eviction;
 use freeze::Freeze;
 use group::{Body, Columns, Epoch, Group, LOADED};
@@ -35,11 +35,11 @@ use one::One;
 use shard::ShardRows;
 
 pub(crate) use freeze::Slice;
-pub(crate) use group::Known;
+pub(crate) use group::RowLookup;
 
 /// Whether the tables may have rows of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Below {
+pub(crate) enum InTables {
     /// No table has rows of it.
     Absent,
     /// Some table may.
@@ -108,10 +108,10 @@ pub(crate) struct Memtable {
 
 impl Memtable {
     /// Creates an empty memtable; `below` is whether any tables exist.
-    pub(crate) fn new(seed: HashSeed, below: Below) -> Self {
+    pub(crate) fn new(seed: HashSeed, below: InTables) -> Self {
         Self {
             seed,
-            shards: Shards { held: ByShard::default(), are_whole: below == Below::Absent },
+            shards: Shards { held: ByShard::default(), are_whole: below == InTables::Absent },
             epoch: LOADED + 1,
             flushed: LOADED,
             freeze: None,
@@ -124,20 +124,20 @@ impl Memtable {
     }
 
     /// Looks up a row; also returns the slot of its group.
-    pub(crate) fn known(&mut self, at: Hashed<'_>, short: &mut Vec<u8>) -> (Known, u32) {
+    pub(crate) fn known(&mut self, at: Hashed<'_>, short: &mut Vec<u8>) -> (RowLookup, u32) {
         let rows = self.shards.shard_mut(at.row.shard);
-        let unknown = if rows.is_whole { Known::Removed } else { Known::Nothing };
+        let unknown = if rows.is_whole { RowLookup::Removed } else { RowLookup::Nothing };
         let Some(slot) = rows.find(at.hash, at.row.group) else { return (unknown, 0) };
         let group = rows.group_mut(slot);
         group.is_used = true;
         match group.known(at.row.column, short) {
-            Known::Nothing => (unknown, slot),
+            RowLookup::Nothing => (unknown, slot),
             known => (known, slot),
         }
     }
 
     /// Returns the first live rows of a group that is in memory as a whole.
-    pub(crate) fn opening(&mut self, at: Hashed<'_>) -> Option<Opening<'_>> {
+    pub(crate) fn opening(&mut self, at: Hashed<'_>) -> Option<FirstRows<'_>> {
         let rows = self.shards.shard_mut(at.row.shard);
         let is_whole = rows.is_whole;
         let Some(slot) = rows.find(at.hash, at.row.group) else {
@@ -156,10 +156,10 @@ impl Memtable {
     }
 
     /// Changes a row; `below` is called only when its group is not in memory yet.
-    pub(crate) fn put(&mut self, at: Hashed<'_>, value: &[u8], below: impl FnOnce() -> Below) {
+    pub(crate) fn put(&mut self, at: Hashed<'_>, value: &[u8], below: impl FnOnce() -> InTables) {
         let rows = self.shards.shard_mut(at.row.shard);
         let Some(slot) = rows.find(at.hash, at.row.group) else {
-            let below = if rows.is_whole { Below::Absent } else { below() };
+            let below = if rows.is_whole { InTables::Absent } else { below() };
             self.insert(at, Some(value), self.epoch, below);
             return;
         };
@@ -176,16 +176,16 @@ impl Memtable {
     }
 
     /// Removes a row; `below` is called only when its group is not in memory yet.
-    pub(crate) fn delete(&mut self, at: Hashed<'_>, below: impl FnOnce() -> Below) {
+    pub(crate) fn delete(&mut self, at: Hashed<'_>, below: impl FnOnce() -> InTables) {
         let rows = self.shards.shard_mut(at.row.shard);
         let Some(slot) = rows.find(at.hash, at.row.group) else {
-            if !rows.is_whole && below() == Below::Possible {
-                self.insert(at, None, self.epoch, Below::Possible);
+            if !rows.is_whole && below() == InTables::Possible {
+                self.insert(at, None, self.epoch, InTables::Possible);
             }
             return;
         };
         let group = rows.group(slot);
-        if group.is_absent_below && self.freeze.is_none() {
+        if group.is_memory_only && self.freeze.is_none() {
             return self.take(at, slot);
         }
         if group.is_complete && group.row(at.row.column).is_none() {
@@ -213,7 +213,7 @@ impl Memtable {
             self.bytes = self.bytes + group.bytes() - before;
             return slot;
         }
-        self.insert(at, Some(value), LOADED, Below::Possible)
+        self.insert(at, Some(value), LOADED, InTables::Possible)
     }
 
     /// Removes everything of a shard.
@@ -245,20 +245,20 @@ impl Memtable {
     }
 
     /// Sorts a shard's groups before a scan.
-    pub(crate) fn tidy(&mut self, shard: u16) {
+    pub(crate) fn sort(&mut self, shard: u16) {
         if let Some(rows) = self.shards.held.get_mut(shard) {
             let before = rows.overhead_bytes();
-            rows.tidy();
+            rows.sort();
             self.bytes = self.bytes + rows.overhead_bytes() - before;
         }
     }
 
-    /// Like [`Memtable::tidy`], but incremental, for the groups present at its start. True when
+    /// Like [`Memtable::sort`], but incremental, for the groups present at its start. True when
     /// done.
-    fn tidy_some(&mut self, shard: u16, left: &mut usize) -> bool {
+    fn sort_some(&mut self, shard: u16, left: &mut usize) -> bool {
         let Some(rows) = self.shards.held.get_mut(shard) else { return true };
         let before = rows.overhead_bytes();
-        let is_done = rows.tidy_some(left);
+        let is_done = rows.sort_some(left);
         self.bytes = self.bytes + rows.overhead_bytes() - before;
         is_done
     }
@@ -307,12 +307,18 @@ impl Memtable {
         self.changed_count += 1;
     }
 
-    fn insert(&mut self, at: Hashed<'_>, value: Option<&[u8]>, epoch: Epoch, below: Below) -> u32 {
+    fn insert(
+        &mut self,
+        at: Hashed<'_>,
+        value: Option<&[u8]>,
+        epoch: Epoch,
+        below: InTables,
+    ) -> u32 {
         let group = Group {
             epoch,
             is_used: true,
-            is_complete: below == Below::Absent,
-            is_absent_below: below == Below::Absent,
+            is_complete: below == InTables::Absent,
+            is_memory_only: below == InTables::Absent,
             body: Body::One(One::new(at.row.group, at.row.column, value)),
         };
         self.bytes += group.bytes();

@@ -39,7 +39,7 @@ impl RangeTombstones {
 
     /// Forgets range tombstones that no table predates.
     pub(crate) fn forget(&mut self, oldest: u64) {
-        self.shards.retain(|_, floor| *floor > oldest);
+        self.shards.retain(|_, age_min| *age_min > oldest);
         self.ranges.forget(oldest);
     }
 
@@ -55,9 +55,9 @@ impl RangeTombstones {
     /// Encodes the range tombstones of shards; the ranges are encoded separately.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, self.shards.len() as u64);
-        for (shard, floor) in &self.shards {
+        for (shard, age_min) in &self.shards {
             put_varint(out, u64::from(*shard));
-            put_varint(out, *floor);
+            put_varint(out, *age_min);
         }
     }
 

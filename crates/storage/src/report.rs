@@ -61,7 +61,7 @@ impl Damage {
     /// Returns whether rows of some shard may be wrong, so that it must be quarantined.
     #[must_use]
     pub fn loses_rows(&self) -> bool {
-        let is_nobody = matches!(&self.affected, Affected::Shards(shards) if shards.is_empty());
-        !self.is_covered && !is_nobody
+        let is_harmless = matches!(&self.affected, Affected::Shards(shards) if shards.is_empty());
+        !self.is_covered && !is_harmless
     }
 }

@@ -26,7 +26,7 @@ pub struct Prefetched {
 }
 
 /// Column and value of a group's first two rows, as far as they exist.
-pub type Opening<'a> = [Option<(&'a [u8], &'a [u8])>; 2];
+pub type FirstRows<'a> = [Option<(&'a [u8], &'a [u8])>; 2];
 
 /// The id of one entry of the operation log within its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,7 +100,7 @@ pub trait Store: fmt::Debug {
     fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError>;
 
     /// Returns a group's first rows if one lookup in memory can find them.
-    fn opening(&mut self, shard: u16, group: &[u8]) -> Option<Opening<'_>> {
+    fn opening(&mut self, shard: u16, group: &[u8]) -> Option<FirstRows<'_>> {
         let _ = (shard, group);
         None
     }

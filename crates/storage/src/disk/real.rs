@@ -25,13 +25,13 @@ pub struct RealDisk {
 }
 
 /// Bytes written back at a time ahead of a sync, to keep the sync short.
-const WRITE_OUT_BYTES: u64 = 1 << 20;
+const WRITEBACK_BYTES: u64 = 1 << 20;
 
 /// An open file, and the bytes written since its last writeback or sync.
 #[derive(Debug)]
 struct Opened {
     file: File,
-    untold: u64,
+    dirty_bytes: u64,
 }
 
 /// A slow system call that can run in the background.
@@ -57,7 +57,7 @@ impl RealDisk {
     fn opened(&mut self, name: &str) -> io::Result<&mut Opened> {
         if !self.files.contains_key(name) {
             let file = OpenOptions::new().read(true).write(true).open(self.directory.join(name))?;
-            self.files.insert(name.to_owned(), Opened { file, untold: 0 });
+            self.files.insert(name.to_owned(), Opened { file, dirty_bytes: 0 });
         }
         Ok(self.files.get_mut(name).expect("the file was opened just now"))
     }
@@ -67,7 +67,7 @@ impl RealDisk {
             let path = self.directory.join(name);
             let mut options = OpenOptions::new();
             let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
-            self.files.insert(name.to_owned(), Opened { file, untold: 0 });
+            self.files.insert(name.to_owned(), Opened { file, dirty_bytes: 0 });
         }
         Ok(self.files.get_mut(name).expect("the file was opened just now"))
     }
@@ -76,21 +76,22 @@ impl RealDisk {
     fn write(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let held = self.opened(name)?;
         held.file.write_all_at(bytes, offset)?;
-        held.untold += bytes.len() as u64;
-        if held.untold < WRITE_OUT_BYTES {
+        held.dirty_bytes += bytes.len() as u64;
+        if held.dirty_bytes < WRITEBACK_BYTES {
             return Ok(());
         }
-        let from = (offset + bytes.len() as u64).saturating_sub(std::mem::take(&mut held.untold));
+        let from =
+            (offset + bytes.len() as u64).saturating_sub(std::mem::take(&mut held.dirty_bytes));
         let file = held.file.try_clone();
         if let (Some(helper), Ok(file)) = (&self.helper, file) {
-            let _ = helper.send(Box::new(move || write_out(&file, from)));
+            let _ = helper.send(Box::new(move || start_writeback(&file, from)));
         }
         Ok(())
     }
 
     /// Reopens a file: an IO error is reported once per open file, so one handle cannot hide it
     /// from another.
-    fn opened_apart(&self, name: &str) -> io::Result<File> {
+    fn reopen(&self, name: &str) -> io::Result<File> {
         OpenOptions::new().write(true).open(self.directory.join(name))
     }
 }
@@ -98,13 +99,13 @@ impl RealDisk {
 /// Starts writeback of a file from an offset. It is not a sync, which would consume an error that
 /// the real sync must see.
 #[cfg(target_os = "linux")]
-fn write_out(file: &File, from: u64) {
+fn start_writeback(file: &File, from: u64) {
     // `DontNeed` makes the kernel start writing the dirty pages.
     let _ = rustix::fs::fadvise(file, from, None, rustix::fs::Advice::DontNeed);
 }
 
 #[cfg(not(target_os = "linux"))]
-fn write_out(_: &File, _: u64) {}
+fn start_writeback(_: &File, _: u64) {}
 
 impl Disk for RealDisk {
     fn append(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
@@ -150,13 +151,13 @@ impl Disk for RealDisk {
 
     fn sync(&mut self, name: &str) -> io::Result<()> {
         let held = self.opened(name)?;
-        held.untold = 0;
+        held.dirty_bytes = 0;
         held.file.sync_data()
     }
 
     fn sync_task(&mut self, name: &str) -> io::Result<SyncTask> {
-        self.opened(name)?.untold = 0;
-        let file = self.opened_apart(name)?;
+        self.opened(name)?.dirty_bytes = 0;
+        let file = self.reopen(name)?;
         Ok(Box::new(move || file.sync_data()))
     }
 
@@ -177,7 +178,7 @@ impl Disk for RealDisk {
         // The space is freed on the last close, which the background thread does.
         let file = match self.files.remove(name) {
             Some(held) => held.file,
-            None => self.opened_apart(name)?,
+            None => self.reopen(name)?,
         };
         fs::remove_file(self.directory.join(name))?;
         if let Some(helper) = &self.helper {

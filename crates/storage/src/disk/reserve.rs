@@ -14,17 +14,17 @@ const NAME: &str = "spare";
 
 /// A disk with reserved space.
 #[derive(Debug)]
-pub(crate) struct WithSpare<D> {
+pub(crate) struct WithReserve<D> {
     disk: D,
 }
 
-impl<D: Disk> WithSpare<D> {
+impl<D: Disk> WithReserve<D> {
     pub(crate) const fn new(disk: D) -> Self {
         Self { disk }
     }
 
     /// Runs `act`; if the disk is full, releases the reserve and retries.
-    fn insist<T>(
+    fn retry_if_full<T>(
         &mut self,
         name: &str,
         mut act: impl FnMut(&mut D) -> io::Result<T>,
@@ -42,13 +42,13 @@ impl<D: Disk> WithSpare<D> {
     }
 }
 
-pub(crate) fn kept_back(disk: &mut dyn Disk) -> u64 {
+pub(crate) fn reserved_bytes(disk: &mut dyn Disk) -> u64 {
     disk.len(NAME).unwrap_or(0)
 }
 
 /// Reserves `bytes`, unless that much is already reserved.
-pub(crate) fn keep_back(disk: &mut dyn Disk, bytes: u64) -> io::Result<()> {
-    if kept_back(disk) >= bytes {
+pub(crate) fn reserve_space(disk: &mut dyn Disk, bytes: u64) -> io::Result<()> {
+    if reserved_bytes(disk) >= bytes {
         return Ok(());
     }
     disk.allocate(NAME, bytes)
@@ -56,13 +56,13 @@ pub(crate) fn keep_back(disk: &mut dyn Disk, bytes: u64) -> io::Result<()> {
 
 /// Releases the space reserved for a full disk; returns whether there was any.
 pub fn give_back(disk: &mut dyn Disk) -> bool {
-    kept_back(disk) > 0 && disk.cut(NAME, 0).is_ok()
+    reserved_bytes(disk) > 0 && disk.cut(NAME, 0).is_ok()
 }
 
-impl<D: Disk> Disk for WithSpare<D> {
+impl<D: Disk> Disk for WithReserve<D> {
     fn append(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let end = self.disk.len(name).unwrap_or(0);
-        self.insist(name, |disk| {
+        self.retry_if_full(name, |disk| {
             // A part of the bytes may be there already.
             if disk.len(name).is_ok_and(|len| len > end) {
                 disk.cut(name, end)?;
@@ -72,7 +72,7 @@ impl<D: Disk> Disk for WithSpare<D> {
     }
 
     fn write_at(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.insist(name, |disk| disk.write_at(name, offset, bytes))
+        self.retry_if_full(name, |disk| disk.write_at(name, offset, bytes))
     }
 
     fn allocate(&mut self, name: &str, len: u64) -> io::Result<()> {
@@ -104,7 +104,7 @@ impl<D: Disk> Disk for WithSpare<D> {
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
-        self.insist(to, |disk| disk.rename(from, to))
+        self.retry_if_full(to, |disk| disk.rename(from, to))
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {

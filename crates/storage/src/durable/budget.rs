@@ -8,7 +8,7 @@
 use super::checkpoint::Checkpointing;
 use super::compaction::Compaction;
 use super::{DurableStore, Usage};
-use crate::disk::{keep_back, kept_back};
+use crate::disk::{reserve_space, reserved_bytes};
 use crate::store::StoreError;
 
 /// The fraction of the budget reserved for writes accepted between two stall checks.
@@ -23,10 +23,10 @@ const BYTES_PER_STEP: usize = 16;
 /// Eviction steps at the end of a turn.
 const STEPS_OF_TURN: usize = 8192;
 /// The disk reserve is this fraction of the minimum free space, up to a bound.
-const SPARE_PART: u64 = 8;
-const SPARE_BYTES_MAX: u64 = 32 << 20;
+const DISK_RESERVE_PART: u64 = 8;
+const DISK_RESERVE_BYTES_MAX: u64 = 32 << 20;
 /// Turns between checks of free disk space.
-const TURNS_PER_LOOK: u32 = 64;
+const TURNS_PER_DISK_CHECK: u32 = 64;
 
 impl DurableStore {
     /// Returns the memory and disk usage.
@@ -71,7 +71,7 @@ impl DurableStore {
 
     /// Evicts clean rows until the memtable is slightly under its budget.
     fn evict(&mut self, steps_max: usize) {
-        self.last_look.forget();
+        self.last_lookup.forget();
         let room = ROOM_BYTES.min(self.rows_bytes_max / 16);
         self.memtable.evict(self.rows_bytes_max - room, steps_max);
     }
@@ -87,28 +87,28 @@ impl DurableStore {
     }
 
     /// Enforces the budgets at the end of a turn.
-    pub(super) fn look_after_budgets(&mut self) -> Result<(), StoreError> {
+    pub(super) fn enforce_budgets(&mut self) -> Result<(), StoreError> {
         if self.memtable.bytes() > self.rows_bytes_max {
             self.evict(STEPS_OF_TURN);
         }
-        self.turns_since_look += 1;
-        if self.turns_since_look >= TURNS_PER_LOOK {
-            self.look_at_disk()?;
+        self.turns_since_disk_check += 1;
+        if self.turns_since_disk_check >= TURNS_PER_DISK_CHECK {
+            self.check_disk()?;
         }
         Ok(())
     }
 
     /// Refreshes the free space, deletes unneeded segments and restores the disk reserve.
-    pub(super) fn look_at_disk(&mut self) -> Result<(), StoreError> {
-        self.turns_since_look = 0;
+    pub(super) fn check_disk(&mut self) -> Result<(), StoreError> {
+        self.turns_since_disk_check = 0;
         let free = self.free_bytes()?;
-        self.disk_free_bytes = free.saturating_add(kept_back(&mut *self.disk));
+        self.disk_free_bytes = free.saturating_add(reserved_bytes(&mut *self.disk));
         // Entries before the last checkpoint may have been forgotten since.
         self.log.release(&mut *self.disk, self.manifest.log.position)?;
-        let spare = (self.options.free_bytes_min / SPARE_PART).min(SPARE_BYTES_MAX);
+        let spare = (self.options.free_bytes_min / DISK_RESERVE_PART).min(DISK_RESERVE_BYTES_MAX);
         if spare > 0 && free > self.options.free_bytes_min.saturating_add(2 * spare) {
             // Some file systems cannot preallocate; a full disk then stalls writes.
-            let _ = keep_back(&mut *self.disk, spare);
+            let _ = reserve_space(&mut *self.disk, spare);
         }
         self.share_memory();
         Ok(())

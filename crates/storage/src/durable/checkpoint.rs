@@ -68,7 +68,7 @@ impl DurableStore {
             && (self.is_checkpoint_asked
                 || self.is_crowded()
                 || self.is_disk_low()
-                    && (self.has_new_void
+                    && (self.has_new_range_tombstone
                         || self.memtable.changed_count() >= ROWS_ON_LOW_DISK
                         || log_bytes >= LOG_BYTES_ON_LOW_DISK)
                 || self.memtable.changed_bytes() >= self.changed_bytes_max()
@@ -81,7 +81,7 @@ impl DurableStore {
         if self.checkpointing.is_some() {
             return;
         }
-        (self.is_checkpoint_asked, self.has_new_void) = (false, false);
+        (self.is_checkpoint_asked, self.has_new_range_tombstone) = (false, false);
         let number = self.take_table_number();
         let age = self.next_age;
         self.next_age += 1;
@@ -89,9 +89,9 @@ impl DurableStore {
             TableWriter::new(self.hash_seed, (number, age, 0), self.memtable.changed_count());
         let (log, states) = (self.log.checkpoint(), self.states.clone());
         let ranges = self.range_tombstones.ranges.clone();
-        let left = self.asked_bytes.saturating_sub(self.worked_bytes);
+        let left = self.owed_bytes.saturating_sub(self.worked_bytes);
         let more = self.memtable.changed_bytes().saturating_mul(WORK_PER_CHANGE);
-        (self.asked_bytes, self.worked_bytes) = (left.saturating_add(more), 0);
+        (self.owed_bytes, self.worked_bytes) = (left.saturating_add(more), 0);
         self.memtable.freeze();
         self.checkpointing =
             Some(Checkpointing { log, states, ranges, writer, has_all_rows: false });
@@ -104,7 +104,7 @@ impl DurableStore {
     pub fn due_work(&self) -> usize {
         let begun = self.checkpointing.as_ref().map_or(&self.manifest.log, |running| &running.log);
         let log_bytes = u128::from(self.log.bytes_since(begun.position));
-        let all = self.asked_bytes as u128;
+        let all = self.owed_bytes as u128;
         let by_log = all * log_bytes / u128::from(self.options.replay_bytes_max.max(1));
         let changed_max = self.changed_bytes_max().max(1) as u128;
         let by_changes = all * self.memtable.changed_bytes() as u128 / changed_max;
@@ -130,7 +130,7 @@ impl DurableStore {
         self.worked_bytes = self.worked_bytes.saturating_add(bytes);
         let done = self.work(bytes)?;
         if done == Work::Done {
-            self.asked_bytes = self.worked_bytes;
+            self.owed_bytes = self.worked_bytes;
         }
         Ok(done)
     }
@@ -139,12 +139,12 @@ impl DurableStore {
         if self.checkpointing.is_some() {
             let outcome = self.checkpoint_slice(bytes);
             if outcome.is_err() {
-                self.give_up_checkpoint();
+                self.abort_checkpoint();
             }
             outcome?;
             return Ok(Work::More);
         }
-        self.merge_slice(bytes)
+        self.compaction_slice(bytes)
     }
 
     /// Finishes any running checkpoint, then runs a new one to completion.
@@ -170,7 +170,11 @@ impl DurableStore {
             checkpointing.has_all_rows = slice == Slice::Last;
             return Ok(());
         }
-        if writer.end_some(disk, bytes)? == Work::More { Ok(()) } else { self.end_checkpoint() }
+        if writer.write_footer_some(disk, bytes)? == Work::More {
+            Ok(())
+        } else {
+            self.end_checkpoint()
+        }
     }
 
     fn end_checkpoint(&mut self) -> Result<(), StoreError> {
@@ -193,7 +197,7 @@ impl DurableStore {
         Ok(())
     }
 
-    fn give_up_checkpoint(&mut self) {
+    fn abort_checkpoint(&mut self) {
         self.memtable.freeze_failed();
         if let Some(checkpointing) = self.checkpointing.take() {
             checkpointing.writer.abandon(&mut *self.disk);
@@ -225,7 +229,7 @@ impl DurableStore {
         self.manifest.next_age = self.next_age;
         self.manifest.write(&mut *self.disk)?;
         self.tables = tables;
-        self.void_bytes = None;
+        self.dropped_bytes = None;
         self.identity.durable = self.log.synced();
         self.is_identity_changed = true;
         Ok(())

@@ -38,28 +38,28 @@ impl DurableStore {
     ///
     /// # Errors
     /// As [`DurableStore::maintain`].
-    pub fn merge_all(&mut self) -> Result<(), StoreError> {
+    pub fn compact_all(&mut self) -> Result<(), StoreError> {
         while self.maintain(usize::MAX)? == Work::More {}
         Ok(())
     }
 
-    pub(super) fn merge_slice(&mut self, bytes: usize) -> Result<Work, StoreError> {
+    pub(super) fn compaction_slice(&mut self, bytes: usize) -> Result<Work, StoreError> {
         if self.compaction.is_none() {
             let Some((first, count)) = self.choose() else { return Ok(Work::Done) };
-            if !self.has_space_to_merge(first, count)? {
+            if !self.has_space_to_compact(first, count)? {
                 return Ok(Work::Done);
             }
-            self.begin_merge(first, count)?;
+            self.begin_compaction(first, count)?;
         }
         let mut compaction = self.compaction.take().expect("a merge was begun");
-        if self.free_bytes()? < self.free_bytes_to_merge() {
+        if self.free_bytes()? < self.compaction_headroom() {
             compaction.writer.abandon(&mut *self.disk);
-            self.merged_in_vain = self.tables.first().map(|table| table.info.number);
+            self.failed_compaction_at = self.tables.first().map(|table| table.info.number);
             return Ok(Work::Done);
         }
-        match self.merge_some(&mut compaction, bytes) {
+        match self.compact_some(&mut compaction, bytes) {
             Ok(Work::More) => self.compaction = Some(compaction),
-            Ok(Work::Done) => self.end_merge(compaction)?,
+            Ok(Work::Done) => self.finish_compaction(compaction)?,
             Err(error) => {
                 compaction.writer.abandon(&mut *self.disk);
                 return Err(error);
@@ -70,29 +70,30 @@ impl DurableStore {
 
     fn choose(&mut self) -> Option<(usize, usize)> {
         let all: u64 = self.tables.iter().map(|table| table.info.bytes()).sum();
-        if self.void_bytes() > all / 2 || self.may_gain_space() {
+        if self.dropped_bytes() > all / 2 || self.may_gain_space() {
             return Some((0, self.tables.len()));
         }
         choose(&self.tables)
     }
 
     /// Estimates the table bytes under range tombstones, which compaction would drop.
-    fn void_bytes(&mut self) -> u64 {
-        if let Some(bytes) = self.void_bytes {
+    fn dropped_bytes(&mut self) -> u64 {
+        if let Some(bytes) = self.dropped_bytes {
             return bytes;
         }
         let void = self.tables.iter().map(|table| {
-            let is_void = |shard, group: &[u8]| table.info.age < self.merge_floor(shard, group);
-            table.void_bytes(is_void)
+            let is_dropped =
+                |shard, group: &[u8]| table.info.age < self.compaction_age_min(shard, group);
+            table.dropped_bytes(is_dropped)
         });
         let bytes = void.sum();
-        self.void_bytes = Some(bytes);
+        self.dropped_bytes = Some(bytes);
         bytes
     }
 
     /// Returns the minimum table age of the rows that compaction keeps. A dropped range applies
     /// only once it is in the manifest, together with the matching states.
-    fn merge_floor(&self, shard: u16, group: &[u8]) -> u64 {
+    fn compaction_age_min(&self, shard: u16, group: &[u8]) -> u64 {
         self.range_tombstones
             .of_shard(shard)
             .max(self.manifest.range_tombstones.of_group(shard, group))
@@ -102,11 +103,11 @@ impl DurableStore {
     /// advance, so one that ran out of space is not retried with the same tables.
     fn may_gain_space(&self) -> bool {
         let newest = self.tables.first().map(|table| table.info.number);
-        self.is_disk_low() && may_hide_much(&self.tables) && self.merged_in_vain != newest
+        self.is_disk_low() && may_hide_much(&self.tables) && self.failed_compaction_at != newest
     }
 
     /// Free space that compaction must leave.
-    const fn free_bytes_to_merge(&self) -> u64 {
+    const fn compaction_headroom(&self) -> u64 {
         self.options.free_bytes_min / 16
     }
 
@@ -116,22 +117,22 @@ impl DurableStore {
     }
 
     /// Checked up front, because a compaction that runs out of space would be retried for ever.
-    fn has_space_to_merge(&mut self, first: usize, count: usize) -> Result<bool, StoreError> {
+    fn has_space_to_compact(&mut self, first: usize, count: usize) -> Result<bool, StoreError> {
         let free = self.free_bytes()?;
         if self.may_gain_space() {
-            return Ok(free > 2 * self.free_bytes_to_merge());
+            return Ok(free > 2 * self.compaction_headroom());
         }
         let bytes = self.tables[first..first + count].iter().map(|table| table.info.bytes());
         // Rows under range tombstones are not rewritten, so they need no space.
-        let (bytes, void) = (bytes.sum::<u64>(), self.void_bytes());
+        let (bytes, void) = (bytes.sum::<u64>(), self.dropped_bytes());
         let written = bytes.saturating_sub(void);
         let is_worth_it = void > written;
         let margin =
-            if is_worth_it { self.free_bytes_to_merge() } else { self.options.free_bytes_min / 2 };
+            if is_worth_it { self.compaction_headroom() } else { self.options.free_bytes_min / 2 };
         Ok(free >= written + margin)
     }
 
-    fn begin_merge(&mut self, first: usize, count: usize) -> Result<(), StoreError> {
+    fn begin_compaction(&mut self, first: usize, count: usize) -> Result<(), StoreError> {
         let inputs = &self.tables[first..first + count];
         let rows: u64 = inputs.iter().map(|table| table.info.rows).sum();
         let age = inputs[0].info.age;
@@ -150,13 +151,13 @@ impl DurableStore {
         Ok(())
     }
 
-    fn merge_some(
+    fn compact_some(
         &mut self,
         compaction: &mut Compaction,
         bytes: usize,
     ) -> Result<Work, StoreError> {
         if compaction.has_all_rows {
-            return compaction.writer.end_some(&mut *self.disk, bytes);
+            return compaction.writer.write_footer_some(&mut *self.disk, bytes);
         }
         let end = compaction.writer.len().saturating_add(bytes as u64);
         while compaction.writer.len() < end {
@@ -164,9 +165,9 @@ impl DurableStore {
                 compaction.has_all_rows = true;
                 break;
             };
-            let floor = self.merge_floor(row.shard, row.group);
-            let is_void = compaction.merge.age().is_some_and(|age| age < floor);
-            if !is_void && (value.is_some() || !compaction.is_oldest) {
+            let age_min = self.compaction_age_min(row.shard, row.group);
+            let is_dropped = compaction.merge.age().is_some_and(|age| age < age_min);
+            if !is_dropped && (value.is_some() || !compaction.is_oldest) {
                 compaction.writer.add(&mut *self.disk, row, value)?;
             }
             let mut blocks = Blocks { disk: &mut *self.disk, cache: None };
@@ -175,7 +176,7 @@ impl DurableStore {
         Ok(Work::More)
     }
 
-    fn end_merge(&mut self, compaction: Compaction) -> Result<(), StoreError> {
+    fn finish_compaction(&mut self, compaction: Compaction) -> Result<(), StoreError> {
         let Compaction { inputs, writer, .. } = compaction;
         let merged = writer.finish().map(Arc::new);
         let info = merged.as_ref().map(|table| table.info);
@@ -194,7 +195,7 @@ impl DurableStore {
         outcome?;
         for table in replaced {
             self.cache.remove_table(table.info.number);
-            self.recent_seeks.clear();
+            self.seek_cache.clear();
             // On failure the next open removes the file.
             let _ = self.disk.remove(&file_name(table.info.number));
         }

@@ -9,7 +9,7 @@ use crate::store::Row;
 
 /// The last row looked up, if nothing has changed since.
 #[derive(Debug, Default)]
-pub(super) struct LastLook {
+pub(super) struct LastLookup {
     found: Option<Found>,
     shard: u16,
     group: Vec<u8>,
@@ -26,7 +26,7 @@ pub(super) enum Found {
     Live(u32),
 }
 
-impl LastLook {
+impl LastLookup {
     pub(super) fn remember(&mut self, row: Row<'_>, found: Found) {
         self.found = Some(found);
         self.shard = row.shard;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use super::DurableStore;
-use super::last_lookup::LastLook;
+use super::last_lookup::LastLookup;
 use crate::checksummed::Copies;
-use crate::disk::{Disk, LockOutcome, WithSpare};
+use crate::disk::{Disk, LockOutcome, WithReserve};
 use crate::identity::{self, Identity};
 use crate::log::Log;
 use crate::manifest::{self, Manifest};
-use crate::memtable::{Below, HashSeed, Memtable};
+use crate::memtable::{HashSeed, InTables, Memtable};
 use crate::options::Options;
 use crate::report::{Affected, Damage, Report};
 use crate::store::StoreError;
@@ -39,7 +39,7 @@ impl DurableStore {
         identity_disk: impl Disk + 'static,
         options: Options,
     ) -> Result<(Self, Recovery), StoreError> {
-        let (disk, identity_disk) = (WithSpare::new(disk), WithSpare::new(identity_disk));
+        let (disk, identity_disk) = (WithReserve::new(disk), WithReserve::new(identity_disk));
         Self::open_on(Box::new(disk), Box::new(identity_disk), options)
     }
 
@@ -50,7 +50,7 @@ impl DurableStore {
     ) -> Result<(Self, Recovery), StoreError> {
         let mut report = Report::default();
         let (mut identity, mut manifest) =
-            take_over(&mut *disk, &mut *identity_disk, &options, &mut report)?;
+            lock_and_read(&mut *disk, &mut *identity_disk, &options, &mut report)?;
         let closed_at = identity.closed_at.take();
         identity.run = identity.run.max(manifest.run) + 1;
         identity.write(&mut *identity_disk)?;
@@ -64,24 +64,24 @@ impl DurableStore {
         report.is_clean = is_at_end && report.cut.is_none() && report.damage.is_empty();
         (identity.run_in_data, identity.run) = (opened.run, opened.run);
         let is_empty = tables.is_empty() && manifest.tables.is_empty();
-        let below = if is_empty { Below::Absent } else { Below::Possible };
+        let below = if is_empty { InTables::Absent } else { InTables::Possible };
         let hash_seed = HashSeed(seed_of(identity.store));
         let mut store = Self {
             hash_seed,
             range_tombstones: manifest.range_tombstones.clone(),
-            dead_runs: super::tombstone_runs::DeadRuns::default(),
-            recent_seeks: super::seek_cache::RecentSeeks::default(),
+            tombstone_runs: super::tombstone_runs::TombstoneRuns::default(),
+            seek_cache: super::seek_cache::SeekCache::default(),
             states: manifest.states.clone(),
             next_table: manifest.next_table,
             next_age: manifest.next_age,
             cache: Cache::new(0),
             rows_bytes_max: options.memory_bytes,
             scratch: Vec::new(),
-            last_look: LastLook::default(),
+            last_lookup: LastLookup::default(),
             is_checkpoint_asked: false,
-            has_new_void: false,
-            merged_in_vain: None,
-            asked_bytes: 0,
+            has_new_range_tombstone: false,
+            failed_compaction_at: None,
+            owed_bytes: 0,
             worked_bytes: 0,
             disk,
             identity_disk,
@@ -96,8 +96,8 @@ impl DurableStore {
             checkpointing: None,
             compaction: None,
             table_bytes_written: 0,
-            void_bytes: None,
-            turns_since_look: 0,
+            dropped_bytes: None,
+            turns_since_disk_check: 0,
             disk_free_bytes: u64::MAX,
         };
         for shard in opened.dropped {
@@ -114,7 +114,7 @@ impl DurableStore {
     fn settle(&mut self) -> Result<(), StoreError> {
         self.identity.durable = self.log.synced();
         self.identity.write(&mut *self.identity_disk)?;
-        self.look_at_disk()
+        self.check_disk()
     }
 }
 
@@ -133,7 +133,7 @@ fn begin_manifest(
 }
 
 /// Locks the directory and reads its identity and contents.
-fn take_over(
+fn lock_and_read(
     disk: &mut dyn Disk,
     identity_disk: &mut dyn Disk,
     options: &Options,

@@ -10,7 +10,7 @@ use crate::store::{Row, ScanControl, Store, StoreError};
 /// all.
 const RANGES_BYTES_MAX: usize = 64 << 10;
 /// Rows deleted per scan.
-const ROWS_PER_LOOK: usize = 1024;
+const ROWS_PER_SCAN: usize = 1024;
 
 impl DurableStore {
     pub(super) fn drop_range(
@@ -27,7 +27,7 @@ impl DurableStore {
             self.checkpointing.is_some() || self.tables_of(shard).next().is_some();
         if is_anything_below {
             self.range_tombstones.ranges.insert(shard, from, to, self.next_age);
-            self.has_new_void = true;
+            self.has_new_range_tombstone = true;
         }
         Ok(())
     }
@@ -44,7 +44,7 @@ fn remove_rows(
     loop {
         let mut found: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
         store.scan_shard(shard, &start, &mut |row, _| {
-            if row.group >= to || found.len() == ROWS_PER_LOOK {
+            if row.group >= to || found.len() == ROWS_PER_SCAN {
                 return ScanControl::Stop;
             }
             found.push((row.group.to_vec(), row.column.to_vec()));

@@ -30,12 +30,12 @@ impl DurableStore {
             let start = skipped_to.take();
             let from = Row { column: start.as_deref().unwrap_or(from.column), ..from };
             let mut merge = self.seek_group(from, direction)?;
-            let (dead_runs, mut passed_count) = (&mut self.dead_runs, 0);
+            let (tombstone_runs, mut passed_count) = (&mut self.tombstone_runs, 0);
             let step = |column: &[u8], value: Option<&[u8]>| {
                 if let Some(value) = value {
                     passed_count = 0;
                     if let Some((first, last)) = run.take() {
-                        dead_runs.insert(at.hash, Row { column: &first, ..from }, &last);
+                        tombstone_runs.insert(at.hash, Row { column: &first, ..from }, &last);
                     }
                     return visit(column, value);
                 }
@@ -44,7 +44,7 @@ impl DurableStore {
                     return ScanControl::Continue;
                 }
                 column.clone_into(&mut run.get_or_insert_with(|| (column.to_vec(), Vec::new())).1);
-                skipped_to = dead_runs.skip(at.hash, Row { column, ..from }, direction);
+                skipped_to = tombstone_runs.skip(at.hash, Row { column, ..from }, direction);
                 if skipped_to.is_some() { ScanControl::Stop } else { ScanControl::Continue }
             };
             let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
@@ -64,7 +64,7 @@ impl DurableStore {
             }
         }
         if let Some((first, last)) = run {
-            self.dead_runs.insert(at.hash, Row { column: &first, ..from }, &last);
+            self.tombstone_runs.insert(at.hash, Row { column: &first, ..from }, &last);
         }
         Ok(())
     }
@@ -75,7 +75,7 @@ impl DurableStore {
         from_group: &[u8],
         visit: VisitRow<'_>,
     ) -> Result<(), StoreError> {
-        self.memtable.tidy(shard);
+        self.memtable.sort(shard);
         let from = Row { shard, group: from_group, column: &[] };
         let is_whole = self.memtable.is_whole(shard);
         let tables = self.tables_of(shard).filter(|_| !is_whole);
@@ -83,7 +83,7 @@ impl DurableStore {
         let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
         let mut merge = Merge::seek(&mut blocks, tables, from, Direction::Up, Extent::Shard)?;
         let ranges = &self.range_tombstones.ranges;
-        merge.skip_void(&mut blocks, ranges)?;
+        merge.skip_dropped(&mut blocks, ranges)?;
         let all = (Bound::Unbounded, Bound::Unbounded);
         for group in self.memtable.groups(shard, from_group) {
             for (column, _, value) in group.columns(all) {
@@ -102,7 +102,7 @@ impl DurableStore {
                 return Ok(());
             }
             merge.step(&mut blocks)?;
-            merge.skip_void(&mut blocks, ranges)?;
+            merge.skip_dropped(&mut blocks, ranges)?;
         }
         Ok(())
     }
@@ -117,18 +117,18 @@ impl DurableStore {
         if self.tables.is_empty() || self.memtable.is_complete(at) {
             return Ok(None);
         }
-        let floor = self.range_tombstones.of_group(from.shard, from.group);
-        let tables = self.tables.iter().take_while(|table| table.info.age >= floor);
+        let age_min = self.range_tombstones.of_group(from.shard, from.group);
+        let tables = self.tables.iter().take_while(|table| table.info.age >= age_min);
         let tables = tables.filter(|table| table.may_contain(at.hash));
         let tables: Vec<_> = tables.map(Arc::clone).collect();
         let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
         let is_down = direction == Direction::Down;
-        if is_down && let Some(merge) = self.recent_seeks.get(from, &tables) {
+        if is_down && let Some(merge) = self.seek_cache.get(from, &tables) {
             return Ok(Some(merge));
         }
         let merge = Merge::seek(&mut blocks, tables, from, direction, Extent::Shard)?;
         if is_down {
-            self.recent_seeks.insert(from, &merge);
+            self.seek_cache.insert(from, &merge);
         }
         Ok(Some(merge))
     }
@@ -191,7 +191,7 @@ fn walk_before(
             return Ok(ScanControl::Stop);
         }
         merge.step(blocks)?;
-        merge.skip_void(blocks, ranges)?;
+        merge.skip_dropped(blocks, ranges)?;
     }
     Ok(ScanControl::Continue)
 }

@@ -15,7 +15,7 @@ const SEEK_BYTES_MAX: usize = 256 * 1024;
 
 /// The latest first.
 #[derive(Debug, Default)]
-pub(super) struct RecentSeeks(VecDeque<Seek>);
+pub(super) struct SeekCache(VecDeque<Seek>);
 
 #[derive(Debug)]
 struct Seek {
@@ -25,7 +25,7 @@ struct Seek {
     merge: Merge,
 }
 
-impl RecentSeeks {
+impl SeekCache {
     pub(super) fn get(&self, from: Row<'_>, tables: &[Arc<Table>]) -> Option<Merge> {
         let is_same = |Seek { shard, group, column, merge }: &&Seek| {
             Row { shard: *shard, group, column } == from && merge.is_of(tables)

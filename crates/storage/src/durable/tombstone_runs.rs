@@ -16,7 +16,7 @@ const GROUPS_COUNT_MAX: usize = 1_024;
 
 /// Tombstone runs by group hash.
 #[derive(Debug, Default)]
-pub(super) struct DeadRuns(BTreeMap<u64, OfGroup>);
+pub(super) struct TombstoneRuns(BTreeMap<u64, OfGroup>);
 
 #[derive(Debug, Default)]
 struct OfGroup {
@@ -26,7 +26,7 @@ struct OfGroup {
     runs: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-impl DeadRuns {
+impl TombstoneRuns {
     /// Records that no row is live between the column of a row and another one, both included.
     pub(super) fn insert(&mut self, hash: u64, row: Row<'_>, other: &[u8]) {
         if self.0.len() == GROUPS_COUNT_MAX && !self.0.contains_key(&hash) {
@@ -140,7 +140,7 @@ mod tests {
                 store.scan_group_back(row(&[0xff]), &mut check).unwrap();
                 assert_eq!(expected.next(), None);
             }
-            assert!(store.dead_runs.0.values().any(|held| !held.runs.is_empty()));
+            assert!(store.tombstone_runs.0.values().any(|held| !held.runs.is_empty()));
         }
     }
 }

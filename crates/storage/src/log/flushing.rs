@@ -16,9 +16,9 @@ use crate::store::StoreError;
 
 /// How far a segment is written, for the thread that flushes it.
 #[derive(Clone, Debug)]
-pub(super) struct Reach(Arc<AtomicU32>);
+pub(super) struct WrittenOffset(Arc<AtomicU32>);
 
-impl Reach {
+impl WrittenOffset {
     pub(super) fn new(offset: u32) -> Self {
         Self(Arc::new(AtomicU32::new(offset)))
     }
@@ -37,7 +37,7 @@ impl Reach {
 pub struct PendingFlush {
     task: SyncTask,
     segment: u32,
-    reach: Reach,
+    written_offset: WrittenOffset,
 }
 
 /// The result of a flush, to be passed back to the store.
@@ -52,7 +52,7 @@ impl PendingFlush {
     #[must_use]
     pub fn run(self) -> EndedFlush {
         // Read before the flush begins: what is written while it runs may not be in it.
-        let through = Position::new(self.segment, self.reach.get());
+        let through = Position::new(self.segment, self.written_offset.get());
         EndedFlush { outcome: (self.task)(), through }
     }
 }
@@ -68,7 +68,7 @@ impl Log {
     pub(crate) fn write_turn(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         self.write(disk)?;
         self.roll_if_long(disk)?;
-        self.remove_doomed(disk)
+        self.remove_obsolete(disk)
     }
 
     /// Returns the flush that the policy asks for, unless one is under way.
@@ -88,7 +88,11 @@ impl Log {
         self.synced_at = now;
         self.is_flush_wanted = false;
         self.is_flushing = true;
-        Ok(Some(PendingFlush { task, segment: self.active, reach: self.reach.clone() }))
+        Ok(Some(PendingFlush {
+            task,
+            segment: self.active,
+            written_offset: self.written_offset.clone(),
+        }))
     }
 
     /// Records a finished flush.
@@ -104,7 +108,7 @@ impl Log {
             return Err(StoreError::Disk { doing: "flushing the log", source });
         }
         self.synced = self.synced.max(ended.through);
-        self.remove_doomed(disk)
+        self.remove_obsolete(disk)
     }
 
     pub(super) fn is_flush_due(&self, now: Millis) -> bool {

@@ -153,13 +153,13 @@ impl ActorIndex {
         if self.window.is_empty() {
             self.window = VecDeque::new();
         }
-        let doomed: Vec<u64> = self
+        let obsolete: Vec<u64> = self
             .stragglers
             .range(..=through)
             .filter(|(_, at)| **at < before)
             .map(|(counter, _)| *counter)
             .collect();
-        for counter in doomed {
+        for counter in obsolete {
             forgotten(self.stragglers.remove(&counter).expect("it was listed just now"));
         }
     }

@@ -11,17 +11,17 @@ use crate::disk::Disk;
 use crate::options::FlushPolicy;
 
 /// Bytes preallocated at a time.
-const AHEAD_BYTES: u32 = 128 << 10;
+const PREALLOCATED_BYTES: u32 = 128 << 10;
 
 /// The length of a segment's file, including preallocated zeros.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ahead {
+pub(super) struct Preallocation {
     file_end: u32,
     /// No preallocation beyond this offset.
     limit: u32,
 }
 
-impl Ahead {
+impl Preallocation {
     /// Starts with a file of length `end`, without preallocation.
     pub(super) fn new(policy: FlushPolicy, segment_bytes: u32, end: u32) -> Self {
         Self { file_end: end, limit: if policy == FlushPolicy::Always { segment_bytes } else { 0 } }
@@ -45,7 +45,7 @@ impl Ahead {
     ) -> io::Result<()> {
         let len = u32::try_from(bytes.len()).expect("a turn is written in parts");
         let next = end + len;
-        let zeros = AHEAD_BYTES.min(self.limit.saturating_sub(next));
+        let zeros = PREALLOCATED_BYTES.min(self.limit.saturating_sub(next));
         if next > self.file_end && zeros > 0 {
             bytes.resize((len + zeros) as usize, 0);
             let outcome = disk.write_at(name, u64::from(end), bytes);

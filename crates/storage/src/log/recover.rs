@@ -14,7 +14,7 @@ use codec::Reader;
 
 use super::record::{Body, Position, Record};
 use super::segment::{Parsed, file_name, file_segment, parse};
-use super::{Ahead, Log, Reach, Replay, Segment, ShardLog};
+use super::{Log, Preallocation, Replay, Segment, ShardLog, WrittenOffset};
 use crate::by_shard::ByShard;
 use crate::disk::{Disk, read_exact_into};
 use crate::options::{Millis, Options};
@@ -43,10 +43,10 @@ pub(crate) struct ShardMarks {
 
 impl ShardMarks {
     pub(super) fn forget(&mut self, actor: u64, through: u64, before: Position) {
-        let is_told = |(held, counter, at): &(u64, u64, Position)| {
+        let is_implied = |(held, counter, at): &(u64, u64, Position)| {
             *held == actor && *counter >= through && *at >= before
         };
-        if !self.forgotten.iter().any(is_told) {
+        if !self.forgotten.iter().any(is_implied) {
             self.forgotten
                 .retain(|(held, counter, at)| *held != actor || *counter > through || *at > before);
             self.forgotten.push((actor, through, before));
@@ -61,7 +61,7 @@ impl ShardMarks {
         Self { dropped, forgotten: forgotten.copied().collect() }
     }
 
-    fn voids(&self, actor: u64, counter: u64, at: Position) -> bool {
+    fn discards(&self, actor: u64, counter: u64, at: Position) -> bool {
         let is_forgotten = |(held, through, before): &(u64, u64, Position)| {
             *held == actor && counter <= *through && at < *before
         };
@@ -84,7 +84,7 @@ pub(crate) struct Opened {
 
 /// Whether a segment is the last one.
 #[derive(Clone, Copy)]
-enum Place {
+enum SegmentKind {
     /// It has a successor, whose start record gives its length unless that record is damaged.
     Before {
         limit: Option<u32>,
@@ -114,7 +114,7 @@ struct Scan<'a> {
     absent: Vec<(u32, u32, BTreeSet<u16>)>,
     end: Position,
     run: u64,
-    is_last_stillborn: bool,
+    is_last_half_created: bool,
     /// A reused segment buffer: allocating costs more than reading.
     buffer: Vec<u8>,
 }
@@ -140,7 +140,7 @@ impl Log {
         scan.remove_dropped(disk)?;
         let last = found.last().copied().unwrap_or(0);
         let mut number = scan.durable.segment().max(last) + 1;
-        if scan.is_last_stillborn {
+        if scan.is_last_half_created {
             number = last;
         } else if found.contains(&last) {
             settle_last(disk, &file_name(last), scan.end)
@@ -167,9 +167,9 @@ impl Log {
             synced_at: Millis(0),
             is_flush_wanted: false,
             is_flushing: false,
-            reach: Reach::new(0),
-            ahead: Ahead::new(options.flush, options.segment_bytes, 0),
-            doomed: Vec::new(),
+            written_offset: WrittenOffset::new(0),
+            preallocation: Preallocation::new(options.flush, options.segment_bytes, 0),
+            obsolete: Vec::new(),
             is_failed: false,
         };
         log.start_segment(disk, number, end)?;
@@ -197,7 +197,7 @@ impl<'a> Scan<'a> {
             absent: Vec::new(),
             end: Position::default(),
             run: 0,
-            is_last_stillborn: false,
+            is_last_half_created: false,
             buffer: Vec::new(),
         }
     }
@@ -224,16 +224,16 @@ impl<'a> Scan<'a> {
                 }
             }
             let is_last = follower.is_none();
-            if is_last && self.is_stillborn(number, &bytes) {
+            if is_last && self.is_half_created(number, &bytes) {
                 disk.remove(&file_name(number))
                     .map_err(|source| StoreError::Disk { doing: "removing a segment", source })?;
-                self.is_last_stillborn = true;
+                self.is_last_half_created = true;
                 continue;
             }
             let len = limit.map_or(bytes.len(), |limit| (limit as usize).min(bytes.len()));
             let mut parsed = parse(&bytes[..len], number, 0);
             let mut end = u32::try_from(len).expect("segments are far shorter than 4 GiB");
-            let place = if is_last { Place::Last } else { Place::Before { limit } };
+            let place = if is_last { SegmentKind::Last } else { SegmentKind::Before { limit } };
             if is_last {
                 end = end_before_zeros(&bytes, &mut parsed).unwrap_or(end);
             }
@@ -251,14 +251,14 @@ impl<'a> Scan<'a> {
     }
 
     /// Returns whether the last segment's creation never finished: nothing was ever written to it.
-    fn is_stillborn(&self, number: u32, bytes: &[u8]) -> bool {
+    fn is_half_created(&self, number: u32, bytes: &[u8]) -> bool {
         self.durable.segment() < number && parse(bytes, number, 0).records.is_empty()
     }
 
     fn segment(
         &mut self,
         read_to: Position,
-        place: Place,
+        place: SegmentKind,
         mut parsed: Parsed<'_>,
         report: &mut Report,
     ) {
@@ -270,9 +270,11 @@ impl<'a> Scan<'a> {
         }
         let mut end = read_to.offset();
         match place {
-            Place::Last => end = self.cut_tail(number, end, &mut parsed, report),
-            Place::Before { limit: Some(limit) } if limit > end => parsed.holes.push(end..limit),
-            Place::Before { .. } => {}
+            SegmentKind::Last => end = self.cut_tail(number, end, &mut parsed, report),
+            SegmentKind::Before { limit: Some(limit) } if limit > end => {
+                parsed.holes.push(end..limit);
+            }
+            SegmentKind::Before { .. } => {}
         }
         self.segments.insert(number, Segment { name: file_name(number), end, entries: 0 });
         self.end = Position::new(number, end);
@@ -322,7 +324,7 @@ impl<'a> Scan<'a> {
             }
             Body::Entry { id, .. } => {
                 let held = self.shards.get_or_default(record.shard);
-                if !held.marks.voids(id.actor, id.counter, at) && held.index.insert(id, at) {
+                if !held.marks.discards(id.actor, id.counter, at) && held.index.insert(id, at) {
                     self.segments.entry(number).and_modify(|segment| segment.entries += 1);
                 }
             }
@@ -402,7 +404,7 @@ impl<'a> Scan<'a> {
         let first_later = expected.last().map_or(1, |last| last + 1);
         // A half-created segment does not imply that its predecessors existed: after a restore,
         // numbers are skipped.
-        let last = found.iter().rev().nth(usize::from(self.is_last_stillborn));
+        let last = found.iter().rev().nth(usize::from(self.is_last_half_created));
         expected.extend(first_later..=last.copied().unwrap_or(0));
         for number in expected.difference(found) {
             if !self.dropped_segments.contains(number) && !self.skipped.contains(number) {

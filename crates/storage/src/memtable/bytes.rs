@@ -36,7 +36,7 @@ impl<const SHORT: usize> Bytes<SHORT> {
     }
 
     /// The number of bytes on the heap.
-    pub(crate) fn size_elsewhere(&self) -> usize {
+    pub(crate) fn heap_size(&self) -> usize {
         match self {
             Self::Short(..) => 0,
             Self::Long(bytes) => bytes.len(),
@@ -72,7 +72,7 @@ mod tests {
             Bytes::replace(&mut held, next.as_deref());
             assert_eq!(held.as_deref(), next.as_deref());
             let is_long = next.is_some_and(|next| next.len() > SHORT);
-            assert_eq!(held.as_ref().map_or(0, Bytes::size_elsewhere) > 0, is_long);
+            assert_eq!(held.as_ref().map_or(0, Bytes::heap_size) > 0, is_long);
         }
     }
 }

@@ -12,12 +12,12 @@ const SHORT_SIZE_MAX: usize = 30;
 
 /// A column; ordered as its bytes are.
 #[derive(Clone, Debug)]
-pub(crate) struct Name(Bytes<SHORT_SIZE_MAX>);
+pub(crate) struct ColumnKey(Bytes<SHORT_SIZE_MAX>);
 
 /// Two fit a cache line.
-const _: () = assert!(size_of::<Name>() == 32);
+const _: () = assert!(size_of::<ColumnKey>() == 32);
 
-impl Name {
+impl ColumnKey {
     pub(crate) fn new(column: &[u8]) -> Self {
         Self(Bytes::new(column))
     }
@@ -32,21 +32,21 @@ impl Name {
     }
 }
 
-impl PartialEq for Name {
+impl PartialEq for ColumnKey {
     fn eq(&self, other: &Self) -> bool {
         self.as_bytes() == other.as_bytes()
     }
 }
 
-impl Eq for Name {}
+impl Eq for ColumnKey {}
 
-impl PartialOrd for Name {
+impl PartialOrd for ColumnKey {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Name {
+impl Ord for ColumnKey {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         let (Bytes::Short(size, bytes), Bytes::Short(others_size, others_bytes)) =
@@ -86,11 +86,11 @@ mod tests {
         };
         for _ in 0..20_000 {
             let (a, b) = (one(), one());
-            let (first, second) = (Name::new(&a), Name::new(&b));
+            let (first, second) = (ColumnKey::new(&a), ColumnKey::new(&b));
             assert_eq!(first.as_bytes(), a);
             assert_eq!(first.cmp(&second), a.cmp(&b));
             assert_eq!(first == second, a == b);
-            assert_eq!(matches!(first.0, Bytes::Short(..)), Name::is_short(&a));
+            assert_eq!(matches!(first.0, Bytes::Short(..)), ColumnKey::is_short(&a));
         }
     }
 }

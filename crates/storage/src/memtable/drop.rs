@@ -25,7 +25,7 @@ impl Memtable {
             let rows = self.shards.held.get(shard);
             return rows.and_then(|rows| rows.find(hash, from)).into_iter().collect();
         }
-        self.tidy(shard);
+        self.sort(shard);
         self.shards.held.get(shard).map_or(Vec::new(), |rows| rows.slots_between(from, to))
     }
 

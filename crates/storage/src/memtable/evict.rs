@@ -67,7 +67,7 @@ impl Memtable {
         let held = &mut self.shards.held;
         let rows = held.get_mut(shard).expect("the hand points to a shard that is there");
         let group = rows.group_mut(slot);
-        let is_large = group.goes_in_parts();
+        let is_large = group.is_large();
         if group.is_gone() || (group.epoch > self.flushed && !is_large) {
             self.eviction.go_to(shard, slot + 1);
             return 0;

@@ -36,7 +36,7 @@ struct Reached {
 }
 
 /// Skipping a clean group counts as this many bytes of a slice.
-const LOOK_BYTES: usize = 32;
+const SKIP_BYTES: usize = 32;
 
 /// Whether there are more frozen rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ impl Memtable {
             let shard = u16::try_from(freeze.shard).ok();
             if let Some(rows) = shard.and_then(|shard| self.shards.held.get_mut(shard)) {
                 let before = rows.overhead_bytes();
-                rows.stop_tidying();
+                rows.abort_sort();
                 self.bytes = self.bytes + rows.overhead_bytes() - before;
             }
             self.changed_bytes = self.bytes;
@@ -171,7 +171,7 @@ impl Memtable {
             (freeze.shard, freeze.within) = (u32::from(shard), None);
         }
         // Groups that come later are not frozen: their order does not matter here.
-        if freeze.within.is_none() && !self.tidy_some(shard, left) {
+        if freeze.within.is_none() && !self.sort_some(shard, left) {
             return Ok(Slice::More);
         }
         let rows = self.shards.held.get_mut(shard).expect("the shard was found just now");
@@ -190,7 +190,7 @@ impl Memtable {
                 continue;
             }
             if group.epoch <= self.flushed {
-                *left = left.saturating_sub(LOOK_BYTES);
+                *left = left.saturating_sub(SKIP_BYTES);
                 if *left == 0 {
                     freeze.within = Some(Reached { group: group.key().to_vec(), column: None });
                     return Ok(Slice::More);
@@ -202,7 +202,7 @@ impl Memtable {
                 group.remove_tombstones(self.flushed);
                 self.bytes = self.bytes + group.bytes() - before;
             }
-            group.is_absent_below = false;
+            group.is_memory_only = false;
             let behind = behind.and_then(|reached| reached.column);
             let stopped =
                 frozen_group((slot, group), shard, behind.as_deref(), freeze, left, emit)?;

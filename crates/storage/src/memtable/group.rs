@@ -11,7 +11,7 @@ use super::few::{Few, FewRows};
 use super::many::{Many, ManyRows};
 use super::one::One;
 use super::prefetch::touch_lines;
-use crate::store::Opening;
+use crate::store::FirstRows;
 
 /// The number of checkpoints begun. Each row is stamped with the epoch of its last change.
 pub(crate) type Epoch = u32;
@@ -29,7 +29,7 @@ pub(crate) struct Group {
     /// All live rows of the group are here; the tables need not be read.
     pub(crate) is_complete: bool,
     /// No table has rows of the group; a removed row needs no tombstone.
-    pub(crate) is_absent_below: bool,
+    pub(crate) is_memory_only: bool,
     pub(crate) body: Body,
 }
 
@@ -44,7 +44,7 @@ pub(crate) enum Body {
 
 /// The result of a row lookup in the memtable.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Known {
+pub(crate) enum RowLookup {
     /// It is in memory.
     Live,
     /// It is in memory and short: its value was copied to the caller.
@@ -107,20 +107,20 @@ impl Group {
 
     /// Looks up a row. A short value of a large group is copied to `short`, which is cheaper than a
     /// second lookup.
-    pub(crate) fn known(&self, column: &[u8], short: &mut Vec<u8>) -> Known {
+    pub(crate) fn known(&self, column: &[u8], short: &mut Vec<u8>) -> RowLookup {
         match self.row(column) {
             Some((_, Some(value)))
                 if matches!(self.body, Body::Many(_)) && value.len() <= SHORT_SIZE_MAX =>
             {
                 short.clear();
                 short.extend_from_slice(value);
-                Known::Copied
+                RowLookup::Copied
             }
-            Some((_, Some(_))) => Known::Live,
-            Some((_, None)) => Known::Removed,
-            None if self.is_complete && self.is_collection() => Known::Missing,
-            None if self.is_complete => Known::Removed,
-            None => Known::Nothing,
+            Some((_, Some(_))) => RowLookup::Live,
+            Some((_, None)) => RowLookup::Removed,
+            None if self.is_complete && self.is_collection() => RowLookup::Missing,
+            None if self.is_complete => RowLookup::Removed,
+            None => RowLookup::Nothing,
         }
     }
 
@@ -180,8 +180,8 @@ impl Group {
     }
 
     /// Returns the first two live rows; `None` if too many tombstones precede them.
-    pub(crate) fn opening(&self) -> Option<Opening<'_>> {
-        fn first<'a>(mut rows: impl Iterator<Item = Column<'a>>) -> Option<Opening<'a>> {
+    pub(crate) fn opening(&self) -> Option<FirstRows<'_>> {
+        fn first<'a>(mut rows: impl Iterator<Item = Column<'a>>) -> Option<FirstRows<'a>> {
             let mut live = [None; 2];
             let mut count = 0;
             for _ in 0..OPENING_MAX {
@@ -222,7 +222,7 @@ impl Group {
     }
 
     /// Returns whether the group is large enough to be evicted row by row.
-    pub(crate) fn goes_in_parts(&self) -> bool {
+    pub(crate) fn is_large(&self) -> bool {
         matches!(&self.body, Body::Many(many) if many.len() > WHOLE_MAX)
     }
 

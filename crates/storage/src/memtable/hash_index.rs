@@ -11,12 +11,12 @@ const EIGHTHS_MAX: usize = 6;
 
 /// All slots of one shard, by hash.
 #[derive(Debug, Default)]
-pub(crate) struct Lookup {
+pub(crate) struct HashIndex {
     entries: Vec<u64>,
     count: usize,
 }
 
-impl Lookup {
+impl HashIndex {
     /// Adds a slot that is not there yet.
     pub(crate) fn insert(&mut self, hash: u64, slot: u32) {
         if (self.count + 1) * 8 > self.entries.len() * EIGHTHS_MAX {
@@ -75,7 +75,7 @@ impl Lookup {
         self.count -= 1;
     }
 
-    /// Moves the entries with `bit` set in their [`Lookup::bits`] to a new table.
+    /// Moves the entries with `bit` set in their [`HashIndex::bits`] to a new table.
     pub(crate) fn split_off(&mut self, bit: usize) -> Self {
         let len = self.entries.len() / 2 + 8;
         let [mut kept, mut taken] = [0; 2].map(|count| Self { entries: vec![EMPTY; len], count });
@@ -154,7 +154,7 @@ fn slot(entry: u64) -> u32 {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::Lookup;
+    use super::HashIndex;
 
     /// Hashes of few different halves, so that runs are long and wrap around the end.
     fn hash(rng: &mut fastrand::Rng, spread: u64) -> u64 {
@@ -167,7 +167,7 @@ mod tests {
         for seed in 0..200 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let spread = 1 << rng.u32(1..32);
-            let mut lookup = Lookup::default();
+            let mut lookup = HashIndex::default();
             let mut model: BTreeMap<u32, u64> = BTreeMap::new();
             for slot in 0..300 {
                 if rng.u8(..3) == 0 && !model.is_empty() {
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn the_greatest_slot_and_hash_are_kept() {
-        let mut lookup = Lookup::default();
+        let mut lookup = HashIndex::default();
         assert_eq!(lookup.find(0, |_| true), None);
         lookup.insert(u64::MAX, u32::MAX - 1);
         lookup.insert(0, 0);

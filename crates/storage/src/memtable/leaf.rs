@@ -8,7 +8,7 @@ use std::hint::black_box;
 use memchr::memchr_iter;
 
 use super::bytes::Bytes;
-use super::column_key::Name;
+use super::column_key::ColumnKey;
 use super::group::{Column, Epoch, allocated};
 use super::prefetch::touch_lines;
 
@@ -19,14 +19,14 @@ pub(super) const SIZE_MAX: usize = 32;
 #[derive(Debug)]
 pub(super) struct Leaf {
     tags: [u8; SIZE_MAX],
-    rows: Vec<Held>,
+    rows: Vec<LeafRow>,
 }
 
 /// One row, in its own cache line.
 #[derive(Debug)]
 #[repr(align(64))]
-pub(super) struct Held {
-    pub(super) column: Name,
+pub(super) struct LeafRow {
+    pub(super) column: ColumnKey,
     pub(super) epoch: Epoch,
     /// `None` for a tombstone.
     pub(super) value: Option<Value>,
@@ -35,7 +35,7 @@ pub(super) struct Held {
 /// A value. Short ones, such as the row of a set member, are inline.
 pub(super) type Value = Bytes<22>;
 
-const _: () = assert!(size_of::<Held>() == 64);
+const _: () = assert!(size_of::<LeafRow>() == 64);
 /// Memory of a row beside its value and a long column, with its part of leaf and hash table.
 const ROW_BYTES: usize = 108;
 
@@ -44,18 +44,18 @@ impl Leaf {
         Self { tags: [0; SIZE_MAX], rows: Vec::new() }
     }
 
-    pub(super) fn rows(&self) -> &[Held] {
+    pub(super) fn rows(&self) -> &[LeafRow] {
         &self.rows
     }
 
     /// The rows, prefetched so that their cache misses overlap.
-    pub(super) fn rows_at_hand(&self) -> &[Held] {
+    pub(super) fn prefetched_rows(&self) -> &[LeafRow] {
         black_box(self.rows.iter().fold(0, |all, held| all ^ held.epoch));
         self.rows.iter().filter_map(|held| held.value.as_deref()).for_each(touch_lines);
         &self.rows
     }
 
-    pub(super) fn row_mut(&mut self, at: usize) -> &mut Held {
+    pub(super) fn row_mut(&mut self, at: usize) -> &mut LeafRow {
         &mut self.rows[at]
     }
 
@@ -64,7 +64,7 @@ impl Leaf {
     }
 
     /// The rows whose tag matches a hash.
-    pub(super) fn likely(&self, hash: u64) -> impl Iterator<Item = &Held> {
+    pub(super) fn likely(&self, hash: u64) -> impl Iterator<Item = &LeafRow> {
         self.places(hash).map(|at| &self.rows[at])
     }
 
@@ -77,13 +77,13 @@ impl Leaf {
         black_box((self.tags[0], self.rows.len()));
     }
 
-    pub(super) fn insert(&mut self, at: usize, hash: u64, held: Held) {
+    pub(super) fn insert(&mut self, at: usize, hash: u64, held: LeafRow) {
         self.tags.copy_within(at..self.rows.len(), at + 1);
         self.tags[at] = tag(hash);
         self.rows.insert(at, held);
     }
 
-    pub(super) fn remove(&mut self, at: usize) -> Held {
+    pub(super) fn remove(&mut self, at: usize) -> LeafRow {
         self.tags.copy_within(at + 1..self.rows.len(), at);
         let held = self.rows.remove(at);
         if self.rows.len() * 4 <= self.rows.capacity() {
@@ -101,9 +101,9 @@ impl Leaf {
     }
 }
 
-impl Held {
+impl LeafRow {
     pub(super) fn new((column, epoch, value): Column<'_>) -> Self {
-        Self { column: Name::new(column), epoch, value: value.map(Value::new) }
+        Self { column: ColumnKey::new(column), epoch, value: value.map(Value::new) }
     }
 
     pub(super) fn row(&self) -> Column<'_> {
@@ -113,8 +113,8 @@ impl Held {
     /// Memory held, estimated.
     pub(super) fn bytes(&self) -> usize {
         let column = self.column.as_bytes();
-        let elsewhere = if Name::is_short(column) { 0 } else { allocated(column.len()) };
-        ROW_BYTES + elsewhere + allocated(self.value.as_ref().map_or(0, Bytes::size_elsewhere))
+        let elsewhere = if ColumnKey::is_short(column) { 0 } else { allocated(column.len()) };
+        ROW_BYTES + elsewhere + allocated(self.value.as_ref().map_or(0, Bytes::heap_size))
     }
 }
 

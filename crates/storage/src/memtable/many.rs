@@ -11,10 +11,10 @@ use std::slice;
 
 use super::HashSeed;
 use super::bytes::Bytes;
-use super::column_key::Name;
+use super::column_key::ColumnKey;
 use super::group::{Column, Epoch};
-use super::leaf::{Held, Leaf, SIZE_MAX};
-use super::partitioned_index::Parts;
+use super::leaf::{Leaf, LeafRow, SIZE_MAX};
+use super::partitioned_index::PartitionedIndex;
 use super::prefetch::touch_lines;
 
 /// Rows by column.
@@ -23,10 +23,10 @@ pub(crate) struct Many {
     pub(crate) group: Box<[u8]>,
     seed: HashSeed,
     /// The leaf of each row.
-    lookup: Parts,
+    lookup: PartitionedIndex,
     leaves: Vec<Leaf>,
     /// Leaves by their lower bound; that of the first is empty.
-    order: BTreeMap<Name, u32>,
+    order: BTreeMap<ColumnKey, u32>,
     free: Vec<u32>,
     removed_count: usize,
     /// Memory of keys and values.
@@ -36,13 +36,13 @@ pub(crate) struct Many {
 /// The rows within a range of columns, from either end.
 pub(crate) struct ManyRows<'a> {
     leaves: &'a [Leaf],
-    front: slice::Iter<'a, Held>,
-    between: btree_map::Range<'a, Name, u32>,
-    back: slice::Iter<'a, Held>,
+    front: slice::Iter<'a, LeafRow>,
+    between: btree_map::Range<'a, ColumnKey, u32>,
+    back: slice::Iter<'a, LeafRow>,
 }
 
 /// A position between rows: the leaf's lower bound, the leaf, and the index in it.
-type Place<'a> = (&'a Name, u32, usize);
+type Place<'a> = (&'a ColumnKey, u32, usize);
 
 impl Many {
     pub(super) fn new<'a>(
@@ -53,9 +53,9 @@ impl Many {
         let mut many = Self {
             group: group.into(),
             seed,
-            lookup: Parts::new(),
+            lookup: PartitionedIndex::new(),
             leaves: vec![Leaf::new()],
-            order: BTreeMap::from([(Name::new(&[]), 0)]),
+            order: BTreeMap::from([(ColumnKey::new(&[]), 0)]),
             free: Vec::new(),
             removed_count: 0,
             bytes: group.len(),
@@ -77,7 +77,7 @@ impl Many {
 
     /// All rows, in order.
     pub(super) fn rows(&self) -> impl Iterator<Item = Column<'_>> {
-        self.order.values().flat_map(|leaf| self.leaf(*leaf).rows()).map(Held::row)
+        self.order.values().flat_map(|leaf| self.leaf(*leaf).rows()).map(LeafRow::row)
     }
 
     /// Prefetches rows by column hash, one level at a time, so that the cache misses overlap.
@@ -89,18 +89,18 @@ impl Many {
         let leaves: Vec<_> = leaves.collect();
         leaves.iter().for_each(|(leaf, _)| leaf.touch());
         let rows = leaves.iter().flat_map(|(leaf, hash)| leaf.likely(*hash));
-        let rows: Vec<&Held> = rows.collect();
+        let rows: Vec<&LeafRow> = rows.collect();
         black_box(rows.iter().fold(0, |all, held| all ^ held.epoch));
         rows.iter().filter_map(|held| held.value.as_deref()).for_each(touch_lines);
     }
 
     /// The rows within a range, which must not end before it begins.
     pub(super) fn range(&self, (start, end): (Bound<&[u8]>, Bound<&[u8]>)) -> ManyRows<'_> {
-        let place = |column, is_behind| self.place(&Name::new(column), is_behind);
+        let place = |column, is_behind| self.place(&ColumnKey::new(column), is_behind);
         let (first, of_first, front) = match start {
             Bound::Included(column) => place(column, false),
             Bound::Excluded(column) => place(column, true),
-            Bound::Unbounded => self.place(&Name::new(&[]), false),
+            Bound::Unbounded => self.place(&ColumnKey::new(&[]), false),
         };
         let (last, of_last, back) = match end {
             Bound::Included(column) => place(column, true),
@@ -123,7 +123,7 @@ impl Many {
         let hash = self.hash(column);
         self.removed_count += usize::from(value.is_none());
         let Some((leaf, at)) = self.find(hash, column) else {
-            let held = Held::new(row);
+            let held = LeafRow::new(row);
             self.bytes += held.bytes();
             self.insert(hash, held);
             return None;
@@ -155,7 +155,7 @@ impl Many {
         let count = next.len();
         let stopped = looked_at.next().and(next.last()).map(|(column, _, _)| (*column).into());
         let clean = next.into_iter().filter(|(_, epoch, _)| *epoch <= flushed);
-        let clean: Vec<Name> = clean.map(|(column, _, _)| Name::new(column)).collect();
+        let clean: Vec<ColumnKey> = clean.map(|(column, _, _)| ColumnKey::new(column)).collect();
         for column in clean {
             self.remove(column.as_bytes());
         }
@@ -177,7 +177,7 @@ impl Many {
     }
 
     /// Inserts a new row, splitting its leaf if it is full.
-    fn insert(&mut self, hash: u64, held: Held) {
+    fn insert(&mut self, hash: u64, held: LeafRow) {
         let (_, leaf, at) = self.place(&held.column, false);
         if self.leaf(leaf).rows().len() < SIZE_MAX {
             self.lookup.insert(hash, leaf);
@@ -234,10 +234,11 @@ impl Many {
     }
 
     /// The position just before a column, or just after it.
-    fn place(&self, column: &Name, is_behind: bool) -> Place<'_> {
+    fn place(&self, column: &ColumnKey, is_behind: bool) -> Place<'_> {
         let mut up_to = self.order.range(..=column);
         let (from, leaf) = up_to.next_back().expect("there is a leaf for every column");
-        let is_before = |held: &Held| held.column < *column || is_behind && held.column == *column;
+        let is_before =
+            |held: &LeafRow| held.column < *column || is_behind && held.column == *column;
         (from, *leaf, self.leaf(*leaf).rows().partition_point(is_before))
     }
 
@@ -261,9 +262,9 @@ impl<'a> Iterator for ManyRows<'a> {
                 return Some(held.row());
             }
             let Some((_, leaf)) = self.between.next() else {
-                return self.back.next().map(Held::row);
+                return self.back.next().map(LeafRow::row);
             };
-            self.front = self.leaves[*leaf as usize].rows_at_hand().iter();
+            self.front = self.leaves[*leaf as usize].prefetched_rows().iter();
         }
     }
 }
@@ -275,9 +276,9 @@ impl DoubleEndedIterator for ManyRows<'_> {
                 return Some(held.row());
             }
             let Some((_, leaf)) = self.between.next_back() else {
-                return self.front.next_back().map(Held::row);
+                return self.front.next_back().map(LeafRow::row);
             };
-            self.back = self.leaves[*leaf as usize].rows_at_hand().iter();
+            self.back = self.leaves[*leaf as usize].prefetched_rows().iter();
         }
     }
 }

@@ -1,21 +1,21 @@
-//! A [`Lookup`] that grows a part at a time, so that no insert waits for a full rehash.
+//! A [`HashIndex`] that grows a part at a time, so that no insert waits for a full rehash.
 
-use super::hash_index::Lookup;
+use super::hash_index::HashIndex;
 
 /// The average partition size at which another partition is split off.
 const ENTRIES_PER_PART: usize = 1 << 14;
 
 /// A hash table partitioned by some bits of the hash.
 #[derive(Debug)]
-pub(super) struct Parts {
+pub(super) struct PartitionedIndex {
     /// Linear hashing: partition `i + 2^k` is split off partition `i`.
-    parts: Vec<Lookup>,
+    parts: Vec<HashIndex>,
     count: usize,
 }
 
-impl Parts {
+impl PartitionedIndex {
     pub(super) fn new() -> Self {
-        Self { parts: vec![Lookup::default()], count: 0 }
+        Self { parts: vec![HashIndex::default()], count: 0 }
     }
 
     /// Counts the entries.
@@ -58,7 +58,7 @@ impl Parts {
 
     fn part(&self, hash: u64) -> usize {
         let size = self.parts.len().next_power_of_two();
-        let part = Lookup::bits(hash) & (size - 1);
+        let part = HashIndex::bits(hash) & (size - 1);
         if part < self.parts.len() { part } else { part - size / 2 }
     }
 }
@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn what_was_put_in_is_found_however_many_parts_there_are() {
         let mut rng = fastrand::Rng::with_seed(3);
-        let mut parts = Parts::new();
+        let mut parts = PartitionedIndex::new();
         let hashes: Vec<u64> = (0..5 * ENTRIES_PER_PART + 9).map(|_| rng.u64(..)).collect();
         let all = || hashes.iter().copied().zip(0..);
         all().for_each(|(hash, slot)| parts.insert(hash, slot));

@@ -9,7 +9,7 @@
 //! ```
 
 use super::HashSeed;
-use super::partitioned_index::Parts;
+use super::partitioned_index::PartitionedIndex;
 
 /// Rows begin at multiples of this.
 const STEP: usize = 16;
@@ -28,7 +28,7 @@ const ENTRY_SIZE: usize = 12;
 #[derive(Debug)]
 pub(super) struct PreImages {
     /// Maps to a chunk number and an offset in steps, packed into one number.
-    lookup: Parts,
+    lookup: PartitionedIndex,
     chunks: Vec<Vec<u8>>,
     chunk_bytes: usize,
 }
@@ -38,7 +38,7 @@ type Place<'a> = (u32, &'a [u8]);
 
 impl PreImages {
     pub(super) fn new() -> Self {
-        Self { lookup: Parts::new(), chunks: Vec::new(), chunk_bytes: 0 }
+        Self { lookup: PartitionedIndex::new(), chunks: Vec::new(), chunk_bytes: 0 }
     }
 
     /// Returns the memory held.

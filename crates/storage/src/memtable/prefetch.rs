@@ -11,13 +11,13 @@ use super::many::Many;
 use crate::store::Prefetched;
 
 /// A smaller memtable mostly fits the CPU cache.
-const AT_HAND_BYTES: usize = 4 << 20;
+const CPU_CACHE_BYTES: usize = 4 << 20;
 /// Enough rows to overlap the misses, and few enough to stay cached until they are used.
 const AT_ONCE: usize = 16;
 
 impl Memtable {
-    pub(crate) const fn are_far(&self) -> bool {
-        self.bytes > AT_HAND_BYTES
+    pub(crate) const fn is_worth_prefetching(&self) -> bool {
+        self.bytes > CPU_CACHE_BYTES
     }
 
     /// Prefetches those rows that are in the memtable.
@@ -62,25 +62,25 @@ pub(super) fn touch_lines(bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Below, HashSeed, Hashed};
+    use super::super::{HashSeed, Hashed, InTables};
     use super::*;
     use crate::store::Row;
 
     #[test]
     fn groups_of_every_kind_may_be_fetched() {
         let seed = HashSeed(7);
-        let mut rows = Memtable::new(seed, Below::Absent);
+        let mut rows = Memtable::new(seed, InTables::Absent);
         let at = |group: &'static [u8], column: &'static [u8]| {
             let row = Row { shard: 1, group, column };
             Hashed { row, hash: seed.hash(1, group) }
         };
         rows.fetch(&[Prefetched { shard: 1, hash: 3, column_hash: 4 }]);
-        rows.put(at(b"one", b"a"), b"value", || Below::Absent);
-        rows.put(at(b"empty", b""), b"", || Below::Absent);
-        rows.put(at(b"gone", b"a"), b"value", || Below::Absent);
-        rows.delete(at(b"gone", b"a"), || Below::Absent);
+        rows.put(at(b"one", b"a"), b"value", || InTables::Absent);
+        rows.put(at(b"empty", b""), b"", || InTables::Absent);
+        rows.put(at(b"gone", b"a"), b"value", || InTables::Absent);
+        rows.delete(at(b"gone", b"a"), || InTables::Absent);
         for column in [b"a", b"b", b"c", b"d", b"e"] {
-            rows.put(at(b"many", column), &[1; 300], || Below::Absent);
+            rows.put(at(b"many", column), &[1; 300], || InTables::Absent);
             let names = [&b"one"[..], b"empty", b"gone", b"many", b"never"];
             let prefetched = names.map(|group| seed.prefetched(at(group, b"a").row));
             rows.fetch(&prefetched.repeat(AT_ONCE));

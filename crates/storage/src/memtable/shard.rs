@@ -5,7 +5,7 @@
 //! incrementally.
 
 use super::group::{Body, Group};
-use super::hash_index::Lookup;
+use super::hash_index::HashIndex;
 use super::prefetch::touch_groups;
 use super::sorting::Sorting;
 
@@ -19,7 +19,7 @@ const TOUCHED_AT_ONCE: usize = 16;
 pub(crate) struct ShardRows {
     /// All live rows of the shard are here; the tables need not be read.
     pub(crate) is_whole: bool,
-    lookup: Lookup,
+    lookup: HashIndex,
     slots: Vec<Group>,
     free: Vec<u32>,
     /// Slots by key, those of removed groups included.
@@ -104,19 +104,19 @@ impl ShardRows {
     }
 
     /// Brings the order up to date.
-    pub(crate) fn tidy(&mut self) {
+    pub(crate) fn sort(&mut self) {
         if self.gone_count > 0 {
             self.sweep();
         }
         let mut left = usize::MAX;
         while !self.unsorted.is_empty() {
-            self.tidy_some(&mut left);
+            self.sort_some(&mut left);
         }
     }
 
     /// Sorts incrementally, for about `left` bytes of work. True once the groups present at the
     /// start are sorted.
-    pub(crate) fn tidy_some(&mut self, left: &mut usize) -> bool {
+    pub(crate) fn sort_some(&mut self, left: &mut usize) -> bool {
         if self.sorting.is_none() && self.unsorted.is_empty() {
             return true;
         }
@@ -134,7 +134,7 @@ impl ShardRows {
     }
 
     /// Abandons an incremental sort.
-    pub(crate) fn stop_tidying(&mut self) {
+    pub(crate) fn abort_sort(&mut self) {
         self.sorting = None;
     }
 

@@ -213,7 +213,7 @@ mod tests {
             epoch: 1,
             is_used: false,
             is_complete: true,
-            is_absent_below: true,
+            is_memory_only: true,
             body: Body::One(One::new(key, b"", Some(b"value"))),
         }
     }
@@ -243,7 +243,7 @@ mod tests {
             rows.insert(number << 40, group(&key));
         }
         let mut calls = 1;
-        while !rows.tidy_some(&mut { BYTES }) {
+        while !rows.sort_some(&mut { BYTES }) {
             calls += 1;
         }
         // Each is sorted into a run once and merged once.
@@ -260,8 +260,8 @@ mod tests {
             let mut model: BTreeMap<Vec<u8>, (u64, u32)> = BTreeMap::new();
             for _ in 0..8 {
                 let wanted = model.clone();
-                rows.stop_tidying();
-                while !rows.tidy_some(&mut rng.usize(..60_000)) {
+                rows.abort_sort();
+                while !rows.sort_some(&mut rng.usize(..60_000)) {
                     for _ in 0..rng.usize(..300) {
                         let key = random_key(&mut rng);
                         if let Some((hash, slot)) = model.remove(&key) {
@@ -272,7 +272,7 @@ mod tests {
                         }
                     }
                     if rng.u8(..20) == 0 {
-                        rows.tidy();
+                        rows.sort();
                     }
                 }
                 let order = order(&rows);
@@ -288,7 +288,7 @@ mod tests {
                     }
                 }
             }
-            rows.tidy();
+            rows.sort();
             assert_eq!(order(&rows), model.into_keys().collect::<Vec<_>>(), "seed {seed}");
         }
     }

@@ -108,7 +108,7 @@ impl Merge {
     }
 
     /// Steps upwards over rows that were dropped after their table was written.
-    pub(crate) fn skip_void(
+    pub(crate) fn skip_dropped(
         &mut self,
         blocks: &mut Blocks<'_>,
         ranges: &Ranges,

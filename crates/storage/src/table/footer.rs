@@ -17,23 +17,23 @@ const COPIES: u8 = 2;
 
 /// The progress of writing a footer.
 #[derive(Debug)]
-pub(super) struct Ending {
+pub(super) struct Footer {
     content_bytes: u64,
     checksum: Hasher,
     /// The header of each copy, when the checksum is known.
     head: Option<[u8; HEAD_BYTES]>,
     copies_left: u8,
-    place: Place,
+    place: NextPiece,
 }
 
 /// Where the next piece begins: with which block of the index or the filter.
 #[derive(Clone, Copy, Debug)]
-enum Place {
+enum NextPiece {
     Index(usize),
     Filter(usize),
 }
 
-impl Ending {
+impl Footer {
     pub(super) fn new(index: &Index, filter: &Filter) -> Self {
         let content_bytes = index.encoded_bytes() + filter.encoded_bytes();
         Self {
@@ -41,7 +41,7 @@ impl Ending {
             checksum: checksum_of_head(META_MAGIC, content_bytes),
             head: None,
             copies_left: COPIES,
-            place: Place::Index(0),
+            place: NextPiece::Index(0),
         }
     }
 
@@ -56,7 +56,7 @@ impl Ending {
             return false;
         }
         let before = out.len();
-        if let (Place::Index(0), Some(head)) = (self.place, self.head) {
+        if let (NextPiece::Index(0), Some(head)) = (self.place, self.head) {
             out.extend_from_slice(&head);
         }
         let is_end = self.put_piece(index, filter, out);
@@ -65,7 +65,7 @@ impl Ending {
             out.truncate(before);
         }
         if is_end {
-            self.place = Place::Index(0);
+            self.place = NextPiece::Index(0);
             match self.head {
                 Some(_) => self.copies_left -= 1,
                 None => {
@@ -80,11 +80,13 @@ impl Ending {
     /// Appends a piece of the content, and returns whether it was the last one.
     fn put_piece(&mut self, index: &Index, filter: &Filter, out: &mut Vec<u8>) -> bool {
         let next = match self.place {
-            Place::Index(from) => match index.encode_some(from, PIECE_BYTES, out) {
-                Some(next) => Some(Place::Index(next)),
-                None => Some(Place::Filter(0)),
+            NextPiece::Index(from) => match index.encode_some(from, PIECE_BYTES, out) {
+                Some(next) => Some(NextPiece::Index(next)),
+                None => Some(NextPiece::Filter(0)),
             },
-            Place::Filter(from) => filter.encode_some(from, PIECE_BYTES, out).map(Place::Filter),
+            NextPiece::Filter(from) => {
+                filter.encode_some(from, PIECE_BYTES, out).map(NextPiece::Filter)
+            }
         };
         self.place = next.unwrap_or(self.place);
         next.is_none()
@@ -93,7 +95,7 @@ impl Ending {
 
 #[cfg(test)]
 mod tests {
-    use super::{Ending, Filter, Index, META_MAGIC, PIECE_BYTES};
+    use super::{Filter, Footer, Index, META_MAGIC, PIECE_BYTES};
     use crate::checksummed::{Copies, seal, unseal};
     use crate::store::Row;
     use codec::Reader;
@@ -108,13 +110,13 @@ mod tests {
                 index.push(first, u64::from(number) * 4000, 4000);
                 filter.insert(u64::from(number) << 40);
             }
-            let mut ending = Ending::new(&index, &filter);
+            let mut footer = Footer::new(&index, &filter);
             let (mut out, mut steps) = (Vec::new(), 0);
-            while ending.step(&index, &filter, &mut out) {
+            while footer.step(&index, &filter, &mut out) {
                 steps += 1;
                 assert!(out.len() <= (steps + 1) * (PIECE_BYTES + 100), "a piece is too long");
             }
-            assert_eq!(out.len() as u64, ending.bytes());
+            assert_eq!(out.len() as u64, footer.bytes());
             assert!(steps >= 3 * out.len() / 2 / PIECE_BYTES, "{steps} for {}", out.len());
             let (content, copies) = unseal(META_MAGIC, &out).unwrap();
             assert_eq!(copies, Copies::Both);

@@ -5,7 +5,7 @@
 
 use super::block::BlockBuilder;
 use super::filter::Filter;
-use super::footer::{Ending, PIECE_BYTES};
+use super::footer::{Footer, PIECE_BYTES};
 use super::index::Index;
 use super::{Table, TableInfo, file_name, row_hash, salt};
 use crate::disk::Disk;
@@ -37,7 +37,7 @@ pub(crate) struct TableWriter {
     buffer: Vec<u8>,
     /// Bytes of the blocks, written or in the buffer.
     len: u64,
-    ending: Option<Ending>,
+    footer: Option<Footer>,
     rows: u64,
 }
 
@@ -63,7 +63,7 @@ impl TableWriter {
             hashes: Vec::new(),
             buffer: Vec::new(),
             len: 0,
-            ending: None,
+            footer: None,
             rows: 0,
         }
     }
@@ -105,7 +105,7 @@ impl TableWriter {
     }
 
     /// Writes about `bytes` of the footer, at least one piece. `Done` when the table is durable.
-    pub(crate) fn end_some(
+    pub(crate) fn write_footer_some(
         &mut self,
         disk: &mut dyn Disk,
         bytes: usize,
@@ -116,18 +116,18 @@ impl TableWriter {
         if self.rows == 0 {
             return Ok(Work::Done);
         }
-        let mut ending =
-            self.ending.take().unwrap_or_else(|| Ending::new(&self.index, &self.filter));
+        let mut footer =
+            self.footer.take().unwrap_or_else(|| Footer::new(&self.index, &self.filter));
         let mut pieces_left = 1 + bytes / PIECE_BYTES;
         let mut is_more = true;
         while is_more && pieces_left > 0 {
             pieces_left -= 1;
-            is_more = ending.step(&self.index, &self.filter, &mut self.buffer);
+            is_more = footer.step(&self.index, &self.filter, &mut self.buffer);
             if self.buffer.len() >= WRITE_BYTES {
                 self.write(disk)?;
             }
         }
-        self.ending = Some(ending);
+        self.footer = Some(footer);
         if is_more {
             return Ok(Work::More);
         }
@@ -138,14 +138,14 @@ impl TableWriter {
 
     /// Returns the finished table; `None` if it has no rows.
     pub(crate) fn finish(self) -> Option<Table> {
-        let ending = self.ending?;
+        let footer = self.footer?;
         let info = TableInfo {
             number: self.number,
             age: self.age,
             level: self.level,
             rows: self.rows,
             meta_offset: self.len,
-            meta_len: ending.bytes(),
+            meta_len: footer.bytes(),
         };
         let (name, index, filter) = (self.name, self.index.fitted(), self.filter);
         Some(Table { info, name, index, filter })

@@ -246,7 +246,7 @@ fn dropping_a_range_of_groups_costs_no_mark_for_each_row() {
             store.checkpoint().unwrap();
         }
     }
-    store.merge_all().unwrap();
+    store.compact_all().unwrap();
     store.close().unwrap();
     let mut store = open(&disk);
     let (before, changes) = (store.usage(), disk.change_count());
@@ -271,7 +271,7 @@ fn dropping_a_range_of_groups_costs_no_mark_for_each_row() {
     for round in 0..8_u16 {
         store.put(Row { shard: 1, group: &group(round), column: b"" }, b"y").unwrap();
         store.checkpoint().unwrap();
-        store.merge_all().unwrap();
+        store.compact_all().unwrap();
     }
     let after = store.usage().table_bytes;
     assert!(after < before.table_bytes / 10, "compaction leaves out what is void: {after}");
@@ -296,7 +296,7 @@ fn dropping_a_shard_costs_nothing_and_leaves_nothing() {
     for round in 0..8_u8 {
         store.put(Row { shard: 2, group: b"other", column: &[round] }, b"y").unwrap();
         store.checkpoint().unwrap();
-        store.merge_all().unwrap();
+        store.compact_all().unwrap();
     }
     assert!(store.usage().table_bytes < before, "compaction drops what is void");
 }

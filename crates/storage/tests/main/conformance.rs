@@ -81,7 +81,7 @@ impl<D: storage::Disk + 'static> Subject for OnDisk<D> {
             0..20 => store.commit_turn(now).unwrap(),
             20..30 => store.begin_checkpoint(),
             30..60 => drop(store.maintain(rng.usize(1..400)).unwrap()),
-            60..62 => store.merge_all().unwrap(),
+            60..62 => store.compact_all().unwrap(),
             62 => {
                 store.checkpoint().unwrap();
                 self.store.take().unwrap().close().unwrap();
