@@ -5,7 +5,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::concat::joined;
+use crate::concat::with_concatenated;
 
 /// A named set of keys with its own policies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -141,7 +141,7 @@ impl KeyAddress<'_> {
     /// Returns the 64-bit hash that places the key in the hash tree and in the store's order.
     #[must_use]
     pub fn hash(self) -> u64 {
-        joined(self.keyspace.0.to_be_bytes(), [self.key, &[]], xxh3_64)
+        with_concatenated(self.keyspace.0.to_be_bytes(), [self.key, &[]], xxh3_64)
     }
 }
 

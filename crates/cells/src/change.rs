@@ -104,7 +104,7 @@ pub trait ReadCells {
     where
         Self: Sized,
     {
-        zset::count_shown(self, key)
+        zset::count_visible(self, key)
     }
 
     /// Returns which families the key may have, so that callers can skip reading the others.

@@ -4,7 +4,7 @@
 const SHORT_SIZE_MAX: usize = 128;
 
 /// Calls `see` with the concatenation of `head` and `parts`.
-pub(crate) fn joined<T, const HEAD_SIZE: usize>(
+pub(crate) fn with_concatenated<T, const HEAD_SIZE: usize>(
     head: [u8; HEAD_SIZE],
     parts: [&[u8]; 2],
     see: impl FnOnce(&[u8]) -> T,
@@ -33,7 +33,7 @@ mod tests {
     fn parts_of_any_length_follow_each_other() {
         for size in [0, 1, 120, 125, 126, 127, 128, 1_000] {
             let part = vec![7; size];
-            let whole = joined([1, 2], [&part, b"c"], <[u8]>::to_vec);
+            let whole = with_concatenated([1, 2], [&part, b"c"], <[u8]>::to_vec);
             assert_eq!(whole, [&[1, 2], &part[..], b"c"].concat());
         }
     }

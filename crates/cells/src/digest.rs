@@ -8,7 +8,7 @@ use causality::Dot;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::CellAddress;
-use crate::concat::joined;
+use crate::concat::with_concatenated;
 
 /// The hash of a cell's address, computed once per operation and combined with each dot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ impl CellHash {
         head[..4].copy_from_slice(&cell.key.keyspace.0.to_be_bytes());
         // The length keeps (key, column) pairs apart that concatenate to the same bytes.
         head[4..].copy_from_slice(&(cell.key.key.len() as u64).to_be_bytes());
-        Self(joined(head, [cell.key.key, cell.column], xxh3_128))
+        Self(with_concatenated(head, [cell.key.key, cell.column], xxh3_128))
     }
 }
 

@@ -38,13 +38,13 @@ impl Families {
 
     /// Whether a family may have visible versions; `false` is certain.
     #[must_use]
-    pub const fn may_show(self, family: Family) -> bool {
+    pub const fn may_have(self, family: Family) -> bool {
         self.possible & bit(family) != 0
     }
 
     /// Whether a family has visible versions; `true` is certain.
     #[must_use]
-    pub const fn surely_shows(self, family: Family) -> bool {
+    pub const fn surely_has(self, family: Family) -> bool {
         self.certain & bit(family) != 0
     }
 }
@@ -62,9 +62,9 @@ mod tests {
         let known =
             Families::PLAIN.with_certain(Family::RegisterCount).with_possible(Family::Sketch);
         assert!(!known.is_plain() && Families::PLAIN.is_plain());
-        assert!(known.may_show(Family::Register) && !known.surely_shows(Family::Register));
-        assert!(known.surely_shows(Family::RegisterCount) && known.may_show(Family::RegisterCount));
-        assert!(known.may_show(Family::Sketch) && !known.surely_shows(Family::Sketch));
-        assert!(!known.may_show(Family::ListItem) && Families::UNKNOWN.may_show(Family::ListItem));
+        assert!(known.may_have(Family::Register) && !known.surely_has(Family::Register));
+        assert!(known.surely_has(Family::RegisterCount) && known.may_have(Family::RegisterCount));
+        assert!(known.may_have(Family::Sketch) && !known.surely_has(Family::Sketch));
+        assert!(!known.may_have(Family::ListItem) && Families::UNKNOWN.may_have(Family::ListItem));
     }
 }

@@ -197,7 +197,7 @@ impl Tree {
 
     /// Returns the sum of the node at `depth` that contains a key hash; `None` in a shallower tree.
     #[must_use]
-    pub fn sum_near(&self, key_hash: u64, depth: Depth) -> Option<Digest> {
+    pub fn sum_containing(&self, key_hash: u64, depth: Depth) -> Option<Digest> {
         let below = self.depth.get().checked_sub(depth.get())?;
         let width = FANOUT.pow(u32::from(below));
         let first = depth.leaf_of(key_hash) * width;

@@ -1,8 +1,8 @@
 //! Fast reads and writes of plain keys: those with only a string, only fields or only members.
 //!
-//! The key of a plain string has no head, and that of a plain collection lists one kind of cells.
-//! Other keys need a [`crate::Reader`] and a draft, which give the same result for a plain one.
-//! Everything here returns `None` for a key that is not plain.
+//! The key of a plain string has no metadata row, and that of a plain collection lists one kind of
+//! cells. Other keys need a [`crate::Reader`] and a draft, which give the same result for a plain
+//! one. Everything here returns `None` for a key that is not plain.
 
 use causality::{Dot, Dots, Millis};
 use cells::types::{History, Item, counter};
@@ -10,9 +10,9 @@ use cells::{Body, Cell, CellAddress, Family, Insert, KeyAddress, Op};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
-use crate::format::layout::{HEAD_COLUMN, REGISTER, put_group};
+use crate::format::layout::{METADATA_COLUMN, REGISTER, put_group};
 use crate::format::{decode_cell, only_version};
-use crate::index::key_metadata::Head;
+use crate::index::key_metadata::KeyMetadata;
 use crate::replica::Replica;
 
 /// The result of [`Replica::overwrite`].
@@ -26,7 +26,7 @@ pub struct Overwritten {
 
 /// Reusable buffers for the cell being written.
 #[derive(Debug, Default)]
-pub(crate) struct Written {
+pub(crate) struct WriteBuffers {
     column: Vec<u8>,
     payload: Vec<u8>,
     before: Vec<u8>,
@@ -44,7 +44,7 @@ impl Replica {
         now: Millis,
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Result<Option<T>, ReplicaError> {
-        let seen = self.look(store, (key, item), |row| {
+        let seen = self.with_row(store, (key, item), |row| {
             let Some(row) = row else { return Some(see(None)) };
             let shown = only_version(row).filter(|version| !version.is_expired(now))?;
             Some(see(Some(item.value_of(&shown)?)))
@@ -53,7 +53,7 @@ impl Replica {
     }
 
     /// Writes a value without expiry to a plain key; also `None` if the old value had an expiry.
-    /// `told` is called with the operation, if there is one.
+    /// `on_minted` is called with the operation, if there is one.
     ///
     /// # Errors
     /// Nothing was minted; see [`ReplicaError`].
@@ -63,12 +63,12 @@ impl Replica {
         now: Millis,
         (key, item): (KeyAddress<'_>, Item<'_>),
         (value, history): (&[u8], History),
-        told: impl FnOnce(&Op<'_>),
+        on_minted: impl FnOnce(&Op<'_>),
     ) -> Result<Option<Overwritten>, ReplicaError> {
         self.check_serving()?;
         let mut written = std::mem::take(&mut self.scratch.written);
         written.before.clear();
-        let looked = self.look(store, (key, item), |row| {
+        let looked = self.with_row(store, (key, item), |row| {
             written.before.extend_from_slice(row.unwrap_or_default());
         });
         let done = looked.and_then(|looked| {
@@ -78,7 +78,7 @@ impl Replica {
             item.put_column(&mut written.column);
             item.put_payload(value, &mut written.payload);
             let may_stay = history == History::Own && matches!(item, Item::Member(_));
-            self.overwrite_cell(store, now, (key, may_stay), &written, told)
+            self.overwrite_cell(store, now, (key, may_stay), &written, on_minted)
         });
         self.scratch.written = written;
         done
@@ -89,8 +89,8 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         (key, may_stay): (KeyAddress<'_>, bool),
-        Written { column, payload, before }: &Written,
-        told: impl FnOnce(&Op<'_>),
+        WriteBuffers { column, payload, before }: &WriteBuffers,
+        on_minted: impl FnOnce(&Op<'_>),
     ) -> Result<Option<Overwritten>, ReplicaError> {
         let mut removed = Dots::new();
         let before = match before.as_slice() {
@@ -107,7 +107,7 @@ impl Replica {
         let body = Body::Insert(Insert { payload, expiry: None });
         let cell = CellAddress { key, column };
         let (dot, time) = self.mint_over(store, now, cell, (&removed, body.clone()), &before)?;
-        told(&Op { dot, time, cell, removed: &removed, body });
+        on_minted(&Op { dot, time, cell, removed: &removed, body });
         Ok(Some(Overwritten { dot: Some(dot), is_new: removed.is_empty() }))
     }
 
@@ -125,13 +125,15 @@ impl Replica {
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
         self.check_serving()?;
         put_group(key, &mut self.scratch.group);
-        let (column, row, head) = match store.opening(self.shard, &self.scratch.group) {
-            Some([Some((HEAD_COLUMN, head)), Some((column, row))]) => (column, row, head),
-            Some([None, _]) => return self.begin_at(store, now, key, by),
+        let (column, row, metadata) = match store.opening(self.shard, &self.scratch.group) {
+            Some([Some((METADATA_COLUMN, metadata)), Some((column, row))]) => {
+                (column, row, metadata)
+            }
+            Some([None, _]) => return self.create_counter(store, now, key, by),
             _ => return Ok(None),
         };
         let family = Family::RegisterCount as u8;
-        if Head::only(head) != Some((family, 1)) || column.first() != Some(&family) {
+        if KeyMetadata::only(metadata) != Some((family, 1)) || column.first() != Some(&family) {
             return Ok(None);
         }
         let mut written = std::mem::take(&mut self.scratch.written);
@@ -144,7 +146,7 @@ impl Replica {
         done
     }
 
-    fn begin_at(
+    fn create_counter(
         &mut self,
         store: &mut dyn Store,
         now: Millis,
@@ -165,7 +167,7 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         (key, by): (KeyAddress<'_>, i64),
-        Written { column, payload, before }: &mut Written,
+        WriteBuffers { column, payload, before }: &mut WriteBuffers,
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
         let only = only_version(before).filter(|version| version.expiry.is_none());
         let grown = only
@@ -178,7 +180,7 @@ impl Replica {
     }
 
     /// Calls `see` with the cell's row, if there is one.
-    fn look<T>(
+    fn with_row<T>(
         &mut self,
         store: &mut dyn Store,
         (key, item): (KeyAddress<'_>, Item<'_>),
@@ -186,21 +188,22 @@ impl Replica {
     ) -> Result<Option<T>, ReplicaError> {
         put_group(key, &mut self.scratch.group);
         let row = |column| Row { shard: self.shard, group: &self.scratch.group, column };
-        let is_only =
-            |head: &[u8]| Head::only(head).is_some_and(|(kind, _)| kind == item.family() as u8);
+        let is_only = |metadata: &[u8]| {
+            KeyMetadata::only(metadata).is_some_and(|(kind, _)| kind == item.family() as u8)
+        };
         let is_plain = match (item, store.opening(self.shard, &self.scratch.group)) {
             (_, Some([None, _])) => return Ok(Some(see(None))),
             (Item::String, Some([Some((first, value)), _])) => {
                 return Ok((first == REGISTER).then(|| see(Some(value))));
             }
-            (Item::String, None) => store.get(row(HEAD_COLUMN))?.is_none(),
-            (_, Some([Some((HEAD_COLUMN, head)), second]))
+            (Item::String, None) => store.get(row(METADATA_COLUMN))?.is_none(),
+            (_, Some([Some((METADATA_COLUMN, metadata)), second]))
                 if second.is_none_or(|(column, _)| column > REGISTER) =>
             {
-                is_only(head)
+                is_only(metadata)
             }
             _ => {
-                store.get(row(HEAD_COLUMN))?.is_some_and(is_only)
+                store.get(row(METADATA_COLUMN))?.is_some_and(is_only)
                     && store.get(row(REGISTER))?.is_none()
             }
         };

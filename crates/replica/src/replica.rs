@@ -15,19 +15,19 @@ use merkle::Tree;
 use storage::{Entry, Store};
 use wire::shard::Summary;
 
-use crate::anti_entropy::clock_cutoff::{HeldHash, Recent};
-use crate::anti_entropy::key_exchange::ByKey;
-use crate::anti_entropy::tree_resize::Growing;
+use crate::anti_entropy::clock_cutoff::{CachedHash, MintTimes};
+use crate::anti_entropy::key_exchange::LogKeyIndex;
+use crate::anti_entropy::tree_resize::TreeResize;
 use crate::error::ReplicaError;
 use crate::format::{decode_record, decode_state, encode_state};
 use crate::index::ranks::Ranks;
 use crate::index::totals::Totals;
-use crate::point_operations::Written;
+use crate::point_operations::WriteBuffers;
 use crate::sealing::Freeze;
 use crate::snapshot::Snapshots;
 use crate::state::DurableState;
-use crate::tracking::changed_keys::Changes;
-use crate::tracking::conflicts::Meetings;
+use crate::tracking::changed_keys::ChangedKeys;
+use crate::tracking::conflicts::ConflictLog;
 use crate::tracking::watches::Watches;
 
 /// Limits and bounds of a replica.
@@ -80,21 +80,21 @@ pub struct Replica {
     pub(crate) time: HybridClock,
     pub(crate) tree: Tree,
     /// A deeper tree being built.
-    pub(crate) growing: Option<Growing>,
+    pub(crate) resize: Option<TreeResize>,
     pub(crate) snapshots: Snapshots,
     /// The clocks that the other owners last reported.
     pub(crate) reported: BTreeMap<NodeId, Clock>,
     /// The mint times of the last few seconds' operations.
-    pub(crate) recent: Recent,
+    pub(crate) mint_times: MintTimes,
     /// The log's index by key.
-    pub(crate) by_key: ByKey,
+    pub(crate) by_key: LogKeyIndex,
     /// How many keys and bytes there are.
     pub(crate) totals: Totals,
     /// Cached ranks in large sorted sets.
     pub(crate) ranks: Ranks,
-    pub(crate) held_hash: Option<HeldHash>,
-    pub(crate) meetings: Meetings,
-    pub(crate) changes: Changes,
+    pub(crate) cached_hash: Option<CachedHash>,
+    pub(crate) conflict_log: ConflictLog,
+    pub(crate) changes: ChangedKeys,
     pub(crate) watches: Watches,
     pub(crate) scratch: Scratch,
     #[cfg(feature = "mutation")]
@@ -109,7 +109,7 @@ pub(crate) struct Scratch {
     pub(crate) record: Vec<u8>,
     pub(crate) before: Vec<u8>,
     pub(crate) index: Vec<u8>,
-    pub(crate) written: Written,
+    pub(crate) written: WriteBuffers,
 }
 
 impl Default for Settings {
@@ -156,16 +156,16 @@ impl Replica {
             state,
             condition: Condition::Serving,
             tree: Tree::new(),
-            growing: None,
+            resize: None,
             snapshots: Snapshots::default(),
             reported: BTreeMap::new(),
-            recent: Recent::default(),
-            by_key: ByKey::default(),
+            mint_times: MintTimes::default(),
+            by_key: LogKeyIndex::default(),
             totals: Totals::default(),
             ranks: Ranks::default(),
-            held_hash: None,
-            meetings: Meetings::default(),
-            changes: Changes::default(),
+            cached_hash: None,
+            conflict_log: ConflictLog::default(),
+            changes: ChangedKeys::default(),
             watches: Watches::default(),
             scratch: Scratch::default(),
             #[cfg(feature = "mutation")]

@@ -208,7 +208,7 @@ impl Replica {
     }
 
     /// Seals the actors that peers have sealed and whose dots have all arrived.
-    pub(crate) fn seal_what_has_come(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+    pub(crate) fn seal_completed(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let has_come = |actor: &Actor, freeze: &Freeze| {
             let mine = self.state.counters(*actor);
             freeze.is_sealed_elsewhere && freeze.allowed.as_ref() == Some(&mine)

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use causality::{Actor, Clock, Counters, Dot, HybridTime, Millis, Sealed};
 
 use crate::sealing::Freezes;
-use crate::write::pending_clears::Clears;
+use crate::write::pending_clears::PendingClears;
 
 /// The part that is written as one blob with the rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(crate) struct DurableState {
     /// Versions that expire up to here have been dropped. K and the horizon determine the rows.
     pub(crate) horizon: Millis,
     pub(crate) last_time: HybridTime,
-    pub(crate) clears: Clears,
+    pub(crate) clears: PendingClears,
     pub(crate) freezes: Freezes,
     /// Live versions, and the sum of their digests: what a scrub must find again.
     pub(crate) element_count: u64,

@@ -237,7 +237,7 @@ pub fn tally<R: ReadCells>(
 ) -> Result<Tally, TypeError> {
     let mut tally = Tally::default();
     let families = cells.families(key)?;
-    if !families.may_show(part.count()) {
+    if !families.may_have(part.count()) {
         return Ok(tally);
     }
     walk(cells, key, &part.count().column(subkey), |rest, cell| {
@@ -251,7 +251,7 @@ pub fn tally<R: ReadCells>(
         (entry.counted, entry.counted_dots) = (counted, cell.dots());
         Ok(ReadControl::Continue)
     })?;
-    if !tally.entries.is_empty() && families.may_show(part.floor()) {
+    if !tally.entries.is_empty() && families.may_have(part.floor()) {
         read_floors(cells, key, part, subkey, &mut tally)?;
     }
     Ok(tally)

@@ -17,7 +17,7 @@ use crate::{Cell, Change, Families, Family, KeyAddress, ReadCells, ReadControl};
 const CELL_COUNT_MAX: usize = 4;
 
 /// How many cells are sampled to estimate a key's last write.
-const TELLING_COUNT_MAX: usize = 8;
+const SAMPLED_COUNT_MAX: usize = 8;
 
 /// Where the cells of types begin.
 const FIRST_TYPE: [u8; 1] = [Family::Register as u8];
@@ -146,12 +146,12 @@ pub fn is_at_most<R: ReadCells>(
     kind: Kind,
 ) -> Result<bool, TypeError> {
     let families = cells.families(key)?;
-    let may_show = |other: Kind| {
-        families.may_show(other.first_family())
-            || other == Kind::Stream && families.may_show(Family::StreamState)
-            || other.part().is_some_and(|part| families.may_show(part.count()))
+    let may_have = |other: Kind| {
+        families.may_have(other.first_family())
+            || other == Kind::Stream && families.may_have(Family::StreamState)
+            || other.part().is_some_and(|part| families.may_have(part.count()))
     };
-    Ok(!Kind::ALL.into_iter().any(|other| other != kind && may_show(other)))
+    Ok(!Kind::ALL.into_iter().any(|other| other != kind && may_have(other)))
 }
 
 /// Returns whether the key exists.
@@ -170,7 +170,7 @@ pub fn written_about<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
 ) -> Result<HybridTime, TypeError> {
-    let (mut newest, mut left) = (HybridTime::default(), TELLING_COUNT_MAX);
+    let (mut newest, mut left) = (HybridTime::default(), SAMPLED_COUNT_MAX);
     scan_types(cells, key, &FIRST_TYPE, &mut |_, _, cell| {
         newest = newest.max(cell.newest());
         left -= 1;
@@ -203,7 +203,7 @@ pub fn delete<R: ReadCells>(
             draft.clear_key();
             // The clear removes the expiry record but not increments. Write the record again, so
             // that expired increments stay hidden.
-            if record.is_spent(now) {
+            if record.has_expired(now) {
                 record.change(cells, None, draft);
             }
         }
@@ -241,7 +241,7 @@ pub fn expire<R: ReadCells>(
     end: Millis,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    change_end(cells, key, Some(end), draft)
+    change_expiry(cells, key, Some(end), draft)
 }
 
 /// Removes the key's expiry; returns whether the key exists and had one.
@@ -256,7 +256,7 @@ pub fn persist<R: ReadCells>(
     if expiry(cells, key)?.is_none() {
         return Ok(false);
     }
-    change_end(cells, key, None, draft)
+    change_expiry(cells, key, None, draft)
 }
 
 /// Makes a draft that writes elements to an expired key start it afresh: its writes are later than
@@ -269,22 +269,22 @@ pub fn begin<R: ReadCells>(
     key: KeyAddress<'_>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    if draft.changes().is_empty() || !cells.families(key)?.may_show(Family::KeyExpiry) {
+    if draft.changes().is_empty() || !cells.families(key)?.may_have(Family::KeyExpiry) {
         return Ok(());
     }
     let family = |change: &Change| change.column.first().and_then(|byte| Family::from_byte(*byte));
     let is_written = |change: &Change| {
-        change.insert.is_some() && family(change).is_some_and(key_expiry::is_governed)
+        change.insert.is_some() && family(change).is_some_and(key_expiry::expires_with_key)
     };
-    let sets_end = |change: &Change| family(change) == Some(Family::KeyExpiry);
+    let sets_expiry = |change: &Change| family(change) == Some(Family::KeyExpiry);
     if !draft.changes().iter().any(is_written) {
         return Ok(());
     }
     let now = cells.now();
     let record = KeyExpiry::read(cells, key)?;
-    draft.write_after(record.ended_before(now));
-    let keeps_end = draft.clears_key() || draft.changes().iter().any(sets_end);
-    if !keeps_end && record.expiry(now).is_some() && !exists(cells, key)? {
+    draft.write_after(record.expired_before(now));
+    let keeps_expiry = draft.clears_key() || draft.changes().iter().any(sets_expiry);
+    if !keeps_expiry && record.expiry(now).is_some() && !exists(cells, key)? {
         record.change(cells, None, draft);
     }
     Ok(())
@@ -320,7 +320,7 @@ pub fn reap<R: ReadCells>(
 ) -> Result<Option<Vec<u8>>, TypeError> {
     let now = limits.complete_until;
     let record = KeyExpiry::read(stored, key)?;
-    if !record.is_spent(now) {
+    if !record.has_expired(now) {
         return Ok(None);
     }
     let (mut removals, mut counts, mut births) = (Vec::new(), Vec::new(), BTreeSet::new());
@@ -348,7 +348,7 @@ pub fn reap<R: ReadCells>(
         Ok(ReadControl::Continue)
     })?;
     let has_seen_all = from.is_none() && next.is_none();
-    let is_over = record.expiry(now).is_none() && record.ended_before(now) < limits.forget_before;
+    let is_over = record.expiry(now).is_none() && record.expired_before(now) < limits.forget_before;
     if has_seen_all && is_over && !shows && !(removals.is_empty() && counts.is_empty()) {
         // No write that the record must hide can still arrive, so one clear removes it and all
         // cells. Increments are not covered by clears; these are final, so they need no floors.
@@ -366,7 +366,7 @@ pub fn reap<R: ReadCells>(
     Ok(next)
 }
 
-fn change_end<R: ReadCells>(
+fn change_expiry<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     end: Option<Millis>,
@@ -378,7 +378,7 @@ fn change_end<R: ReadCells>(
     string::touch(cells, key, end, draft)?;
     let now = cells.now();
     let record = KeyExpiry::read(cells, key)?;
-    if record.expiry(now) != end && (end.is_none() || has_governed(cells, key)?) {
+    if record.expiry(now) != end && (end.is_none() || needs_expiry_record(cells, key)?) {
         record.change(cells, end, draft);
     }
     Ok(true)
@@ -391,16 +391,16 @@ fn shows<R: ReadCells>(
     kind: Kind,
     families: Families,
 ) -> Result<bool, TypeError> {
-    let mut has = |family| match families.surely_shows(family) {
-        false if families.may_show(family) => has_element(cells, key, family),
+    let mut has = |family| match families.surely_has(family) {
+        false if families.may_have(family) => has_element(cells, key, family),
         is_sure => Ok(is_sure),
     };
     let has_elements =
         has(kind.first_family())? || kind == Kind::Stream && has(Family::StreamState)?;
     match kind.part() {
-        Some(part) if !has_elements && families.may_show(part.count()) => {
+        Some(part) if !has_elements && families.may_have(part.count()) => {
             // An increment is visible unless a floor hides it.
-            let is_sure = families.surely_shows(part.count()) && !families.may_show(part.floor());
+            let is_sure = families.surely_has(part.count()) && !families.may_have(part.floor());
             Ok(is_sure || has_any(cells, key, part)?)
         }
         _ => Ok(has_elements),
@@ -439,10 +439,13 @@ fn newest<R: ReadCells>(
     Ok(newest)
 }
 
-fn has_governed<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, TypeError> {
+fn needs_expiry_record<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+) -> Result<bool, TypeError> {
     let mut found = false;
     scan_types(cells, key, &FIRST_TYPE, &mut |family, _, _| {
-        found = key_expiry::is_governed(family);
+        found = key_expiry::expires_with_key(family);
         Ok(if found { ReadControl::Stop } else { ReadControl::Continue })
     })?;
     Ok(found)

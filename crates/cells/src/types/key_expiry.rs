@@ -36,11 +36,11 @@ const NAMED: u8 = 2;
 /// A key's expiry record, with its siblings merged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyExpiry {
-    end: Millis,
+    expiry: Millis,
     /// The versions that expire then.
-    ending: Scope,
+    expiring: Scope,
     /// The versions hidden by earlier expiries.
-    ended: Scope,
+    expired: Scope,
     dots: Dots,
 }
 
@@ -74,20 +74,20 @@ impl KeyExpiry {
     /// # Errors
     /// `Malformed` payloads.
     pub fn of(cell: &Cell<'_>) -> Result<Self, TypeError> {
-        let mut life = Self {
-            end: if cell.live.is_empty() { NEVER } else { Millis(0) },
-            ending: Scope::default(),
-            ended: Scope::default(),
+        let mut record = Self {
+            expiry: if cell.live.is_empty() { NEVER } else { Millis(0) },
+            expiring: Scope::default(),
+            expired: Scope::default(),
             dots: cell.dots(),
         };
         for version in &cell.live {
-            let (end, ending, ended) =
+            let (expiry, expiring, expired) =
                 decode(version.payload).map_err(|_| TypeError::Malformed(Family::KeyExpiry))?;
-            life.end = life.end.max(end);
-            life.ending.add(&ending);
-            life.ended.add(&ended);
+            record.expiry = record.expiry.max(expiry);
+            record.expiring.add(&expiring);
+            record.expired.add(&expired);
         }
-        Ok(life)
+        Ok(record)
     }
 
     /// Reads the record of a key.
@@ -102,44 +102,44 @@ impl KeyExpiry {
     /// own, and hiding a floor would undo a counter's reset.
     #[must_use]
     pub fn hides(&self, family: Family, version: &Version<'_>, now: Millis) -> bool {
-        let has_ended =
-            || self.ended.holds(version) || self.end <= now && self.ending.holds(version);
-        is_governed(family) && has_ended()
+        let is_covered =
+            || self.expired.holds(version) || self.expiry <= now && self.expiring.holds(version);
+        expires_with_key(family) && is_covered()
     }
 
     /// Returns the expiry, if there is one and it is in the future.
     #[must_use]
     pub fn expiry(&self, now: Millis) -> Option<Millis> {
-        (self.end != NEVER && self.end > now).then_some(self.end)
+        (self.expiry != NEVER && self.expiry > now).then_some(self.expiry)
     }
 
     /// Returns whether an expiry has passed, so that the record may hide stored versions.
     #[must_use]
-    pub fn is_spent(&self, now: Millis) -> bool {
-        self.end <= now || !self.ended.is_empty()
+    pub fn has_expired(&self, now: Millis) -> bool {
+        self.expiry <= now || !self.expired.is_empty()
     }
 
     /// Returns the times at which the record starts to hide versions.
     pub fn moments(&self) -> impl Iterator<Item = Millis> + use<> {
-        let moments = [self.ended.before, self.end].into_iter();
+        let moments = [self.expired.before, self.expiry].into_iter();
         moments.filter(|moment| *moment > Millis(0) && *moment != NEVER)
     }
 
     /// Changes or removes the key's expiry.
-    pub fn change<R: ReadCells>(&self, cells: &R, end: Option<Millis>, draft: &mut Draft) {
-        let (end, mut ended) = (end.unwrap_or(NEVER), self.ended.clone());
-        if self.end <= cells.now() {
-            ended.add(&self.ending);
+    pub fn change<R: ReadCells>(&self, cells: &R, expiry: Option<Millis>, draft: &mut Draft) {
+        let (expiry, mut expired) = (expiry.unwrap_or(NEVER), self.expired.clone());
+        if self.expiry <= cells.now() {
+            expired.add(&self.expiring);
         }
         let column = Family::KeyExpiry.column(&[]);
-        if end == NEVER && ended.is_empty() {
+        if expiry == NEVER && expired.is_empty() {
             draft.remove(column, self.dots.clone());
         } else {
-            let ending = match end {
+            let expiring = match expiry {
                 NEVER => Clock::new(),
-                end => cells.written_since(end.plus(AHEAD_MS)),
+                expiry => cells.written_since(expiry.plus(AHEAD_MS)),
             };
-            draft.insert(column, self.dots.clone(), encode(end, &ending, &ended), None);
+            draft.insert(column, self.dots.clone(), encode(expiry, &expiring, &expired), None);
         }
     }
 
@@ -149,13 +149,17 @@ impl KeyExpiry {
     }
 
     /// The lowest timestamp that a version needs so as not to be expired now.
-    pub(crate) fn ended_before(&self, now: Millis) -> Millis {
-        if self.end <= now { self.ending.before.max(self.ended.before) } else { self.ended.before }
+    pub(crate) fn expired_before(&self, now: Millis) -> Millis {
+        if self.expiry <= now {
+            self.expiring.before.max(self.expired.before)
+        } else {
+            self.expired.before
+        }
     }
 }
 
 /// Returns whether a family's versions expire with their key's record.
-pub(crate) const fn is_governed(family: Family) -> bool {
+pub(crate) const fn expires_with_key(family: Family) -> bool {
     match family {
         Family::Clear
         | Family::KeyExpiry
@@ -178,14 +182,14 @@ pub(crate) const fn is_governed(family: Family) -> bool {
     }
 }
 
-fn encode(end: Millis, ending: &Clock, ended: &Scope) -> Vec<u8> {
-    let mut payload = [end.0.to_be_bytes(), ended.before.0.to_be_bytes()].concat();
-    if ending.is_empty() && ended.named.is_empty() {
+fn encode(expiry: Millis, expiring: &Clock, expired: &Scope) -> Vec<u8> {
+    let mut payload = [expiry.0.to_be_bytes(), expired.before.0.to_be_bytes()].concat();
+    if expiring.is_empty() && expired.named.is_empty() {
         payload.push(UNNAMED);
     } else {
         payload.push(NAMED);
-        put_clock(&mut payload, ending);
-        put_clock(&mut payload, &ended.named);
+        put_clock(&mut payload, expiring);
+        put_clock(&mut payload, &expired.named);
     }
     payload
 }
@@ -194,19 +198,19 @@ fn encode(end: Millis, ending: &Clock, ended: &Scope) -> Vec<u8> {
 fn decode(payload: &[u8]) -> Result<(Millis, Scope, Scope), DecodeError> {
     let mut reader = Reader::new(payload);
     let mut moment = || reader.array().map(u64::from_be_bytes).map(Millis);
-    let (end, ended_before) = (moment()?, moment()?);
-    let mut ending = Scope { before: end, named: Clock::new() };
-    let mut ended = Scope { before: ended_before, named: Clock::new() };
+    let (expiry, expired_before) = (moment()?, moment()?);
+    let mut expiring = Scope { before: expiry, named: Clock::new() };
+    let mut expired = Scope { before: expired_before, named: Clock::new() };
     if !reader.is_empty() {
         let is_named = match reader.byte()? {
             UNNAMED => false,
             NAMED => true,
             _ => return Err(DecodeError::Unknown("end of a key")),
         };
-        ending.before = end.plus(AHEAD_MS);
+        expiring.before = expiry.plus(AHEAD_MS);
         if is_named {
-            (ending.named, ended.named) = (read_clock(&mut reader)?, read_clock(&mut reader)?);
+            (expiring.named, expired.named) = (read_clock(&mut reader)?, read_clock(&mut reader)?);
         }
     }
-    reader.finish().map(|()| (end, ending, ended))
+    reader.finish().map(|()| (expiry, expiring, expired))
 }

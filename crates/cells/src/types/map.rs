@@ -11,7 +11,7 @@ use causality::{Dot, HybridTime, Millis};
 use codec::{Reader, put_slice};
 
 use super::counter::{self, Part};
-use super::number::{self, Number, Place};
+use super::number::{self, Number, ValueAddress};
 use super::walk::walk;
 use super::{Draft, TypeError, register};
 use crate::{Family, KeyAddress, ReadCells, ReadControl};
@@ -63,8 +63,8 @@ impl Path {
         Ok(components)
     }
 
-    fn place(&self) -> Place<'_> {
-        Place { register: Family::MapField, part: Part::Map, subkey: &self.0 }
+    fn address(&self) -> ValueAddress<'_> {
+        ValueAddress { register: Family::MapField, part: Part::Map, subkey: &self.0 }
     }
 }
 
@@ -82,7 +82,7 @@ pub fn get<R: ReadCells>(
     key: KeyAddress<'_>,
     path: &Path,
 ) -> Result<Option<Vec<u8>>, TypeError> {
-    path.place().show(cells, key)
+    path.address().show(cells, key)
 }
 
 /// Writes a field; returns whether it was new. Each field may occur only once per draft.
@@ -96,7 +96,7 @@ pub fn set<R: ReadCells>(
     value: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    path.place().write(cells, key, value, draft)
+    path.address().write(cells, key, value, draft)
 }
 
 /// Writes a field with an expiry, or removes it when that has passed.
@@ -113,7 +113,7 @@ pub fn set_until<R: ReadCells>(
     if expiry.is_some_and(|at| at <= cells.now()) {
         return remove(cells, key, path, draft).map(|_| ());
     }
-    path.place().replace(&Number { expiry, ..path.place().read(cells, key)? }, value, draft);
+    path.address().replace(&Number { expiry, ..path.address().read(cells, key)? }, value, draft);
     Ok(())
 }
 
@@ -129,12 +129,12 @@ pub fn expire<R: ReadCells>(
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let number = path.place().read(cells, key)?;
+    let number = path.address().read(cells, key)?;
     let Some(value) = number.show() else { return Ok(()) };
     if number.tally.total().is_some() || expiry.is_some_and(|at| at <= cells.now()) {
         return set_until(cells, key, path, (&value, expiry), draft);
     }
-    register::touch(cells, key, &path.place().column(), expiry, draft).map(|_| ())
+    register::touch(cells, key, &path.address().column(), expiry, draft).map(|_| ())
 }
 
 /// Returns the expiry of a field, if there is such a field.
@@ -146,7 +146,7 @@ pub fn expiry<R: ReadCells>(
     key: KeyAddress<'_>,
     path: &Path,
 ) -> Result<Option<Option<Millis>>, TypeError> {
-    let Number { written, expiry, tally, .. } = path.place().read(cells, key)?;
+    let Number { written, expiry, tally, .. } = path.address().read(cells, key)?;
     Ok((written.is_some() || tally.total().is_some()).then_some(expiry))
 }
 
@@ -173,7 +173,7 @@ pub fn remove<R: ReadCells>(
     path: &Path,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    path.place().remove(cells, key, draft)
+    path.address().remove(cells, key, draft)
 }
 
 /// Adds an integer to a field; returns the sum. An absent field counts as zero.
@@ -187,8 +187,8 @@ pub fn increment<R: ReadCells>(
     by: i64,
     draft: &mut Draft,
 ) -> Result<i64, TypeError> {
-    let number = path.place().read(cells, key)?;
-    path.place().add_integer(&number, by, draft)
+    let number = path.address().read(cells, key)?;
+    path.address().add_integer(&number, by, draft)
 }
 
 /// Adds a decimal number to a field; returns the sum. An absent field counts as zero.
@@ -202,8 +202,8 @@ pub fn increment_decimal<R: ReadCells>(
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    let number = path.place().read(cells, key)?;
-    path.place().add_decimal(&number, by, draft)
+    let number = path.address().read(cells, key)?;
+    path.address().add_decimal(&number, by, draft)
 }
 
 /// Returns every field at or below a path with its value; the empty path is the whole map.

@@ -13,7 +13,7 @@ use crate::{Family, KeyAddress, ReadCells};
 
 /// The address of a register and its counter within a key.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place<'a> {
+pub(crate) struct ValueAddress<'a> {
     pub(crate) register: Family,
     pub(crate) part: Part,
     pub(crate) subkey: &'a [u8],
@@ -28,7 +28,7 @@ pub(crate) struct Number {
     pub(crate) tally: Tally,
 }
 
-impl Place<'_> {
+impl ValueAddress<'_> {
     /// Reads everything about the value.
     pub(crate) fn read<R: ReadCells>(
         self,
@@ -36,7 +36,7 @@ impl Place<'_> {
         key: KeyAddress<'_>,
     ) -> Result<Number, TypeError> {
         let tally = counter::tally(cells, key, self.part, self.subkey)?;
-        if !cells.families(key)?.may_show(self.register) {
+        if !cells.families(key)?.may_have(self.register) {
             return Ok(Number { dots: Dots::new(), written: None, expiry: None, tally });
         }
         cells.read(key, &self.column(), |cell| {

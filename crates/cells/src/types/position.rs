@@ -131,7 +131,7 @@ impl Gap<'_> {
         own.sort_unstable_by_key(|(neighbour, _)| std::cmp::Reverse(neighbour.last().counter()));
         let mut own = own.into_iter();
         own.find_map(|(neighbour, side)| {
-            self.go_on(neighbour, side).or_else(|| self.branch(neighbour, side))
+            self.extend_run(neighbour, side).or_else(|| self.branch(neighbour, side))
         })
         .or_else(|| self.beside())
         .or_else(|| self.branch(self.left?, Side::Behind))
@@ -139,7 +139,7 @@ impl Gap<'_> {
     }
 
     /// The next element of the actor's own run.
-    fn go_on(&self, neighbour: &Parsed<'_>, side: Side) -> Option<Vec<u8>> {
+    fn extend_run(&self, neighbour: &Parsed<'_>, side: Side) -> Option<Vec<u8>> {
         let direction = Direction::towards(side);
         let last = neighbour.last();
         let offset = self.dot.counter.checked_sub(last.run.counter)?;

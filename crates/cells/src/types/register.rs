@@ -43,7 +43,7 @@ pub struct Sibling<'a> {
 
 /// How many siblings a register has after a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Crowd {
+pub enum SiblingCount {
     /// Below [`SIBLING_COUNT_WARN`].
     Few,
     /// At or above [`SIBLING_COUNT_WARN`]: a client writes without contexts.
@@ -154,14 +154,14 @@ pub fn resolve<R: ReadCells>(
     value: (&[u8], Option<Millis>),
     context: &[Dot],
     draft: &mut Draft,
-) -> Result<Crowd, TypeError> {
+) -> Result<SiblingCount, TypeError> {
     let live = live_dots(cells, key, column)?;
     let count = 1 + live.iter().filter(|dot| !context.contains(dot)).count();
     if count > SIBLING_COUNT_MAX {
         return Err(TypeError::Siblings { count, limit: SIBLING_COUNT_MAX });
     }
     draft.insert(column.to_vec(), context_dots(context), write_payload(value.0), value.1);
-    Ok(if count >= SIBLING_COUNT_WARN { Crowd::Many(count) } else { Crowd::Few })
+    Ok(if count >= SIBLING_COUNT_WARN { SiblingCount::Many(count) } else { SiblingCount::Few })
 }
 
 /// The dots of a context, in order and each once.

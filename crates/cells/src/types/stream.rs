@@ -151,17 +151,17 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
         let families = cells.families(key)?;
         let (header, tails, trimmed) = Default::default();
         let mut stream = Self { cells, key, exists: false, header, tails, trimmed };
-        if families.may_show(Family::StreamEntry) {
+        if families.may_have(Family::StreamEntry) {
             stream.read_tails()?;
         }
         stream.exists = !stream.tails.is_empty();
-        if families.may_show(Family::StreamState) {
+        if families.may_have(Family::StreamState) {
             stream.header = stream.get(&HEADER)?.unwrap_or_default();
             stream.exists = stream.exists || stream.cells.count(key, Family::StreamState)? > 0;
         }
         let tails = stream.tails.iter().map(|tail| tail.place.id);
         stream.header.last = tails.fold(stream.header.last, StreamId::max);
-        if stream.exists && families.may_show(Family::StreamMark) {
+        if stream.exists && families.may_have(Family::StreamMark) {
             stream.trimmed = stream.get(&TRIMMED)?.unwrap_or_default();
             let trimmed = stream.trimmed.through.values().copied();
             let last = trimmed.fold(stream.header.last, StreamId::max);
@@ -224,7 +224,7 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
 
     /// Removes marks that were written while the stream was being deleted elsewhere.
     fn remove_orphaned_marks(&mut self, draft: &mut Draft) -> Result<(), TypeError> {
-        if !self.exists && self.cells.families(self.key)?.may_show(Family::StreamMark) {
+        if !self.exists && self.cells.families(self.key)?.may_have(Family::StreamMark) {
             self.remove_all(&[Family::StreamMark as u8], draft)?;
         }
         Ok(())

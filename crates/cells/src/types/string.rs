@@ -7,15 +7,16 @@
 use causality::{Dot, HybridTime, Millis};
 
 use super::counter::Part;
-use super::number::{Number, Place};
-use super::register::Crowd;
+use super::number::{Number, ValueAddress};
+use super::register::SiblingCount;
 use super::{Draft, Fixed, KeyExpiry, TypeError, counter, register};
 use crate::{Family, KeyAddress, ReadCells};
 
 /// The longest string: what one operation carries.
 pub const STRING_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
 
-const PLACE: Place<'_> = Place { register: Family::Register, part: Part::String, subkey: &[] };
+const ADDRESS: ValueAddress<'_> =
+    ValueAddress { register: Family::Register, part: Part::String, subkey: &[] };
 
 /// A string's visible value and expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +45,7 @@ pub struct OwnedSibling {
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn get<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Vec<u8>>, TypeError> {
-    PLACE.show(cells, key)
+    ADDRESS.show(cells, key)
 }
 
 /// Returns the value with its expiry.
@@ -52,7 +53,7 @@ pub fn get<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Ve
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn shown<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Shown>, TypeError> {
-    let number = PLACE.read(cells, key)?;
+    let number = ADDRESS.read(cells, key)?;
     let Some(value) = number.show() else { return Ok(None) };
     Ok(Some(Shown { value, expiry: expiry_of(cells, key, &number)? }))
 }
@@ -65,7 +66,7 @@ pub fn siblings<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
 ) -> Result<Vec<OwnedSibling>, TypeError> {
-    cells.read(key, &PLACE.column(), |cell| {
+    cells.read(key, &ADDRESS.column(), |cell| {
         let own = |sibling: &register::Sibling<'_>| OwnedSibling {
             dot: sibling.dot,
             time: sibling.time,
@@ -88,7 +89,7 @@ pub fn set<R: ReadCells>(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     check_size(value.len())?;
-    register::write(cells, key, &PLACE.column(), value, expiry, draft)?;
+    register::write(cells, key, &ADDRESS.column(), value, expiry, draft)?;
     reset(cells, key, draft)
 }
 
@@ -119,9 +120,9 @@ pub fn resolve<R: ReadCells>(
     value: (&[u8], Option<Millis>),
     seen: &Seen,
     draft: &mut Draft,
-) -> Result<Crowd, TypeError> {
+) -> Result<SiblingCount, TypeError> {
     check_size(value.0.len())?;
-    let crowd = register::resolve(cells, key, &PLACE.column(), value, &seen.dots, draft)?;
+    let crowd = register::resolve(cells, key, &ADDRESS.column(), value, &seen.dots, draft)?;
     reset_seen(cells, key, seen.added, draft)?;
     Ok(crowd)
 }
@@ -136,7 +137,7 @@ pub fn remove_shown<R: ReadCells>(
     seen: &Seen,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    draft.remove(PLACE.column(), register::context_dots(&seen.dots));
+    draft.remove(ADDRESS.column(), register::context_dots(&seen.dots));
     reset_seen(cells, key, seen.added, draft)
 }
 
@@ -166,12 +167,12 @@ pub fn edit<R: ReadCells>(
     change: impl FnOnce(&mut Vec<u8>) -> Result<(), TypeError>,
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
-    let number = PLACE.read(cells, key)?;
+    let number = ADDRESS.read(cells, key)?;
     let expiry = expiry_of(cells, key, &number)?;
     let mut value = number.show().unwrap_or_default();
     change(&mut value)?;
     check_size(value.len())?;
-    draft.insert(PLACE.column(), number.dots, register::write_payload(&value), expiry);
+    draft.insert(ADDRESS.column(), number.dots, register::write_payload(&value), expiry);
     number.tally.reset(Part::String, &[], draft);
     Ok(value.len())
 }
@@ -227,9 +228,9 @@ pub fn increment<R: ReadCells>(
     by: i64,
     draft: &mut Draft,
 ) -> Result<i64, TypeError> {
-    let number = PLACE.read(cells, key)?;
-    let sum = PLACE.add_integer(&number, by, draft)?;
-    end_with_string(cells, key, &number, draft)?;
+    let number = ADDRESS.read(cells, key)?;
+    let sum = ADDRESS.add_integer(&number, by, draft)?;
+    expire_with_string(cells, key, &number, draft)?;
     Ok(sum)
 }
 
@@ -243,11 +244,11 @@ pub fn increment_decimal<R: ReadCells>(
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    let mut number = PLACE.read(cells, key)?;
+    let mut number = ADDRESS.read(cells, key)?;
     // A sum that does not fit a counter is written as a value, which takes the counter's expiry.
     number.expiry = expiry_of(cells, key, &number)?;
-    let sum = PLACE.add_decimal(&number, by, draft)?;
-    end_with_string(cells, key, &number, draft)?;
+    let sum = ADDRESS.add_decimal(&number, by, draft)?;
+    expire_with_string(cells, key, &number, draft)?;
     Ok(sum)
 }
 
@@ -260,7 +261,7 @@ pub fn remove<R: ReadCells>(
     key: KeyAddress<'_>,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    PLACE.remove(cells, key, draft)
+    ADDRESS.remove(cells, key, draft)
 }
 
 /// Sets or removes the register's expiry.
@@ -270,7 +271,7 @@ pub(crate) fn touch<R: ReadCells>(
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    register::touch(cells, key, &PLACE.column(), expiry, draft)
+    register::touch(cells, key, &ADDRESS.column(), expiry, draft)
 }
 
 /// The register's expiry; or the key's, if the string has only increments.
@@ -298,15 +299,15 @@ fn reset<R: ReadCells>(
     }
     tally.reset(Part::String, &[], draft);
     let now = cells.now();
-    let life = KeyExpiry::read(cells, key)?;
-    if life.expiry(now).is_some() {
-        life.change(cells, None, draft);
+    let record = KeyExpiry::read(cells, key)?;
+    if record.expiry(now).is_some() {
+        record.change(cells, None, draft);
     }
     Ok(())
 }
 
 /// Makes the increments of a written string expire together with it.
-fn end_with_string<R: ReadCells>(
+fn expire_with_string<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     number: &Number,
@@ -316,9 +317,9 @@ fn end_with_string<R: ReadCells>(
         return Ok(());
     }
     let now = cells.now();
-    let life = KeyExpiry::read(cells, key)?;
-    if life.expiry(now) != number.expiry {
-        life.change(cells, number.expiry, draft);
+    let record = KeyExpiry::read(cells, key)?;
+    if record.expiry(now) != number.expiry {
+        record.change(cells, number.expiry, draft);
     }
     Ok(())
 }

@@ -128,7 +128,7 @@ pub fn walk_to<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn count_shown<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<u64, ReadError> {
+pub fn count_visible<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<u64, ReadError> {
     let members = members(cells, key).map_err(|error| ReadError(error.to_string()))?;
     Ok(members.len() as u64)
 }

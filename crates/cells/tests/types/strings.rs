@@ -2,7 +2,7 @@
 
 use causality::Dot;
 use cells::types::map::{self, Path};
-use cells::types::register::{Crowd, SIBLING_COUNT_MAX, SIBLING_COUNT_WARN};
+use cells::types::register::{SIBLING_COUNT_MAX, SIBLING_COUNT_WARN, SiblingCount};
 use cells::types::{Fixed, TypeError, string};
 
 use crate::world::{KEY, World};
@@ -156,7 +156,7 @@ fn a_context_supersedes_what_it_names_and_nothing_else() {
     // The client goes on at another replica, which has not heard of the first value yet.
     world.send(2, 1);
     let crowd = world.run(1, |v, d| string::resolve(v, KEY, (b"a+b", None), &seen, d));
-    assert_eq!(crowd, Ok(Crowd::Few));
+    assert_eq!(crowd, Ok(SiblingCount::Few));
     world.settle(&mut fastrand::Rng::with_seed(0));
     let mut values: Vec<_> =
         world.see(0, |view| string::siblings(view, KEY)).into_iter().map(|s| s.value).collect();
@@ -191,7 +191,8 @@ fn a_crowd_of_siblings_is_reported_and_then_refused() {
     for count in 1..=SIBLING_COUNT_MAX {
         let crowd =
             world.run(0, |v, d| string::resolve(v, KEY, (b"v", None), &string::Seen::default(), d));
-        let expected = if count < SIBLING_COUNT_WARN { Crowd::Few } else { Crowd::Many(count) };
+        let expected =
+            if count < SIBLING_COUNT_WARN { SiblingCount::Few } else { SiblingCount::Many(count) };
         assert_eq!(crowd, Ok(expected));
     }
     let refused =

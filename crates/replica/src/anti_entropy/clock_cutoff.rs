@@ -30,20 +30,20 @@ struct Slice {
 
 /// The recent operations of each actor, by when they were minted.
 #[derive(Debug, Default)]
-pub(crate) struct Recent {
+pub(crate) struct MintTimes {
     by_actor: BTreeMap<Actor, VecDeque<Slice>>,
 }
 
 /// A cached clock hash and its cache key. Clocks only grow, so their size identifies them.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HeldHash {
+pub(crate) struct CachedHash {
     applied_count: u64,
     sealed_count: usize,
     cut: Option<Millis>,
     hash: u64,
 }
 
-impl Recent {
+impl MintTimes {
     /// Records an operation when it is applied.
     #[inline]
     pub(crate) fn note(&mut self, dot: Dot, time: HybridTime) {
@@ -97,8 +97,8 @@ impl Replica {
     #[must_use]
     pub fn clock_before(&self, moment: Millis) -> Clock {
         let mut clock = self.state.whole_clock();
-        for actor in self.recent.by_actor.keys() {
-            if let Some(first) = self.recent.first_since(*actor, moment)
+        for actor in self.mint_times.by_actor.keys() {
+            if let Some(first) = self.mint_times.first_since(*actor, moment)
                 && let Some(mut counters) = clock.remove(*actor)
             {
                 counters.intersect(&Counters::up_to(first - 1));
@@ -111,37 +111,37 @@ impl Replica {
     /// Hashes [`Replica::clock_before`]. The result is cached until the clock or the cutoff
     /// changes.
     pub fn clock_hash_before(&mut self, moment: Millis) -> u64 {
-        let cut = self.recent.is_anything_since(moment).then_some(moment);
+        let cut = self.mint_times.is_anything_since(moment).then_some(moment);
         let applied_count = self.state.applied.dot_count();
         let sealed_count = self.state.sealed.len();
-        if let Some(held) = self.held_hash
+        if let Some(held) = self.cached_hash
             && (held.applied_count, held.sealed_count, held.cut)
                 == (applied_count, sealed_count, cut)
         {
             return held.hash;
         }
         let hash = clock_hash(&self.clock_before(moment));
-        self.held_hash = Some(HeldHash { applied_count, sealed_count, cut, hash });
+        self.cached_hash = Some(CachedHash { applied_count, sealed_count, cut, hash });
         hash
     }
 
     /// Returns whether an operation counts as settled: minted before the moment.
     pub(crate) fn is_before(&self, dot: Dot, moment: Millis) -> bool {
-        self.recent.first_since(dot.actor, moment).is_none_or(|first| dot.counter < first)
+        self.mint_times.first_since(dot.actor, moment).is_none_or(|first| dot.counter < first)
     }
 
     /// Records when an operation was minted. A time ahead of every clock within the skew bound
     /// would keep its actor out of comparisons until then.
-    pub(crate) fn note_recent(&mut self, now: Millis, dot: Dot, time: HybridTime) {
+    pub(crate) fn record_mint_time(&mut self, now: Millis, dot: Dot, time: HybridTime) {
         let time = if self.is_mutated(Mutation::CutByArrival) { HybridTime::at(now) } else { time };
         if time.millis() <= now.plus(self.settings.skew_bound_ms) {
-            self.recent.note(dot, time);
+            self.mint_times.note(dot, time);
         }
     }
 
     /// Periodic cleanup: drops mint times too old for any cutoff, and the key index if it is idle.
     pub fn forget_recent(&mut self, now: Millis) {
-        self.recent.forget_before(now.minus(CUT_GRID_MS * SLICES_MAX as u64));
+        self.mint_times.forget_before(now.minus(CUT_GRID_MS * SLICES_MAX as u64));
         self.age_index();
     }
 }
@@ -156,12 +156,12 @@ mod tests {
         Actor::new(NodeId(1), Incarnation(1))
     }
 
-    fn noted(ops: &[(u64, u64)]) -> Recent {
-        let mut recent = Recent::default();
+    fn noted(ops: &[(u64, u64)]) -> MintTimes {
+        let mut mint_times = MintTimes::default();
         for (counter, millis) in ops {
-            recent.note(Dot::new(actor(), *counter), HybridTime::at(Millis(*millis)));
+            mint_times.note(Dot::new(actor(), *counter), HybridTime::at(Millis(*millis)));
         }
-        recent
+        mint_times
     }
 
     #[test]
@@ -171,12 +171,12 @@ mod tests {
         for _ in 0..50 {
             let mut ops = ops;
             rng.shuffle(&mut ops);
-            let recent = noted(&ops);
+            let mint_times = noted(&ops);
             let expected =
                 [(100, Some(1)), (200, Some(3)), (300, Some(5)), (900, Some(5)), (1000, None)];
             for (moment, first) in expected {
-                assert_eq!(recent.first_since(actor(), Millis(moment)), first, "at {moment}");
-                assert_eq!(recent.is_anything_since(Millis(moment)), first.is_some());
+                assert_eq!(mint_times.first_since(actor(), Millis(moment)), first, "at {moment}");
+                assert_eq!(mint_times.is_anything_since(Millis(moment)), first.is_some());
             }
         }
     }
@@ -184,10 +184,10 @@ mod tests {
     #[test]
     fn the_past_is_bounded_and_forgotten() {
         let ops: Vec<(u64, u64)> = (1..1_000).map(|n| (n, n * CUT_GRID_MS)).collect();
-        let mut recent = noted(&ops);
-        assert_eq!(recent.by_actor[&actor()].len(), SLICES_MAX);
-        assert_eq!(recent.first_since(actor(), Millis(0)), Some(1_000 - SLICES_MAX as u64));
-        recent.forget_before(Millis(1_000 * CUT_GRID_MS));
-        assert!(recent.by_actor.is_empty());
+        let mut mint_times = noted(&ops);
+        assert_eq!(mint_times.by_actor[&actor()].len(), SLICES_MAX);
+        assert_eq!(mint_times.first_since(actor(), Millis(0)), Some(1_000 - SLICES_MAX as u64));
+        mint_times.forget_before(Millis(1_000 * CUT_GRID_MS));
+        assert!(mint_times.by_actor.is_empty());
     }
 }

@@ -143,7 +143,7 @@ impl Replica {
     }
 
     /// Returns whether any missing operation has been truncated from the log.
-    pub(crate) fn is_log_short_of(&self, missing: &[(Actor, Vec<Run>)]) -> bool {
+    pub(crate) fn is_any_truncated(&self, missing: &[(Actor, Vec<Run>)]) -> bool {
         let is_short = |(actor, runs): &(Actor, Vec<Run>)| {
             runs.first().is_some_and(|run| run.first <= self.state.floor(*actor))
         };
@@ -173,7 +173,7 @@ impl Replica {
                 other => other?,
             }
         }
-        self.seal_what_has_come(store)?;
+        self.seal_completed(store)?;
         if unproven.is_empty() {
             Ok(taken)
         } else {
@@ -267,7 +267,7 @@ impl Replica {
     ) -> Result<Option<Missing>, ReplicaError> {
         let mut by_cell = Missing::new();
         let mut record = Vec::new();
-        if self.is_log_short_of(missing) {
+        if self.is_any_truncated(missing) {
             return Ok(None);
         }
         let is_forgiving = self.is_mutated(Mutation::TruncatedMeansSuperseded);

@@ -30,26 +30,26 @@ const NO_DEPTH: u8 = 0;
 
 /// The operations of the log by the hash of their key.
 #[derive(Debug, Default)]
-pub(crate) struct ByKey {
+pub(crate) struct LogKeyIndex {
     /// The indexed dots.
     listed: Clock,
     actors: Vec<Actor>,
     /// Sorted.
-    entries: Vec<Listed>,
+    entries: Vec<IndexEntry>,
     /// Clears of whole keyspaces, which touch every key.
     clears: Vec<Dot>,
     idle_rounds: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Listed {
+struct IndexEntry {
     /// The upper half of the key's hash.
     hash: u32,
     actor: u32,
     counter: u64,
 }
 
-impl ByKey {
+impl LogKeyIndex {
     fn add(&mut self, cell: CellAddress<'_>, dot: Dot) {
         if cell.key.key.is_empty() {
             self.clears.push(dot);
@@ -61,7 +61,7 @@ impl ByKey {
             self.actors.len() - 1
         });
         let actor = u32::try_from(at).expect("fewer actors than bytes of memory");
-        self.entries.push(Listed { hash: upper_half(cell.key), actor, counter: dot.counter });
+        self.entries.push(IndexEntry { hash: upper_half(cell.key), actor, counter: dot.counter });
     }
 
     /// The indexed operations that may touch a key.
@@ -83,7 +83,8 @@ impl Replica {
     pub fn key_sums<'a>(&self, keys: impl IntoIterator<Item = KeyAddress<'a>>) -> Vec<KeySum> {
         let depth = self.tree.depth();
         let sum_of = |key: KeyAddress<'_>| {
-            let digest = self.tree.sum_near(key.hash(), depth).expect("it is this tree's depth");
+            let digest =
+                self.tree.sum_containing(key.hash(), depth).expect("it is this tree's depth");
             let (keyspace, depth) = (key.keyspace, depth.get());
             KeySum { keyspace, key: key.key.into(), depth, digest: digest.0 }
         };
@@ -107,7 +108,7 @@ impl Replica {
     #[must_use]
     pub fn held_near<'a>(&self, keys: impl IntoIterator<Item = KeyAddress<'a>>) -> u128 {
         let depth = self.tree.depth();
-        let digest = |key: KeyAddress<'_>| self.tree.sum_near(key.hash(), depth);
+        let digest = |key: KeyAddress<'_>| self.tree.sum_containing(key.hash(), depth);
         let digests = keys.into_iter().filter_map(digest);
         digests.fold(u128::from(depth.get()), |sum, one| sum.rotate_left(1).wrapping_add(one.0))
     }
@@ -152,7 +153,7 @@ impl Replica {
     /// Returns whether the requester holds the same versions of a key, and of its neighbours.
     fn is_equal_near(&self, key: &KeySum) -> bool {
         let Ok(depth) = Depth::new(key.depth) else { return false };
-        let digest = self.tree.sum_near(key.address().hash(), depth);
+        let digest = self.tree.sum_containing(key.address().hash(), depth);
         digest.is_some_and(|digest| digest.0 == key.digest)
             || self.is_mutated(Mutation::KeysEqualUnseen)
     }
@@ -178,11 +179,11 @@ impl Replica {
         if count(missing) <= self.settings.unlisted_max {
             return self.group_by_cell(store, missing, is_wanted);
         }
-        if self.is_log_short_of(missing) {
+        if self.is_any_truncated(missing) {
             return Ok(None);
         }
         let missed = clock_of(missing);
-        if !self.list_by_key(store, &missed)? {
+        if !self.update_key_index(store, &missed)? {
             return Ok(None);
         }
         let mut dots: Vec<Dot> = self.by_key.clears.clone();
@@ -206,7 +207,11 @@ impl Replica {
 
     /// Updates the index if too many missing dots are not in it. Returns false if the log lacks an
     /// expected entry.
-    fn list_by_key(&mut self, store: &mut dyn Store, missed: &Clock) -> Result<bool, ReplicaError> {
+    fn update_key_index(
+        &mut self,
+        store: &mut dyn Store,
+        missed: &Clock,
+    ) -> Result<bool, ReplicaError> {
         self.by_key.idle_rounds = 0;
         if count(&missed.difference(&self.by_key.listed)) <= self.settings.unlisted_max {
             return Ok(true);
@@ -218,7 +223,7 @@ impl Replica {
             for counter in runs.iter().flat_map(|run| run.first.max(floor + 1)..=run.last) {
                 let id = EntryId { actor: actor.bits(), counter };
                 if !store.entry(self.shard, id, &mut record)? {
-                    self.by_key = ByKey::default();
+                    self.by_key = LogKeyIndex::default();
                     return Ok(false);
                 }
                 let cell = record_cell(&record).map_err(|source| self.damaged("record", source))?;
@@ -232,7 +237,7 @@ impl Replica {
 
     /// Forgets the index: the state was replaced, and its log with it.
     pub(crate) fn drop_index(&mut self) {
-        self.by_key = ByKey::default();
+        self.by_key = LogKeyIndex::default();
     }
 
     /// Drops the index when it has been unused for a while.

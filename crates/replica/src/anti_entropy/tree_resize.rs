@@ -9,7 +9,7 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::format::layout::{behind, is_cell_column, scan_keys, split_group};
+use crate::format::layout::{is_cell_column, scan_keys, split_group, successor};
 use crate::replica::Replica;
 
 /// Whether a tree fits its elements.
@@ -23,13 +23,13 @@ enum Fit {
 
 /// A deeper tree being built.
 #[derive(Debug)]
-pub(crate) struct Growing {
+pub(crate) struct TreeResize {
     rebuild: Rebuild,
     /// The group and column of the last cell scanned.
     reached: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-impl Growing {
+impl TreeResize {
     fn new(depth: Depth) -> Self {
         Self { rebuild: Rebuild::new(depth), reached: None }
     }
@@ -39,7 +39,7 @@ impl Growing {
         &mut self,
         address: CellAddress<'_>,
         (key_hash, digest): (u64, Digest),
-        has_come: bool,
+        is_added: bool,
     ) {
         let Some((group, column)) = &self.reached else { return };
         let Some((key, hash)) = split_group(group) else { return };
@@ -47,7 +47,7 @@ impl Growing {
         if (address.key.keyspace, key_hash, address.key.key, address.column) > reached {
             return;
         }
-        if has_come {
+        if is_added {
             self.rebuild.add(key_hash, digest);
         } else {
             self.rebuild.subtract(key_hash, digest);
@@ -66,7 +66,7 @@ impl Replica {
         store: &mut dyn Store,
         cells_max: usize,
     ) -> Result<bool, ReplicaError> {
-        match self.grow_some(store, cells_max) {
+        match self.resize_step(store, cells_max) {
             Ok(fit) if fit != Fit::Differs => Ok(fit == Fit::Good),
             Err(error) if !error.is_damage() => Err(error),
             // The rows do not match the tree: verify them all.
@@ -74,31 +74,35 @@ impl Replica {
         }
     }
 
-    fn grow_some(&mut self, store: &mut dyn Store, cells_max: usize) -> Result<Fit, ReplicaError> {
-        let mut growing = match (self.growing.take(), self.tree.wants_depth()) {
+    fn resize_step(
+        &mut self,
+        store: &mut dyn Store,
+        cells_max: usize,
+    ) -> Result<Fit, ReplicaError> {
+        let mut resize = match (self.resize.take(), self.tree.wants_depth()) {
             (None, None) => return Ok(Fit::Good),
             (None, Some(depth)) if depth < self.tree.depth() => {
                 self.tree.shrink_to(depth);
                 return Ok(Fit::Good);
             }
-            (None, Some(depth)) => Growing::new(depth),
-            (Some(growing), _) => growing,
+            (None, Some(depth)) => TreeResize::new(depth),
+            (Some(resize), _) => resize,
         };
-        if !self.sum_some(store, &mut growing, cells_max)? {
-            self.growing = Some(growing);
+        if !self.scan_step(store, &mut resize, cells_max)? {
+            self.resize = Some(resize);
             return Ok(Fit::NotYet);
         }
-        Ok(if growing.rebuild.finish(&mut self.tree).is_ok() { Fit::Good } else { Fit::Differs })
+        Ok(if resize.rebuild.finish(&mut self.tree).is_ok() { Fit::Good } else { Fit::Differs })
     }
 
     /// Adds the elements of the next cells; returns whether those were the last.
-    fn sum_some(
+    fn scan_step(
         &self,
         store: &mut dyn Store,
-        growing: &mut Growing,
+        resize: &mut TreeResize,
         cells_max: usize,
     ) -> Result<bool, ReplicaError> {
-        let Growing { rebuild, reached } = growing;
+        let TreeResize { rebuild, reached } = resize;
         let (mut left, mut failed) = (cells_max, Ok(()));
         let mut last: Option<(Vec<u8>, Vec<u8>)> = None;
         let mut sum = |group: &[u8], column: &[u8], bytes: &[u8]| {
@@ -130,10 +134,10 @@ impl Replica {
             control
         };
         if let Some((group, column)) = reached {
-            let rest = behind(column);
+            let rest = successor(column);
             let row = Row { shard: self.shard, group, column: &rest };
             store.scan_group(row, &mut |column, bytes| go_on(sum(group, column, bytes)))?;
-            from = behind(group);
+            from = successor(group);
         }
         if is_over {
             scan_keys(store, self.shard, &from, &mut |row, _, bytes| {
@@ -185,7 +189,7 @@ mod tests {
             (0..5_000).for_each(|_| write(&mut replica, &mut store, &mut rng));
             let (mut slices, depth) = (0, replica.tree.depth());
             loop {
-                match replica.grow_some(&mut store, rng.usize(1..200)).unwrap() {
+                match replica.resize_step(&mut store, rng.usize(1..200)).unwrap() {
                     Fit::NotYet => slices += 1,
                     Fit::Good => break,
                     Fit::Differs => panic!("seed {seed}: after {slices} slices"),

@@ -37,8 +37,8 @@ impl Replica {
     /// # Errors
     /// The request is invalid.
     pub fn walk_answer(&mut self, ask: &Ask) -> Result<Tell, ReplicaError> {
-        let told = answer(&mut self.tree, ask, NODES_MAX);
-        told.map_err(|_| ReplicaError::Unexpected("ask of a walk"))
+        let reply = answer(&mut self.tree, ask, NODES_MAX);
+        reply.map_err(|_| ReplicaError::Unexpected("ask of a walk"))
     }
 
     /// Answers a walk over a snapshot.
@@ -51,7 +51,7 @@ impl Replica {
         ask: &Ask,
     ) -> Result<Tell, ReplicaError> {
         let snapshot = self.snapshots.get_mut(session).ok_or(ReplicaError::SnapshotGone)?;
-        let told = answer(&mut snapshot.tree, ask, NODES_MAX);
-        told.map_err(|_| ReplicaError::Unexpected("ask of a walk"))
+        let reply = answer(&mut snapshot.tree, ask, NODES_MAX);
+        reply.map_err(|_| ReplicaError::Unexpected("ask of a walk"))
     }
 }

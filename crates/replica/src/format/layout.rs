@@ -10,8 +10,8 @@ use cells::{CellAddress, Family, KeyAddress, Keyspace};
 use codec::{DecodeError, Reader};
 use storage::{Row, ScanControl, Store, StoreError};
 
-/// The column of a key's head.
-pub(crate) const HEAD_COLUMN: &[u8] = &[0];
+/// The column of a key's metadata row.
+pub(crate) const METADATA_COLUMN: &[u8] = &[0];
 /// The column of a string's register.
 pub(crate) const REGISTER: &[u8] = &[Family::Register as u8];
 
@@ -23,7 +23,7 @@ pub(crate) enum Index {
     /// Cells with gone dots: column = cell.
     Gone,
     /// By the time at which an expiry record hides a key's data: column = time 8 B, key.
-    End,
+    KeyExpiry,
 }
 
 const LOCAL_KEYSPACE_SIZE: usize = 4;
@@ -37,7 +37,7 @@ impl Index {
         match self {
             Self::Expiry => &[0, 0, 0, 0, 1],
             Self::Gone => &[0, 0, 0, 0, 2],
-            Self::End => &[0, 0, 0, 0, 3],
+            Self::KeyExpiry => &[0, 0, 0, 0, 3],
         }
     }
 }
@@ -69,7 +69,7 @@ pub(crate) fn first_group(keyspace: Keyspace, hash: u64) -> Vec<u8> {
 }
 
 /// The smallest byte string greater than `group`.
-pub(crate) fn behind(group: &[u8]) -> Vec<u8> {
+pub(crate) fn successor(group: &[u8]) -> Vec<u8> {
     [group, &[0]].concat()
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn scan_keys(
         store.scan_shard(shard, &start, &mut |row, bytes| match split_group(row.group) {
             Some(key) => visit(row, key, bytes),
             None => {
-                from = Some(behind(row.group));
+                from = Some(successor(row.group));
                 ScanControl::Stop
             }
         })?;
@@ -132,14 +132,16 @@ pub(crate) fn put_expiry_column(
 }
 
 /// Writes a column of the key expiry index.
-pub(crate) fn put_end_column(moment: Millis, key: KeyAddress<'_>, out: &mut Vec<u8>) {
+pub(crate) fn put_key_expiry_column(moment: Millis, key: KeyAddress<'_>, out: &mut Vec<u8>) {
     out.clear();
     out.extend_from_slice(&moment.0.to_be_bytes());
     put_index_cell(CellAddress { key, column: &[] }, out);
 }
 
 /// Reads a column of the key expiry index.
-pub(crate) fn read_end_column(column: &[u8]) -> Result<(Millis, KeyAddress<'_>), DecodeError> {
+pub(crate) fn read_key_expiry_column(
+    column: &[u8],
+) -> Result<(Millis, KeyAddress<'_>), DecodeError> {
     let mut reader = Reader::new(column);
     let moment = Millis(u64::from_be_bytes(reader.array()?));
     Ok((moment, read_index_cell(reader.rest())?.key))

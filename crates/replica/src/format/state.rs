@@ -19,7 +19,7 @@ use super::{
 };
 use crate::sealing::{Ballot, Freeze, Freezes};
 use crate::state::DurableState;
-use crate::write::pending_clears::{Clear, Clears};
+use crate::write::pending_clears::{Clear, PendingClears};
 
 const FORMAT: u8 = 1;
 
@@ -97,8 +97,8 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<DurableState, DecodeError> {
     Ok(state)
 }
 
-fn read_clears(reader: &mut Reader<'_>) -> Result<Clears, DecodeError> {
-    let mut clears = Clears::default();
+fn read_clears(reader: &mut Reader<'_>) -> Result<PendingClears, DecodeError> {
+    let mut clears = PendingClears::default();
     for _ in 0..reader.count("clears", ITEMS_MAX)? {
         let keyspace = u32::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
         let key = reader.slice("key", usize::MAX)?.to_vec();

@@ -1,8 +1,8 @@
 //! Expiring keys, in order of expiry.
 //!
 //! Strings and fields carry their expiry in their versions, which `Index::Expiry` lists. A key of
-//! many cells has an expiry record; `Index::End` lists the times at which the record starts to hide
-//! data, as long as the key has any. Both find expired keys without a full scan.
+//! many cells has an expiry record; `Index::KeyExpiry` lists the times at which the record starts
+//! to hide data, as long as the key has any. Both find expired keys without a full scan.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,15 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::format::layout::{Index, put_end_column, read_end_column, read_expiry_column};
+use crate::format::layout::{
+    Index, put_key_expiry_column, read_expiry_column, read_key_expiry_column,
+};
 use crate::replica::Replica;
 use crate::write::edit::Listed;
 
 /// A key with data that expires at `at`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Ending {
+pub(crate) struct Expiration {
     pub(crate) at: Millis,
     pub(crate) keyspace: Keyspace,
     pub(crate) key: Vec<u8>,
@@ -37,7 +39,9 @@ impl Replica {
         count_max: usize,
     ) -> Result<BTreeSet<(Keyspace, Vec<u8>)>, ReplicaError> {
         let mut ended = BTreeSet::new();
-        for Ending { at, keyspace, key } in self.endings(store, (Some(from), until), count_max)? {
+        for Expiration { at, keyspace, key } in
+            self.expirations(store, (Some(from), until), count_max)?
+        {
             let address = KeyAddress { keyspace, key: &key };
             let mut shows = |now| key::exists(&mut self.reader(store, now), address);
             // Malformed cells are left to verification.
@@ -49,28 +53,28 @@ impl Replica {
     }
 
     /// Returns the expirations in a time span (start excluded), in order.
-    pub(crate) fn endings(
+    pub(crate) fn expirations(
         &self,
         store: &mut dyn Store,
         span: (Option<Millis>, Millis),
         count_max: usize,
-    ) -> Result<Vec<Ending>, ReplicaError> {
-        self.endings_in(store, |_| true, span, count_max)
+    ) -> Result<Vec<Expiration>, ReplicaError> {
+        self.expirations_in(store, |_| true, span, count_max)
     }
 
-    /// Like [`Self::endings`], for selected keyspaces.
-    pub(crate) fn endings_in(
+    /// Like [`Self::expirations`], for selected keyspaces.
+    pub(crate) fn expirations_in(
         &self,
         store: &mut dyn Store,
         is_wanted: fn(Keyspace) -> bool,
         (from, until): (Option<Millis>, Millis),
         count_max: usize,
-    ) -> Result<Vec<Ending>, ReplicaError> {
-        let mut endings = Vec::new();
+    ) -> Result<Vec<Expiration>, ReplicaError> {
+        let mut expirations = Vec::new();
         let first = from.map_or(0, |from| from.0.saturating_add(1)).to_be_bytes();
         for (index, read) in [
-            (Index::Expiry, read_version_end as ReadEnd),
-            (Index::End, |column| read_end_column(column).map(Some)),
+            (Index::Expiry, read_version_expiry as ReadExpiry),
+            (Index::KeyExpiry, |column| read_key_expiry_column(column).map(Some)),
         ] {
             let (mut failed, mut left) = (Ok(()), count_max);
             let at = Row { shard: self.shard, group: index.group(), column: &first };
@@ -78,7 +82,7 @@ impl Replica {
                 match read(column) {
                     Ok(Some((at, _))) if at > until || left == 0 => return ScanControl::Stop,
                     Ok(Some((at, KeyAddress { keyspace, key }))) if is_wanted(keyspace) => {
-                        endings.push(Ending { at, keyspace, key: key.to_vec() });
+                        expirations.push(Expiration { at, keyspace, key: key.to_vec() });
                         left -= 1;
                     }
                     Ok(_) => {}
@@ -91,12 +95,12 @@ impl Replica {
             })?;
             failed?;
         }
-        endings.sort_unstable();
-        Ok(endings)
+        expirations.sort_unstable();
+        Ok(expirations)
     }
 
     /// Adds the times of the key's expiry record to the index, or removes them.
-    pub(crate) fn list_ends(
+    pub(crate) fn index_key_expiry(
         &mut self,
         store: &mut dyn Store,
         key: KeyAddress<'_>,
@@ -109,20 +113,26 @@ impl Replica {
         };
         let record = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
         // A malformed record hides nothing.
-        let moments = KeyExpiry::of(&record).map(|life| life.moments()).ok().into_iter().flatten();
+        let moments = KeyExpiry::of(&record)
+            .map(|key_expiry| key_expiry.moments())
+            .ok()
+            .into_iter()
+            .flatten();
         drop(record);
         for moment in moments {
-            put_end_column(moment, key, &mut self.scratch.index);
-            self.list(store, Index::End, listed)?;
+            put_key_expiry_column(moment, key, &mut self.scratch.index);
+            self.list(store, Index::KeyExpiry, listed)?;
         }
         Ok(())
     }
 }
 
 /// Reads a key and its expiry from an index row, if the row is relevant.
-type ReadEnd = fn(&[u8]) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError>;
+type ReadExpiry = fn(&[u8]) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError>;
 
-fn read_version_end(column: &[u8]) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError> {
+fn read_version_expiry(
+    column: &[u8],
+) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError> {
     let (at, cell) = read_expiry_column(column)?;
     let CellAddress { key, .. } = cell;
     Ok(matches!(cell.family(), Some(Family::Register | Family::MapField)).then_some((at, key)))

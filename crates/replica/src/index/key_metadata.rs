@@ -1,8 +1,8 @@
-//! The head of a key: how many cells of each family have live versions, and how many members a
+//! The metadata of a key: how many cells of each family have live versions, and how many members a
 //! sorted set has.
 //!
 //! Derived and local: it gives a key's types and cardinalities without a scan. A key that is only a
-//! plain string has no head, so that the commonest write touches one row.
+//! plain string has no metadata row, so that the commonest write touches one row.
 //!
 //! ```text
 //! count x (family 1 B, live cells varint), families ascending, no zero counts;
@@ -23,15 +23,15 @@ pub(crate) const EXPIRING_FIELDS: u8 = 0xf1;
 
 /// Counts of cells with live versions, by family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Head {
+pub(crate) struct KeyMetadata {
     counts: SmallVec<[(u8, u64); 4]>,
 }
 
-/// Whether a key exists according to its head, ignoring expiry and the string's register.
+/// Whether a key exists according to its metadata row, ignoring expiry and the string's register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Telling {
-    Nothing,
-    Something,
+pub(crate) enum Existence {
+    Absent,
+    Present,
     /// There are increments, and floors that may hide them.
     Unsure,
 }
@@ -42,21 +42,21 @@ pub(crate) const fn is_element(family: Family) -> bool {
         && !matches!(family, Family::Clear | Family::KeyExpiry | Family::StreamMark)
 }
 
-impl Head {
+impl KeyMetadata {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
-        let mut head = Self::default();
+        let mut metadata = Self::default();
         while !reader.is_empty() {
             let (family, count) = (reader.byte()?, reader.varint()?);
             if count == 0
                 || count > COUNTER_MAX
-                || head.counts.last().is_some_and(|(last, _)| *last >= family)
+                || metadata.counts.last().is_some_and(|(last, _)| *last >= family)
             {
                 return Err(DecodeError::Inconsistent("head"));
             }
-            head.counts.push((family, count));
+            metadata.counts.push((family, count));
         }
-        Ok(head)
+        Ok(metadata)
     }
 
     /// Reads the count of a key that has one kind of cells.
@@ -83,16 +83,16 @@ impl Head {
         self.counts.iter().filter_map(|(kind, _)| Family::from_byte(*kind))
     }
 
-    pub(crate) fn telling(&self) -> Telling {
+    pub(crate) fn existence(&self) -> Existence {
         let of = |family: Family| match Part::of_count(family) {
-            Some(part) if self.count(part.floor()) > 0 => Telling::Unsure,
-            Some(_) => Telling::Something,
-            None if is_element(family) => Telling::Something,
-            None => Telling::Nothing,
+            Some(part) if self.count(part.floor()) > 0 => Existence::Unsure,
+            Some(_) => Existence::Present,
+            None if is_element(family) => Existence::Present,
+            None => Existence::Absent,
         };
-        let has_any = |telling| self.families().any(|family| of(family) == telling);
-        let found = [Telling::Something, Telling::Unsure].into_iter().find(|one| has_any(*one));
-        found.unwrap_or(Telling::Nothing)
+        let has_any = |existence| self.families().any(|family| of(family) == existence);
+        let found = [Existence::Present, Existence::Unsure].into_iter().find(|one| has_any(*one));
+        found.unwrap_or(Existence::Absent)
     }
 
     fn count_of(&self, kind: u8) -> u64 {

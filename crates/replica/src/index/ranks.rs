@@ -44,7 +44,7 @@ struct Mark {
 
 /// An index key and its rank.
 #[derive(Debug, Default)]
-struct Known {
+struct RankedKey {
     rank: u64,
     /// `None` for the start of the set.
     place: Option<Vec<u8>>,
@@ -74,15 +74,15 @@ impl Ranks {
     }
 
     /// Finds the last mark at or before an index key.
-    fn near_place(&self, group: &[u8], place: &[u8]) -> Known {
+    fn near_place(&self, group: &[u8], place: &[u8]) -> RankedKey {
         let sets = self.sets.borrow();
-        sets.get(group).map_or_else(Known::default, |marks| marks.known(marks.behind(place)))
+        sets.get(group).map_or_else(RankedKey::default, |marks| marks.known(marks.successor(place)))
     }
 
     /// Finds the last mark at or before a rank.
-    fn near_rank(&self, group: &[u8], rank: u64) -> Known {
+    fn near_rank(&self, group: &[u8], rank: u64) -> RankedKey {
         let sets = self.sets.borrow();
-        let Some(marks) = sets.get(group) else { return Known::default() };
+        let Some(marks) = sets.get(group) else { return RankedKey::default() };
         let mut before = 0;
         let is_near = |mark: &&Mark| {
             before += mark.count;
@@ -111,20 +111,20 @@ impl Ranks {
 /// drops the marks; detecting the damage is left to verification.
 impl Marks {
     /// The index of the first mark after `place`.
-    fn behind(&self, place: &[u8]) -> usize {
+    fn successor(&self, place: &[u8]) -> usize {
         self.marks.partition_point(|mark| &*mark.place <= place)
     }
 
     /// The position of the last of the first `count` marks.
-    fn known(&self, count: usize) -> Known {
+    fn known(&self, count: usize) -> RankedKey {
         let marks = &self.marks[..count];
         let place = marks.last().map(|mark| mark.place.to_vec());
-        Known { rank: marks.iter().map(|mark| mark.count).sum(), place }
+        RankedKey { rank: marks.iter().map(|mark| mark.count).sum(), place }
     }
 
     /// Adds a mark that has [`STEP`] members between it and the one before.
     fn add(&mut self, place: Box<[u8]>) -> Option<()> {
-        let at = self.behind(&place);
+        let at = self.successor(&place);
         if let Some(next) = self.marks.get_mut(at) {
             next.count = next.count.checked_sub(STEP)?;
         }
@@ -133,7 +133,7 @@ impl Marks {
     }
 
     fn follow(&mut self, place: &[u8], listed: Listed) -> Option<()> {
-        let at = self.behind(place);
+        let at = self.successor(place);
         let Some(mark) = self.marks.get_mut(at) else { return Some(()) };
         if listed == Listed::Yes {
             mark.count += 1;
@@ -153,7 +153,7 @@ impl Marks {
 }
 
 impl Count {
-    const fn from(known: &Known) -> Self {
+    const fn from(known: &RankedKey) -> Self {
         Self { rank: known.rank, since: 0, passed: Vec::new() }
     }
 
@@ -212,11 +212,11 @@ mod tests {
 
     type Members = BTreeSet<[u8; 4]>;
 
-    /// Counts as a reader does; also says how many it passed.
+    /// Counts as a reader does; also returns how many it passed.
     fn count(
         ranks: &Ranks,
         members: &Members,
-        known: &Known,
+        known: &RankedKey,
         is_there: impl Fn(u64, &[u8]) -> bool,
     ) -> (u64, u64) {
         let from = known.place.clone().map_or([0; 4], |place| place.try_into().expect("a member"));

@@ -2,7 +2,7 @@
 //!
 //! A score is what the last writer wrote plus increments, so it changes with three families of
 //! cells. Whenever one of them changes, the member's row in the index is updated, and the key's
-//! head counts the rows; nothing of it is replicated or part of the digest.
+//! metadata counts the rows; nothing of it is replicated or part of the digest.
 
 use cells::types::counter::Tally;
 use cells::types::zset::{self, Toward};
@@ -10,8 +10,8 @@ use cells::{Cell, CellAddress, Family, KeyAddress, ReadControl};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::layout::HEAD_COLUMN;
-use crate::index::key_metadata::Head;
+use crate::format::layout::METADATA_COLUMN;
+use crate::index::key_metadata::KeyMetadata;
 use crate::read::reader::Reader;
 use crate::replica::Replica;
 use crate::write::edit::{Edit, Listed};
@@ -58,11 +58,13 @@ impl Replica {
 
     /// Whether the key has no increments and no expiry record, so that written scores are final.
     fn has_written_scores(&self, store: &mut dyn Store, group: &[u8]) -> bool {
-        let head = store.get(Row { shard: self.shard, group, column: HEAD_COLUMN });
-        let head = head.ok().map(|bytes| bytes.map_or(Ok(Head::default()), Head::decode));
-        let counts = |head: &Head, family| head.count(family) > 0;
-        head.and_then(Result::ok).is_some_and(|head| {
-            !counts(&head, Family::ZsetCount) && !counts(&head, Family::KeyExpiry)
+        let metadata = store.get(Row { shard: self.shard, group, column: METADATA_COLUMN });
+        let metadata = metadata
+            .ok()
+            .map(|bytes| bytes.map_or(Ok(KeyMetadata::default()), KeyMetadata::decode));
+        let counts = |metadata: &KeyMetadata, family| metadata.count(family) > 0;
+        metadata.and_then(Result::ok).is_some_and(|metadata| {
+            !counts(&metadata, Family::ZsetCount) && !counts(&metadata, Family::KeyExpiry)
         })
     }
 
@@ -83,7 +85,7 @@ impl Replica {
         }
         if after.is_some() != scored.before.is_some() {
             let listed = if after.is_some() { Listed::Yes } else { Listed::No };
-            self.count_in_head(store, group, SCORE_COLUMN, listed)?;
+            self.count_in_metadata(store, group, SCORE_COLUMN, listed)?;
         }
         if let Some(before) = scored.before {
             let column = score_column(before, scored.member);

@@ -13,14 +13,14 @@ use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::format::layout::HEAD_COLUMN;
-use crate::index::key_metadata::{Head, Telling, is_element};
+use crate::format::layout::METADATA_COLUMN;
+use crate::index::key_metadata::{Existence, KeyMetadata, is_element};
 use crate::replica::Replica;
-use crate::write::edit::{Edit, Listed, Presence};
+use crate::write::edit::{CellSummary, Edit, Listed};
 
 /// The most expired keys subtracted from a shard's key count. Any more are counted until their rows
 /// are removed, which takes seconds.
-const ENDED_MAX: usize = 4_096;
+const EXPIRED_MAX: usize = 4_096;
 
 /// With more keys than this, a range deletion is cheaper than deleting each.
 const MANY_KEYS: u64 = 256;
@@ -38,21 +38,21 @@ pub(crate) struct Totals {
 
 /// Whether a key exists, ignoring expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Standing {
-    pub(crate) stands: bool,
+pub(crate) struct KeyStatus {
+    pub(crate) exists: bool,
     /// It may have an expiry record.
-    may_end: bool,
+    may_expire: bool,
 }
 
 /// Computes [`Totals`] from a scan of all rows.
 #[derive(Debug, Default)]
-pub(crate) struct Counting {
+pub(crate) struct TotalsBuilder {
     totals: Totals,
     /// The current key.
     key: Option<(Keyspace, Vec<u8>)>,
-    head: Head,
+    metadata: KeyMetadata,
     has_register: bool,
-    /// Keys whose existence the head alone does not decide.
+    /// Keys whose existence the metadata alone does not decide.
     unsure: Vec<(Keyspace, Vec<u8>)>,
 }
 
@@ -67,7 +67,7 @@ impl Totals {
     }
 
     /// Picks a random non-empty client keyspace.
-    pub(crate) fn keyspace_by_chance(&self, chance: u64) -> Option<Keyspace> {
+    pub(crate) fn random_keyspace(&self, chance: u64) -> Option<Keyspace> {
         let clients = self.keys.iter().filter(|(keyspace, _)| **keyspace != Keyspace::OWN);
         let held: Vec<_> = clients.filter(|(_, count)| **count > 0).collect();
         let at = chance.checked_rem(held.len() as u64)?;
@@ -114,7 +114,7 @@ pub(crate) fn bytes_of(address: CellAddress<'_>, cell: &Cell<'_>) -> u64 {
     (address.key.key.len() + address.column.len() + values) as u64
 }
 
-impl Counting {
+impl TotalsBuilder {
     /// Counts the next cell, in store order.
     pub(crate) fn see(&mut self, address: CellAddress<'_>, cell: &Cell<'_>) {
         let CellAddress { key, column } = address;
@@ -131,7 +131,7 @@ impl Counting {
         self.totals.bytes += bytes_of(address, cell);
         match address.family() {
             Some(Family::Register) => self.has_register = true,
-            _ => self.head.raise(column[0]),
+            _ => self.metadata.raise(column[0]),
         }
         if let Some(family) = address.family() {
             self.totals.note_cell(family, Listed::Yes);
@@ -139,21 +139,21 @@ impl Counting {
     }
 
     fn end_key(&mut self) {
-        let (head, has_register) =
-            (std::mem::take(&mut self.head), std::mem::take(&mut self.has_register));
+        let (metadata, has_register) =
+            (std::mem::take(&mut self.metadata), std::mem::take(&mut self.has_register));
         let Some(key) = self.key.take() else { return };
-        match head.telling() {
-            Telling::Unsure if !has_register => self.unsure.push(key),
-            Telling::Nothing if !has_register => {}
+        match metadata.existence() {
+            Existence::Unsure if !has_register => self.unsure.push(key),
+            Existence::Absent if !has_register => {}
             _ => self.totals.note_key(key.0, Listed::Yes),
         }
     }
 }
 
 impl Replica {
-    pub(crate) fn finish_count(&self, store: &mut dyn Store, mut counting: Counting) -> Totals {
-        counting.end_key();
-        let Counting { mut totals, unsure, .. } = counting;
+    pub(crate) fn finish_count(&self, store: &mut dyn Store, mut builder: TotalsBuilder) -> Totals {
+        builder.end_key();
+        let TotalsBuilder { mut totals, unsure, .. } = builder;
         let mut reader = self.stored_reader(store);
         for (keyspace, key) in unsure {
             if key::exists(&mut reader, KeyAddress { keyspace, key: &key }).unwrap_or(true) {
@@ -176,7 +176,7 @@ impl Replica {
         let stored = self.key_count_of(keyspace);
         // A key that expired and then got a new expiry is indexed up to this much later.
         let until = now.plus(SKEW_BOUND_MS);
-        let ending = self.endings(store, (None, until), ENDED_MAX)?.into_iter();
+        let ending = self.expirations(store, (None, until), EXPIRED_MAX)?.into_iter();
         let ending: BTreeSet<_> = ending.map(|ending| (ending.keyspace, ending.key)).collect();
         let mut reader = self.reader(store, now);
         let mut ended = 0;
@@ -206,13 +206,13 @@ impl Replica {
     }
 
     /// Returns whether a key exists before an edit; `None` if the edit cannot change that.
-    pub(crate) fn standing_before(
+    pub(crate) fn key_status_before(
         &self,
         store: &mut dyn Store,
         address: CellAddress<'_>,
         group: &[u8],
         edit: &Edit,
-    ) -> Result<Option<Standing>, ReplicaError> {
+    ) -> Result<Option<KeyStatus>, ReplicaError> {
         let is_same = edit.before.live == edit.after.live;
         let may_matter = match address.family() {
             None | Some(Family::Clear | Family::KeyExpiry) => false,
@@ -222,53 +222,53 @@ impl Replica {
             }
             Some(_) => !is_same,
         };
-        let standing = || self.standing(store, address, group, edit.before);
-        may_matter.then(standing).transpose()
+        let key_status = || self.key_status(store, address, group, edit.before);
+        may_matter.then(key_status).transpose()
     }
 
     /// Updates the key count and the key expiry index if an edit created or deleted the key.
-    pub(crate) fn follow_key(
+    pub(crate) fn update_key_count(
         &mut self,
         store: &mut dyn Store,
         (address, group): (CellAddress<'_>, &[u8]),
-        before: Standing,
-        after: Presence,
+        before: KeyStatus,
+        after: CellSummary,
     ) -> Result<(), ReplicaError> {
-        let after = self.standing(store, address, group, after)?;
-        if before.stands == after.stands {
+        let after = self.key_status(store, address, group, after)?;
+        if before.exists == after.exists {
             return Ok(());
         }
-        let listed = if after.stands { Listed::Yes } else { Listed::No };
+        let listed = if after.exists { Listed::Yes } else { Listed::No };
         self.totals.note_key(address.key.keyspace, listed);
-        if before.may_end || after.may_end {
-            self.list_ends(store, address.key, group, listed)?;
+        if before.may_expire || after.may_expire {
+            self.index_key_expiry(store, address.key, group, listed)?;
         }
         Ok(())
     }
 
     /// Returns whether a key exists, ignoring expiry, given the state of one of its cells.
-    pub(crate) fn standing(
+    pub(crate) fn key_status(
         &self,
         store: &mut dyn Store,
         address: CellAddress<'_>,
         group: &[u8],
-        presence: Presence,
-    ) -> Result<Standing, ReplicaError> {
+        presence: CellSummary,
+    ) -> Result<KeyStatus, ReplicaError> {
         let family = address.family();
         if presence.live && family.is_some_and(is_element) {
-            return Ok(Standing { stands: true, may_end: false });
+            return Ok(KeyStatus { exists: true, may_expire: false });
         }
-        let head = self.read_head(store, group)?;
-        let stands = match head.telling() {
-            Telling::Something => true,
-            Telling::Nothing if family == Some(Family::Register) => false,
-            Telling::Nothing => self.has_register(store, group)?,
+        let metadata = self.read_metadata(store, group)?;
+        let exists = match metadata.existence() {
+            Existence::Present => true,
+            Existence::Absent if family == Some(Family::Register) => false,
+            Existence::Absent => self.has_register(store, group)?,
             // A key with malformed cells counts as existing.
-            Telling::Unsure => {
+            Existence::Unsure => {
                 key::exists(&mut self.stored_reader(store), address.key).unwrap_or(true)
             }
         };
-        Ok(Standing { stands, may_end: head.count(Family::KeyExpiry) > 0 })
+        Ok(KeyStatus { exists, may_expire: metadata.count(Family::KeyExpiry) > 0 })
     }
 
     /// Whether a key has increments that a floor may hide.
@@ -278,10 +278,10 @@ impl Replica {
         }
         // Most counter keys have a single family.
         let is_alone = match store.opening(self.shard, group) {
-            Some([Some((HEAD_COLUMN, head)), _]) => Head::only(head).is_some(),
+            Some([Some((METADATA_COLUMN, metadata)), _]) => KeyMetadata::only(metadata).is_some(),
             _ => false,
         };
-        Ok(!is_alone && self.read_head(store, group)?.telling() == Telling::Unsure)
+        Ok(!is_alone && self.read_metadata(store, group)?.existence() == Existence::Unsure)
     }
 
     fn has_register(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {
@@ -293,13 +293,13 @@ impl Replica {
         Ok(!cell.live.is_empty())
     }
 
-    pub(crate) fn read_head(
+    pub(crate) fn read_metadata(
         &self,
         store: &mut dyn Store,
         group: &[u8],
-    ) -> Result<Head, ReplicaError> {
-        let at = Row { shard: self.shard, group, column: HEAD_COLUMN };
-        let Some(bytes) = store.get(at)? else { return Ok(Head::default()) };
-        Head::decode(bytes).map_err(|source| self.damaged("head", source))
+    ) -> Result<KeyMetadata, ReplicaError> {
+        let at = Row { shard: self.shard, group, column: METADATA_COLUMN };
+        let Some(bytes) = store.get(at)? else { return Ok(KeyMetadata::default()) };
+        KeyMetadata::decode(bytes).map_err(|source| self.damaged("head", source))
     }
 }

@@ -51,12 +51,12 @@ impl Replica {
     /// Returns the counts of concurrent writes.
     #[must_use]
     pub const fn conflicts(&self) -> Conflicts {
-        self.meetings.counts()
+        self.conflict_log.counts()
     }
 
     /// Returns the most recent conflicts, oldest first.
     pub fn last_conflicts(&self) -> impl Iterator<Item = &Conflict> {
-        self.meetings.last()
+        self.conflict_log.last()
     }
 
     /// Returns the clears that cover versions which have not arrived yet.

@@ -7,9 +7,9 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{
-    HEAD_COLUMN, Index, behind, first_group, put_group, read_end_column, scan_keys,
+    Index, METADATA_COLUMN, first_group, put_group, read_key_expiry_column, scan_keys, successor,
 };
-use crate::index::key_metadata::Head;
+use crate::index::key_metadata::KeyMetadata;
 use crate::replica::Replica;
 
 /// After this many rows of one key, a scan seeks to the next key.
@@ -47,7 +47,7 @@ impl Replica {
     /// Scans up to `count_max` keys, of all keyspaces, for leftovers.
     ///
     /// # Errors
-    /// The store failed, or a head is malformed.
+    /// The store failed, or key metadata is malformed.
     pub fn find_leftovers(
         &self,
         store: &mut dyn Store,
@@ -65,7 +65,7 @@ impl Replica {
                     if rows < ROWS_MAX {
                         return ScanControl::Continue;
                     }
-                    from = Some(behind(&last));
+                    from = Some(successor(&last));
                     return ScanControl::Stop;
                 }
                 if found.passed == count_max {
@@ -75,10 +75,10 @@ impl Replica {
                 (found.passed, rows) = (found.passed + 1, 0);
                 last.clear();
                 last.extend_from_slice(row.group);
-                // Only a plain string has no head, and it has no leftovers.
-                if row.column == HEAD_COLUMN {
-                    match Head::decode(value) {
-                        Ok(head) => found.keys.extend(leftover(row.group, key, &head)),
+                // Only a plain string has no metadata row, and it has no leftovers.
+                if row.column == METADATA_COLUMN {
+                    match KeyMetadata::decode(value) {
+                        Ok(metadata) => found.keys.extend(leftover(row.group, key, &metadata)),
                         Err(source) => failed = Err(self.damaged("head", source)),
                     }
                 }
@@ -92,7 +92,7 @@ impl Replica {
     /// if there may be more.
     ///
     /// # Errors
-    /// The store failed, or an index or a head is malformed.
+    /// The store failed, or an index or key metadata is malformed.
     pub fn find_expired(
         &self,
         store: &mut dyn Store,
@@ -100,13 +100,13 @@ impl Replica {
         count_max: usize,
     ) -> Result<(Vec<Leftover>, Option<Vec<u8>>), ReplicaError> {
         let (mut columns, mut next) = (Vec::new(), None);
-        let at = Row { shard: self.shard, group: Index::End.group(), column: from };
+        let at = Row { shard: self.shard, group: Index::KeyExpiry.group(), column: from };
         store.scan_group(at, &mut |column, _| {
             if columns.len() == count_max {
                 next = Some(column.to_vec());
                 return ScanControl::Stop;
             }
-            if read_end_column(column).is_ok_and(|(end, _)| end > until) {
+            if read_key_expiry_column(column).is_ok_and(|(end, _)| end > until) {
                 return ScanControl::Stop;
             }
             columns.push(column.to_vec());
@@ -114,14 +114,15 @@ impl Replica {
         })?;
         let mut found = Vec::with_capacity(columns.len());
         for column in &columns {
-            let read = read_end_column(column);
+            let read = read_key_expiry_column(column);
             let (_, key) = read.map_err(|source| self.damaged("index of ends", source))?;
             let mut group = Vec::new();
             put_group(key, &mut group);
-            let head = store.get(Row { shard: self.shard, group: &group, column: HEAD_COLUMN })?;
-            let Some(head) = head.map(Head::decode) else { continue };
-            let head = head.map_err(|source| self.damaged("head", source))?;
-            found.extend(leftover(&group, key, &head));
+            let metadata =
+                store.get(Row { shard: self.shard, group: &group, column: METADATA_COLUMN })?;
+            let Some(metadata) = metadata.map(KeyMetadata::decode) else { continue };
+            let metadata = metadata.map_err(|source| self.damaged("head", source))?;
+            found.extend(leftover(&group, key, &metadata));
         }
         Ok((found, next))
     }
@@ -155,7 +156,7 @@ impl Replica {
                 if rows < ROWS_MAX {
                     return ScanControl::Continue;
                 }
-                from = Some(behind(&last));
+                from = Some(successor(&last));
                 ScanControl::Stop
             })?;
         }
@@ -180,14 +181,15 @@ impl Replica {
     }
 }
 
-fn leftover(place: &[u8], key: KeyAddress<'_>, head: &Head) -> Option<Leftover> {
-    let count_of = |families: [Family; 3]| families.map(|family| head.count(family)).iter().sum();
+fn leftover(place: &[u8], key: KeyAddress<'_>, metadata: &KeyMetadata) -> Option<Leftover> {
+    let count_of =
+        |families: [Family; 3]| families.map(|family| metadata.count(family)).iter().sum();
     let entries: u64 = count_of([Family::RegisterCount, Family::MapCount, Family::ZsetCount]);
     let floors: u64 = count_of([Family::RegisterFloor, Family::MapFloor, Family::ZsetFloor]);
-    let has_end = head.count(Family::KeyExpiry) > 0;
+    let has_end = metadata.count(Family::KeyExpiry) > 0;
     let counter_count = if floors > 0 { floors + entries } else { 0 };
     let (keyspace, key, place) = (key.keyspace, key.key.to_vec(), place.to_vec());
-    let has_marks = head.count(Family::StreamMark) > 0;
+    let has_marks = metadata.count(Family::StreamMark) > 0;
     let leftover = Leftover { keyspace, key, has_end, has_marks, counter_count, place };
     (has_end || has_marks || floors > 0).then_some(leftover)
 }

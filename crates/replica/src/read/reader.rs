@@ -14,7 +14,7 @@ use storage::{Row, ScanControl, Store};
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{GROUP_PREFIX_SIZE, REGISTER, is_cell_column, put_group};
-use crate::index::key_metadata::Head;
+use crate::index::key_metadata::KeyMetadata;
 use crate::index::scores::SCORE_COLUMN;
 use crate::replica::Replica;
 
@@ -27,7 +27,7 @@ pub struct Reader<'a> {
     /// Nothing is hidden.
     shows_all: bool,
     pub(crate) group: Vec<u8>,
-    here: Option<Here>,
+    here: Option<CurrentKey>,
 }
 
 /// The group of the key that was read or written last, so that the next access to the same key need
@@ -37,21 +37,21 @@ pub struct LastGroup(Vec<u8>);
 
 /// The reader's current key; its group is in the reader.
 #[derive(Debug)]
-struct Here {
+struct CurrentKey {
     keyspace: Keyspace,
-    head: Head,
-    /// There may be a string's register, which the head does not count.
+    metadata: KeyMetadata,
+    /// There may be a string's register, which the metadata does not count.
     may_be_string: bool,
     hidden: Hidden,
 }
 
-impl Here {
-    /// The key's families according to its head. A family is certainly visible unless the key's
-    /// expiry can hide it or its versions expire individually.
+impl CurrentKey {
+    /// The key's families according to its metadata row. A family is certainly visible unless the
+    /// key's expiry can hide it or its versions expire individually.
     fn families(&self) -> Families {
         let can_hide = self.hidden.hides_any();
         let string = if self.may_be_string { Families::PLAIN } else { Families::NONE };
-        self.head.families().fold(string, |known, family| {
+        self.metadata.families().fold(string, |known, family| {
             let ends_alone = matches!(family, Family::Register | Family::MapField);
             if can_hide || ends_alone {
                 known.with_possible(family)
@@ -67,19 +67,19 @@ impl Here {
 struct Hidden {
     now: Millis,
     /// The key's expiry record, if it has one.
-    life: Option<KeyExpiry>,
+    key_expiry: Option<KeyExpiry>,
 }
 
 impl Hidden {
     /// Whether the key's expiry can hide anything at all.
     fn hides_any(&self) -> bool {
-        self.life.as_ref().is_some_and(|life| life.is_spent(self.now))
+        self.key_expiry.as_ref().is_some_and(|key_expiry| key_expiry.has_expired(self.now))
     }
 
     fn hides(&self, column: &[u8], version: &cells::Version<'_>) -> bool {
         let family = column.first().and_then(|byte| Family::from_byte(*byte));
-        let has_ended = || match (&self.life, family) {
-            (Some(life), Some(family)) => life.hides(family, version, self.now),
+        let has_ended = || match (&self.key_expiry, family) {
+            (Some(key_expiry), Some(family)) => key_expiry.hides(family, version, self.now),
             _ => false,
         };
         version.is_expired(self.now) || has_ended()
@@ -126,8 +126,8 @@ impl Reader<'_> {
         LastGroup(self.group)
     }
 
-    /// Makes a key current: reads its head and expiry record. Rows cannot change while a reader
-    /// exists, so this is free for the same key.
+    /// Makes a key current: reads its metadata row and expiry record. Rows cannot change while a
+    /// reader exists, so this is free for the same key.
     fn enter(&mut self, key: KeyAddress<'_>) -> Result<(), ReplicaError> {
         let is_here = self.here.as_ref().is_some_and(|here| {
             here.keyspace == key.keyspace && self.group.get(GROUP_PREFIX_SIZE..) == Some(key.key)
@@ -137,18 +137,18 @@ impl Reader<'_> {
         }
         self.here = None;
         put_group(key, &mut self.group);
-        let head = self.replica.read_head(self.store, &self.group)?;
-        let mut hidden = Hidden { now: self.now, life: None };
-        if head.count(Family::KeyExpiry) > 0 && !self.shows_all {
-            hidden.life = self.read_life()?;
+        let metadata = self.replica.read_metadata(self.store, &self.group)?;
+        let mut hidden = Hidden { now: self.now, key_expiry: None };
+        if metadata.count(Family::KeyExpiry) > 0 && !self.shows_all {
+            hidden.key_expiry = self.read_key_expiry()?;
         }
         let at = Row { shard: self.replica.shard, group: &self.group, column: REGISTER };
-        let may_be_string = head.is_empty() || self.store.get(at)?.is_some();
-        self.here = Some(Here { keyspace: key.keyspace, head, may_be_string, hidden });
+        let may_be_string = metadata.is_empty() || self.store.get(at)?.is_some();
+        self.here = Some(CurrentKey { keyspace: key.keyspace, metadata, may_be_string, hidden });
         Ok(())
     }
 
-    fn read_life(&mut self) -> Result<Option<KeyExpiry>, ReplicaError> {
+    fn read_key_expiry(&mut self) -> Result<Option<KeyExpiry>, ReplicaError> {
         let column = Family::KeyExpiry.column(&[]);
         let at = Row { shard: self.replica.shard, group: &self.group, column: &column };
         let Some(bytes) = self.store.get(at)? else { return Ok(None) };
@@ -157,11 +157,11 @@ impl Reader<'_> {
         Ok(KeyExpiry::of(&cell).ok())
     }
 
-    fn here(&self) -> &Here {
+    fn here(&self) -> &CurrentKey {
         self.here.as_ref().expect("a key was entered")
     }
 
-    fn visit_shown(
+    fn visit_visible(
         &mut self,
         from: &[u8],
         direction: Direction,
@@ -199,16 +199,16 @@ impl Reader<'_> {
         failed
     }
 
-    fn count_shown(&mut self, key: KeyAddress<'_>, family: Family) -> Result<u64, ReplicaError> {
+    fn count_visible(&mut self, key: KeyAddress<'_>, family: Family) -> Result<u64, ReplicaError> {
         self.enter(key)?;
-        let may_expire = family == Family::MapField && self.here().head.has_expiring_fields();
+        let may_expire = family == Family::MapField && self.here().metadata.has_expiring_fields();
         if !may_expire && !self.here().hidden.hides_any() {
-            return Ok(self.here().head.count(family));
+            return Ok(self.here().metadata.count(family));
         }
         // Some of the cells may have expired: look at each.
         let mut count = 0;
         let from = family.column(&[]);
-        self.visit_shown(&from, Direction::Up, &mut |column, _| {
+        self.visit_visible(&from, Direction::Up, &mut |column, _| {
             let cell = CellAddress { key, column };
             if cell.family() != Some(family) {
                 return ReadControl::Stop;
@@ -256,7 +256,7 @@ impl ReadCells for Reader<'_> {
         visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
     ) -> Result<(), ReadError> {
         self.enter(key)?;
-        self.visit_shown(from, Direction::Up, visit).map_err(ReadError::from)
+        self.visit_visible(from, Direction::Up, visit).map_err(ReadError::from)
     }
 
     fn scan_back(
@@ -266,11 +266,11 @@ impl ReadCells for Reader<'_> {
         visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
     ) -> Result<(), ReadError> {
         self.enter(key)?;
-        self.visit_shown(from, Direction::Down, visit).map_err(ReadError::from)
+        self.visit_visible(from, Direction::Down, visit).map_err(ReadError::from)
     }
 
     fn count(&mut self, key: KeyAddress<'_>, family: Family) -> Result<u64, ReadError> {
-        self.count_shown(key, family).map_err(ReadError::from)
+        self.count_visible(key, family).map_err(ReadError::from)
     }
 
     fn scan_scores(
@@ -312,9 +312,9 @@ impl ReadCells for Reader<'_> {
     fn count_scores(&mut self, key: KeyAddress<'_>) -> Result<u64, ReadError> {
         self.enter(key)?;
         if self.here().hidden.hides_any() {
-            return zset::count_shown(self, key);
+            return zset::count_visible(self, key);
         }
-        Ok(self.here().head.count_scores())
+        Ok(self.here().metadata.count_scores())
     }
 
     fn families(&mut self, key: KeyAddress<'_>) -> Result<Families, ReadError> {

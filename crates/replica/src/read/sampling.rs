@@ -24,7 +24,7 @@ impl Replica {
         chance: u64,
         count_max: usize,
     ) -> Result<Vec<(Keyspace, Vec<u8>)>, ReplicaError> {
-        let Some(keyspace) = self.totals.keyspace_by_chance(chance) else { return Ok(Vec::new()) };
+        let Some(keyspace) = self.totals.random_keyspace(chance) else { return Ok(Vec::new()) };
         let mut found = Vec::new();
         for from in [chance, 0] {
             self.visit_keys(store, keyspace, from, &mut |key, _| {
@@ -82,10 +82,10 @@ impl Replica {
         count_max: usize,
     ) -> Result<Vec<(Millis, Keyspace, Vec<u8>)>, ReplicaError> {
         let of_clients = |keyspace| keyspace != Keyspace::OWN;
-        let endings =
-            self.endings_in(store, of_clients, (Some(now), Millis(u64::MAX)), count_max)?;
+        let expirations =
+            self.expirations_in(store, of_clients, (Some(now), Millis(u64::MAX)), count_max)?;
         let mut reader = self.reader(store, now);
-        let shown = endings.into_iter().take(count_max).filter(|ending| {
+        let shown = expirations.into_iter().take(count_max).filter(|ending| {
             let key = KeyAddress { keyspace: ending.keyspace, key: &ending.key };
             // A field's expiry is not an expiry of its key.
             key::exists(&mut reader, key).unwrap_or(false)

@@ -16,7 +16,7 @@ use crate::format::decode_cell;
 use crate::format::layout::split_group;
 use crate::replica::Replica;
 use crate::snapshot::Snapshot;
-use crate::snapshot::source::{Cut, Picker, SnapshotRow, state_version};
+use crate::snapshot::source::{Cut, RangeScan, SnapshotRow, state_version};
 
 /// Versions that one of two replicas seems to have lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Replica {
     ) -> Result<Names, ReplicaError> {
         self.check_serving()?;
         let nothing = Snapshot::default();
-        let (rows, cut) = Picker::new(&nothing, wanted).read(store, self.shard)?;
+        let (rows, cut) = RangeScan::new(&nothing, wanted).read(store, self.shard)?;
         let mut cells = Vec::with_capacity(rows.len());
         for (group, column, bytes) in &rows {
             let held = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
@@ -96,7 +96,7 @@ impl Replica {
     ) -> Result<Live, ReplicaError> {
         let nothing = Snapshot::default();
         let unbounded = StateCellsWanted { budget: u32::MAX, ..wanted.clone() };
-        let picker = Picker::new(&nothing, &unbounded).until(last);
+        let picker = RangeScan::new(&nothing, &unbounded).until(last);
         let (rows, _): (Vec<SnapshotRow>, Cut) = picker.read(store, self.shard)?;
         let mut live = Live::new();
         for (group, column, bytes) in &rows {

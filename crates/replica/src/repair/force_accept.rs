@@ -24,10 +24,10 @@ impl Replica {
         if !self.is_in_doubt() {
             return Err(ReplicaError::Unexpected("trust in rows that are not in doubt"));
         }
-        let cells = self.sensible_cells(store)?;
+        let cells = self.valid_cells(store)?;
         store.drop_shard(self.shard)?;
         self.tree = Tree::for_count(cells.len() as u64);
-        self.growing = None;
+        self.resize = None;
         self.snapshots = Snapshots::default();
         self.ranks.clear();
         self.totals = Totals::default();
@@ -47,7 +47,7 @@ impl Replica {
     }
 
     /// The decodable cells, without versions and gone dots that contradict the clock.
-    fn sensible_cells(
+    fn valid_cells(
         &self,
         store: &mut dyn Store,
     ) -> Result<Vec<(OwnedCellAddress, Vec<u8>)>, ReplicaError> {

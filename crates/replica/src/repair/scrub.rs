@@ -13,7 +13,7 @@ use wire::shard::{Reinstate, StateVersion, Summary};
 
 use crate::error::ReplicaError;
 use crate::format::{decode_cell, record_cell};
-use crate::index::totals::{Counting, Totals};
+use crate::index::totals::{Totals, TotalsBuilder};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
 use crate::write::edit::gone_digest;
@@ -243,9 +243,9 @@ impl Replica {
     }
 
     /// Recomputes digests and totals after a range deletion.
-    pub(crate) fn sum_anew(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+    pub(crate) fn recompute_digests(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let sums = self.sum_rows(store)?;
-        (self.tree, self.totals, self.growing) = (sums.tree, sums.totals, None);
+        (self.tree, self.totals, self.resize) = (sums.tree, sums.totals, None);
         self.state.digest = sums.digest;
         self.state.element_count = sums.element_count;
         self.ranks.clear();
@@ -275,9 +275,9 @@ impl Replica {
         let count_max = self.settings.expected_count_max.max(self.tree.count());
         let tree = Tree::for_count(self.state.element_count.min(count_max));
         let mut sums = Sums { tree, ..Sums::default() };
-        let mut counting = Counting::default();
+        let mut builder = TotalsBuilder::default();
         self.for_each_row(store, &mut |address, key_hash, cell| {
-            counting.see(address, cell);
+            builder.see(address, cell);
             let hash = CellHash::new(address);
             for version in &cell.live {
                 let element = element_digest(hash, version.dot);
@@ -289,7 +289,7 @@ impl Replica {
             }
             sums.gone_digest = sums.gone_digest.wrapping_add(gone_digest(address, &cell.gone));
         })?;
-        sums.totals = self.finish_count(store, counting);
+        sums.totals = self.finish_count(store, builder);
         Ok(sums)
     }
 }

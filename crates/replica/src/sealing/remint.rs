@@ -60,13 +60,13 @@ impl Replica {
         name: impl Fn(Dot) -> Option<Dot>,
     ) -> Result<Renamed, ReplicaError> {
         self.check_serving()?;
-        let mut standing = self.standing_beyond_log(store, uncounted)?;
+        let mut live = self.unlogged_versions(store, uncounted)?;
         let mut renamed = Renamed::default();
         for (actor, counters) in uncounted.iter() {
             for dot in dots(actor, counters) {
-                let old = match standing.remove(&dot) {
+                let old = match live.remove(&dot) {
                     Some(old) => Some(old),
-                    None => self.again(store, dot)?,
+                    None => self.repeat_logged(store, dot)?,
                 };
                 let Some(old) = old else { continue };
                 renamed.count += 1;
@@ -92,19 +92,19 @@ impl Replica {
             *floor = counters.highest().max(*floor);
         }
         // This is the only place where a clock shrinks, so caches derived from it are invalid.
-        self.held_hash = None;
+        self.cached_hash = None;
         self.drop_index();
         Ok(renamed)
     }
 
     /// Finds the live versions that arrived by snapshot sync and have no log record. Returns for
     /// each an operation that replaces it with a copy.
-    fn standing_beyond_log(
+    fn unlogged_versions(
         &self,
         store: &mut dyn Store,
         uncounted: &Clock,
     ) -> Result<BTreeMap<Dot, OwnedOp>, ReplicaError> {
-        let (mut beyond, mut standing) = (Clock::new(), BTreeMap::new());
+        let (mut beyond, mut live) = (Clock::new(), BTreeMap::new());
         let mut record = Vec::new();
         for dot in uncounted.iter().flat_map(|(actor, counters)| dots(actor, counters)) {
             if !store.entry(self.shard, entry_id(dot), &mut record)? {
@@ -112,21 +112,25 @@ impl Replica {
             }
         }
         if beyond.dot_count() == 0 {
-            return Ok(standing);
+            return Ok(live);
         }
         self.for_each_cell(store, &mut |cell, held| {
             for version in held.live.iter().filter(|version| beyond.contains(version.dot)) {
                 let Version { dot, time, expiry, payload } = *version;
                 let body = Body::Insert(Insert { payload, expiry });
                 let op = Op { dot, time, cell, removed: &Dots::from_slice(&[dot]), body };
-                standing.insert(dot, OwnedOp::from(&op));
+                live.insert(dot, OwnedOp::from(&op));
             }
         })?;
-        Ok(standing)
+        Ok(live)
     }
 
     /// Builds an operation that repeats the effect of a logged one; `None` without a log record.
-    fn again(&self, store: &mut dyn Store, dot: Dot) -> Result<Option<OwnedOp>, ReplicaError> {
+    fn repeat_logged(
+        &self,
+        store: &mut dyn Store,
+        dot: Dot,
+    ) -> Result<Option<OwnedOp>, ReplicaError> {
         let (mut record, mut removed) = (Vec::new(), Dots::new());
         if !store.entry(self.shard, entry_id(dot), &mut record)? {
             return Ok(None);
@@ -138,9 +142,9 @@ impl Replica {
         let mut superseded = Dots::from_slice(old.removed);
         let body = match (old.body, held.version(dot)) {
             (Body::Clear(covered), _) => Body::Clear(covered),
-            (_, Some(standing)) => {
+            (_, Some(live)) => {
                 superseded.push(dot);
-                Body::Insert(Insert { payload: standing.payload, expiry: standing.expiry })
+                Body::Insert(Insert { payload: live.payload, expiry: live.expiry })
             }
             // What it inserted is gone from here, by an operation, a clear or its expiry.
             (_, None) => Body::Remove,

@@ -161,7 +161,7 @@ impl Replica {
             self.replace_cell(store, address.borrow(), &old, &new)?;
         }
         if !self.is_mutated(Mutation::FloorsNotRaised) {
-            self.raise_floors(&theirs);
+            self.raise_truncation_points(&theirs);
         }
         self.join_clock(&taking.opened);
         self.drop_index();
@@ -171,7 +171,7 @@ impl Replica {
             self.trim_clears(actor, counters);
             self.drop_lost_gone(store, actor, counters)?;
         }
-        self.seal_what_has_come(store)?;
+        self.seal_completed(store)?;
         // Cells outside the ranges that differ may hold gone dots that are now applied.
         self.retain_gone(store, |replica, dot| !replica.is_applied(dot))
     }
@@ -249,7 +249,7 @@ impl Replica {
     }
 
     /// Raises the truncation points over the dots that arrived without log entries.
-    fn raise_floors(&mut self, theirs: &Clock) {
+    fn raise_truncation_points(&mut self, theirs: &Clock) {
         let mine = self.state.whole_clock();
         for (actor, runs) in theirs.difference(&mine) {
             let highest = runs.last().map_or(0, |run| run.last);

@@ -126,7 +126,7 @@ impl Replica {
     ) -> Result<(Vec<SnapshotRow>, Cut), ReplicaError> {
         let nothing = Snapshot::default();
         let is_thawed = self.is_mutated(Mutation::SnapshotNotFrozen);
-        Picker::new(if is_thawed { &nothing } else { snapshot }, wanted).read(store, self.shard)
+        RangeScan::new(if is_thawed { &nothing } else { snapshot }, wanted).read(store, self.shard)
     }
 }
 
@@ -170,7 +170,7 @@ pub(crate) enum Cut {
 }
 
 /// Scans the rows of a hash range in every keyspace, substituting preimages for changed rows.
-pub(crate) struct Picker<'a> {
+pub(crate) struct RangeScan<'a> {
     snapshot: &'a Snapshot,
     /// The last row that is wanted, group and column.
     until: Option<(Vec<u8>, Vec<u8>)>,
@@ -184,7 +184,7 @@ pub(crate) struct Picker<'a> {
     jump: Option<Vec<u8>>,
 }
 
-impl<'a> Picker<'a> {
+impl<'a> RangeScan<'a> {
     pub(crate) fn new(snapshot: &'a Snapshot, wanted: &StateCellsWanted) -> Self {
         let after = wanted.after.as_ref().map(row_of);
         let start = after

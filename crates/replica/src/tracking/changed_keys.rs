@@ -15,9 +15,9 @@ const ANY_KEY: (Keyspace, Vec<u8>) = (Keyspace::OWN, Vec::new());
 
 /// The changed keys; `None` while tracking is off.
 #[derive(Debug, Default)]
-pub(crate) struct Changes(Option<Vec<(Keyspace, Vec<u8>)>>);
+pub(crate) struct ChangedKeys(Option<Vec<(Keyspace, Vec<u8>)>>);
 
-impl Changes {
+impl ChangedKeys {
     #[inline]
     pub(crate) fn note(&mut self, cell: CellAddress<'_>) {
         let Some(keys) = &mut self.0 else { return };
@@ -51,9 +51,9 @@ impl Replica {
 
     /// Records as changed the keys with data that expired after `from` and up to `until`.
     pub fn note_expired(&mut self, store: &mut dyn Store, from: Millis, until: Millis) {
-        match self.endings(store, (Some(from), until), KEYS_COUNT_MAX) {
-            Ok(endings) if endings.len() < KEYS_COUNT_MAX => {
-                for ending in endings {
+        match self.expirations(store, (Some(from), until), KEYS_COUNT_MAX) {
+            Ok(expirations) if expirations.len() < KEYS_COUNT_MAX => {
+                for ending in expirations {
                     self.changes.note(CellAddress::new(ending.keyspace, &ending.key, &[]));
                 }
             }

@@ -35,20 +35,20 @@ pub struct Conflict {
 
 /// The conflicts caused by one operation.
 #[derive(Debug, Default)]
-pub(crate) struct Met {
+pub(crate) struct NewConflicts {
     counts: Conflicts,
     conflict: Option<Box<Conflict>>,
 }
 
 /// A replica's conflict counts and recent conflicts.
 #[derive(Debug, Default)]
-pub(crate) struct Meetings {
+pub(crate) struct ConflictLog {
     counts: Conflicts,
     /// Oldest first.
     last: VecDeque<Conflict>,
 }
 
-impl Met {
+impl NewConflicts {
     /// Detects conflicts in a last-writer-wins cell.
     pub(crate) fn of(address: CellAddress<'_>, cell: &Cell<'_>, effect: &Effect<'_>) -> Self {
         let family = address.family();
@@ -81,8 +81,8 @@ impl Conflict {
     }
 }
 
-impl Meetings {
-    pub(crate) fn note(&mut self, met: &Met) {
+impl ConflictLog {
+    pub(crate) fn note(&mut self, met: &NewConflicts) {
         self.counts.met += met.counts.met;
         self.counts.losers_removed += met.counts.losers_removed;
         if let Some(conflict) = &met.conflict {

@@ -15,9 +15,9 @@ use crate::format::{decode_cell, decode_record, encode_cell, encode_record};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
 use crate::state::DurableState;
-use crate::write::edit::{Edit, Presence, Target};
+use crate::write::edit::{CellSummary, Edit, Target};
 use crate::write::overwrite::Overwrite;
-use crate::write::pending_clears::Clears;
+use crate::write::pending_clears::PendingClears;
 
 /// The outcome of applying an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,13 +37,13 @@ enum Change {
 }
 
 /// The replica's state, as the [`Facts`] that `cells::apply` needs.
-struct Known<'a> {
+struct ReplicaFacts<'a> {
     state: &'a DurableState,
     cell: CellAddress<'a>,
     is_clearable: bool,
 }
 
-impl Facts for Known<'_> {
+impl Facts for ReplicaFacts<'_> {
     /// An unapplied dot of a sealed actor can never arrive, so it counts as applied.
     fn is_applied(&self, dot: Dot) -> bool {
         self.state.is_applied(dot) || self.state.sealed.is_retired(dot.actor)
@@ -144,7 +144,7 @@ impl Replica {
         self.changes.note(op.cell);
         self.watches.note(op);
         self.time.observe(now, op.time);
-        self.note_recent(now, op.dot, op.time);
+        self.record_mint_time(now, op.dot, op.time);
         Ok(())
     }
 
@@ -201,7 +201,7 @@ impl Replica {
 
     /// Computes a cell's new row, if it changes.
     fn change_row<'a>(&self, cell: Cow<'_, Cell<'a>>, op: &Op<'a>, row: &mut Vec<u8>) -> Change {
-        if let Some(overwrite) = self.succeed_in_row(&cell, op, row) {
+        if let Some(overwrite) = self.try_overwrite_row(&cell, op, row) {
             return Change::Overwrite(overwrite);
         }
         self.edit_row(cell.into_owned(), op, row).map_or(Change::Nothing, Change::Edit)
@@ -214,9 +214,9 @@ impl Replica {
         op: &Op<'a>,
         row: &mut Vec<u8>,
     ) -> Option<Edit> {
-        let before = Presence::of(op.cell, &cell);
+        let before = CellSummary::of(op.cell, &cell);
         let gone_count = cell.gone.len();
-        let facts = Known {
+        let facts = ReplicaFacts {
             state: &self.state,
             cell: op.cell,
             is_clearable: op.cell.family().is_none_or(cells::Family::is_clearable),
@@ -318,7 +318,7 @@ impl Replica {
         if same { Ok(()) } else { Err(ReplicaError::Equivocation { dot: op.dot }) }
     }
 
-    pub(crate) fn clears(&self) -> &Clears {
+    pub(crate) fn clears(&self) -> &PendingClears {
         &self.state.clears
     }
 }

@@ -6,7 +6,7 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::format::layout::{Index, behind, first_group, is_cell_column, put_group, scan_keys};
+use crate::format::layout::{Index, first_group, is_cell_column, put_group, scan_keys, successor};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 use crate::write::pending_clears::Clear;
@@ -15,7 +15,7 @@ use crate::write::pending_clears::Clear;
 type Picked = (OwnedCellAddress, Vec<u8>);
 
 /// A row visitor: key, column, bytes.
-type Look<'a> = dyn FnMut(KeyAddress<'_>, &[u8], &[u8]) -> ScanControl + 'a;
+type RowVisitor<'a> = dyn FnMut(KeyAddress<'_>, &[u8], &[u8]) -> ScanControl + 'a;
 
 impl Replica {
     /// Applies a clear: drops what it covers and remembers it while covered dots may still arrive.
@@ -80,20 +80,20 @@ impl Replica {
             && self.state.gone_digest == 0
             && self.totals.is_nearly_all(clear.keyspace)
             && clear.covered.covers(&self.state.whole_clock());
-        if !is_simple || self.do_others_end(store, clear.keyspace)? {
+        if !is_simple || self.other_keyspaces_have_expiries(store, clear.keyspace)? {
             return Ok(false);
         }
         let next = first_group(Keyspace(clear.keyspace.0 + 1), 0);
         store.drop_groups(self.shard, &first_group(clear.keyspace, 0), &next)?;
-        for index in [Index::Expiry, Index::End] {
-            store.drop_groups(self.shard, index.group(), &behind(index.group()))?;
+        for index in [Index::Expiry, Index::KeyExpiry] {
+            store.drop_groups(self.shard, index.group(), &successor(index.group()))?;
         }
-        self.sum_anew(store)?;
+        self.recompute_digests(store)?;
         Ok(true)
     }
 
     /// Whether a key of another keyspace is in the expiry indexes.
-    fn do_others_end(
+    fn other_keyspaces_have_expiries(
         &self,
         store: &mut dyn Store,
         keyspace: Keyspace,
@@ -179,7 +179,7 @@ fn scan_keyspace(
     store: &mut dyn Store,
     shard: u16,
     keyspace: Keyspace,
-    look: &mut Look<'_>,
+    look: &mut RowVisitor<'_>,
 ) -> Result<(), ReplicaError> {
     scan_keys(store, shard, &first_group(keyspace, 0), &mut |row, (key, _), bytes| {
         if key.keyspace == keyspace { look(key, row.column, bytes) } else { ScanControl::Stop }

@@ -2,7 +2,8 @@
 //!
 //! Every change of a cell (an operation, a clear, expiry, a published snapshot, a reinstated
 //! version) goes through here, and derived data is updated only here: digest and hash tree, the
-//! key's head, the expiry and gone indexes, preimages for open snapshots. So they cannot disagree.
+//! key's metadata row, the expiry and gone indexes, preimages for open snapshots. So they cannot
+//! disagree.
 //!
 //! Overwriting a single value changes little of that, and has a fast path: `overwrite`.
 
@@ -14,12 +15,14 @@ use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::encode_cell;
-use crate::format::layout::{HEAD_COLUMN, Index, put_expiry_column, put_gone_column, put_group};
+use crate::format::layout::{
+    Index, METADATA_COLUMN, put_expiry_column, put_gone_column, put_group,
+};
 use crate::index::key_metadata::EXPIRING_FIELDS;
 use crate::index::scores::written_score;
 use crate::index::totals::bytes_of;
 use crate::replica::Replica;
-use crate::tracking::conflicts::Met;
+use crate::tracking::conflicts::NewConflicts;
 
 /// An inserted or dropped version: its dot, and its expiry for the index.
 type Named = (Dot, Option<Millis>);
@@ -29,9 +32,9 @@ type Named = (Dot, Option<Millis>);
 pub(crate) struct Edit {
     dropped: SmallVec<[Named; 2]>,
     inserted: SmallVec<[Named; 2]>,
-    pub(crate) before: Presence,
-    pub(crate) after: Presence,
-    met: Met,
+    pub(crate) before: CellSummary,
+    pub(crate) after: CellSummary,
+    met: NewConflicts,
 }
 
 /// The address and content of the row being written.
@@ -46,7 +49,7 @@ pub(crate) struct Target<'a> {
 
 /// A summary of a cell, for updating derived data.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Presence {
+pub(crate) struct CellSummary {
     pub(crate) live: bool,
     gone: bool,
     /// The digest of the gone dots; usually 0.
@@ -57,7 +60,7 @@ pub(crate) struct Presence {
     bytes: u64,
 }
 
-impl Presence {
+impl CellSummary {
     pub(crate) fn of(address: CellAddress<'_>, cell: &Cell<'_>) -> Self {
         let gone_digest = gone_digest(address, &cell.gone);
         let (live, gone) = (!cell.live.is_empty(), !cell.gone.is_empty());
@@ -80,7 +83,7 @@ impl Edit {
     /// Describes what an operation did.
     pub(crate) fn of_effect(
         address: CellAddress<'_>,
-        before: Presence,
+        before: CellSummary,
         cell: &Cell<'_>,
         effect: &Effect<'_>,
     ) -> Self {
@@ -89,8 +92,8 @@ impl Edit {
             dropped: effect.dropped.iter().map(named).collect(),
             inserted: effect.inserted.iter().map(named).collect(),
             before,
-            after: Presence::of(address, cell),
-            met: Met::of(address, cell, effect),
+            after: CellSummary::of(address, cell),
+            met: NewConflicts::of(address, cell, effect),
         }
     }
 
@@ -102,9 +105,9 @@ impl Edit {
         Self {
             dropped: lost.map(named).collect(),
             inserted: came.map(named).collect(),
-            before: Presence::of(address, old),
-            after: Presence::of(address, new),
-            met: Met::default(),
+            before: CellSummary::of(address, old),
+            after: CellSummary::of(address, new),
+            met: NewConflicts::default(),
         }
     }
 
@@ -163,10 +166,10 @@ impl Replica {
             self.snapshots.keep_preimage(group, address.column, old);
         }
         let scored = self.score_before(store, address, group, edit);
-        let standing = self.standing_before(store, address, group, edit)?;
+        let key_status = self.key_status_before(store, address, group, edit)?;
         let is_record = address.family() == Some(Family::KeyExpiry);
         if is_record {
-            self.list_ends(store, address.key, group, Listed::No)?;
+            self.index_key_expiry(store, address.key, group, Listed::No)?;
         }
         if edit.after.live || edit.after.gone {
             store.put(at, row)?;
@@ -175,18 +178,18 @@ impl Replica {
         }
         self.sum_edit(address, key_hash, edit);
         self.totals.note_bytes(edit.before.bytes, edit.after.bytes);
-        self.meetings.note(&edit.met);
+        self.conflict_log.note(&edit.met);
         if edit.before.live != edit.after.live {
             self.count_cell(store, address, group, edit.after)?;
         }
         if let Some(scored) = &scored {
             self.score_after(store, address.key, group, scored)?;
         }
-        if let Some(before) = standing {
-            self.follow_key(store, (address, group), before, edit.after)?;
+        if let Some(before) = key_status {
+            self.update_key_count(store, (address, group), before, edit.after)?;
         }
-        if is_record && self.standing(store, address, group, edit.after)?.stands {
-            self.list_ends(store, address.key, group, Listed::Yes)?;
+        if is_record && self.key_status(store, address, group, edit.after)?.exists {
+            self.index_key_expiry(store, address.key, group, Listed::Yes)?;
         }
         self.index_edit(store, (address, group), edit)
     }
@@ -208,8 +211,8 @@ impl Replica {
     ) {
         let digest = element_digest(cell, dot);
         self.tree.subtract(key_hash, Digest(digest));
-        if let Some(growing) = &mut self.growing {
-            growing.follow(address, (key_hash, Digest(digest)), false);
+        if let Some(resize) = &mut self.resize {
+            resize.follow(address, (key_hash, Digest(digest)), false);
         }
         self.state.digest = self.state.digest.wrapping_sub(digest);
         // Saturating: corrupt rows can make the count wrong until a scrub detects it.
@@ -225,20 +228,20 @@ impl Replica {
     ) {
         let digest = element_digest(cell, dot);
         self.tree.add(key_hash, Digest(digest));
-        if let Some(growing) = &mut self.growing {
-            growing.follow(address, (key_hash, Digest(digest)), true);
+        if let Some(resize) = &mut self.resize {
+            resize.follow(address, (key_hash, Digest(digest)), true);
         }
         self.state.digest = self.state.digest.wrapping_add(digest);
         self.state.element_count += 1;
     }
 
-    /// Updates the key's head: plain strings have none, so they cost one row.
+    /// Updates the key's metadata row: plain strings have none, so they cost one row.
     fn count_cell(
         &mut self,
         store: &mut dyn Store,
         address: CellAddress<'_>,
         group: &[u8],
-        after: Presence,
+        after: CellSummary,
     ) -> Result<(), ReplicaError> {
         let family = address.column.first().copied().unwrap_or_default();
         if family == Family::Register as u8 {
@@ -246,28 +249,28 @@ impl Replica {
         }
         let listed = if after.live { Listed::Yes } else { Listed::No };
         address.family().into_iter().for_each(|family| self.totals.note_cell(family, listed));
-        self.count_in_head(store, group, family, listed)
+        self.count_in_metadata(store, group, family, listed)
     }
 
-    /// Increments or decrements one count in the key's head.
-    pub(crate) fn count_in_head(
+    /// Increments or decrements one count in the key's metadata row.
+    pub(crate) fn count_in_metadata(
         &mut self,
         store: &mut dyn Store,
         group: &[u8],
         kind: u8,
         listed: Listed,
     ) -> Result<(), ReplicaError> {
-        let at = Row { shard: self.shard, group, column: HEAD_COLUMN };
-        let mut head = self.read_head(store, group)?;
+        let at = Row { shard: self.shard, group, column: METADATA_COLUMN };
+        let mut metadata = self.read_metadata(store, group)?;
         if listed == Listed::Yes {
-            head.raise(kind);
+            metadata.raise(kind);
         } else {
-            head.lower(kind).map_err(|source| self.damaged("head", source))?;
+            metadata.lower(kind).map_err(|source| self.damaged("head", source))?;
         }
-        if head.is_empty() {
+        if metadata.is_empty() {
             return Ok(store.delete(at)?);
         }
-        head.encode(&mut self.scratch.index);
+        metadata.encode(&mut self.scratch.index);
         Ok(store.put(at, &self.scratch.index)?)
     }
 
@@ -283,7 +286,7 @@ impl Replica {
                 put_expiry_column(expiry, *dot, address, &mut self.scratch.index);
                 self.list(store, Index::Expiry, listed)?;
                 if address.family() == Some(Family::MapField) {
-                    self.count_in_head(store, group, EXPIRING_FIELDS, listed)?;
+                    self.count_in_metadata(store, group, EXPIRING_FIELDS, listed)?;
                 }
             }
         }

@@ -123,7 +123,7 @@ impl Replica {
         self.check_serving()?;
         let mut row = std::mem::take(&mut self.scratch.before);
         let done = self.cell_before(store, cell, &mut row).and_then(|before| {
-            supersede_ended(&before, now, removed);
+            supersede_expired(&before, now, removed);
             self.mint_over(store, now, cell, (removed, body), &before)
         });
         self.scratch.before = row;
@@ -167,7 +167,7 @@ impl Replica {
 
 /// A write that supersedes all visible versions of a cell also supersedes the expired ones: by
 /// another node's clock they may not have expired, and would reappear.
-fn supersede_ended(before: &Cell<'_>, now: Millis, removed: &mut Dots) {
+fn supersede_expired(before: &Cell<'_>, now: Millis, removed: &mut Dots) {
     let mut live = before.live.iter();
     let has_ended = live.clone().any(|version| version.is_expired(now));
     if has_ended && live.all(|one| one.is_expired(now) || removed.contains(&one.dot)) {

@@ -20,15 +20,15 @@ use crate::write::edit::Target;
 /// One version replaced by another.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Overwrite {
-    lost: Dot,
-    came: Dot,
+    removed: Dot,
+    inserted: Dot,
     size_before: u64,
     size_after: u64,
 }
 
 impl Replica {
     /// Encodes a cell's new row if the operation only replaces its single version.
-    pub(crate) fn succeed_in_row<'a>(
+    pub(crate) fn try_overwrite_row<'a>(
         &self,
         cell: &Cell<'a>,
         op: &Op<'a>,
@@ -51,16 +51,16 @@ impl Replica {
             return None;
         }
         encode_only(&Version { dot: op.dot, time: op.time, expiry: None, payload }, row);
-        debug_assert!(self.is_same_the_whole_way(cell, op, row), "{op:?} over {cell:?}");
+        debug_assert!(self.matches_general_path(cell, op, row), "{op:?} over {cell:?}");
         Some(Overwrite {
-            lost: old.dot,
-            came: op.dot,
+            removed: old.dot,
+            inserted: op.dot,
             size_before: old.payload.len() as u64,
             size_after: payload.len() as u64,
         })
     }
 
-    /// Writes the row of [`Self::succeed_in_row`] and what is derived from it.
+    /// Writes the row of [`Self::try_overwrite_row`] and what is derived from it.
     pub(crate) fn commit_overwrite(
         &mut self,
         store: &mut dyn Store,
@@ -70,13 +70,13 @@ impl Replica {
         let Target { address, key_hash, group, row } = *target;
         store.put(Row { shard: self.shard, group, column: address.column }, row)?;
         let cell = (address, CellHash::new(address));
-        self.subtract_version(cell, key_hash, overwrite.lost);
-        self.add_version(cell, key_hash, overwrite.came);
+        self.subtract_version(cell, key_hash, overwrite.removed);
+        self.add_version(cell, key_hash, overwrite.inserted);
         self.totals.note_bytes(overwrite.size_before, overwrite.size_after);
         Ok(())
     }
 
-    fn is_same_the_whole_way<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, row: &[u8]) -> bool {
+    fn matches_general_path<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, row: &[u8]) -> bool {
         let mut whole = Vec::new();
         let edit = self.edit_row(cell.clone(), op, &mut whole);
         whole == row && edit.is_some_and(|edit| edit.is_overwrite(cell.live[0].dot, op.dot))

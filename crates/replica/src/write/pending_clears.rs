@@ -22,7 +22,7 @@ pub struct Clear {
 
 /// The clears that are still needed: most of the time none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Clears {
+pub(crate) struct PendingClears {
     held: Vec<Clear>,
 }
 
@@ -32,7 +32,7 @@ impl Clear {
     }
 }
 
-impl Clears {
+impl PendingClears {
     /// Adds a clear; clears are kept in the order of their dots.
     pub(crate) fn add(&mut self, clear: Clear) {
         if let Err(at) = self.held.binary_search_by_key(&clear.dot, |held| held.dot) {

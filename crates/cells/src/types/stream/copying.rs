@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use causality::{Dots, Millis, NodeId};
 use codec::{Coded, coded_struct};
 
-use super::entries::{Place, insert};
+use super::entries::{EntryAddress, insert};
 use super::groups::{Position, below, group_column};
 use super::pending::{FIRST, column};
 use super::{CONSUMERS, Entry, GROUPS, HEADER, Header, IdRange, Pending, Stream, StreamId};
@@ -55,7 +55,7 @@ impl StreamCopy {
         let mut tails = BTreeMap::new();
         for (node, Entry { id, fields }) in &self.entries {
             let previous = tails.insert(node, draft.next_dot());
-            insert(Place { id: *id, node: *node }, previous, fields, draft);
+            insert(EntryAddress { id: *id, node: *node }, previous, fields, draft);
         }
         let mut put = |column, payload| draft.insert(column, Dots::new(), payload, None);
         put(HEADER.to_vec(), self.header.to_bytes());

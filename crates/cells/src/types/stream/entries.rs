@@ -36,7 +36,7 @@ coded_struct!(IdRange { first, last });
 /// Where an entry is stored. Clients that choose ids may give two entries the same one in two
 /// datacenters; both are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct EntryAddress {
     pub(super) id: StreamId,
     pub(super) node: NodeId,
 }
@@ -44,7 +44,7 @@ pub(super) struct Place {
 /// The last stored entry of a partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tail {
-    pub(super) place: Place,
+    pub(super) place: EntryAddress,
     dot: Dot,
 }
 
@@ -59,9 +59,9 @@ pub(super) struct Stored {
 }
 
 /// Where to begin in each partition.
-pub(super) type Starts = SmallVec<[Place; 3]>;
+pub(super) type Starts = SmallVec<[EntryAddress; 3]>;
 
-type Visit<'v> = dyn FnMut(Place, &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
+type Visit<'v> = dyn FnMut(EntryAddress, &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
 
 impl Entry {
     /// Returns about how much memory it takes.
@@ -82,7 +82,7 @@ impl IdRange {
     }
 }
 
-impl Place {
+impl EntryAddress {
     pub(super) fn of(column: &[u8]) -> Option<Self> {
         let (node, id) = column.strip_prefix(&[Family::StreamEntry as u8])?.split_first_chunk()?;
         let id = StreamId::from_bits(u128::from_be_bytes(id.try_into().ok()?));
@@ -98,7 +98,12 @@ impl Place {
 }
 
 /// Drafts the cell of a new entry.
-pub(super) fn insert(place: Place, previous: Option<Dot>, fields: &[Vec<u8>], draft: &mut Draft) {
+pub(super) fn insert(
+    place: EntryAddress,
+    previous: Option<Dot>,
+    fields: &[Vec<u8>],
+    draft: &mut Draft,
+) {
     let size: usize = fields.iter().map(|field| field.len() + 2).sum();
     let mut payload = Vec::with_capacity(24 + size);
     previous.put(&mut payload);
@@ -130,7 +135,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         let trimmed_count = trim.map_or(Ok(0), |trim| self.trim(trim, Some(id), draft))?;
         if trimmed_count == 0 || trimmed_count <= self.length()? {
             let tail = self.tails.iter().find(|tail| tail.place.node == node);
-            insert(Place { id, node }, tail.map(|tail| tail.dot), fields, draft);
+            insert(EntryAddress { id, node }, tail.map(|tail| tail.dot), fields, draft);
         }
         Ok((id, trimmed_count))
     }
@@ -190,7 +195,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         limit: u64,
     ) -> Result<Vec<Stored>, TypeError> {
         let (mut all, mut size) = (Vec::<Stored>::new(), 0);
-        self.visit(starts, toward, &mut |Place { id, node }, cell| {
+        self.visit(starts, toward, &mut |EntryAddress { id, node }, cell| {
             let is_twin = all.last().is_some_and(|last| last.entry.id == id);
             if all.len() as u64 >= limit && !is_twin || id < range.first || id > range.last {
                 return Ok(ReadControl::Stop);
@@ -209,14 +214,17 @@ impl<R: ReadCells> Stream<'_, '_, R> {
     pub(super) fn starts(&self, first: impl Fn(NodeId) -> Option<StreamId>) -> Starts {
         let start = |Tail { place, .. }: &Tail| {
             let id = first(place.node)?.max(self.trimmed.through_in(place.node).next()?);
-            (id <= place.id).then_some(Place { id, ..*place })
+            (id <= place.id).then_some(EntryAddress { id, ..*place })
         };
         self.tails.iter().filter_map(start).collect()
     }
 
     /// The start of a reverse scan in each partition.
     pub(super) fn ends(&self, last: StreamId) -> Starts {
-        self.tails.iter().map(|tail| Place { id: last.min(tail.place.id), ..tail.place }).collect()
+        self.tails
+            .iter()
+            .map(|tail| EntryAddress { id: last.min(tail.place.id), ..tail.place })
+            .collect()
     }
 
     /// Visits entries in order. One partition is scanned until it is another one's turn, so a range
@@ -227,7 +235,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         toward: Toward,
         visit: &mut Visit<'_>,
     ) -> Result<(), TypeError> {
-        let order = |one: &Place, other: &Place| match toward {
+        let order = |one: &EntryAddress, other: &EntryAddress| match toward {
             Toward::Up => one.cmp(other),
             Toward::Down => other.cmp(one),
         };
@@ -238,8 +246,8 @@ impl<R: ReadCells> Stream<'_, '_, R> {
             let trimmed = self.trimmed.through_in(head.node);
             let tails = &self.tails;
             let mut step = |column: &[u8], cell: &Cell<'_>| {
-                let is_shown = |place: &Place| place.node == head.node && place.id > trimmed;
-                let Some(place) = Place::of(column).filter(is_shown) else {
+                let is_shown = |place: &EntryAddress| place.node == head.node && place.id > trimmed;
+                let Some(place) = EntryAddress::of(column).filter(is_shown) else {
                     return ReadControl::Stop;
                 };
                 if heads.last().is_some_and(|next| order(next, &place).is_lt()) {
@@ -266,7 +274,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
     pub(super) fn read_tails(&mut self) -> Result<(), TypeError> {
         let mut from = Some(NodeId(u32::MAX));
         while let Some(node) = from
-            && let Some(tail) = self.last_up_to(Place { id: StreamId::MAX, node })?
+            && let Some(tail) = self.last_up_to(EntryAddress { id: StreamId::MAX, node })?
         {
             from = tail.place.node.0.checked_sub(1).map(NodeId);
             self.tails.push(tail);
@@ -275,11 +283,11 @@ impl<R: ReadCells> Stream<'_, '_, R> {
     }
 
     /// The last stored entry up to a place, of that partition or an earlier one.
-    pub(super) fn last_up_to(&mut self, place: Place) -> Result<Option<Tail>, TypeError> {
+    pub(super) fn last_up_to(&mut self, place: EntryAddress) -> Result<Option<Tail>, TypeError> {
         let mut found = None;
         self.cells.scan_back(self.key, &place.column(), &mut |column, cell| {
             let dot = cell.winner().map(|version| version.dot);
-            found = Place::of(column).zip(dot).map(|(place, dot)| Tail { place, dot });
+            found = EntryAddress::of(column).zip(dot).map(|(place, dot)| Tail { place, dot });
             ReadControl::Stop
         })?;
         Ok(found)

@@ -3,7 +3,7 @@
 use causality::{Dot, Millis};
 use codec::{Coded, Reader};
 
-use super::entries::Place;
+use super::entries::EntryAddress;
 use super::groups::Position;
 use super::{
     CONSUMERS, FENCES, GROUPS, HEADER, Header, PENDING, Pending, StreamId, TRIMMED, Trimmed,
@@ -13,7 +13,7 @@ use super::{
 /// Describes a column; `None` if it is not a stream's.
 #[must_use]
 pub fn name_cell(column: &[u8]) -> Option<String> {
-    if let Some(place) = Place::of(column) {
+    if let Some(place) = EntryAddress::of(column) {
         return Some(format!("entry {}", place.id));
     }
     let (kind, rest) = column.split_first_chunk()?;
@@ -38,7 +38,7 @@ pub fn name_cell(column: &[u8]) -> Option<String> {
 /// Describes a payload; `None` if its column is not a stream's.
 #[must_use]
 pub fn show_version(column: &[u8], payload: &[u8]) -> Option<Vec<u8>> {
-    if Place::of(column).is_some() {
+    if EntryAddress::of(column).is_some() {
         let (_, fields): (Option<Dot>, Vec<Vec<u8>>) = Coded::from_bytes(payload).ok()?;
         return Some(fields.join(&b' '));
     }

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use causality::{Clock, NodeId};
 use codec::{coded_enum, coded_struct};
 
-use super::entries::Place;
+use super::entries::EntryAddress;
 use super::{Merge, Offsets, Stream, StreamId, TRIMMED, raise};
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
@@ -110,10 +110,11 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         let mut trimmed = self.trimmed.clone();
         let Some((&node, &id)) = trimmed.through.first_key_value() else { return Ok(()) };
         let (mut dots, mut count) = (Clock::new(), 0);
-        let mut range: Option<(Place, Place)> = None;
-        let from = Place { id: StreamId::ZERO, node }.column();
+        let mut range: Option<(EntryAddress, EntryAddress)> = None;
+        let from = EntryAddress { id: StreamId::ZERO, node }.column();
         self.cells.scan(self.key, &from, &mut |column, cell| {
-            let place = Place::of(column).filter(|place| place.node == node && place.id <= id);
+            let place =
+                EntryAddress::of(column).filter(|place| place.node == node && place.id <= id);
             let Some(place) = place else { return ReadControl::Stop };
             cell.live.iter().for_each(|version| _ = dots.insert(version.dot));
             range.get_or_insert((place, place)).1 = place;
@@ -148,10 +149,11 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         };
         let Some(last) = last else { return Ok(()) };
         let mut trimmed = self.trimmed.clone();
-        for Place { node, .. } in self.ends(last.id) {
+        for EntryAddress { node, .. } in self.ends(last.id) {
             let id =
                 if node <= last.node { last.id } else { last.id.previous().unwrap_or_default() };
-            let found = self.last_up_to(Place { id, node })?.filter(|tail| tail.place.node == node);
+            let found =
+                self.last_up_to(EntryAddress { id, node })?.filter(|tail| tail.place.node == node);
             raise(&mut trimmed.through, found.iter().map(|tail| (node, tail.place.id)).collect());
         }
         trimmed.count += count;
@@ -180,7 +182,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         toward: Toward,
         limit: u64,
         fits: impl Fn(StreamId) -> bool,
-    ) -> Result<(u64, Option<Place>), TypeError> {
+    ) -> Result<(u64, Option<EntryAddress>), TypeError> {
         let starts = match toward {
             Toward::Up => self.starts(|_| Some(StreamId::ZERO)),
             Toward::Down => self.ends(StreamId::MAX),
