@@ -1,6 +1,6 @@
 //! The dotted cell, the one function that changes it, and the data types as views over it.
 //!
-//! All data is cells: (keyspace, key, column) -> live versions, each named by a dot. [`apply`] is
+//! All data is cells: (keyspace, key, column) -> live versions, each named by a dot. [`apply()`] is
 //! the only way an operation changes a cell; it is idempotent and commutative, so delivery may be
 //! late, repeated and out of order. The data types read cells and return [`Change`]s; they decide
 //! nothing about nodes, networks or disks.

@@ -22,7 +22,6 @@ const SAMPLED_COUNT_MAX: usize = 8;
 /// Where the cells of types begin.
 const FIRST_TYPE: [u8; 1] = [Family::Register as u8];
 
-/// Visits one cell of a type, with its family and column.
 type Visit<'v> = dyn FnMut(Family, &[u8], &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
 
 /// The type of a key.
