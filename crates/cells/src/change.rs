@@ -1,4 +1,4 @@
-//! What a data type asks for: cells to read, and changes to make.
+//! The interface between data types and a replica: reading cells, and proposing changes.
 //!
 //! A command on a data type reads through [`ReadCells`] and returns [`Change`]s; the coordinator
 //! gives each a dot and a time and applies it. So the types know no replica.
@@ -10,7 +10,7 @@ use crate::types::counter::Part;
 use crate::types::zset::{self, Toward};
 use crate::{Cell, Families, KeyAddress};
 
-/// One change to one cell, before it has a name.
+/// One change to one cell, before it has a dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// Family byte and subkey of the cell.
@@ -24,13 +24,13 @@ pub struct Change {
 /// Whether a scan goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadControl {
-    /// Next cell, please.
+    /// Visit the next cell.
     Continue,
-    /// Enough.
+    /// End the scan.
     Stop,
 }
 
-/// Reading failed below; nothing was changed.
+/// The underlying read failed; nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("reading failed: {0}")]
 pub struct ReadError(pub String);
@@ -105,7 +105,7 @@ pub trait ReadCells {
     where
         Self: Sized,
     {
-        zset::count_shown(self, key)
+        zset::count_visible(self, key)
     }
 
     /// The number of fields of a hash or members of a sorted set, if it is known without a scan.
@@ -121,13 +121,13 @@ pub trait ReadCells {
         Ok(Families::UNKNOWN)
     }
 
-    /// The moment as of which expiry is judged.
+    /// The time against which expiries are checked.
     fn now(&self) -> Millis;
 
-    /// Names all operations that were applied here, if one of them bears a time from a moment on;
-    /// nothing otherwise.
+    /// Returns the applied clock if any operation's time is at or after `moment`, else an empty
+    /// one.
     fn written_since(&self, moment: Millis) -> Clock;
 
-    /// Says whether every operation of a clock is applied here, or can never come.
+    /// Returns whether every operation of a clock is applied here, or can never come.
     fn has_all(&self, clock: &Clock) -> bool;
 }

@@ -1,75 +1,44 @@
 //! One shard replica: apply, log, exchange, snapshot sync, verification, sealing.
 //!
 //! A deterministic machine over an abstract store: no clock, randomness, thread or IO inside. Only
-//! five paths change replicated state, and all end in one funnel (`edit`, with a fast path in
+//! five paths change replicated state, and all go through one module (`edit`, with a fast path in
 //! `overwrite`): [`Replica::apply`], a whole-key clear, the expiry horizon, the publication of a
 //! snapshot from a verified source, and the reinstatement of a version that was lost here. A
 //! version is never removed for being absent elsewhere, except in that publication.
 //!
 //! It leaves to others: finding the other replicas, when to talk to them, and levels.
 
-mod applying;
-mod bulk_clear;
-mod changes;
-mod clearing;
-mod clears;
-mod comparing;
-mod conflicts;
-mod counter_fields;
-mod edit;
+mod anti_entropy;
 mod error;
-mod exchange;
-mod expiring;
-mod expiry_index;
 mod format;
-mod growing;
-mod hash;
-mod head;
-mod inspect;
-mod keyed;
-mod keys;
-mod minting;
+mod index;
 mod mutation;
-mod overwrite;
 mod point_operations;
-mod prefetch;
-mod ranks;
-mod reading;
-mod recent;
-mod reindex;
-mod renaming;
+mod read;
+mod repair;
 mod replica;
-mod rows;
-mod sampling;
-mod scores;
 mod sealing;
 mod snapshot;
-mod snapshot_receiver;
-mod snapshot_source;
-mod stability;
 mod state;
-mod totals;
-mod trusting;
-mod verifying;
-mod walking;
-mod watches;
+mod tracking;
+mod write;
 
-pub use applying::Applied;
-pub use clears::Clear;
-pub use comparing::Differences;
-pub use conflicts::{Conflict, Conflicts};
+pub use anti_entropy::clock_cutoff::CUT_GRID_MS;
+pub use anti_entropy::clock_hash::clock_hash;
+pub use anti_entropy::exchange::{SealedDetail, Taken};
 pub use error::ReplicaError;
-pub use exchange::{SealedDetail, Taken};
-pub use hash::clock_hash;
-pub use keys::{Leftover, Leftovers};
 #[cfg(feature = "mutation")]
 pub use mutation::{Mutation, garble, lose_version};
 pub use point_operations::Overwritten;
-pub use prefetch::{Ahead, ENTRIES_AHEAD, prefetch, prefetch_entries};
-pub use reading::{LastGroup, Reader};
-pub use recent::CUT_GRID_MS;
-pub use renaming::Renamed;
+pub use read::key_scan::{Leftover, Leftovers};
+pub use read::prefetch::{Ahead, ENTRIES_AHEAD, prefetch, prefetch_entries};
+pub use read::reader::{LastGroup, Reader};
+pub use repair::diff::Differences;
+pub use repair::scrub::Scrubbed;
 pub use replica::{Condition, Replica, Settings};
+pub use sealing::remint::Renamed;
 pub use sealing::{Ballot, Freeze, RoundStep, SealingRound};
-pub use snapshot_receiver::{EVERY_KEY, StateTaking};
-pub use verifying::Scrubbed;
+pub use snapshot::receiver::{EVERY_KEY, StateTaking};
+pub use tracking::conflicts::{Conflict, Conflicts};
+pub use write::apply::Applied;
+pub use write::pending_clears::Clear;

@@ -1,8 +1,8 @@
-//! The durable implementation: the operation log, the memory table and sorted tables, as one store.
+//! The durable implementation: the operation log, the memtable and sorted tables, as one store.
 //!
-//! A write goes to the log's buffer and the memory table. A turn ends with `commit_turn`, which
-//! writes the log once. A checkpoint writes the changed rows of memory to a new table, in slices;
-//! the manifest then names the table, the states of the shards and the log position in one step, so
+//! A write goes to the log's buffer and the memtable. A turn ends with `commit_turn`, which writes
+//! the log once. A checkpoint writes the changed rows of memory to a new table, in slices; the
+//! manifest then names the table, the states of the shards and the log position in one step, so
 //! rows and states can never disagree. Reads look in memory, then in the tables, newest first.
 //!
 //! Not known here: what rows and states mean, when a checkpoint is convenient, and time.
@@ -10,12 +10,12 @@
 mod budget;
 mod checkpoint;
 mod compaction;
-mod dead_runs;
-mod dropping;
-mod look;
+mod last_lookup;
 mod open;
-mod recent_seeks;
+mod range_delete;
 mod scan;
+mod seek_cache;
+mod tombstone_runs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,21 +24,21 @@ use crate::disk::Disk;
 use crate::identity::Identity;
 use crate::log::{EndedFlush, Log, PendingFlush, Replay};
 use crate::manifest::Manifest;
-use crate::memtable::{Below, HashSeed, Hashed, Known, Memtable};
+use crate::memtable::{HashSeed, Hashed, InTables, Memtable, RowLookup};
 use crate::options::{Millis, Options};
 use crate::range_tombstones::RangeTombstones;
 use crate::store::{
-    Entry, EntryId, LogPosition, Opening, Prefetched, Row, ScanControl, Store, StoreError,
+    Entry, EntryId, FirstRows, LogPosition, Prefetched, Row, ScanControl, Store, StoreError,
 };
 use crate::table::{Blocks, Cache, Direction, Table, row_hash};
 use checkpoint::Checkpointing;
 use compaction::Compaction;
-use look::{Found, LastLook};
+use last_lookup::{Found, LastLookup};
 
 pub use checkpoint::Work;
 pub use open::Recovery;
 
-/// Everything appended before a moment; ordered by time.
+/// A log position that stands for everything appended before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
@@ -50,7 +50,7 @@ impl Ticket {
     }
 }
 
-/// What the store holds, in bytes and counts.
+/// The store's memory and disk usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Rows in memory.
@@ -69,7 +69,7 @@ pub struct Usage {
     pub table_count: usize,
     /// Bytes written to tables since the store was opened.
     pub table_bytes_written: u64,
-    /// Free space of the disk, when it was last asked for.
+    /// Free disk space at the last check.
     pub disk_free_bytes: u64,
     /// Free space is below the watermark: ordinary writes are refused.
     pub is_disk_low: bool,
@@ -91,40 +91,41 @@ pub struct DurableStore {
     tables: Vec<Arc<Table>>,
     cache: Cache,
     range_tombstones: RangeTombstones,
-    dead_runs: dead_runs::DeadRuns,
-    recent_seeks: recent_seeks::RecentSeeks,
+    tombstone_runs: tombstone_runs::TombstoneRuns,
+    seek_cache: seek_cache::SeekCache,
     states: BTreeMap<u16, Arc<[u8]>>,
-    /// What the manifest file says.
+    /// The content of the manifest file.
     manifest: Manifest,
     next_table: u64,
     next_age: u64,
     checkpointing: Option<Checkpointing>,
-    /// Whether a state has changed that the next opening should find.
+    /// The owner requested a checkpoint, to make a changed state durable.
     is_checkpoint_asked: bool,
-    /// Rows of tables were dropped since the last checkpoint, which lets merges leave them out.
-    has_new_void: bool,
-    /// The newest table when a merge ran out of space.
-    merged_in_vain: Option<u64>,
+    /// A range tombstone was added since the last checkpoint. Compaction can use it only after the
+    /// next one.
+    has_new_range_tombstone: bool,
+    /// The newest table when a compaction ran out of space.
+    failed_compaction_at: Option<u64>,
     compaction: Option<Compaction>,
-    /// What rows in memory may take.
+    /// The memtable's budget.
     rows_bytes_max: usize,
     /// A row that was read and does not fit into memory.
     scratch: Vec<u8>,
-    /// If it found a value, that is in `scratch`.
-    last_look: LastLook,
-    /// Background work that was to be done when the last checkpoint began: its own, and merges.
-    asked_bytes: usize,
-    /// Background work since then.
+    /// The last lookup. A copied value is in `scratch`.
+    last_lookup: LastLookup,
+    /// Background work owed when the last checkpoint began, including compactions.
+    owed_bytes: usize,
+    /// Background work done since then.
     worked_bytes: usize,
     table_bytes_written: u64,
-    /// Bytes of tables that were dropped, when they are known.
-    void_bytes: Option<u64>,
-    turns_since_look: u32,
+    /// Cached estimate of the table bytes under range tombstones.
+    dropped_bytes: Option<u64>,
+    turns_since_disk_check: u32,
     disk_free_bytes: u64,
 }
 
 impl DurableStore {
-    /// Ends a turn: writes everything appended in one write and flushes as the policy says.
+    /// Ends a turn: writes everything appended in one write and flushes according to the policy.
     ///
     /// # Errors
     /// `Full` when the disk has no space: the turn is kept and the next call tries again. `Disk`:
@@ -143,7 +144,7 @@ impl DurableStore {
     }
 
     /// Returns the flush that the policy asks for now, to be run on any thread and handed back to
-    /// [`DurableStore::end_flush`]. Nothing while one is under way, or when none is due.
+    /// [`DurableStore::end_flush`]. `None` while one is under way, or when none is due.
     ///
     /// # Errors
     /// As [`DurableStore::commit_turn`].
@@ -151,10 +152,10 @@ impl DurableStore {
         self.log.begin_flush(&mut *self.disk, now)
     }
 
-    /// Takes note of a flush that was run; [`DurableStore::flushed`] then covers what it covered.
+    /// Records a finished flush, which advances [`DurableStore::flushed`].
     ///
     /// # Errors
-    /// As [`DurableStore::commit_turn`]: a flush that failed is never made good by a later one.
+    /// As [`DurableStore::commit_turn`]: a flush that failed cannot be retried.
     pub fn end_flush(&mut self, ended: EndedFlush) -> Result<(), StoreError> {
         self.log.end_flush(&mut *self.disk, ended)
     }
@@ -190,14 +191,12 @@ impl DurableStore {
         Ticket(self.log.synced().0)
     }
 
-    /// Visits the entries that keep the oldest part of the log from going; forgetting them frees
-    /// it.
+    /// Visits the entries that pin the oldest part of the log; forgetting them frees it.
     pub fn oldest_entries(&self, visit: impl FnMut(u16, EntryId)) {
         self.log.oldest_entries(visit);
     }
 
-    /// Ends the run: flushes and notes that nothing is missing. A checkpoint just before makes the
-    /// next opening fast.
+    /// Flushes and records a clean shutdown. A checkpoint just before makes the next opening fast.
     ///
     /// # Errors
     /// As [`DurableStore::commit_turn`]; the directory is then as after a crash.
@@ -217,7 +216,7 @@ impl DurableStore {
         write(&mut self.log, &mut *self.disk)?;
         // Nothing else records a segment that has no successor yet.
         self.is_identity_changed |= self.log.segment() != segment;
-        self.look_after_budgets()
+        self.enforce_budgets()
     }
 
     fn write_identity(&mut self) -> Result<(), StoreError> {
@@ -235,15 +234,15 @@ impl DurableStore {
 
     /// Returns the tables that may have rows of a shard, newest first.
     fn tables_of(&self, shard: u16) -> impl Iterator<Item = &Arc<Table>> {
-        let floor = self.range_tombstones.of_shard(shard);
-        self.tables.iter().take_while(move |table| table.info.age >= floor)
+        let age_min = self.range_tombstones.of_shard(shard);
+        self.tables.iter().take_while(move |table| table.info.age >= age_min)
     }
 
     fn find_in_tables(&mut self, at: Hashed<'_>) -> Result<Option<Vec<u8>>, StoreError> {
         let hash = row_hash(at.hash, at.row.column);
-        let floor = self.range_tombstones.of_group(at.row.shard, at.row.group);
+        let age_min = self.range_tombstones.of_group(at.row.shard, at.row.group);
         let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
-        for table in self.tables.iter().take_while(|table| table.info.age >= floor) {
+        for table in self.tables.iter().take_while(|table| table.info.age >= age_min) {
             if table.may_contain(hash)
                 && let Some(found) = table.get(&mut blocks, at.row)?
             {
@@ -253,17 +252,25 @@ impl DurableStore {
         Ok(None)
     }
 
-    /// Says whether any table may have rows of a group.
-    fn below(tables: &[Arc<Table>], range_tombstones: &RangeTombstones, at: Hashed<'_>) -> Below {
-        let floor = range_tombstones.of_group(at.row.shard, at.row.group);
-        let mut tables = tables.iter().take_while(|table| table.info.age >= floor);
-        if tables.any(|table| table.may_contain(at.hash)) { Below::Possible } else { Below::Absent }
+    /// Returns whether any table may have rows of a group.
+    fn below(
+        tables: &[Arc<Table>],
+        range_tombstones: &RangeTombstones,
+        at: Hashed<'_>,
+    ) -> InTables {
+        let age_min = range_tombstones.of_group(at.row.shard, at.row.group);
+        let mut tables = tables.iter().take_while(|table| table.info.age >= age_min);
+        if tables.any(|table| table.may_contain(at.hash)) {
+            InTables::Possible
+        } else {
+            InTables::Absent
+        }
     }
 }
 
 impl Store for DurableStore {
     fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError> {
-        match self.last_look.of(row) {
+        match self.last_lookup.of(row) {
             Some(Found::Value) => return Ok(Some(&self.scratch)),
             Some(Found::Nothing) => return Ok(None),
             Some(Found::Live(slot)) => return Ok(self.memtable.value(row, slot)),
@@ -272,36 +279,36 @@ impl Store for DurableStore {
         let at = self.hashed(row);
         let (known, mut slot) = self.memtable.known(at, &mut self.scratch);
         match known {
-            Known::Copied => {
-                self.last_look.remember(row, Found::Value);
+            RowLookup::Copied => {
+                self.last_lookup.remember(row, Found::Value);
                 return Ok(Some(&self.scratch));
             }
-            Known::Missing => {
-                self.last_look.remember(row, Found::Nothing);
+            RowLookup::Missing => {
+                self.last_lookup.remember(row, Found::Nothing);
                 return Ok(None);
             }
-            Known::Removed => return Ok(None),
-            Known::Nothing => {
+            RowLookup::Removed => return Ok(None),
+            RowLookup::Nothing => {
                 let Some(value) = self.find_in_tables(at)? else { return Ok(None) };
                 self.make_room(value.len());
                 if self.memtable.bytes() > self.rows_bytes_max {
-                    self.last_look.forget();
+                    self.last_lookup.forget();
                     self.scratch = value;
                     return Ok(Some(&self.scratch));
                 }
                 slot = self.memtable.load(at, &value);
             }
-            Known::Live => self.last_look.remember(row, Found::Live(slot)),
+            RowLookup::Live => self.last_lookup.remember(row, Found::Live(slot)),
         }
         Ok(self.memtable.value(row, slot))
     }
 
-    fn opening(&mut self, shard: u16, group: &[u8]) -> Option<Opening<'_>> {
+    fn opening(&mut self, shard: u16, group: &[u8]) -> Option<FirstRows<'_>> {
         self.memtable.opening(self.hashed(Row { shard, group, column: &[] }))
     }
 
     fn prefetched(&self, row: Row<'_>) -> Option<Prefetched> {
-        self.memtable.are_far().then(|| self.hash_seed.prefetched(row))
+        self.memtable.is_worth_prefetching().then(|| self.hash_seed.prefetched(row))
     }
 
     fn fetch(&self, rows: &[Prefetched]) {
@@ -309,17 +316,17 @@ impl Store for DurableStore {
     }
 
     fn put(&mut self, row: Row<'_>, value: &[u8]) -> Result<(), StoreError> {
-        self.last_look.forget();
+        self.last_lookup.forget();
         self.make_room(value.len());
         let at = self.hashed(row);
         let (tables, range_tombstones) = (&self.tables, &self.range_tombstones);
-        self.dead_runs.split(at.hash, row);
+        self.tombstone_runs.split(at.hash, row);
         self.memtable.put(at, value, || Self::below(tables, range_tombstones, at));
         Ok(())
     }
 
     fn delete(&mut self, row: Row<'_>) -> Result<(), StoreError> {
-        self.last_look.forget();
+        self.last_lookup.forget();
         let at = self.hashed(row);
         let (tables, range_tombstones) = (&self.tables, &self.range_tombstones);
         self.memtable.delete(at, || Self::below(tables, range_tombstones, at));
@@ -393,12 +400,12 @@ impl Store for DurableStore {
     }
 
     fn drop_groups(&mut self, shard: u16, from: &[u8], to: &[u8]) -> Result<(), StoreError> {
-        self.last_look.forget();
+        self.last_lookup.forget();
         self.drop_range(shard, from, to)
     }
 
     fn drop_shard(&mut self, shard: u16) -> Result<(), StoreError> {
-        self.last_look.forget();
+        self.last_lookup.forget();
         self.log.drop_shard(&mut *self.disk, shard)?;
         self.memtable.drop_shard(shard);
         self.states.remove(&shard);
@@ -406,7 +413,7 @@ impl Store for DurableStore {
             checkpointing.drop_shard(shard);
         }
         self.range_tombstones.drop_shard(shard, self.next_age);
-        self.void_bytes = None;
+        self.dropped_bytes = None;
         Ok(())
     }
 }

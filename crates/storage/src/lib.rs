@@ -40,6 +40,7 @@
 //! ```
 
 mod by_shard;
+mod checksummed;
 mod disk;
 mod durable;
 mod identity;
@@ -50,7 +51,6 @@ mod memtable;
 mod options;
 mod range_tombstones;
 mod report;
-mod sealed;
 mod store;
 mod table;
 
@@ -64,5 +64,5 @@ pub use memory::MemoryStore;
 pub use options::{FlushPolicy, Millis, Options};
 pub use report::{Affected, Cut, Damage, Report};
 pub use store::{
-    Entry, EntryId, LogPosition, Opening, Prefetched, Row, ScanControl, Store, StoreError,
+    Entry, EntryId, FirstRows, LogPosition, Prefetched, Row, ScanControl, Store, StoreError,
 };

@@ -1,17 +1,17 @@
 //! The operation log: numbered segment files that only grow.
 //!
-//! Records gather in a buffer and go out in one write a turn. A new segment begins at every opening
-//! and when one is long enough; all segments but the last are durable as a whole. A segment is
-//! removed when a checkpoint covers it and none of its entries is still needed.
+//! Records are buffered and written once per turn. A new segment begins at every opening and when
+//! one is long enough; all segments but the last are durable as a whole. A segment is removed when
+//! a checkpoint covers it and none of its entries is still needed.
 //!
 //! After a failed write or flush nothing is known about the file: the log refuses everything from
 //! then on and the store must be opened again. Only "no space left" is survived, when the half
 //! written bytes can be cut off; the turn then stays in the buffer.
 
-mod ahead;
 mod flushing;
+mod group_commit;
 mod index;
-mod pace;
+mod preallocation;
 mod record;
 mod recover;
 mod replay;
@@ -29,10 +29,10 @@ use crate::store::{EntryId, StoreError};
 use index::ShardIndex;
 use record::{Body, HEADER_BYTES, Record};
 
-use ahead::Ahead;
-use flushing::Reach;
+use flushing::WrittenOffset;
 pub use flushing::{EndedFlush, PendingFlush};
-pub use pace::FlushPace;
+pub use group_commit::FlushPace;
+use preallocation::Preallocation;
 pub(crate) use record::Position;
 pub(crate) use recover::{Checkpoint, ShardMarks};
 pub(crate) use replay::Replay;
@@ -40,7 +40,7 @@ pub(crate) use replay::Replay;
 /// A turn longer than this is written in parts.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 
-/// When a segment ends, no more than this is flushed while the owner waits.
+/// The most bytes synced inline when a segment is rolled.
 const SYNCED_AT_ONCE: u32 = 256 << 10;
 
 /// The log of one worker.
@@ -52,30 +52,30 @@ pub(crate) struct Log {
     segments: BTreeMap<u32, Segment>,
     active: u32,
     shards: ByShard<ShardLog>,
-    /// Records that are not yet written; they will stand at `written` and after.
+    /// Unwritten records; their positions start at `written`.
     buffer: Vec<u8>,
     written: Position,
     synced: Position,
-    /// The `synced` that the last record about it told.
+    /// The position in the last `Synced` record.
     stamped: Position,
     synced_at: Millis,
-    /// The segment is long enough, and ends after a flush.
+    /// The segment is full and will be rolled after the next flush.
     is_flush_wanted: bool,
-    /// A flush is under way elsewhere.
+    /// A background flush is running.
     is_flushing: bool,
     /// How far the active segment is written, for that flush.
-    reach: Reach,
+    written_offset: WrittenOffset,
     /// The active segment's file may be longer than what was written.
-    ahead: Ahead,
-    /// Removed once the record that says so, standing before the position, is durable.
-    doomed: Vec<(u32, Position)>,
+    preallocation: Preallocation,
+    /// Segments to delete once the log is durable up to the position after their `DropSegment`.
+    obsolete: Vec<(u32, Position)>,
     is_failed: bool,
 }
 
 #[derive(Debug)]
 struct Segment {
     name: String,
-    /// Sound bytes; for the last segment those that were written.
+    /// The length of the valid data; for the active segment, of the written data.
     end: u32,
     /// Entries that a peer may still ask for.
     entries: u64,
@@ -169,7 +169,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes everything logged for a shard so far void.
+    /// Discards everything logged for a shard so far.
     pub(crate) fn drop_shard(&mut self, disk: &mut dyn Disk, shard: u16) -> Result<(), StoreError> {
         self.make_room(disk)?;
         let before = self.end();
@@ -183,7 +183,7 @@ impl Log {
         Ok(())
     }
 
-    /// Ends a turn: writes what gathered and flushes as the policy says.
+    /// Ends a turn: writes the buffer and flushes according to the policy.
     pub(crate) fn commit(&mut self, disk: &mut dyn Disk, now: Millis) -> Result<(), StoreError> {
         self.write_turn(disk)?;
         if self.is_flush_due(now) {
@@ -200,19 +200,19 @@ impl Log {
         self.sync(disk)
     }
 
-    /// Ends the log where it is: flushes it, and takes off what was there for more.
+    /// Flushes the log and trims the preallocated zeros.
     pub(crate) fn close(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         self.flush(disk)?;
         let (name, end) = (&self.segments[&self.active].name, self.written.offset());
-        if self.ahead.is_beyond(end) {
-            let trimmed = self.ahead.trim(disk, name, end);
+        if self.preallocation.is_beyond(end) {
+            let trimmed = self.preallocation.trim(disk, name, end);
             trimmed.map_err(|source| StoreError::Disk { doing: "closing the log", source })?;
         }
         Ok(())
     }
 
-    /// Removes the segments before a checkpoint that hold no entry any more. They go with the next
-    /// flush but one, when it is durable that they went on purpose.
+    /// Schedules the deletion of segments before a checkpoint that have no live entries. Each is
+    /// deleted once its `DropSegment` record is durable, so recovery does not report it as lost.
     pub(crate) fn release(
         &mut self,
         disk: &mut dyn Disk,
@@ -221,18 +221,18 @@ impl Log {
         let unneeded = self.segments.iter().filter(|(number, segment)| {
             **number < checkpoint.segment() && **number != self.active && segment.entries == 0
         });
-        let going: BTreeSet<u32> = self.doomed.iter().map(|(number, _)| *number).collect();
+        let going: BTreeSet<u32> = self.obsolete.iter().map(|(number, _)| *number).collect();
         let unneeded: Vec<u32> =
             unneeded.map(|(number, _)| *number).filter(|number| !going.contains(number)).collect();
         for segment in unneeded {
             self.make_room(disk)?;
             self.push(0, Body::DropSegment { segment });
-            self.doomed.push((segment, self.end()));
+            self.obsolete.push((segment, self.end()));
         }
         Ok(())
     }
 
-    /// Returns where the next record will stand.
+    /// Returns the position of the next record.
     pub(crate) fn end(&self) -> Position {
         let len = u32::try_from(self.buffer.len()).expect("a turn is written in parts");
         Position::new(self.active, self.written.offset() + len)
@@ -253,7 +253,7 @@ impl Log {
         self.active
     }
 
-    /// Returns what a checkpoint at the present end must know to open the log again.
+    /// Returns the log metadata for a checkpoint at the current end.
     pub(crate) fn checkpoint(&self) -> Checkpoint {
         let oldest = self.segments.keys().next().copied().unwrap_or(self.active);
         let marks = self.shards.iter().map(|(shard, held)| (shard, held.marks.since(oldest)));
@@ -281,7 +281,7 @@ impl Log {
         (later.sum::<u64>() + self.buffer.len() as u64).saturating_sub(skipped)
     }
 
-    /// Visits the entries that keep the oldest segment from going.
+    /// Visits the entries that pin the oldest segment.
     pub(crate) fn oldest_entries(&self, mut visit: impl FnMut(u16, EntryId)) {
         let Some((&oldest, _)) = self.segments.iter().find(|(_, held)| held.entries > 0) else {
             return;
@@ -339,10 +339,11 @@ impl Log {
             self.stamped = self.synced;
         }
         let active = self.segments.get_mut(&self.active).expect("the active segment is listed");
-        let written = self.ahead.write(disk, &active.name, active.end, &mut self.buffer);
+        let written = self.preallocation.write(disk, &active.name, active.end, &mut self.buffer);
         if let Err(source) = written {
             let is_full = source.kind() == io::ErrorKind::StorageFull;
-            let is_undone = is_full && self.ahead.trim(disk, &active.name, active.end).is_ok();
+            let is_undone =
+                is_full && self.preallocation.trim(disk, &active.name, active.end).is_ok();
             if is_undone {
                 return Err(StoreError::Full { what: "disk" });
             }
@@ -350,7 +351,7 @@ impl Log {
             return Err(StoreError::Disk { doing: "writing the log", source });
         }
         self.written = self.end();
-        self.reach.set(self.written.offset());
+        self.written_offset.set(self.written.offset());
         self.buffer.clear();
         self.segments.entry(self.active).and_modify(|held| held.end = self.written.offset());
         Ok(())
@@ -366,13 +367,15 @@ impl Log {
             }
             self.synced = self.written;
         }
-        self.remove_doomed(disk)
+        self.remove_obsolete(disk)
     }
 
-    /// Removes the segments that may go.
-    fn remove_doomed(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
+    /// Deletes the segments whose `DropSegment` record is durable.
+    fn remove_obsolete(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let synced = self.synced;
-        for (number, _) in self.doomed.extract_if(.., |(_, told_before)| *told_before <= synced) {
+        for (number, _) in
+            self.obsolete.extract_if(.., |(_, logged_before)| *logged_before <= synced)
+        {
             if let Some(segment) = self.segments.remove(&number) {
                 disk.remove(&segment.name)
                     .map_err(|source| StoreError::Disk { doing: "removing a segment", source })?;
@@ -393,7 +396,7 @@ impl Log {
             return Ok(());
         }
         assert!(self.buffer.is_empty(), "a segment ends between turns");
-        assert!(!self.ahead.is_beyond(self.written.offset()), "zeros end with the segment");
+        assert!(!self.preallocation.is_beyond(self.written.offset()), "zeros end with the segment");
         self.sync(disk)?;
         self.start_segment(disk, self.active + 1, self.written)
     }
@@ -431,8 +434,8 @@ impl Log {
         let end = u32::try_from(bytes.len()).expect("a start record is short");
         self.segments.insert(number, Segment { name, end, entries: 0 });
         self.active = number;
-        self.reach = Reach::new(end);
-        self.ahead = Ahead::new(self.policy, self.segment_bytes, end);
+        self.written_offset = WrittenOffset::new(end);
+        self.preallocation = Preallocation::new(self.policy, self.segment_bytes, end);
         self.written = Position::new(number, end);
         self.synced = self.written;
         Ok(())

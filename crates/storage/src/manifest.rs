@@ -1,16 +1,15 @@
-//! The checkpoint file: which tables there are, the state of each shard, and up to which log
-//! position they contain everything. It is replaced whole; with it a checkpoint or a merge takes
-//! effect.
+//! The manifest: the tables, the state of each shard, and the log position that they cover.
+//! Replacing it commits a checkpoint or a compaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use codec::{DecodeError, Reader, put_slice, put_varint};
+use codec::{Coded, DecodeError, Reader, put_slice, put_varint};
 
+use crate::checksummed::{Copies, seal, unseal};
 use crate::disk::Disk;
 use crate::log::{Checkpoint, Position, ShardMarks};
 use crate::range_tombstones::{RangeTombstones, Ranges};
-use crate::sealed::{Copies, seal, unseal};
 use crate::store::StoreError;
 use crate::table::TableInfo;
 
@@ -19,10 +18,10 @@ const MAGIC: [u8; 8] = *b"starMAN\x01";
 /// Decoded counts above this are damage that a checksum missed.
 const COUNT_MAX: usize = 1 << 28;
 
-/// What the last checkpoint and the merges since have made durable.
+/// What the last checkpoint and the compactions since have made durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manifest {
-    /// Names the directory, as the identity does.
+    /// The store's id, as in the identity file.
     pub(crate) store: u128,
     /// The run that wrote this.
     pub(crate) run: u64,
@@ -36,7 +35,7 @@ pub(crate) struct Manifest {
     pub(crate) states: BTreeMap<u16, Arc<[u8]>>,
 }
 
-/// What was found in place of a manifest.
+/// The result of reading the manifest.
 #[derive(Debug)]
 pub(crate) enum Found {
     Nothing,
@@ -46,7 +45,7 @@ pub(crate) enum Found {
 
 impl Manifest {
     pub(crate) fn read(disk: &mut dyn Disk) -> Result<Found, StoreError> {
-        let Some(bytes) = crate::sealed::read(disk, NAME, "reading the manifest")? else {
+        let Some(bytes) = crate::checksummed::read(disk, NAME, "reading the manifest")? else {
             return Ok(Found::Nothing);
         };
         let Some((payload, copies)) = unseal(MAGIC, &bytes) else { return Ok(Found::Damaged) };
@@ -58,7 +57,7 @@ impl Manifest {
 
     pub(crate) fn write(&self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let bytes = seal(MAGIC, &self.encode());
-        crate::sealed::replace(disk, NAME, &bytes, "writing the manifest")
+        crate::checksummed::replace(disk, NAME, &bytes, "writing the manifest")
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -97,7 +96,7 @@ impl Manifest {
         }
         manifest.range_tombstones = RangeTombstones::decode(&mut reader)?;
         for _ in 0..reader.count("states", COUNT_MAX)? {
-            let shard = shard(&mut reader)?;
+            let shard = u16::read(&mut reader)?;
             manifest.states.insert(shard, reader.slice("state", COUNT_MAX)?.into());
         }
         manifest.log = decode_log(&mut reader)?;
@@ -134,7 +133,7 @@ fn decode_log(reader: &mut Reader<'_>) -> Result<Checkpoint, DecodeError> {
         log.segments.push(u32::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?);
     }
     for _ in 0..reader.count("shards", COUNT_MAX)? {
-        let shard = shard(reader)?;
+        let shard = u16::read(reader)?;
         let dropped = Position(reader.varint()?);
         let mut marks = ShardMarks { dropped, forgotten: Vec::new() };
         for _ in 0..reader.count("forgotten", COUNT_MAX)? {
@@ -144,8 +143,4 @@ fn decode_log(reader: &mut Reader<'_>) -> Result<Checkpoint, DecodeError> {
         log.shards.insert(shard, marks);
     }
     Ok(log)
-}
-
-fn shard(reader: &mut Reader<'_>) -> Result<u16, DecodeError> {
-    u16::try_from(reader.varint()?).map_err(|_| DecodeError::Number)
 }

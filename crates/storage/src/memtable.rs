@@ -1,24 +1,24 @@
-//! The memory table: rows that changed since the last checkpoint, and rows worth keeping at hand.
+//! The memtable: rows changed since the last checkpoint, and cached clean rows.
 //!
-//! A checkpoint begins by counting the epoch up. Rows of the epoch before are frozen: they go to
+//! A checkpoint begins by incrementing the epoch. Rows of the epoch before are frozen: they go to
 //! the next sorted table as they were at that moment, in slices, while the owner goes on changing
-//! rows; a frozen row that is changed before its turn leaves its old value in the pre-images. Rows
-//! older than any running checkpoint are clean: the tables have them, so they may be evicted.
+//! rows; a frozen row that is changed before it is written leaves its old value in the pre-images.
+//! Rows older than any running checkpoint are clean: the tables have them, so they may be evicted.
 
 mod bytes;
+mod column_key;
 mod drop;
 mod evict;
-mod fetch;
 mod few;
 mod freeze;
 mod group;
+mod hash_index;
 mod leaf;
-mod lookup;
 mod many;
-mod name;
 mod one;
-mod parts;
+mod partitioned_index;
 mod pre_images;
+mod prefetch;
 mod shard;
 mod sorting;
 
@@ -27,7 +27,7 @@ use std::ops::Bound;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::by_shard::ByShard;
-use crate::store::{Opening, Prefetched, Row};
+use crate::store::{FirstRows, Prefetched, Row};
 use evict::Eviction;
 use freeze::Freeze;
 use group::{Body, Columns, Epoch, Group, LOADED};
@@ -35,11 +35,11 @@ use one::One;
 use shard::ShardRows;
 
 pub(crate) use freeze::Slice;
-pub(crate) use group::Known;
+pub(crate) use group::RowLookup;
 
-/// What the tables say of a group that comes into memory.
+/// Whether the tables may have rows of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Below {
+pub(crate) enum InTables {
     /// No table has rows of it.
     Absent,
     /// Some table may.
@@ -66,7 +66,7 @@ impl HashSeed {
     }
 }
 
-/// A row's place: its group, and the hash by which the group is found.
+/// A row's address with the hash of its group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Hashed<'a> {
     pub(crate) row: Row<'a>,
@@ -77,7 +77,7 @@ pub(crate) struct Hashed<'a> {
 #[derive(Debug)]
 struct Shards {
     held: ByShard<ShardRows>,
-    /// What has never been here is nowhere.
+    /// There were no tables at open, so a shard that is not in `held` is empty.
     are_whole: bool,
 }
 
@@ -107,11 +107,11 @@ pub(crate) struct Memtable {
 }
 
 impl Memtable {
-    /// Makes an empty table of shards that have rows elsewhere, or have none.
-    pub(crate) fn new(seed: HashSeed, below: Below) -> Self {
+    /// Creates an empty memtable; `below` is whether any tables exist.
+    pub(crate) fn new(seed: HashSeed, below: InTables) -> Self {
         Self {
             seed,
-            shards: Shards { held: ByShard::default(), are_whole: below == Below::Absent },
+            shards: Shards { held: ByShard::default(), are_whole: below == InTables::Absent },
             epoch: LOADED + 1,
             flushed: LOADED,
             freeze: None,
@@ -123,21 +123,21 @@ impl Memtable {
         }
     }
 
-    /// Tells what is known of a row, and the slot of its group.
-    pub(crate) fn known(&mut self, at: Hashed<'_>, short: &mut Vec<u8>) -> (Known, u32) {
+    /// Looks up a row; also returns the slot of its group.
+    pub(crate) fn known(&mut self, at: Hashed<'_>, short: &mut Vec<u8>) -> (RowLookup, u32) {
         let rows = self.shards.shard_mut(at.row.shard);
-        let unknown = if rows.is_whole { Known::Removed } else { Known::Nothing };
+        let unknown = if rows.is_whole { RowLookup::Removed } else { RowLookup::Nothing };
         let Some(slot) = rows.find(at.hash, at.row.group) else { return (unknown, 0) };
         let group = rows.group_mut(slot);
         group.is_used = true;
         match group.known(at.row.column, short) {
-            Known::Nothing => (unknown, slot),
+            RowLookup::Nothing => (unknown, slot),
             known => (known, slot),
         }
     }
 
     /// Returns the first live rows of a group that is in memory as a whole.
-    pub(crate) fn opening(&mut self, at: Hashed<'_>) -> Option<Opening<'_>> {
+    pub(crate) fn opening(&mut self, at: Hashed<'_>) -> Option<FirstRows<'_>> {
         let rows = self.shards.shard_mut(at.row.shard);
         let is_whole = rows.is_whole;
         let Some(slot) = rows.find(at.hash, at.row.group) else {
@@ -155,11 +155,11 @@ impl Memtable {
         group.value(row.column)
     }
 
-    /// Changes a row; `below` is asked only when its group is not in memory yet.
-    pub(crate) fn put(&mut self, at: Hashed<'_>, value: &[u8], below: impl FnOnce() -> Below) {
+    /// Changes a row; `below` is called only when its group is not in memory yet.
+    pub(crate) fn put(&mut self, at: Hashed<'_>, value: &[u8], below: impl FnOnce() -> InTables) {
         let rows = self.shards.shard_mut(at.row.shard);
         let Some(slot) = rows.find(at.hash, at.row.group) else {
-            let below = if rows.is_whole { Below::Absent } else { below() };
+            let below = if rows.is_whole { InTables::Absent } else { below() };
             self.insert(at, Some(value), self.epoch, below);
             return;
         };
@@ -175,17 +175,17 @@ impl Memtable {
         }
     }
 
-    /// Removes a row; `below` is asked only when its group is not in memory yet.
-    pub(crate) fn delete(&mut self, at: Hashed<'_>, below: impl FnOnce() -> Below) {
+    /// Removes a row; `below` is called only when its group is not in memory yet.
+    pub(crate) fn delete(&mut self, at: Hashed<'_>, below: impl FnOnce() -> InTables) {
         let rows = self.shards.shard_mut(at.row.shard);
         let Some(slot) = rows.find(at.hash, at.row.group) else {
-            if !rows.is_whole && below() == Below::Possible {
-                self.insert(at, None, self.epoch, Below::Possible);
+            if !rows.is_whole && below() == InTables::Possible {
+                self.insert(at, None, self.epoch, InTables::Possible);
             }
             return;
         };
         let group = rows.group(slot);
-        if group.is_absent_below && self.freeze.is_none() {
+        if group.is_memory_only && self.freeze.is_none() {
             return self.take(at, slot);
         }
         if group.is_complete && group.row(at.row.column).is_none() {
@@ -203,7 +203,7 @@ impl Memtable {
         }
     }
 
-    /// Takes in a row that a table has, to have it at hand.
+    /// Caches a row read from a table.
     pub(crate) fn load(&mut self, at: Hashed<'_>, value: &[u8]) -> u32 {
         let rows = self.shards.shard_mut(at.row.shard);
         if let Some(slot) = rows.find(at.hash, at.row.group) {
@@ -213,7 +213,7 @@ impl Memtable {
             self.bytes = self.bytes + group.bytes() - before;
             return slot;
         }
-        self.insert(at, Some(value), LOADED, Below::Possible)
+        self.insert(at, Some(value), LOADED, InTables::Possible)
     }
 
     /// Removes everything of a shard.
@@ -232,33 +232,33 @@ impl Memtable {
         self.shards.shard_mut(shard).is_whole = true;
     }
 
-    /// Says whether all live rows of a shard are in memory.
+    /// Returns whether all live rows of a shard are in memory.
     pub(crate) fn is_whole(&self, shard: u16) -> bool {
         self.shards.held.get(shard).map_or(self.shards.are_whole, |rows| rows.is_whole)
     }
 
-    /// Says whether all live rows of a group are in memory.
+    /// Returns whether all live rows of a group are in memory.
     pub(crate) fn is_complete(&self, at: Hashed<'_>) -> bool {
         let Some(rows) = self.shards.held.get(at.row.shard) else { return self.shards.are_whole };
         let slot = rows.find(at.hash, at.row.group);
         rows.is_whole || slot.is_some_and(|slot| rows.group(slot).is_complete)
     }
 
-    /// Brings the order of a shard's groups up to date before it is walked.
-    pub(crate) fn tidy(&mut self, shard: u16) {
+    /// Sorts a shard's groups before a scan.
+    pub(crate) fn sort(&mut self, shard: u16) {
         if let Some(rows) = self.shards.held.get_mut(shard) {
             let before = rows.overhead_bytes();
-            rows.tidy();
+            rows.sort();
             self.bytes = self.bytes + rows.overhead_bytes() - before;
         }
     }
 
-    /// As [`Memtable::tidy`], for the groups that are there when it begins, some at a time; true
-    /// when it is done.
-    fn tidy_some(&mut self, shard: u16, left: &mut usize) -> bool {
+    /// Like [`Memtable::sort`], but incremental, for the groups present at its start. True when
+    /// done.
+    fn sort_some(&mut self, shard: u16, left: &mut usize) -> bool {
         let Some(rows) = self.shards.held.get_mut(shard) else { return true };
         let before = rows.overhead_bytes();
-        let is_done = rows.tidy_some(left);
+        let is_done = rows.sort_some(left);
         self.bytes = self.bytes + rows.overhead_bytes() - before;
         is_done
     }
@@ -273,7 +273,7 @@ impl Memtable {
         Some(rows.group(rows.find(at.hash, at.row.group)?).columns(range))
     }
 
-    /// Returns the groups of a tidied shard from a key on, in order.
+    /// Returns the groups of a sorted shard from a key on, in order.
     pub(crate) fn groups<'a>(
         &'a self,
         shard: u16,
@@ -307,12 +307,18 @@ impl Memtable {
         self.changed_count += 1;
     }
 
-    fn insert(&mut self, at: Hashed<'_>, value: Option<&[u8]>, epoch: Epoch, below: Below) -> u32 {
+    fn insert(
+        &mut self,
+        at: Hashed<'_>,
+        value: Option<&[u8]>,
+        epoch: Epoch,
+        below: InTables,
+    ) -> u32 {
         let group = Group {
             epoch,
             is_used: true,
-            is_complete: below == Below::Absent,
-            is_absent_below: below == Below::Absent,
+            is_complete: below == InTables::Absent,
+            is_memory_only: below == InTables::Absent,
             body: Body::One(One::new(at.row.group, at.row.column, value)),
         };
         self.bytes += group.bytes();

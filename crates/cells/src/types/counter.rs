@@ -55,14 +55,14 @@ pub enum Part {
     Zset,
 }
 
-/// What has been added and subtracted in all, in units of the seventeenth place.
+/// The totals added and subtracted, in units of 10^-17.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Amounts {
     plus: u128,
     minus: u128,
 }
 
-/// One birth of a counter as one replica shows it.
+/// The entry and floor of one birth.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Entry {
     counted: Amounts,
@@ -173,7 +173,7 @@ impl Entry {
 }
 
 impl Tally {
-    /// Returns the entry of a birth, which begins with nothing.
+    /// Returns the entry of a birth, creating it if needed.
     fn entry(&mut self, birth: Dot) -> &mut Entry {
         let at = self.find(birth).unwrap_or_else(|at| {
             self.entries.insert(at, (birth, Entry::default()));
@@ -186,8 +186,8 @@ impl Tally {
         self.entries.binary_search_by_key(&birth, |(birth, _)| *birth)
     }
 
-    /// Returns what all increments that were not reset come to; nothing when there are none.
-    /// Nothing and zero differ: a counter that was raised and lowered again is there.
+    /// Returns the sum of the increments that were not reset; `None` if there are none. That
+    /// differs from zero: a counter that was incremented and decremented again exists.
     #[must_use]
     pub fn total(&self) -> Option<Fixed> {
         let mut excesses = self.entries.iter().filter(|(_, entry)| !entry.is_reset()).peekable();
@@ -199,8 +199,8 @@ impl Tally {
     /// Adds to the counter through the minter's own entry, or a new one.
     pub fn add(&self, part: Part, subkey: &[u8], amount: Fixed, draft: &mut Draft) {
         let me = draft.actor();
-        // The newest own entry. Should an old copy of a deleted one have come back, then its floor
-        // says how far it had come.
+        // Use the newest own entry. If it is a stale copy of a deleted entry, its floor has the
+        // latest totals.
         let mut own = self.entries.iter().rev().filter(|(birth, _)| birth.actor == me);
         let found = own.find_map(|(birth, entry)| {
             let is_live = !entry.counted_dots.is_empty();
@@ -234,7 +234,7 @@ pub fn tally<R: ReadCells>(
 ) -> Result<Tally, TypeError> {
     let mut tally = Tally::default();
     let families = cells.families(key)?;
-    if !families.may_show(part.count()) {
+    if !families.may_have(part.count()) {
         return Ok(tally);
     }
     walk(cells, key, &part.count().column(subkey), |rest, cell| {
@@ -248,7 +248,7 @@ pub fn tally<R: ReadCells>(
         (entry.counted, entry.counted_dots) = (counted, cell.dots());
         Ok(ReadControl::Continue)
     })?;
-    if !tally.entries.is_empty() && families.may_show(part.floor()) {
+    if !tally.entries.is_empty() && families.may_have(part.floor()) {
         read_floors(cells, key, part, subkey, &mut tally)?;
     }
     Ok(tally)
@@ -367,8 +367,8 @@ fn read_birth(bytes: &[u8], family: Family) -> Result<Dot, TypeError> {
         .map_err(|_| TypeError::Malformed(family))
 }
 
-/// Splits an amount into its digits without zeros behind the point, and how many places stay.
-/// Most amounts are whole, and dividing 128 bits is slow.
+/// Splits an amount into its digits without trailing decimal zeros, and the number of decimal
+/// places. Most amounts are whole, and dividing 128 bits is slow.
 fn without_zeros(amount: u128) -> (u128, u8) {
     if amount.is_multiple_of(ONE) {
         return (amount / ONE, 0);
@@ -381,7 +381,8 @@ fn without_zeros(amount: u128) -> (u128, u8) {
     (digits, places)
 }
 
-/// Most amounts are whole, so trailing zeros are left out: one byte says how many places stay.
+/// Most amounts are whole, so trailing zeros are left out: one byte holds the number of decimal
+/// places.
 fn put_amount(out: &mut Vec<u8>, amount: u128) {
     let (digits, places) = without_zeros(amount);
     let high = u64::try_from(digits >> 64).expect("half of 128 bits");

@@ -1,7 +1,8 @@
-//! The key as a whole: which type it shows, when it ends, what deleting it takes.
+//! Operations on a whole key: its type, its expiry and its deletion.
 //!
 //! Types live in cells of their own families, so replicas that wrote different types to one key
-//! lose nothing: the newest type shows, the others are reported, and deleting takes all of them.
+//! lose nothing: the newest type is visible, the others are reported, and deleting removes all of
+//! them.
 
 use causality::{Dots, HybridTime, Millis};
 use smallvec::SmallVec;
@@ -13,16 +14,15 @@ use crate::{Cell, Change, Families, Family, KeyAddress, ReadCells, ReadControl};
 /// A key of more cells than this is deleted by a clear, which costs about a hundred bytes.
 const CELL_COUNT_MAX: usize = 4;
 
-/// How many cells tell when a key was written.
-const TELLING_COUNT_MAX: usize = 8;
+/// How many cells are sampled to estimate a key's last write.
+const SAMPLED_COUNT_MAX: usize = 8;
 
 /// Where the cells of types begin.
 const FIRST_TYPE: [u8; 1] = [Family::Register as u8];
 
-/// Sees one cell of a type, with its family and column.
 type Visit<'v> = dyn FnMut(Family, &[u8], &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
 
-/// What a key can show.
+/// The type of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// A string with its counters.
@@ -43,7 +43,7 @@ pub enum Kind {
     Stream,
 }
 
-/// What a key shows, and what concurrent writers of other types left beside it.
+/// A key's visible type, and other types written concurrently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kinds {
     /// The type with the newest live version.
@@ -65,7 +65,7 @@ impl Kind {
         Self::Stream,
     ];
 
-    /// Returns the type of a family; nothing for what belongs to no type.
+    /// Returns the type that a family belongs to, if any.
     #[must_use]
     pub const fn of(family: Family) -> Option<Self> {
         match family {
@@ -106,7 +106,7 @@ impl Kind {
     }
 }
 
-/// Returns what the key shows; nothing when there is no such key.
+/// Returns the key's types; `None` if it does not exist.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -133,8 +133,7 @@ pub fn kinds<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<
     Ok(shown.map(|shown| Kinds { shown, hidden: present.collect() }))
 }
 
-/// Says whether the key shows this type or nothing, as far as that is known without a look at its
-/// cells; a yes is certain.
+/// Returns true if the key is certain, without reading its cells, to be absent or of this type.
 ///
 /// # Errors
 /// Reading failed.
@@ -144,15 +143,15 @@ pub fn is_at_most<R: ReadCells>(
     kind: Kind,
 ) -> Result<bool, TypeError> {
     let families = cells.families(key)?;
-    let may_show = |other: Kind| {
-        families.may_show(other.first_family())
-            || other == Kind::Stream && families.may_show(Family::StreamState)
-            || other.part().is_some_and(|part| families.may_show(part.count()))
+    let may_have = |other: Kind| {
+        families.may_have(other.first_family())
+            || other == Kind::Stream && families.may_have(Family::StreamState)
+            || other.part().is_some_and(|part| families.may_have(part.count()))
     };
-    Ok(!Kind::ALL.into_iter().any(|other| other != kind && may_show(other)))
+    Ok(!Kind::ALL.into_iter().any(|other| other != kind && may_have(other)))
 }
 
-/// Says whether there is such a key.
+/// Returns whether the key exists.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -169,7 +168,7 @@ pub fn exists<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, 
     Ok(false)
 }
 
-/// Returns about when the key was written last, by its first few cells.
+/// Estimates the time of the key's last write from its first few cells.
 ///
 /// # Errors
 /// Reading failed.
@@ -177,7 +176,7 @@ pub fn written_about<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
 ) -> Result<HybridTime, TypeError> {
-    let (mut newest, mut left) = (HybridTime::default(), TELLING_COUNT_MAX);
+    let (mut newest, mut left) = (HybridTime::default(), SAMPLED_COUNT_MAX);
     scan_types(cells, key, &FIRST_TYPE, &mut |_, _, cell| {
         newest = newest.max(cell.newest());
         left -= 1;
@@ -186,8 +185,8 @@ pub fn written_about<R: ReadCells>(
     Ok(newest)
 }
 
-/// Deletes the key with all its types, as far as they are seen here: a clear, or removals when
-/// that is less, and a reset of every counter. Says whether there was such a key.
+/// Deletes the observed data of all the key's types: with a clear, or with removals if there are
+/// few cells, and by resetting every counter. Returns whether the key existed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -208,9 +207,9 @@ pub fn delete<R: ReadCells>(
         }
         None => {
             draft.clear_key();
-            // The clear takes the record as well; but what that hides and a clear does not,
-            // increments, must stay hidden.
-            if record.is_spent(now) {
+            // The clear removes the expiry record but not increments. Write the record again, so
+            // that expired increments stay hidden.
+            if record.has_expired(now) {
                 record.change(cells, None, draft);
             }
         }
@@ -223,7 +222,7 @@ pub fn delete<R: ReadCells>(
     Ok(was_there)
 }
 
-/// Returns from when on the key is gone; nothing when it has no end.
+/// Returns the key's expiry, if it has one.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -240,8 +239,8 @@ pub fn expiry<R: ReadCells>(
     Ok(if expiry.is_some() && exists(cells, key)? { expiry } else { None })
 }
 
-/// Sets the key's expiry; says whether the key exists. Of two concurrent expiries the later one
-/// holds; a string written concurrently has its own. An expiry in the past is a deletion, which the
+/// Sets the key's expiry; returns whether the key exists. Of two concurrent expiries the later one
+/// wins; a string written concurrently has its own. An expiry in the past is a deletion, which the
 /// caller must request itself.
 ///
 /// # Errors
@@ -252,10 +251,10 @@ pub fn expire<R: ReadCells>(
     end: Millis,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    change_end(cells, key, Some(end), draft)
+    change_expiry(cells, key, Some(end), draft)
 }
 
-/// Removes the key's expiry; says whether the key exists and had one.
+/// Removes the key's expiry; returns whether the key exists and had one.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -267,7 +266,7 @@ pub fn persist<R: ReadCells>(
     if expiry(cells, key)?.is_none() {
         return Ok(false);
     }
-    change_end(cells, key, None, draft)
+    change_expiry(cells, key, None, draft)
 }
 
 /// Makes a draft that writes elements to an expired key start it afresh: its writes are later than
@@ -280,22 +279,22 @@ pub fn begin<R: ReadCells>(
     key: KeyAddress<'_>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    if draft.changes().is_empty() || !cells.families(key)?.may_show(Family::KeyExpiry) {
+    if draft.changes().is_empty() || !cells.families(key)?.may_have(Family::KeyExpiry) {
         return Ok(());
     }
     let family = |change: &Change| change.column.first().and_then(|byte| Family::from_byte(*byte));
     let is_written = |change: &Change| {
-        change.insert.is_some() && family(change).is_some_and(key_expiry::is_governed)
+        change.insert.is_some() && family(change).is_some_and(key_expiry::expires_with_key)
     };
-    let sets_end = |change: &Change| family(change) == Some(Family::KeyExpiry);
+    let sets_expiry = |change: &Change| family(change) == Some(Family::KeyExpiry);
     if !draft.changes().iter().any(is_written) {
         return Ok(());
     }
     let now = cells.now();
     let record = KeyExpiry::read(cells, key)?;
-    draft.write_after(record.ended_before(now));
-    let keeps_end = draft.clears_key() || draft.changes().iter().any(sets_end);
-    if !keeps_end && record.expiry(now).is_some() && !exists(cells, key)? {
+    draft.write_after(record.expired_before(now));
+    let keeps_expiry = draft.clears_key() || draft.changes().iter().any(sets_expiry);
+    if !keeps_expiry && record.expiry(now).is_some() && !exists(cells, key)? {
         record.change(cells, None, draft);
     }
     Ok(())
@@ -307,18 +306,18 @@ pub struct ReapLimits {
     /// The replica has every operation minted up to this time, so no missing write can extend a key
     /// that had expired by then.
     pub complete_until: Millis,
-    /// Records of keys that ended before this moment go too: nothing older than that is still on
-    /// its way, which the record would have to hide.
+    /// The expiry records of keys that expired before this time are removed too: no write that they
+    /// would have to hide can still arrive.
     pub forget_before: Millis,
-    /// How many cells are emptied at once.
+    /// The most cells removed per call.
     pub count_max: usize,
-    /// How many cells are looked at.
+    /// The most cells visited per call.
     pub visit_max: usize,
 }
 
-/// Removes what the key's spent record hides, resets the increments it hides, and removes the
-/// record when it hides nothing any more. `stored` shows what is stored, hidden or not. Returns the
-/// column to go on from when there are more cells; the record goes when one pass sees them all.
+/// Garbage-collects an expired key: removes the versions and resets the increments that its expiry
+/// record hides. `stored` must include hidden versions. Returns the column to resume from, if any.
+/// The record itself is removed only by a call that visits all cells.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -331,7 +330,7 @@ pub fn reap<R: ReadCells>(
 ) -> Result<Option<Vec<u8>>, TypeError> {
     let now = limits.complete_until;
     let record = KeyExpiry::read(stored, key)?;
-    if !record.is_spent(now) {
+    if !record.has_expired(now) {
         return Ok(None);
     }
     let (mut removals, mut counts) = (Vec::new(), Vec::new());
@@ -358,7 +357,7 @@ pub fn reap<R: ReadCells>(
         Ok(ReadControl::Continue)
     })?;
     let has_seen_all = from.is_none() && next.is_none();
-    let is_over = record.expiry(now).is_none() && record.ended_before(now) < limits.forget_before;
+    let is_over = record.expiry(now).is_none() && record.expired_before(now) < limits.forget_before;
     if has_seen_all && is_over && !shows && !(removals.is_empty() && counts.is_empty()) {
         // No write that the record must hide can still arrive, so one clear removes it and all
         // cells. Increments are not covered by clears; these are final, so they need no floors.
@@ -376,7 +375,7 @@ pub fn reap<R: ReadCells>(
     Ok(next)
 }
 
-fn change_end<R: ReadCells>(
+fn change_expiry<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     end: Option<Millis>,
@@ -388,29 +387,29 @@ fn change_end<R: ReadCells>(
     string::touch(cells, key, end, draft)?;
     let now = cells.now();
     let record = KeyExpiry::read(cells, key)?;
-    if record.expiry(now) != end && (end.is_none() || has_governed(cells, key)?) {
+    if record.expiry(now) != end && (end.is_none() || needs_expiry_record(cells, key)?) {
         record.change(cells, end, draft);
     }
     Ok(true)
 }
 
-/// Says whether a type has an element, or an increment that was not reset.
+/// Returns whether a type has an element, or an increment that was not reset.
 fn shows<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     kind: Kind,
     families: Families,
 ) -> Result<bool, TypeError> {
-    let mut has = |family| match families.surely_shows(family) {
-        false if families.may_show(family) => has_element(cells, key, family),
+    let mut has = |family| match families.surely_has(family) {
+        false if families.may_have(family) => has_element(cells, key, family),
         is_sure => Ok(is_sure),
     };
     let has_elements =
         has(kind.first_family())? || kind == Kind::Stream && has(Family::StreamState)?;
     match kind.part() {
-        Some(part) if !has_elements && families.may_show(part.count()) => {
-            // An increment shows unless a floor hides it.
-            let is_sure = families.surely_shows(part.count()) && !families.may_show(part.floor());
+        Some(part) if !has_elements && families.may_have(part.count()) => {
+            // An increment is visible unless a floor hides it.
+            let is_sure = families.surely_has(part.count()) && !families.may_have(part.floor());
             Ok(is_sure || has_any(cells, key, part)?)
         }
         _ => Ok(has_elements),
@@ -449,10 +448,13 @@ fn newest<R: ReadCells>(
     Ok(newest)
 }
 
-fn has_governed<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, TypeError> {
+fn needs_expiry_record<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+) -> Result<bool, TypeError> {
     let mut found = false;
     scan_types(cells, key, &FIRST_TYPE, &mut |family, _, _| {
-        found = key_expiry::is_governed(family);
+        found = key_expiry::expires_with_key(family);
         Ok(if found { ReadControl::Stop } else { ReadControl::Continue })
     })?;
     Ok(found)

@@ -11,7 +11,7 @@ use causality::{Dot, HybridTime, Millis};
 use codec::{Reader, put_slice};
 
 use super::counter::{self, Part};
-use super::number::{self, Number, Place};
+use super::number::{self, Number, ValueAddress};
 use super::walk::walk;
 use super::{Draft, Elements, TypeError, register};
 use crate::{Family, KeyAddress, ReadCells, ReadControl};
@@ -24,13 +24,13 @@ const COMPONENT_SIZE_MAX: usize = 1 << 30;
 pub struct Path(Vec<u8>);
 
 impl Path {
-    /// Names a field of the key's own map.
+    /// The path of a top-level field.
     #[must_use]
     pub fn field(name: &[u8]) -> Self {
         Self::default().child(name)
     }
 
-    /// Takes the subkey of a field's cell.
+    /// Creates a path from the subkey of a field's cell.
     #[must_use]
     pub const fn from_subkey(subkey: Vec<u8>) -> Self {
         Self(subkey)
@@ -42,7 +42,7 @@ impl Path {
         &self.0
     }
 
-    /// Names a field of the map at this path.
+    /// The path of a field nested under this one.
     #[must_use]
     pub fn child(mut self, name: &[u8]) -> Self {
         put_component(&mut self.0, name);
@@ -63,12 +63,12 @@ impl Path {
         Ok(components)
     }
 
-    fn place(&self) -> Place<'_> {
-        Place { register: Family::MapField, part: Part::Map, subkey: &self.0 }
+    fn address(&self) -> ValueAddress<'_> {
+        ValueAddress { register: Family::MapField, part: Part::Map, subkey: &self.0 }
     }
 }
 
-/// Writes one component of a path behind those before it.
+/// Appends one component to a path.
 pub(crate) fn put_component(path: &mut Vec<u8>, name: &[u8]) {
     put_slice(path, name);
 }
@@ -82,10 +82,10 @@ pub fn get<R: ReadCells>(
     key: KeyAddress<'_>,
     path: &Path,
 ) -> Result<Option<Vec<u8>>, TypeError> {
-    path.place().show(cells, key)
+    path.address().show(cells, key)
 }
 
-/// Writes a field; says whether it was new. Each field comes once in a draft.
+/// Writes a field; returns whether it was new. Each field may occur only once per draft.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -96,7 +96,7 @@ pub fn set<R: ReadCells>(
     value: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    path.place().write(cells, key, value, draft)
+    path.address().write(cells, key, value, draft)
 }
 
 /// Writes a field with an expiry, or removes it when that has passed.
@@ -113,12 +113,12 @@ pub fn set_until<R: ReadCells>(
     if expiry.is_some_and(|at| at <= cells.now()) {
         return remove(cells, key, path, draft).map(|_| ());
     }
-    path.place().replace(&Number { expiry, ..path.place().read(cells, key)? }, value, draft);
+    path.address().replace(&Number { expiry, ..path.address().read(cells, key)? }, value, draft);
     Ok(())
 }
 
-/// Gives a field another expiry, or none. Of two concurrent ones the later holds, and a concurrent
-/// write wins over both. Increments become a part of the value, so that they expire with it.
+/// Sets or removes a field's expiry. Of two concurrent ones the later wins, and a concurrent write
+/// wins over both. Increments become a part of the value, so that they expire with it.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -129,12 +129,12 @@ pub fn expire<R: ReadCells>(
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let number = path.place().read(cells, key)?;
+    let number = path.address().read(cells, key)?;
     let Some(value) = number.show() else { return Ok(()) };
     if number.tally.total().is_some() || expiry.is_some_and(|at| at <= cells.now()) {
         return set_until(cells, key, path, (&value, expiry), draft);
     }
-    register::touch(cells, key, &path.place().column(), expiry, draft).map(|_| ())
+    register::touch(cells, key, &path.address().column(), expiry, draft).map(|_| ())
 }
 
 /// Returns the expiry of a field, if there is such a field.
@@ -146,11 +146,11 @@ pub fn expiry<R: ReadCells>(
     key: KeyAddress<'_>,
     path: &Path,
 ) -> Result<Option<Option<Millis>>, TypeError> {
-    let Number { written, expiry, tally, .. } = path.place().read(cells, key)?;
+    let Number { written, expiry, tally, .. } = path.address().read(cells, key)?;
     Ok((written.is_some() || tally.total().is_some()).then_some(expiry))
 }
 
-/// Says whether any field has an expiry.
+/// Returns whether any field has an expiry.
 ///
 /// # Errors
 /// Reading failed.
@@ -163,7 +163,7 @@ pub fn has_expiries<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<
     Ok(found)
 }
 
-/// Removes a field and resets the increments that are seen; says whether it was there.
+/// Removes a field and resets the observed increments; returns whether it existed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -173,27 +173,10 @@ pub fn remove<R: ReadCells>(
     path: &Path,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    path.place().remove(cells, key, draft)
+    path.address().remove(cells, key, draft)
 }
 
-/// Removes every field at or below a path, as far as it is seen here; answers how many.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn remove_below<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    path: &Path,
-    draft: &mut Draft,
-) -> Result<usize, TypeError> {
-    let fields = below(cells, key, path)?;
-    for (field, _) in &fields {
-        remove(cells, key, field, draft)?;
-    }
-    Ok(fields.len())
-}
-
-/// Adds an integer to a field; answers the sum. An absent field counts as zero.
+/// Adds an integer to a field; returns the sum. An absent field counts as zero.
 ///
 /// # Errors
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
@@ -204,11 +187,11 @@ pub fn increment<R: ReadCells>(
     by: i64,
     draft: &mut Draft,
 ) -> Result<i64, TypeError> {
-    let number = path.place().read(cells, key)?;
-    path.place().add_integer(&number, by, draft)
+    let number = path.address().read(cells, key)?;
+    path.address().add_integer(&number, by, draft)
 }
 
-/// Adds a decimal number to a field; answers the sum. An absent field counts as zero.
+/// Adds a decimal number to a field; returns the sum. An absent field counts as zero.
 ///
 /// # Errors
 /// `NotANumber`, `NotFinite`; reading failed, or `Malformed` cells.
@@ -219,8 +202,8 @@ pub fn increment_decimal<R: ReadCells>(
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    let number = path.place().read(cells, key)?;
-    path.place().add_decimal(&number, by, draft)
+    let number = path.address().read(cells, key)?;
+    path.address().add_decimal(&number, by, draft)
 }
 
 /// Returns every field at or below a path with its value; the empty path is the whole map.
@@ -236,7 +219,7 @@ pub fn below<R: ReadCells>(
     Ok(fields.into_iter().map(|(path, value, _)| (path, value)).collect())
 }
 
-/// When a field was written last; those that were only ever incremented come behind all others.
+/// Orders fields by their last write; those with only increments sort last.
 pub type Rank = (bool, Option<(HybridTime, Dot)>);
 
 /// A field, its value and when it was written.

@@ -96,7 +96,7 @@ coded_enum!(StreamError {
     8 => AnswerTooLarge,
 });
 
-/// What the entries cannot tell once they are removed. Appending does not write it.
+/// Metadata about removed entries. Appending does not write it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Header {
     last: StreamId,
@@ -130,10 +130,10 @@ impl Merge for Header {
     }
 }
 
-/// One stream as a replica shows it, for the length of one command. It does not see the changes
-/// that the command has drafted.
+/// A view of one stream for the duration of one command. It does not see the changes that the
+/// command has drafted.
 ///
-/// Every method fails when reading does, or when cells are malformed; others say so.
+/// Every method fails on a read error or malformed cells; other errors are documented.
 #[derive(Debug)]
 pub struct Stream<'r, 'k, R> {
     cells: &'r mut R,
@@ -151,17 +151,17 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
         let families = cells.families(key)?;
         let (header, tails, trimmed) = Default::default();
         let mut stream = Self { cells, key, exists: false, header, tails, trimmed };
-        if families.may_show(Family::StreamEntry) {
+        if families.may_have(Family::StreamEntry) {
             stream.read_tails()?;
         }
         stream.exists = !stream.tails.is_empty();
-        if families.may_show(Family::StreamState) {
+        if families.may_have(Family::StreamState) {
             stream.header = stream.get(&HEADER)?.unwrap_or_default();
             stream.exists = stream.exists || stream.cells.count(key, Family::StreamState)? > 0;
         }
         let tails = stream.tails.iter().map(|tail| tail.place.id);
         stream.header.last = tails.fold(stream.header.last, StreamId::max);
-        if stream.exists && families.may_show(Family::StreamMark) {
+        if stream.exists && families.may_have(Family::StreamMark) {
             stream.trimmed = stream.get(&TRIMMED)?.unwrap_or_default();
             let trimmed = stream.trimmed.through.values().copied();
             let last = trimmed.fold(stream.header.last, StreamId::max);
@@ -206,7 +206,7 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
         Ok(self.cells.count(self.key, Family::StreamEntry)?.saturating_sub(self.trimmed.count))
     }
 
-    /// Says whether there is such a stream, be it empty.
+    /// Returns whether the stream exists, even if it is empty.
     #[must_use]
     pub const fn exists(&self) -> bool {
         self.exists
@@ -224,13 +224,13 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
 
     /// Removes marks that were written while the stream was being deleted elsewhere.
     fn remove_orphaned_marks(&mut self, draft: &mut Draft) -> Result<(), TypeError> {
-        if !self.exists && self.cells.families(self.key)?.may_show(Family::StreamMark) {
+        if !self.exists && self.cells.families(self.key)?.may_have(Family::StreamMark) {
             self.remove_all(&[Family::StreamMark as u8], draft)?;
         }
         Ok(())
     }
 
-    /// Writes the header, after so many more entries were removed.
+    /// Writes the header, counting `removed_count` more removed entries.
     fn write_header(&mut self, removed_count: u64, draft: &mut Draft) -> Result<(), TypeError> {
         let removed_count = self.header.removed_count.saturating_add(removed_count);
         self.put(HEADER.to_vec(), &Header { removed_count, ..self.header }, draft)
@@ -261,7 +261,7 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
         Ok(())
     }
 
-    /// Empties a cell; says whether it held anything.
+    /// Empties a cell; returns whether it held anything.
     fn remove(&mut self, column: &[u8], draft: &mut Draft) -> Result<bool, TypeError> {
         super::register::remove(self.cells, self.key, column, draft)
     }

@@ -7,33 +7,34 @@
 use causality::{Dot, HybridTime, Millis};
 
 use super::counter::Part;
-use super::number::{Number, Place};
-use super::register::Crowd;
+use super::number::{Number, ValueAddress};
+use super::register::SiblingCount;
 use super::{Draft, Fixed, KeyExpiry, TypeError, counter, register};
-use crate::{Cell, Family, KeyAddress, ReadCells};
+use crate::{Family, KeyAddress, ReadCells};
 
 /// The longest string: what one operation carries.
 pub const STRING_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
 
-const PLACE: Place<'_> = Place { register: Family::Register, part: Part::String, subkey: &[] };
+const ADDRESS: ValueAddress<'_> =
+    ValueAddress { register: Family::Register, part: Part::String, subkey: &[] };
 
-/// A string as one replica shows it.
+/// A string's visible value and expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
     /// The value.
     pub value: Vec<u8>,
-    /// From when on it is gone.
+    /// When it expires.
     pub expiry: Option<Millis>,
 }
 
 /// One of the concurrent values of a string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnedSibling {
-    /// The operation that put it there.
+    /// The operation that wrote it.
     pub dot: Dot,
-    /// When.
+    /// When it was written.
     pub time: HybridTime,
-    /// From when on it is gone.
+    /// When it expires.
     pub expiry: Option<Millis>,
     /// The value as it was written, without increments.
     pub value: Vec<u8>,
@@ -44,7 +45,7 @@ pub struct OwnedSibling {
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn get<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Vec<u8>>, TypeError> {
-    PLACE.show(cells, key)
+    ADDRESS.show(cells, key)
 }
 
 /// Returns the value with its expiry.
@@ -52,12 +53,12 @@ pub fn get<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Ve
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn shown<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Shown>, TypeError> {
-    let number = PLACE.read(cells, key)?;
+    let number = ADDRESS.read(cells, key)?;
     let Some(value) = number.show() else { return Ok(None) };
     Ok(Some(Shown { value, expiry: expiry_of(cells, key, &number)? }))
 }
 
-/// Returns the concurrent values, the shown one first; their dots are the client's context.
+/// Returns the concurrent values, the winner first; their dots are the client's context.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -65,7 +66,7 @@ pub fn siblings<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
 ) -> Result<Vec<OwnedSibling>, TypeError> {
-    cells.read(key, &PLACE.column(), |cell| {
+    cells.read(key, &ADDRESS.column(), |cell| {
         let own = |sibling: &register::Sibling<'_>| OwnedSibling {
             dot: sibling.dot,
             time: sibling.time,
@@ -88,20 +89,20 @@ pub fn set<R: ReadCells>(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     check_size(value.len())?;
-    register::write(cells, key, &PLACE.column(), value, expiry, draft)?;
+    register::write(cells, key, &ADDRESS.column(), value, expiry, draft)?;
     reset(cells, key, draft)
 }
 
-/// What a client was shown of a string.
+/// The client's context for a string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     /// The siblings.
     pub dots: Vec<Dot>,
-    /// What the increments came to.
+    /// The sum of the increments.
     pub added: Fixed,
 }
 
-/// Returns what the increments come to that were not written over; nothing when there are none.
+/// Returns the sum of the increments that were not reset, if there are any.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -109,7 +110,7 @@ pub fn added<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<
     Ok(counter::tally(cells, key, Part::String, &[])?.total())
 }
 
-/// Writes the string over exactly what the client has read. What was added since stays added.
+/// Overwrites exactly the versions that the client has read. Later increments are kept.
 ///
 /// # Errors
 /// `Siblings` when too many would stay; reading failed, or `Malformed` cells.
@@ -119,14 +120,14 @@ pub fn resolve<R: ReadCells>(
     value: (&[u8], Option<Millis>),
     seen: &Seen,
     draft: &mut Draft,
-) -> Result<Crowd, TypeError> {
+) -> Result<SiblingCount, TypeError> {
     check_size(value.0.len())?;
-    let crowd = register::resolve(cells, key, &PLACE.column(), value, &seen.dots, draft)?;
+    let crowd = register::resolve(cells, key, &ADDRESS.column(), value, &seen.dots, draft)?;
     reset_seen(cells, key, seen.added, draft)?;
     Ok(crowd)
 }
 
-/// Removes exactly what the client has read. What was added since stays.
+/// Removes exactly the versions that the client has read. Later increments are kept.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -136,11 +137,11 @@ pub fn remove_shown<R: ReadCells>(
     seen: &Seen,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    draft.remove(PLACE.column(), register::context_dots(&seen.dots));
+    draft.remove(ADDRESS.column(), register::context_dots(&seen.dots));
     reset_seen(cells, key, seen.added, draft)
 }
 
-/// Resets the increments, but for what was added since they came to this.
+/// Resets the increments, then adds back the difference between their sum and `seen`.
 fn reset_seen<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -156,7 +157,7 @@ fn reset_seen<R: ReadCells>(
     Ok(())
 }
 
-/// Writes what `change` makes of the shown bytes; the expiry stays. Answers the new length.
+/// Applies `change` to the value and writes it, keeping the expiry. Returns the new length.
 ///
 /// # Errors
 /// As `change`; `TooLong`; reading failed, or `Malformed` cells.
@@ -166,17 +167,17 @@ pub fn edit<R: ReadCells>(
     change: impl FnOnce(&mut Vec<u8>) -> Result<(), TypeError>,
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
-    let number = PLACE.read(cells, key)?;
+    let number = ADDRESS.read(cells, key)?;
     let expiry = expiry_of(cells, key, &number)?;
     let mut value = number.show().unwrap_or_default();
     change(&mut value)?;
     check_size(value.len())?;
-    draft.insert(PLACE.column(), number.dots, register::write_payload(&value), expiry);
+    draft.insert(ADDRESS.column(), number.dots, register::write_payload(&value), expiry);
     number.tally.reset(Part::String, &[], draft);
     Ok(value.len())
 }
 
-/// Appends bytes; answers the new length.
+/// Appends bytes; returns the new length.
 ///
 /// # Errors
 /// As [`edit`].
@@ -194,7 +195,7 @@ pub fn append<R: ReadCells>(
     edit(cells, key, extend, draft)
 }
 
-/// Overwrites bytes from `offset` on, with zeros in any gap; answers the new length.
+/// Overwrites bytes from `offset` on, with zeros in any gap; returns the new length.
 ///
 /// # Errors
 /// As [`edit`].
@@ -217,7 +218,7 @@ pub fn set_range<R: ReadCells>(
     edit(cells, key, overwrite, draft)
 }
 
-/// Adds an integer; answers the sum. An absent string counts as zero.
+/// Adds an integer; returns the sum. An absent string counts as zero.
 ///
 /// # Errors
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
@@ -227,13 +228,13 @@ pub fn increment<R: ReadCells>(
     by: i64,
     draft: &mut Draft,
 ) -> Result<i64, TypeError> {
-    let number = PLACE.read(cells, key)?;
-    let sum = PLACE.add_integer(&number, by, draft)?;
-    end_with_string(cells, key, &number, draft)?;
+    let number = ADDRESS.read(cells, key)?;
+    let sum = ADDRESS.add_integer(&number, by, draft)?;
+    expire_with_string(cells, key, &number, draft)?;
     Ok(sum)
 }
 
-/// Adds a decimal number; answers the sum. An absent string counts as zero.
+/// Adds a decimal number; returns the sum. An absent string counts as zero.
 ///
 /// # Errors
 /// `NotANumber`, `NotFinite`; reading failed, or `Malformed` cells.
@@ -243,15 +244,15 @@ pub fn increment_decimal<R: ReadCells>(
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    let mut number = PLACE.read(cells, key)?;
-    // A sum that no counter holds is written as a value, which takes the counter's expiry.
+    let mut number = ADDRESS.read(cells, key)?;
+    // A sum that does not fit a counter is written as a value, which takes the counter's expiry.
     number.expiry = expiry_of(cells, key, &number)?;
-    let sum = PLACE.add_decimal(&number, by, draft)?;
-    end_with_string(cells, key, &number, draft)?;
+    let sum = ADDRESS.add_decimal(&number, by, draft)?;
+    expire_with_string(cells, key, &number, draft)?;
     Ok(sum)
 }
 
-/// Removes the string and resets the increments that are seen; says whether it was there.
+/// Removes the string and resets the observed increments; returns whether it existed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -260,20 +261,20 @@ pub fn remove<R: ReadCells>(
     key: KeyAddress<'_>,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    PLACE.remove(cells, key, draft)
+    ADDRESS.remove(cells, key, draft)
 }
 
-/// Gives the register another expiry, or none.
+/// Sets or removes the register's expiry.
 pub(crate) fn touch<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    register::touch(cells, key, &PLACE.column(), expiry, draft)
+    register::touch(cells, key, &ADDRESS.column(), expiry, draft)
 }
 
-/// A register's own expiry counts; increments alone have the key's, and what is new has none.
+/// The register's expiry; or the key's, if the string has only increments.
 fn expiry_of<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -286,8 +287,7 @@ fn expiry_of<R: ReadCells>(
     Ok(KeyExpiry::read(cells, key)?.expiry(now))
 }
 
-/// Resets the increments that are seen. A written string has its own expiry, so one that only they
-/// had is removed.
+/// Resets the observed increments and removes the key's expiry, which applied only to them.
 fn reset<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
@@ -299,15 +299,15 @@ fn reset<R: ReadCells>(
     }
     tally.reset(Part::String, &[], draft);
     let now = cells.now();
-    let life = KeyExpiry::read(cells, key)?;
-    if life.expiry(now).is_some() {
-        life.change(cells, None, draft);
+    let record = KeyExpiry::read(cells, key)?;
+    if record.expiry(now).is_some() {
+        record.change(cells, None, draft);
     }
     Ok(())
 }
 
-/// Increments beside a written string end when it does, or never.
-fn end_with_string<R: ReadCells>(
+/// Makes the increments of a written string expire together with it.
+fn expire_with_string<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     number: &Number,
@@ -317,21 +317,13 @@ fn end_with_string<R: ReadCells>(
         return Ok(());
     }
     let now = cells.now();
-    let life = KeyExpiry::read(cells, key)?;
-    if life.expiry(now) != number.expiry {
-        life.change(cells, number.expiry, draft);
+    let record = KeyExpiry::read(cells, key)?;
+    if record.expiry(now) != number.expiry {
+        record.change(cells, number.expiry, draft);
     }
     Ok(())
 }
 
 fn check_size(size: usize) -> Result<(), TypeError> {
     if size <= STRING_SIZE_MAX { Ok(()) } else { Err(TypeError::TooLong) }
-}
-
-/// Counts the live values of the string's register.
-///
-/// # Errors
-/// Reading failed.
-pub fn sibling_count<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<usize, TypeError> {
-    Ok(cells.read(key, &PLACE.column(), |cell: &Cell<'_>| cell.live.len())?)
 }

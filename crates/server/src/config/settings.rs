@@ -144,7 +144,7 @@ settings! {
     /// How many elements of a key one command may write or remove one by one
     #[arg(value_name = "COUNT")]
     command_writes_max: usize, "STARLING_COMMAND_WRITES_MAX";
-    /// For how long operations are kept for an absent owner
+    /// How long hints are kept for an absent owner
     #[arg(value_name = "MS")]
     hint_ttl_ms: u64, "STARLING_HINT_TTL_MS";
     /// The most hints for one absent owner, in bytes

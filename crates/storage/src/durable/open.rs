@@ -3,43 +3,43 @@
 use std::sync::Arc;
 
 use super::DurableStore;
-use super::look::LastLook;
-use crate::disk::{Disk, LockOutcome, WithSpare};
+use super::last_lookup::LastLookup;
+use crate::checksummed::Copies;
+use crate::disk::{Disk, LockOutcome, WithReserve};
 use crate::identity::{self, Identity};
 use crate::log::Log;
 use crate::manifest::{self, Manifest};
-use crate::memtable::{Below, HashSeed, Memtable};
+use crate::memtable::{HashSeed, InTables, Memtable};
 use crate::options::Options;
 use crate::report::{Affected, Damage, Report};
-use crate::sealed::Copies;
 use crate::store::StoreError;
 use crate::table::{self, Cache, Table};
 
-/// What an opened store brings back. The entries after the checkpoint follow through
+/// The result of opening a store. The entries after the checkpoint follow through
 /// [`Store::replay`](crate::Store::replay).
 #[derive(Clone, Debug)]
 pub struct Recovery {
     /// The state blob of each shard at the last checkpoint, by shard. A shard that was dropped
     /// since is not among them.
     pub states: Vec<(u16, Vec<u8>)>,
-    /// Everything unusual.
+    /// What recovery found.
     pub report: Report,
 }
 
 impl DurableStore {
-    /// Opens a directory, or makes a new one of an empty one. The identity lies in a directory of
-    /// its own, at best on another disk; it may be the same directory.
+    /// Opens a directory, initializing it if it is empty. The identity file is best kept on another
+    /// disk, but may share the directory.
     ///
     /// # Errors
     /// `Locked` when another process has it, `Foreign` when it is another cluster's or its parts do
-    /// not belong together, `Disk` when it cannot be read or written. Damage is no error: it is
-    /// told in the report.
+    /// not belong together, `Disk` when it cannot be read or written. Damage is not an error: it is
+    /// listed in the report.
     pub fn open(
         disk: impl Disk + 'static,
         identity_disk: impl Disk + 'static,
         options: Options,
     ) -> Result<(Self, Recovery), StoreError> {
-        let (disk, identity_disk) = (WithSpare::new(disk), WithSpare::new(identity_disk));
+        let (disk, identity_disk) = (WithReserve::new(disk), WithReserve::new(identity_disk));
         Self::open_on(Box::new(disk), Box::new(identity_disk), options)
     }
 
@@ -50,7 +50,7 @@ impl DurableStore {
     ) -> Result<(Self, Recovery), StoreError> {
         let mut report = Report::default();
         let (mut identity, mut manifest) =
-            take_over(&mut *disk, &mut *identity_disk, &options, &mut report)?;
+            lock_and_read(&mut *disk, &mut *identity_disk, &options, &mut report)?;
         let closed_at = identity.closed_at.take();
         identity.run = identity.run.max(manifest.run) + 1;
         identity.write(&mut *identity_disk)?;
@@ -64,24 +64,24 @@ impl DurableStore {
         report.is_clean = is_at_end && report.cut.is_none() && report.damage.is_empty();
         (identity.run_in_data, identity.run) = (opened.run, opened.run);
         let is_empty = tables.is_empty() && manifest.tables.is_empty();
-        let below = if is_empty { Below::Absent } else { Below::Possible };
+        let below = if is_empty { InTables::Absent } else { InTables::Possible };
         let hash_seed = HashSeed(seed_of(identity.store));
         let mut store = Self {
             hash_seed,
             range_tombstones: manifest.range_tombstones.clone(),
-            dead_runs: super::dead_runs::DeadRuns::default(),
-            recent_seeks: super::recent_seeks::RecentSeeks::default(),
+            tombstone_runs: super::tombstone_runs::TombstoneRuns::default(),
+            seek_cache: super::seek_cache::SeekCache::default(),
             states: manifest.states.clone(),
             next_table: manifest.next_table,
             next_age: manifest.next_age,
             cache: Cache::new(0),
             rows_bytes_max: options.memory_bytes,
             scratch: Vec::new(),
-            last_look: LastLook::default(),
+            last_lookup: LastLookup::default(),
             is_checkpoint_asked: false,
-            has_new_void: false,
-            merged_in_vain: None,
-            asked_bytes: 0,
+            has_new_range_tombstone: false,
+            failed_compaction_at: None,
+            owed_bytes: 0,
             worked_bytes: 0,
             disk,
             identity_disk,
@@ -96,8 +96,8 @@ impl DurableStore {
             checkpointing: None,
             compaction: None,
             table_bytes_written: 0,
-            void_bytes: None,
-            turns_since_look: 0,
+            dropped_bytes: None,
+            turns_since_disk_check: 0,
             disk_free_bytes: u64::MAX,
         };
         for shard in opened.dropped {
@@ -110,11 +110,11 @@ impl DurableStore {
         Ok((store, recovery))
     }
 
-    /// Notes that the data knows of this run.
+    /// Records in the identity file that this run has started its log.
     fn settle(&mut self) -> Result<(), StoreError> {
         self.identity.durable = self.log.synced();
         self.identity.write(&mut *self.identity_disk)?;
-        self.look_at_disk()
+        self.check_disk()
     }
 }
 
@@ -133,7 +133,7 @@ fn begin_manifest(
 }
 
 /// Locks the directory and reads its identity and contents.
-fn take_over(
+fn lock_and_read(
     disk: &mut dyn Disk,
     identity_disk: &mut dyn Disk,
     options: &Options,
@@ -215,7 +215,7 @@ fn known_manifest(
     Ok(fresh)
 }
 
-/// Removes drafts and tables that no manifest names.
+/// Removes temporary files, and tables that are not in the manifest.
 fn remove_leftovers(
     disk: &mut dyn Disk,
     names: &[String],
@@ -241,32 +241,22 @@ fn open_tables(
 ) -> Result<Vec<Arc<Table>>, StoreError> {
     let mut tables = Vec::new();
     for info in &manifest.tables {
-        open_table(disk, *info, &mut tables, report)?;
+        let name = table::file_name(info.number);
+        match Table::open(disk, *info)? {
+            Some((table, copies)) => {
+                if copies == Copies::One {
+                    report.healed.push(name);
+                }
+                tables.push(Arc::new(table));
+            }
+            None => report.damage.push(Damage {
+                what: format!("{name}: its index"),
+                affected: Affected::All,
+                is_covered: false,
+            }),
+        }
     }
     Ok(tables)
-}
-
-fn open_table(
-    disk: &mut dyn Disk,
-    info: table::TableInfo,
-    tables: &mut Vec<Arc<Table>>,
-    report: &mut Report,
-) -> Result<(), StoreError> {
-    let name = table::file_name(info.number);
-    match Table::open(disk, info)? {
-        Some((table, copies)) => {
-            if copies == Copies::One {
-                report.healed.push(name);
-            }
-            tables.push(Arc::new(table));
-        }
-        None => report.damage.push(Damage {
-            what: format!("{name}: its index"),
-            affected: Affected::All,
-            is_covered: false,
-        }),
-    }
-    Ok(())
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "half of a random number is random")]

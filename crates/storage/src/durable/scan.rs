@@ -1,4 +1,4 @@
-//! Scans: rows in memory and rows of tables in one order, memory first where both have one.
+//! Scans: merge the memtable and the tables; the memtable wins where both have a row.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::table::{Blocks, Direction, Extent, Merge};
 type VisitColumn<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ScanControl;
 type VisitRow<'a> = &'a mut dyn FnMut(Row<'_>, &[u8]) -> ScanControl;
 
-/// After so many tombstones in a row a scan looks whether their end is known.
+/// After this many consecutive tombstones, a scan checks the cache of tombstone runs.
 const PASSED_COUNT_MAX: usize = 16;
 
 impl DurableStore {
@@ -30,12 +30,12 @@ impl DurableStore {
             let start = skipped_to.take();
             let from = Row { column: start.as_deref().unwrap_or(from.column), ..from };
             let mut merge = self.seek_group(from, direction)?;
-            let (dead_runs, mut passed_count) = (&mut self.dead_runs, 0);
+            let (tombstone_runs, mut passed_count) = (&mut self.tombstone_runs, 0);
             let step = |column: &[u8], value: Option<&[u8]>| {
                 if let Some(value) = value {
                     passed_count = 0;
                     if let Some((first, last)) = run.take() {
-                        dead_runs.insert(at.hash, Row { column: &first, ..from }, &last);
+                        tombstone_runs.insert(at.hash, Row { column: &first, ..from }, &last);
                     }
                     return visit(column, value);
                 }
@@ -44,7 +44,7 @@ impl DurableStore {
                     return ScanControl::Continue;
                 }
                 column.clone_into(&mut run.get_or_insert_with(|| (column.to_vec(), Vec::new())).1);
-                skipped_to = dead_runs.skip(at.hash, Row { column, ..from }, direction);
+                skipped_to = tombstone_runs.skip(at.hash, Row { column, ..from }, direction);
                 if skipped_to.is_some() { ScanControl::Stop } else { ScanControl::Continue }
             };
             let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
@@ -64,7 +64,7 @@ impl DurableStore {
             }
         }
         if let Some((first, last)) = run {
-            self.dead_runs.insert(at.hash, Row { column: &first, ..from }, &last);
+            self.tombstone_runs.insert(at.hash, Row { column: &first, ..from }, &last);
         }
         Ok(())
     }
@@ -75,7 +75,7 @@ impl DurableStore {
         from_group: &[u8],
         visit: VisitRow<'_>,
     ) -> Result<(), StoreError> {
-        self.memtable.tidy(shard);
+        self.memtable.sort(shard);
         let from = Row { shard, group: from_group, column: &[] };
         let is_whole = self.memtable.is_whole(shard);
         let tables = self.tables_of(shard).filter(|_| !is_whole);
@@ -83,7 +83,7 @@ impl DurableStore {
         let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
         let mut merge = Merge::seek(&mut blocks, tables, from, Direction::Up, Extent::Shard)?;
         let ranges = &self.range_tombstones.ranges;
-        merge.skip_void(&mut blocks, ranges)?;
+        merge.skip_dropped(&mut blocks, ranges)?;
         let all = (Bound::Unbounded, Bound::Unbounded);
         for group in self.memtable.groups(shard, from_group) {
             for (column, _, value) in group.columns(all) {
@@ -97,17 +97,17 @@ impl DurableStore {
                 }
             }
         }
-        while let Some((row, value)) = merge.row()?.filter(|(row, _)| row.shard == shard) {
+        while let Some((row, value)) = merge.row().filter(|(row, _)| row.shard == shard) {
             if value.is_some_and(|value| visit(row, value) == ScanControl::Stop) {
                 return Ok(());
             }
             merge.step(&mut blocks)?;
-            merge.skip_void(&mut blocks, ranges)?;
+            merge.skip_dropped(&mut blocks, ranges)?;
         }
         Ok(())
     }
 
-    /// Places a walk over the tables that may have rows of a group; nothing when none may.
+    /// Seeks in the tables that may have rows of a group; `None` if no table needs to be read.
     fn seek_group(
         &mut self,
         from: Row<'_>,
@@ -117,18 +117,18 @@ impl DurableStore {
         if self.tables.is_empty() || self.memtable.is_complete(at) {
             return Ok(None);
         }
-        let floor = self.range_tombstones.of_group(from.shard, from.group);
-        let tables = self.tables.iter().take_while(|table| table.info.age >= floor);
+        let age_min = self.range_tombstones.of_group(from.shard, from.group);
+        let tables = self.tables.iter().take_while(|table| table.info.age >= age_min);
         let tables = tables.filter(|table| table.may_contain(at.hash));
         let tables: Vec<_> = tables.map(Arc::clone).collect();
         let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
         let is_down = direction == Direction::Down;
-        if is_down && let Some(merge) = self.recent_seeks.get(from, &tables) {
+        if is_down && let Some(merge) = self.seek_cache.get(from, &tables) {
             return Ok(Some(merge));
         }
         let merge = Merge::seek(&mut blocks, tables, from, direction, Extent::Shard)?;
         if is_down {
-            self.recent_seeks.insert(from, &merge);
+            self.seek_cache.insert(from, &merge);
         }
         Ok(Some(merge))
     }
@@ -145,10 +145,7 @@ fn walk_group<'a>(
 ) -> Result<(), StoreError> {
     let mut held = held.peekable();
     loop {
-        let stored = match &merge {
-            Some(merge) => merge.row()?,
-            None => None,
-        };
+        let stored = merge.as_deref().and_then(Merge::row);
         let stored = stored.filter(|(row, _)| row.shard == from.shard && row.group == from.group);
         let is_held_next = match (held.peek(), &stored) {
             (None, None) => return Ok(()),
@@ -188,13 +185,13 @@ fn walk_before(
     blocks: &mut Blocks<'_>,
     visit: VisitRow<'_>,
 ) -> Result<ScanControl, StoreError> {
-    while let Some((row, value)) = merge.row()?.filter(|(row, _)| *row <= held) {
+    while let Some((row, value)) = merge.row().filter(|(row, _)| *row <= held) {
         let is_hidden = row == held;
         if !is_hidden && value.is_some_and(|value| visit(row, value) == ScanControl::Stop) {
             return Ok(ScanControl::Stop);
         }
         merge.step(blocks)?;
-        merge.skip_void(blocks, ranges)?;
+        merge.skip_dropped(blocks, ranges)?;
     }
     Ok(ScanControl::Continue)
 }

@@ -1,9 +1,8 @@
 //! Asynchronous log flushes: the owner runs the flush elsewhere and is notified when it ends.
 //!
-//! One flush is under way at a time. It covers what is written until it runs; what is written after
-//! that waits for the next one, so that a slow disk serves more turns with each flush. A segment
-//! that ends is flushed on the spot, so that a flush of it that ends later has nothing left to
-//! report.
+//! One flush runs at a time and covers everything written before it starts, so a slow disk batches
+//! more turns per flush. A segment is synced inline when it is rolled; a background flush of it
+//! that finishes later changes nothing.
 
 use std::fmt;
 use std::io;
@@ -17,14 +16,14 @@ use crate::store::StoreError;
 
 /// How far a segment is written, for the thread that flushes it.
 #[derive(Clone, Debug)]
-pub(super) struct Reach(Arc<AtomicU32>);
+pub(super) struct WrittenOffset(Arc<AtomicU32>);
 
-impl Reach {
+impl WrittenOffset {
     pub(super) fn new(offset: u32) -> Self {
         Self(Arc::new(AtomicU32::new(offset)))
     }
 
-    /// Notes that the bytes before an offset were handed to the operating system.
+    /// Records that the bytes before an offset were handed to the operating system.
     pub(super) fn set(&self, offset: u32) {
         self.0.store(offset, Ordering::Release);
     }
@@ -38,10 +37,10 @@ impl Reach {
 pub struct PendingFlush {
     task: SyncTask,
     segment: u32,
-    reach: Reach,
+    written_offset: WrittenOffset,
 }
 
-/// How a flush went, for the store that asked for it.
+/// The result of a flush, to be passed back to the store.
 #[derive(Debug)]
 pub struct EndedFlush {
     outcome: io::Result<()>,
@@ -49,11 +48,11 @@ pub struct EndedFlush {
 }
 
 impl PendingFlush {
-    /// Waits for the disk.
+    /// Runs the flush, blocking until it is done.
     #[must_use]
     pub fn run(self) -> EndedFlush {
         // Read before the flush begins: what is written while it runs may not be in it.
-        let through = Position::new(self.segment, self.reach.get());
+        let through = Position::new(self.segment, self.written_offset.get());
         EndedFlush { outcome: (self.task)(), through }
     }
 }
@@ -65,11 +64,11 @@ impl fmt::Debug for PendingFlush {
 }
 
 impl Log {
-    /// Writes what gathered, without flushing it.
+    /// Writes the buffer without flushing it.
     pub(crate) fn write_turn(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         self.write(disk)?;
         self.roll_if_long(disk)?;
-        self.remove_doomed(disk)
+        self.remove_obsolete(disk)
     }
 
     /// Returns the flush that the policy asks for, unless one is under way.
@@ -89,10 +88,14 @@ impl Log {
         self.synced_at = now;
         self.is_flush_wanted = false;
         self.is_flushing = true;
-        Ok(Some(PendingFlush { task, segment: self.active, reach: self.reach.clone() }))
+        Ok(Some(PendingFlush {
+            task,
+            segment: self.active,
+            written_offset: self.written_offset.clone(),
+        }))
     }
 
-    /// Takes note of a flush that has ended.
+    /// Records a finished flush.
     pub(crate) fn end_flush(
         &mut self,
         disk: &mut dyn Disk,
@@ -105,7 +108,7 @@ impl Log {
             return Err(StoreError::Disk { doing: "flushing the log", source });
         }
         self.synced = self.synced.max(ended.through);
-        self.remove_doomed(disk)
+        self.remove_obsolete(disk)
     }
 
     pub(super) fn is_flush_due(&self, now: Millis) -> bool {

@@ -45,8 +45,8 @@ impl ShardIndex {
         self.actors[place].1.find(id.counter)
     }
 
-    /// Removes the entries of an actor up to and including a counter that stand before `before`,
-    /// and tells the position of each.
+    /// Removes an actor's entries up to and including a counter that are located before `before`,
+    /// and calls `forgotten` with the position of each.
     pub(crate) fn forget(
         &mut self,
         actor: u64,
@@ -153,13 +153,13 @@ impl ActorIndex {
         if self.window.is_empty() {
             self.window = VecDeque::new();
         }
-        let doomed: Vec<u64> = self
+        let obsolete: Vec<u64> = self
             .stragglers
             .range(..=through)
             .filter(|(_, at)| **at < before)
             .map(|(counter, _)| *counter)
             .collect();
-        for counter in doomed {
+        for counter in obsolete {
             forgotten(self.stragglers.remove(&counter).expect("it was listed just now"));
         }
     }

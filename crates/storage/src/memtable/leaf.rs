@@ -1,4 +1,4 @@
-//! Rows of a large group that are neighbours, in one allocation.
+//! Adjacent rows of a large group, in one allocation.
 //!
 //! Beside each row is a byte of its column's hash, so that a lookup compares hardly more than one
 //! column.
@@ -8,34 +8,34 @@ use std::hint::black_box;
 use memchr::memchr_iter;
 
 use super::bytes::Bytes;
-use super::fetch::touch_lines;
+use super::column_key::ColumnKey;
 use super::group::{Column, Epoch, allocated};
-use super::name::Name;
+use super::prefetch::touch_lines;
 
-/// The most rows of a leaf: one more moves half of them on average.
+/// The most rows in a leaf; an insert shifts half of them on average.
 pub(super) const SIZE_MAX: usize = 32;
 
 /// Rows in order.
 #[derive(Debug)]
 pub(super) struct Leaf {
     tags: [u8; SIZE_MAX],
-    rows: Vec<Held>,
+    rows: Vec<LeafRow>,
 }
 
-/// One row, in a line of memory of its own.
+/// One row, in its own cache line.
 #[derive(Debug)]
 #[repr(align(64))]
-pub(super) struct Held {
-    pub(super) column: Name,
+pub(super) struct LeafRow {
+    pub(super) column: ColumnKey,
     pub(super) epoch: Epoch,
-    /// Nothing when the row was removed.
+    /// `None` for a tombstone.
     pub(super) value: Option<Value>,
 }
 
-/// A value. One that is short lies beside its column: the row of a set's member does.
+/// A value. Short ones, such as the row of a set member, are inline.
 pub(super) type Value = Bytes<22>;
 
-const _: () = assert!(size_of::<Held>() == 64);
+const _: () = assert!(size_of::<LeafRow>() == 64);
 /// Memory of a row beside its value and a long column, with its part of leaf and hash table.
 const ROW_BYTES: usize = 108;
 
@@ -44,18 +44,18 @@ impl Leaf {
         Self { tags: [0; SIZE_MAX], rows: Vec::new() }
     }
 
-    pub(super) fn rows(&self) -> &[Held] {
+    pub(super) fn rows(&self) -> &[LeafRow] {
         &self.rows
     }
 
-    /// The rows, all read a little, so that a walk waits for memory twice and not at each row.
-    pub(super) fn rows_at_hand(&self) -> &[Held] {
+    /// The rows, prefetched so that their cache misses overlap.
+    pub(super) fn prefetched_rows(&self) -> &[LeafRow] {
         black_box(self.rows.iter().fold(0, |all, held| all ^ held.epoch));
         self.rows.iter().filter_map(|held| held.value.as_deref()).for_each(touch_lines);
         &self.rows
     }
 
-    pub(super) fn row_mut(&mut self, at: usize) -> &mut Held {
+    pub(super) fn row_mut(&mut self, at: usize) -> &mut LeafRow {
         &mut self.rows[at]
     }
 
@@ -63,8 +63,8 @@ impl Leaf {
         self.places(hash).find(|at| self.rows[*at].column.as_bytes() == column)
     }
 
-    /// The rows whose columns may have a hash.
-    pub(super) fn likely(&self, hash: u64) -> impl Iterator<Item = &Held> {
+    /// The rows whose tag matches a hash.
+    pub(super) fn likely(&self, hash: u64) -> impl Iterator<Item = &LeafRow> {
         self.places(hash).map(|at| &self.rows[at])
     }
 
@@ -72,18 +72,18 @@ impl Leaf {
         memchr_iter(tag(hash), &self.tags[..self.rows.len()])
     }
 
-    /// Reads a little of the leaf, so that the rest is at hand soon.
+    /// Prefetches the leaf.
     pub(super) fn touch(&self) {
         black_box((self.tags[0], self.rows.len()));
     }
 
-    pub(super) fn insert(&mut self, at: usize, hash: u64, held: Held) {
+    pub(super) fn insert(&mut self, at: usize, hash: u64, held: LeafRow) {
         self.tags.copy_within(at..self.rows.len(), at + 1);
         self.tags[at] = tag(hash);
         self.rows.insert(at, held);
     }
 
-    pub(super) fn remove(&mut self, at: usize) -> Held {
+    pub(super) fn remove(&mut self, at: usize) -> LeafRow {
         self.tags.copy_within(at + 1..self.rows.len(), at);
         let held = self.rows.remove(at);
         if self.rows.len() * 4 <= self.rows.capacity() {
@@ -92,7 +92,7 @@ impl Leaf {
         held
     }
 
-    /// Keeps the rows before a place, and returns a leaf with the others.
+    /// Keeps the rows before `at`, and returns a leaf with the others.
     pub(super) fn split_off(&mut self, at: usize) -> Self {
         let mut rest = Self::new();
         rest.tags[..self.rows.len() - at].copy_from_slice(&self.tags[at..self.rows.len()]);
@@ -101,9 +101,9 @@ impl Leaf {
     }
 }
 
-impl Held {
+impl LeafRow {
     pub(super) fn new((column, epoch, value): Column<'_>) -> Self {
-        Self { column: Name::new(column), epoch, value: value.map(Value::new) }
+        Self { column: ColumnKey::new(column), epoch, value: value.map(Value::new) }
     }
 
     pub(super) fn row(&self) -> Column<'_> {
@@ -113,8 +113,8 @@ impl Held {
     /// Memory held, estimated.
     pub(super) fn bytes(&self) -> usize {
         let column = self.column.as_bytes();
-        let elsewhere = if Name::is_short(column) { 0 } else { allocated(column.len()) };
-        ROW_BYTES + elsewhere + allocated(self.value.as_ref().map_or(0, Bytes::size_elsewhere))
+        let elsewhere = if ColumnKey::is_short(column) { 0 } else { allocated(column.len()) };
+        ROW_BYTES + elsewhere + allocated(self.value.as_ref().map_or(0, Bytes::heap_size))
     }
 }
 

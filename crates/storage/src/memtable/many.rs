@@ -1,8 +1,8 @@
-//! The rows of one group that one allocation should not hold: found by hash, walked in order.
+//! The rows of a large group: looked up by hash, scanned in order.
 //!
-//! Rows are stored in leaves, in order, and a hash table gives the leaf of each. So a lookup waits
-//! for memory three times at any size, and prefetching overlaps the waits of several; a scan reads
-//! whole leaves.
+//! Rows are stored in leaves, in order, and a hash table gives the leaf of each. So a lookup takes
+//! three cache misses at any size, and prefetching overlaps those of several; a scan reads whole
+//! leaves.
 
 use std::collections::{BTreeMap, btree_map};
 use std::hint::black_box;
@@ -11,11 +11,11 @@ use std::slice;
 
 use super::HashSeed;
 use super::bytes::Bytes;
-use super::fetch::touch_lines;
+use super::column_key::ColumnKey;
 use super::group::{Column, Epoch};
-use super::leaf::{Held, Leaf, SIZE_MAX};
-use super::name::Name;
-use super::parts::Parts;
+use super::leaf::{Leaf, LeafRow, SIZE_MAX};
+use super::partitioned_index::PartitionedIndex;
+use super::prefetch::touch_lines;
 
 /// Rows by column.
 #[derive(Debug)]
@@ -23,10 +23,10 @@ pub(crate) struct Many {
     pub(crate) group: Box<[u8]>,
     seed: HashSeed,
     /// The leaf of each row.
-    lookup: Parts,
+    lookup: PartitionedIndex,
     leaves: Vec<Leaf>,
-    /// Leaves by the least column that may stand in each; that of the first is empty.
-    order: BTreeMap<Name, u32>,
+    /// Leaves by their lower bound; that of the first is empty.
+    order: BTreeMap<ColumnKey, u32>,
     free: Vec<u32>,
     removed_count: usize,
     /// Memory of keys and values.
@@ -36,13 +36,13 @@ pub(crate) struct Many {
 /// The rows within a range of columns, from either end.
 pub(crate) struct ManyRows<'a> {
     leaves: &'a [Leaf],
-    front: slice::Iter<'a, Held>,
-    between: btree_map::Range<'a, Name, u32>,
-    back: slice::Iter<'a, Held>,
+    front: slice::Iter<'a, LeafRow>,
+    between: btree_map::Range<'a, ColumnKey, u32>,
+    back: slice::Iter<'a, LeafRow>,
 }
 
-/// A place between rows: the least column of the leaf, the leaf, and how many rows are before.
-type Place<'a> = (&'a Name, u32, usize);
+/// A position between rows: the leaf's lower bound, the leaf, and the index in it.
+type Place<'a> = (&'a ColumnKey, u32, usize);
 
 impl Many {
     pub(super) fn new<'a>(
@@ -53,9 +53,9 @@ impl Many {
         let mut many = Self {
             group: group.into(),
             seed,
-            lookup: Parts::new(),
+            lookup: PartitionedIndex::new(),
             leaves: vec![Leaf::new()],
-            order: BTreeMap::from([(Name::new(&[]), 0)]),
+            order: BTreeMap::from([(ColumnKey::new(&[]), 0)]),
             free: Vec::new(),
             removed_count: 0,
             bytes: group.len(),
@@ -77,11 +77,10 @@ impl Many {
 
     /// All rows, in order.
     pub(super) fn rows(&self) -> impl Iterator<Item = Column<'_>> {
-        self.order.values().flat_map(|leaf| self.leaf(*leaf).rows()).map(Held::row)
+        self.order.values().flat_map(|leaf| self.leaf(*leaf).rows()).map(LeafRow::row)
     }
 
-    /// Reads what looks at some rows will read, each known by the hash of its column, step by step,
-    /// so that their waits run at the same time.
+    /// Prefetches rows by column hash, one level at a time, so that the cache misses overlap.
     pub(super) fn fetch(wanted: &[(&Self, u64)]) {
         wanted.iter().for_each(|(many, hash)| many.lookup.touch(*hash));
         let leaves = wanted.iter().filter_map(|(many, hash)| {
@@ -90,18 +89,18 @@ impl Many {
         let leaves: Vec<_> = leaves.collect();
         leaves.iter().for_each(|(leaf, _)| leaf.touch());
         let rows = leaves.iter().flat_map(|(leaf, hash)| leaf.likely(*hash));
-        let rows: Vec<&Held> = rows.collect();
+        let rows: Vec<&LeafRow> = rows.collect();
         black_box(rows.iter().fold(0, |all, held| all ^ held.epoch));
         rows.iter().filter_map(|held| held.value.as_deref()).for_each(touch_lines);
     }
 
     /// The rows within a range, which must not end before it begins.
     pub(super) fn range(&self, (start, end): (Bound<&[u8]>, Bound<&[u8]>)) -> ManyRows<'_> {
-        let place = |column, is_behind| self.place(&Name::new(column), is_behind);
+        let place = |column, is_behind| self.place(&ColumnKey::new(column), is_behind);
         let (first, of_first, front) = match start {
             Bound::Included(column) => place(column, false),
             Bound::Excluded(column) => place(column, true),
-            Bound::Unbounded => self.place(&Name::new(&[]), false),
+            Bound::Unbounded => self.place(&ColumnKey::new(&[]), false),
         };
         let (last, of_last, back) = match end {
             Bound::Included(column) => place(column, true),
@@ -124,7 +123,7 @@ impl Many {
         let hash = self.hash(column);
         self.removed_count += usize::from(value.is_none());
         let Some((leaf, at)) = self.find(hash, column) else {
-            let held = Held::new(row);
+            let held = LeafRow::new(row);
             self.bytes += held.bytes();
             self.insert(hash, held);
             return None;
@@ -143,8 +142,8 @@ impl Many {
         }
     }
 
-    /// Lets clean rows go behind a column, after looking at so many at most. Returns how many it
-    /// looked at, and where it stopped.
+    /// Evicts clean rows after a column, examining at most `rows_max`. Returns the number examined,
+    /// and where to resume.
     pub(super) fn release(
         &mut self,
         flushed: Epoch,
@@ -156,7 +155,7 @@ impl Many {
         let count = next.len();
         let stopped = looked_at.next().and(next.last()).map(|(column, _, _)| (*column).into());
         let clean = next.into_iter().filter(|(_, epoch, _)| *epoch <= flushed);
-        let clean: Vec<Name> = clean.map(|(column, _, _)| Name::new(column)).collect();
+        let clean: Vec<ColumnKey> = clean.map(|(column, _, _)| ColumnKey::new(column)).collect();
         for column in clean {
             self.remove(column.as_bytes());
         }
@@ -177,15 +176,15 @@ impl Many {
         }
     }
 
-    /// Puts a row that is not there into its leaf.
-    fn insert(&mut self, hash: u64, held: Held) {
+    /// Inserts a new row, splitting its leaf if it is full.
+    fn insert(&mut self, hash: u64, held: LeafRow) {
         let (_, leaf, at) = self.place(&held.column, false);
         if self.leaf(leaf).rows().len() < SIZE_MAX {
             self.lookup.insert(hash, leaf);
             self.leaves[leaf as usize].insert(at, hash, held);
             return;
         }
-        // Rows that come in order fill one leaf after the other.
+        // Sequential inserts leave full leaves.
         let is_last = at == SIZE_MAX && self.end().1 == leaf;
         let kept = if is_last { SIZE_MAX } else { SIZE_MAX / 2 };
         let rest = self.leaves[leaf as usize].split_off(kept);
@@ -224,7 +223,7 @@ impl Many {
         self.seed.hash_column(column)
     }
 
-    /// The leaf of a row, and its place there.
+    /// The leaf of a row, and its index there.
     fn find(&self, hash: u64, column: &[u8]) -> Option<(u32, usize)> {
         let mut place = None;
         let leaf = self.lookup.find(hash, |leaf| {
@@ -234,15 +233,16 @@ impl Many {
         leaf.zip(place)
     }
 
-    /// The place before a column, or behind it.
-    fn place(&self, column: &Name, is_behind: bool) -> Place<'_> {
+    /// The position just before a column, or just after it.
+    fn place(&self, column: &ColumnKey, is_behind: bool) -> Place<'_> {
         let mut up_to = self.order.range(..=column);
         let (from, leaf) = up_to.next_back().expect("there is a leaf for every column");
-        let is_before = |held: &Held| held.column < *column || is_behind && held.column == *column;
+        let is_before =
+            |held: &LeafRow| held.column < *column || is_behind && held.column == *column;
         (from, *leaf, self.leaf(*leaf).rows().partition_point(is_before))
     }
 
-    /// The place behind all rows.
+    /// The position after the last row.
     fn end(&self) -> Place<'_> {
         let (from, leaf) = self.order.last_key_value().expect("there is a leaf for every column");
         (from, *leaf, self.leaf(*leaf).rows().len())
@@ -262,9 +262,9 @@ impl<'a> Iterator for ManyRows<'a> {
                 return Some(held.row());
             }
             let Some((_, leaf)) = self.between.next() else {
-                return self.back.next().map(Held::row);
+                return self.back.next().map(LeafRow::row);
             };
-            self.front = self.leaves[*leaf as usize].rows_at_hand().iter();
+            self.front = self.leaves[*leaf as usize].prefetched_rows().iter();
         }
     }
 }
@@ -276,9 +276,9 @@ impl DoubleEndedIterator for ManyRows<'_> {
                 return Some(held.row());
             }
             let Some((_, leaf)) = self.between.next_back() else {
-                return self.front.next_back().map(Held::row);
+                return self.front.next_back().map(LeafRow::row);
             };
-            self.back = self.leaves[*leaf as usize].rows_at_hand().iter();
+            self.back = self.leaves[*leaf as usize].prefetched_rows().iter();
         }
     }
 }

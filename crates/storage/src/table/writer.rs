@@ -1,11 +1,11 @@
 //! Writing a table: rows come in order, blocks go out, index and filter follow in pieces.
 //!
-//! File: blocks without gaps, then the sealed index and filter. The table does not count before the
-//! manifest names it, so a half written file is no harm.
+//! File: contiguous blocks, then the footer with index and filter. A table is not used until the
+//! manifest lists it, so a half-written file is harmless.
 
 use super::block::BlockBuilder;
-use super::ending::{Ending, PIECE_BYTES};
 use super::filter::Filter;
+use super::footer::{Footer, PIECE_BYTES};
 use super::index::Index;
 use super::{Table, TableInfo, file_name, row_hash, salt};
 use crate::disk::Disk;
@@ -32,12 +32,12 @@ pub(crate) struct TableWriter {
     group_hash: u64,
     index: Index,
     filter: Filter,
-    /// What the filter is to hold of the block that is built.
+    /// The current block's hashes, not yet added to the filter.
     hashes: Vec<u64>,
     buffer: Vec<u8>,
     /// Bytes of the blocks, written or in the buffer.
     len: u64,
-    ending: Option<Ending>,
+    footer: Option<Footer>,
     rows: u64,
 }
 
@@ -63,7 +63,7 @@ impl TableWriter {
             hashes: Vec::new(),
             buffer: Vec::new(),
             len: 0,
-            ending: None,
+            footer: None,
             rows: 0,
         }
     }
@@ -104,9 +104,8 @@ impl TableWriter {
         if self.buffer.len() >= WRITE_BYTES { self.write(disk) } else { Ok(()) }
     }
 
-    /// Goes about so many bytes further with what follows the rows; at least one piece. `Done`
-    /// when the table is durable.
-    pub(crate) fn end_some(
+    /// Writes about `bytes` of the footer, at least one piece. `Done` when the table is durable.
+    pub(crate) fn write_footer_some(
         &mut self,
         disk: &mut dyn Disk,
         bytes: usize,
@@ -117,18 +116,18 @@ impl TableWriter {
         if self.rows == 0 {
             return Ok(Work::Done);
         }
-        let mut ending =
-            self.ending.take().unwrap_or_else(|| Ending::new(&self.index, &self.filter));
+        let mut footer =
+            self.footer.take().unwrap_or_else(|| Footer::new(&self.index, &self.filter));
         let mut pieces_left = 1 + bytes / PIECE_BYTES;
         let mut is_more = true;
         while is_more && pieces_left > 0 {
             pieces_left -= 1;
-            is_more = ending.step(&self.index, &self.filter, &mut self.buffer);
+            is_more = footer.step(&self.index, &self.filter, &mut self.buffer);
             if self.buffer.len() >= WRITE_BYTES {
                 self.write(disk)?;
             }
         }
-        self.ending = Some(ending);
+        self.footer = Some(footer);
         if is_more {
             return Ok(Work::More);
         }
@@ -137,16 +136,16 @@ impl TableWriter {
         Ok(Work::Done)
     }
 
-    /// Returns the table that was ended, or nothing when it has no rows.
+    /// Returns the finished table; `None` if it has no rows.
     pub(crate) fn finish(self) -> Option<Table> {
-        let ending = self.ending?;
+        let footer = self.footer?;
         let info = TableInfo {
             number: self.number,
             age: self.age,
             level: self.level,
             rows: self.rows,
             meta_offset: self.len,
-            meta_len: ending.bytes(),
+            meta_len: footer.bytes(),
         };
         let (name, index, filter) = (self.name, self.index.fitted(), self.filter);
         Some(Table { info, name, index, filter })
@@ -154,7 +153,7 @@ impl TableWriter {
 
     /// Removes what was written.
     pub(crate) fn abandon(self, disk: &mut dyn Disk) {
-        // A file that stays behind is removed at the next opening.
+        // On failure the next open removes the file.
         let _ = disk.remove(&self.name);
     }
 

@@ -1,4 +1,4 @@
-//! Trimming: the oldest entries go, as far as they are seen here.
+//! Trimming: removes the oldest of the locally observed entries.
 //!
 //! A few are removed one by one. Many are hidden at once by one cell with an offset for each
 //! partition; their rows are reclaimed afterwards, a range with each operation. Either way an entry
@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use causality::{Clock, NodeId};
 use codec::{coded_enum, coded_struct};
 
-use super::entries::Place;
+use super::entries::EntryAddress;
 use super::{Merge, Offsets, Stream, StreamId, TRIMMED, raise};
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
@@ -23,7 +23,7 @@ const RECLAIMED_COUNT_MAX: u64 = 1_024;
 /// Which entries stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// The last so many.
+    /// This many of the newest.
     Last(u64),
     /// Those from an id on.
     From(StreamId),
@@ -35,9 +35,10 @@ coded_enum!(Keep { 0 => Last(count), 1 => From(id) });
 pub struct Trim {
     /// Which entries stay at least.
     pub keep: Keep,
-    /// Entries go in blocks of so many, counted from the first one ever added, unless all go.
+    /// Entries are removed in blocks of this size, aligned to the first entry ever added, unless
+    /// all are removed.
     pub step: u64,
-    /// How many go at most.
+    /// The most entries to remove.
     pub limit: u64,
 }
 coded_struct!(Trim { keep, step, limit });
@@ -68,14 +69,14 @@ impl Merge for Trimmed {
     }
 }
 
-/// Says whether a draft leaves entries for [`Stream::reclaim`].
+/// Returns whether a draft leaves entries for [`Stream::reclaim`].
 #[must_use]
 pub fn leaves_trimmed(draft: &Draft) -> bool {
     draft.changes().iter().any(|change| change.column == TRIMMED && change.insert.is_some())
 }
 
 impl<R: ReadCells> Stream<'_, '_, R> {
-    /// Trims, as if an entry with the id `added` were there already; returns how many go.
+    /// Trims as if the entry `added` were already appended; returns how many are removed.
     pub fn trim(
         &mut self,
         Trim { keep, step, limit }: Trim,
@@ -109,10 +110,11 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         let mut trimmed = self.trimmed.clone();
         let Some((&node, &id)) = trimmed.through.first_key_value() else { return Ok(()) };
         let (mut dots, mut count) = (Clock::new(), 0);
-        let mut range: Option<(Place, Place)> = None;
-        let from = Place { id: StreamId::ZERO, node }.column();
+        let mut range: Option<(EntryAddress, EntryAddress)> = None;
+        let from = EntryAddress { id: StreamId::ZERO, node }.column();
         self.cells.scan(self.key, &from, &mut |column, cell| {
-            let place = Place::of(column).filter(|place| place.node == node && place.id <= id);
+            let place =
+                EntryAddress::of(column).filter(|place| place.node == node && place.id <= id);
             let Some(place) = place else { return ReadControl::Stop };
             cell.live.iter().for_each(|version| _ = dots.insert(version.dot));
             range.get_or_insert((place, place)).1 = place;
@@ -147,10 +149,11 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         };
         let Some(last) = last else { return Ok(()) };
         let mut trimmed = self.trimmed.clone();
-        for Place { node, .. } in self.ends(last.id) {
+        for EntryAddress { node, .. } in self.ends(last.id) {
             let id =
                 if node <= last.node { last.id } else { last.id.previous().unwrap_or_default() };
-            let found = self.last_up_to(Place { id, node })?.filter(|tail| tail.place.node == node);
+            let found =
+                self.last_up_to(EntryAddress { id, node })?.filter(|tail| tail.place.node == node);
             raise(&mut trimmed.through, found.iter().map(|tail| (node, tail.place.id)).collect());
         }
         trimmed.count += count;
@@ -173,14 +176,13 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         }
     }
 
-    /// Passes entries from one end while their ids fit, `limit` at most; returns
-    /// how many, and the last of them.
+    /// Scans up to `limit` entries from one end while `fits` holds; returns the count and the last.
     fn pass(
         &mut self,
         toward: Toward,
         limit: u64,
         fits: impl Fn(StreamId) -> bool,
-    ) -> Result<(u64, Option<Place>), TypeError> {
+    ) -> Result<(u64, Option<EntryAddress>), TypeError> {
         let starts = match toward {
             Toward::Up => self.starts(|_| Some(StreamId::ZERO)),
             Toward::Down => self.ends(StreamId::MAX),

@@ -1,0 +1,427 @@
+//! Anti-entropy by operations: one replica sends its clock, the other the missing operations.
+//!
+//! Operations travel in groups: all that the receiver misses on one cell, with the evidence for
+//! every removal. Nothing is ever inferred from absence. The source keeps no session: a receiver
+//! that applied half an answer asks again with its new clock.
+
+use std::collections::BTreeMap;
+
+use causality::{Actor, Clock, Dot, Dots, Millis, Run, Sealed};
+use cells::{Cell, CellAddress, Family, OwnedBody, OwnedCellAddress, OwnedOp};
+use storage::{EntryId, Row, Store};
+use wire::shard::{Group, GroupsGiven, GroupsWanted, Member, Rest, SealedPart};
+
+use crate::anti_entropy::clock_hash::sealed_hash;
+use crate::error::ReplicaError;
+use crate::format::layout::put_group;
+use crate::format::{decode_cell, decode_record, record_cell};
+use crate::mutation::Mutation;
+use crate::read::inspect::entry_id;
+use crate::replica::{Condition, Replica};
+
+/// The result of applying groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Taken {
+    /// The newly applied operations.
+    pub applied: Vec<Dot>,
+    /// How many were already applied.
+    pub known_count: usize,
+    /// Some were refused because their actor is being sealed, so the local cells are incomplete.
+    pub is_refused: bool,
+}
+
+/// The missing dots on each cell, clears first.
+pub(crate) type Missing = BTreeMap<(Order, OwnedCellAddress), Dots>;
+
+/// The dots that a requester has not applied.
+pub(crate) enum Missed {
+    /// The dots, and the local retired actors if the requester's differ.
+    These { dots: Vec<(Actor, Vec<Run>)>, sealed: Option<Sealed> },
+    /// The retired actors differ, and the requester sent only their hash.
+    Unknown,
+}
+
+/// Clears go before what they cover, or their evidence would come too late.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Order {
+    Clear,
+    Cell,
+    /// Wrong, and kept for the suite to catch.
+    AfterCells,
+}
+
+impl Replica {
+    /// Asks for everything missing here.
+    #[must_use]
+    pub fn want_groups(&self, budget: u32, sealed: SealedDetail) -> GroupsWanted {
+        let sealed = match sealed {
+            SealedDetail::Hash => SealedPart::Hash(sealed_hash(&self.state.sealed)),
+            SealedDetail::Whole => SealedPart::Whole(self.state.sealed.clone()),
+        };
+        GroupsWanted {
+            applied: self.state.applied.clone(),
+            sealed,
+            horizon: self.state.horizon,
+            budget,
+        }
+    }
+
+    /// Answers a request for missing operations.
+    ///
+    /// A quarantined replica answers too: every removal it sends is proven.
+    ///
+    /// # Errors
+    /// The store failed, or this replica is in a snapshot sync.
+    pub fn give_groups(
+        &self,
+        store: &mut dyn Store,
+        wanted: &GroupsWanted,
+    ) -> Result<GroupsGiven, ReplicaError> {
+        self.give(store, wanted, None)
+    }
+
+    /// Answers like [`Replica::give_groups`], but leaves out the cells on which only operations
+    /// minted since a moment are missing: those are probably in flight. A cell that is sent is sent
+    /// with all that is missing on it, or its dead versions would come without evidence.
+    ///
+    /// # Errors
+    /// As [`Replica::give_groups`].
+    pub fn give_settled_groups(
+        &self,
+        store: &mut dyn Store,
+        wanted: &GroupsWanted,
+        moment: Millis,
+    ) -> Result<GroupsGiven, ReplicaError> {
+        self.give(store, wanted, Some(moment))
+    }
+
+    fn give(
+        &self,
+        store: &mut dyn Store,
+        wanted: &GroupsWanted,
+        moment: Option<Millis>,
+    ) -> Result<GroupsGiven, ReplicaError> {
+        if self.condition == Condition::Fetching {
+            return Err(ReplicaError::Fetching);
+        }
+        let (missing_dots, sealed_here) = match self.missed(wanted) {
+            Missed::Unknown => return Ok(GroupsGiven::SealedNeeded),
+            Missed::These { dots, sealed } => (dots, sealed),
+        };
+        let is_settled = |dot: Dot| moment.is_none_or(|moment| self.is_before(dot, moment));
+        let mut missing = Missing::new();
+        if missing_dots.iter().any(|(actor, runs)| is_settled(Dot::new(*actor, runs[0].first))) {
+            let Some(found) = self.group_by_cell(store, &missing_dots, |_| true)? else {
+                return Ok(GroupsGiven::StateNeeded);
+            };
+            missing = found;
+            // Clears are always sent: they are the only evidence for the versions they removed.
+            missing.retain(|(order, _), dots| {
+                *order == Order::Clear || dots.iter().any(|dot| is_settled(*dot))
+            });
+        }
+        let (groups, rest) = self.build_groups(store, missing, wanted.budget)?;
+        let horizon = self.state.horizon;
+        Ok(GroupsGiven::Groups { groups, rest, horizon, sealed: sealed_here })
+    }
+
+    /// Computes the dots that a requester has not applied.
+    pub(crate) fn missed(&self, wanted: &GroupsWanted) -> Missed {
+        match &wanted.sealed {
+            SealedPart::Hash(hash) if *hash == sealed_hash(&self.state.sealed) => {
+                let dots = self.state.applied.difference(&wanted.applied);
+                Missed::These { dots, sealed: None }
+            }
+            SealedPart::Hash(_) => Missed::Unknown,
+            SealedPart::Whole(sealed) => {
+                let mut theirs = wanted.applied.clone();
+                sealed.add_to(&mut theirs);
+                let dots = self.state.whole_clock().difference(&theirs);
+                Missed::These { dots, sealed: Some(self.retired()) }
+            }
+        }
+    }
+
+    /// Returns whether any missing operation has been truncated from the log.
+    pub(crate) fn is_any_truncated(&self, missing: &[(Actor, Vec<Run>)]) -> bool {
+        let is_short = |(actor, runs): &(Actor, Vec<Run>)| {
+            runs.first().is_some_and(|run| run.first <= self.state.floor(*actor))
+        };
+        missing.iter().any(is_short) && !self.is_mutated(Mutation::TruncatedMeansSuperseded)
+    }
+
+    /// Applies the groups of an answer, each as one batch.
+    ///
+    /// # Errors
+    /// `NoEvidence` after all groups were tried: everything else was applied.
+    pub fn take_groups(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        horizon: Millis,
+        groups: &[Group],
+    ) -> Result<Taken, ReplicaError> {
+        self.check_serving()?;
+        if horizon <= now {
+            self.advance_horizon(store, horizon)?;
+        }
+        let mut taken = Taken::default();
+        let mut unproven = Vec::new();
+        for group in groups {
+            match self.take_group(store, now, group, &mut taken) {
+                Err(ReplicaError::NoEvidence { dots }) => unproven.extend(dots),
+                other => other?,
+            }
+        }
+        self.seal_completed(store)?;
+        if unproven.is_empty() {
+            Ok(taken)
+        } else {
+            Err(ReplicaError::NoEvidence { dots: unproven })
+        }
+    }
+
+    /// Applies one group. Members that supersede others come first: they leave their evidence in
+    /// the cell's gone dots, and whatever prefix of the batch survives a crash, no version is dead
+    /// without evidence.
+    fn take_group(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        group: &Group,
+        taken: &mut Taken,
+    ) -> Result<(), ReplicaError> {
+        let mut unproven = Vec::new();
+        for member in in_order_of_evidence(&group.members) {
+            if self.state.is_applied(member.dot) {
+                taken.known_count += 1;
+                continue;
+            }
+            match self.check_actor(member.dot) {
+                // Left missing until the actor's sealing round is over.
+                Err(ReplicaError::Frozen { .. }) => {
+                    taken.is_refused = true;
+                    continue;
+                }
+                // A retired actor's dot that no other replica has does not count.
+                Err(ReplicaError::Sealed { .. }) => continue,
+                other => other?,
+            }
+            if self.has_evidence(store, &group.cell, member)? {
+                let op = OwnedOp {
+                    dot: member.dot,
+                    time: member.time,
+                    cell: group.cell.clone(),
+                    removed: member.removed.clone(),
+                    body: member.body.clone(),
+                };
+                self.check_form(&op.borrow())?;
+                self.apply_new(store, now, &op.borrow())?;
+                taken.applied.push(member.dot);
+            } else {
+                unproven.push(member.dot);
+            }
+        }
+        if unproven.is_empty() { Ok(()) } else { Err(ReplicaError::NoEvidence { dots: unproven }) }
+    }
+
+    /// Looks for what may have removed a version that the sender no longer holds.
+    fn has_evidence(
+        &mut self,
+        store: &mut dyn Store,
+        cell: &OwnedCellAddress,
+        member: &Member,
+    ) -> Result<bool, ReplicaError> {
+        let OwnedBody::Dead { expiry } = member.body else { return Ok(true) };
+        if self.is_mutated(Mutation::DeadNeedsNoEvidence) {
+            return Ok(true);
+        }
+        if expiry.is_some_and(|expiry| expiry <= self.state.horizon) {
+            return Ok(true);
+        }
+        self.is_superseded(store, cell.borrow(), member.dot)
+    }
+
+    /// Returns whether an applied operation removed a version that has not arrived yet.
+    pub(crate) fn is_superseded(
+        &self,
+        store: &mut dyn Store,
+        cell: CellAddress<'_>,
+        dot: Dot,
+    ) -> Result<bool, ReplicaError> {
+        let is_clearable = cell.family().is_none_or(Family::is_clearable);
+        if is_clearable && self.clears().cover(cell.key, dot) {
+            return Ok(true);
+        }
+        let row = self.read_row(store, cell)?;
+        let held = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
+        Ok(held.gone.contains(&dot))
+    }
+
+    /// Groups the missing dots by cell, keeping wanted cells; `None` if the log lacks one.
+    pub(crate) fn group_by_cell(
+        &self,
+        store: &mut dyn Store,
+        missing: &[(Actor, Vec<Run>)],
+        is_wanted: impl Fn(CellAddress<'_>) -> bool,
+    ) -> Result<Option<Missing>, ReplicaError> {
+        let mut by_cell = Missing::new();
+        let mut record = Vec::new();
+        if self.is_any_truncated(missing) {
+            return Ok(None);
+        }
+        let is_forgiving = self.is_mutated(Mutation::TruncatedMeansSuperseded);
+        for (actor, runs) in missing {
+            for counter in runs.iter().flat_map(|run| run.first..=run.last) {
+                let id = EntryId { actor: actor.bits(), counter };
+                if !store.entry(self.shard, id, &mut record)? {
+                    if is_forgiving {
+                        continue;
+                    }
+                    return Ok(None);
+                }
+                let cell = record_cell(&record).map_err(|source| self.damaged("record", source))?;
+                if !is_wanted(cell) {
+                    continue;
+                }
+                let order = match cell.family() {
+                    Some(Family::Clear) if self.is_mutated(Mutation::ClearsLast) => {
+                        Order::AfterCells
+                    }
+                    Some(Family::Clear) => Order::Clear,
+                    _ => Order::Cell,
+                };
+                by_cell.entry((order, cell.into())).or_default().push(Dot::new(*actor, counter));
+            }
+        }
+        Ok(Some(by_cell))
+    }
+
+    pub(crate) fn build_groups(
+        &self,
+        store: &mut dyn Store,
+        missing: Missing,
+        budget: u32,
+    ) -> Result<(Vec<Group>, Rest), ReplicaError> {
+        let mut groups = Vec::new();
+        let mut size = 0;
+        let mut rest = Rest::Nothing;
+        for ((_, cell), dots) in missing {
+            if size >= budget as usize {
+                rest = Rest::More;
+                break;
+            }
+            let group = self.build_group(store, cell, &dots)?;
+            size += size_of_group(&group);
+            groups.push(group);
+        }
+        Ok((groups, rest))
+    }
+
+    /// Builds the group of one cell: versions live here travel with their value, others as dead.
+    fn build_group(
+        &self,
+        store: &mut dyn Store,
+        cell: OwnedCellAddress,
+        dots: &Dots,
+    ) -> Result<Group, ReplicaError> {
+        // Untrusted rows are ignored: operations go as they were minted, and the receiver finds
+        // what superseded them in the same group, or has it.
+        let is_trusted = self.condition != Condition::Quarantined;
+        let row = if is_trusted { self.read_row(store, cell.borrow())? } else { vec![0] };
+        let held = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
+        let mut members = Vec::with_capacity(dots.len());
+        let mut record = Vec::new();
+        for dot in dots {
+            let found = store.entry(self.shard, entry_id(*dot), &mut record)?;
+            assert!(found, "the entry was read when the missing dots were sorted");
+            let mut removed = Dots::new();
+            let op = decode_record(*dot, &record, &mut removed)
+                .map_err(|source| self.damaged("record", source))?;
+            let time = op.time;
+            let body = if is_trusted { body_to_send(&op, &held) } else { OwnedOp::from(&op).body };
+            members.push(Member { dot: *dot, time, removed: op.removed.into(), body });
+        }
+        Ok(Group { cell, members })
+    }
+
+    /// Reads a cell's row, empty when there is none.
+    pub(crate) fn read_row(
+        &self,
+        store: &mut dyn Store,
+        cell: CellAddress<'_>,
+    ) -> Result<Vec<u8>, ReplicaError> {
+        let mut group = Vec::new();
+        put_group(cell.key, &mut group);
+        let at = Row { shard: self.shard, group: &group, column: cell.column };
+        Ok(store.get(at)?.map_or_else(|| vec![0], <[u8]>::to_vec))
+    }
+}
+
+/// How a request describes the retired actors.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SealedDetail {
+    /// By hash: the usual case.
+    Hash,
+    /// In full, after the peer replied that the hashes differ.
+    Whole,
+}
+
+fn body_to_send(op: &cells::Op<'_>, held: &Cell<'_>) -> OwnedBody {
+    match &op.body {
+        // A version that arrived dead may have been reinstated since.
+        cells::Body::Insert(_) | cells::Body::Dead { .. } => match held.version(op.dot) {
+            Some(version) => {
+                OwnedBody::Insert { payload: version.payload.into(), expiry: version.expiry }
+            }
+            None => OwnedBody::Dead { expiry: op.body.expiry() },
+        },
+        cells::Body::Remove => OwnedBody::Remove,
+        cells::Body::Clear(covered) => OwnedBody::Clear(covered.as_ref().clone()),
+    }
+}
+
+/// Orders members so that each comes after every member that supersedes it.
+fn in_order_of_evidence(members: &[Member]) -> Vec<&Member> {
+    let mut removers: BTreeMap<Dot, usize> = members.iter().map(|m| (m.dot, 0)).collect();
+    for removed in members.iter().flat_map(|member| &member.removed) {
+        if let Some(count) = removers.get_mut(removed) {
+            *count += 1;
+        }
+    }
+    let by_dot: BTreeMap<Dot, &Member> = members.iter().map(|m| (m.dot, m)).collect();
+    let mut ready: Vec<Dot> =
+        removers.iter().filter(|(_, count)| **count == 0).map(|(dot, _)| *dot).collect();
+    let mut ordered = Vec::with_capacity(members.len());
+    while let Some(dot) = ready.pop() {
+        let member = by_dot[&dot];
+        ordered.push(member);
+        for removed in &member.removed {
+            if let Some(count) = removers.get_mut(removed) {
+                *count -= 1;
+                if *count == 0 {
+                    ready.push(*removed);
+                }
+            }
+        }
+    }
+    // Only a forged group has a cycle; its members stay out.
+    ordered
+}
+
+fn size_of_group(group: &Group) -> usize {
+    let member_size = |member: &Member| {
+        let payload = match &member.body {
+            OwnedBody::Insert { payload, .. } => payload.len(),
+            OwnedBody::Clear(covered) => clock_size(covered),
+            OwnedBody::Remove | OwnedBody::Dead { .. } => 0,
+        };
+        20 + payload + 4 * member.removed.len()
+    };
+    let cell = group.cell.key.len() + group.cell.column.len() + 8;
+    cell + group.members.iter().map(member_size).sum::<usize>()
+}
+
+fn clock_size(clock: &Clock) -> usize {
+    clock.actor_count() * 14 + clock.run_count() * 4
+}

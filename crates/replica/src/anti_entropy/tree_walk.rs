@@ -1,0 +1,57 @@
+//! Finding where two replicas differ: the hash trees are walked, not the rows.
+
+use std::num::NonZeroUsize;
+
+use merkle::{Ask, Tell, Walk, answer};
+use wire::shard::StateSession;
+
+use crate::error::ReplicaError;
+use crate::replica::Replica;
+
+/// The most tree nodes per request, so that replies stay within 16 KiB.
+const NODES_MAX: NonZeroUsize = NonZeroUsize::new(128).expect("not zero");
+
+impl Replica {
+    /// Starts a walk against another replica's tree or snapshot.
+    #[must_use]
+    pub fn start_walk(&self) -> Walk {
+        Walk::new(NODES_MAX)
+    }
+
+    /// Returns the next request of a walk, or `None` when it is finished.
+    #[must_use]
+    pub fn walk_ask(&self, walk: &Walk) -> Option<Ask> {
+        walk.ask(&self.tree)
+    }
+
+    /// Processes the reply to the last request.
+    ///
+    /// # Errors
+    /// The answer does not fit the request; the walk has not moved.
+    pub fn walk_take(&mut self, walk: &mut Walk, tell: &Tell) -> Result<(), ReplicaError> {
+        walk.take(&mut self.tree, tell).map_err(|_| ReplicaError::Unexpected("answer to a walk"))
+    }
+
+    /// Answers a walk over the current tree.
+    ///
+    /// # Errors
+    /// The request is invalid.
+    pub fn walk_answer(&mut self, ask: &Ask) -> Result<Tell, ReplicaError> {
+        let reply = answer(&mut self.tree, ask, NODES_MAX);
+        reply.map_err(|_| ReplicaError::Unexpected("ask of a walk"))
+    }
+
+    /// Answers a walk over a snapshot.
+    ///
+    /// # Errors
+    /// The snapshot is gone, or the request is invalid.
+    pub fn snapshot_answer(
+        &mut self,
+        session: StateSession,
+        ask: &Ask,
+    ) -> Result<Tell, ReplicaError> {
+        let snapshot = self.snapshots.get_mut(session).ok_or(ReplicaError::SnapshotGone)?;
+        let reply = answer(&mut snapshot.tree, ask, NODES_MAX);
+        reply.map_err(|_| ReplicaError::Unexpected("ask of a walk"))
+    }
+}

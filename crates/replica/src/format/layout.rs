@@ -1,0 +1,170 @@
+//! The layout of a replica's rows in its store.
+//!
+//! A client key's group is `keyspace 4 B, key hash 8 B, key`, all sorting bytewise: a keyspace is
+//! one range, and a range of key hashes (a leaf of the hash tree) is one range within it. Groups
+//! too short for a key, and columns outside of [`is_cell_column`], hold derived rows, which are
+//! neither replicated nor part of the digest.
+
+use causality::{Dot, Millis};
+use cells::{CellAddress, Family, KeyAddress, Keyspace};
+use codec::{DecodeError, Reader};
+use storage::{Row, ScanControl, Store, StoreError};
+
+/// The column of a key's metadata row.
+pub(crate) const METADATA_COLUMN: &[u8] = &[0];
+/// The column of a string's register.
+pub(crate) const REGISTER: &[u8] = &[Family::Register as u8];
+
+/// Groups that index the whole shard. They are shorter than the group of any key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Index {
+    /// By expiry: column = expiry 8 B, dot 16 B, cell.
+    Expiry,
+    /// Cells with gone dots: column = cell.
+    Gone,
+    /// By the time at which an expiry record hides a key's data: column = time 8 B, key.
+    KeyExpiry,
+}
+
+const LOCAL_KEYSPACE_SIZE: usize = 4;
+const HASH_SIZE: usize = 8;
+
+/// The bytes before the key in a group.
+pub(crate) const GROUP_PREFIX_SIZE: usize = LOCAL_KEYSPACE_SIZE + HASH_SIZE;
+
+impl Index {
+    pub(crate) const fn group(self) -> &'static [u8] {
+        match self {
+            Self::Expiry => &[0, 0, 0, 0, 1],
+            Self::Gone => &[0, 0, 0, 0, 2],
+            Self::KeyExpiry => &[0, 0, 0, 0, 3],
+        }
+    }
+}
+
+/// Writes the group of a key into `out`, unless it is there; returns the key's hash.
+pub(crate) fn put_group(key: KeyAddress<'_>, out: &mut Vec<u8>) -> u64 {
+    if let Some((held, hash)) = split_group(out)
+        && held == key
+    {
+        debug_assert_eq!(hash, key.hash(), "only groups of keys are put here");
+        return hash;
+    }
+    let hash = key.hash();
+    let mut prefix = [0; GROUP_PREFIX_SIZE];
+    prefix[..LOCAL_KEYSPACE_SIZE].copy_from_slice(&key.keyspace.0.to_be_bytes());
+    prefix[LOCAL_KEYSPACE_SIZE..].copy_from_slice(&hash.to_be_bytes());
+    out.clear();
+    out.reserve(GROUP_PREFIX_SIZE + key.key.len());
+    out.extend_from_slice(&prefix);
+    out.extend_from_slice(key.key);
+    hash
+}
+
+/// The first group of a keyspace whose key hash is at least `hash`.
+pub(crate) fn first_group(keyspace: Keyspace, hash: u64) -> Vec<u8> {
+    let mut group = keyspace.0.to_be_bytes().to_vec();
+    group.extend_from_slice(&hash.to_be_bytes());
+    group
+}
+
+/// The smallest byte string greater than `group`.
+pub(crate) fn successor(group: &[u8]) -> Vec<u8> {
+    [group, &[0]].concat()
+}
+
+/// Visits a row of a key: with the key and its hash, and with its bytes.
+pub(crate) type VisitRow<'v> = dyn FnMut(Row<'_>, (KeyAddress<'_>, u64), &[u8]) -> ScanControl + 'v;
+
+/// Scans the rows of all keys from a group on. Index groups sort within keyspace 0 and are skipped
+/// with one seek each.
+pub(crate) fn scan_keys(
+    store: &mut dyn Store,
+    shard: u16,
+    from: &[u8],
+    visit: &mut VisitRow<'_>,
+) -> Result<(), StoreError> {
+    let mut from = Some(from.to_vec());
+    while let Some(start) = from.take() {
+        store.scan_shard(shard, &start, &mut |row, bytes| match split_group(row.group) {
+            Some(key) => visit(row, key, bytes),
+            None => {
+                from = Some(successor(row.group));
+                ScanControl::Stop
+            }
+        })?;
+    }
+    Ok(())
+}
+
+/// Splits a group into key and key hash; `None` for derived groups.
+pub(crate) fn split_group(group: &[u8]) -> Option<(KeyAddress<'_>, u64)> {
+    let (keyspace, rest) = group.split_first_chunk::<LOCAL_KEYSPACE_SIZE>()?;
+    let (hash, key) = rest.split_first_chunk::<HASH_SIZE>()?;
+    let key = KeyAddress { keyspace: Keyspace(u32::from_be_bytes(*keyspace)), key };
+    Some((key, u64::from_be_bytes(*hash)))
+}
+
+/// Returns whether a column of a client key holds a replicated cell.
+pub(crate) fn is_cell_column(column: &[u8]) -> bool {
+    column.first().is_some_and(|family| (1..0xf0).contains(family))
+}
+
+/// Writes a column of the gone index.
+pub(crate) fn put_gone_column(cell: CellAddress<'_>, out: &mut Vec<u8>) {
+    out.clear();
+    put_index_cell(cell, out);
+}
+
+/// Writes a column of the expiry index: one per version, since versions of one cell may expire
+/// together.
+pub(crate) fn put_expiry_column(
+    expiry: Millis,
+    dot: Dot,
+    cell: CellAddress<'_>,
+    out: &mut Vec<u8>,
+) {
+    out.clear();
+    out.extend_from_slice(&expiry.0.to_be_bytes());
+    out.extend_from_slice(&dot.actor.bits().to_be_bytes());
+    out.extend_from_slice(&dot.counter.to_be_bytes());
+    put_index_cell(cell, out);
+}
+
+/// Writes a column of the key expiry index.
+pub(crate) fn put_key_expiry_column(moment: Millis, key: KeyAddress<'_>, out: &mut Vec<u8>) {
+    out.clear();
+    out.extend_from_slice(&moment.0.to_be_bytes());
+    put_index_cell(CellAddress { key, column: &[] }, out);
+}
+
+/// Reads a column of the key expiry index.
+pub(crate) fn read_key_expiry_column(
+    column: &[u8],
+) -> Result<(Millis, KeyAddress<'_>), DecodeError> {
+    let mut reader = Reader::new(column);
+    let moment = Millis(u64::from_be_bytes(reader.array()?));
+    Ok((moment, read_index_cell(reader.rest())?.key))
+}
+
+fn put_index_cell(cell: CellAddress<'_>, out: &mut Vec<u8>) {
+    out.extend_from_slice(&cell.key.keyspace.0.to_be_bytes());
+    codec::put_slice(out, cell.key.key);
+    out.extend_from_slice(cell.column);
+}
+
+/// Reads a column of the expiry index.
+pub(crate) fn read_expiry_column(column: &[u8]) -> Result<(Millis, CellAddress<'_>), DecodeError> {
+    let mut reader = Reader::new(column);
+    let expiry = Millis(u64::from_be_bytes(reader.array()?));
+    reader.take(16)?;
+    Ok((expiry, read_index_cell(reader.rest())?))
+}
+
+/// Reads a column of the gone index, or the cell part of another index's column.
+pub(crate) fn read_index_cell(column: &[u8]) -> Result<CellAddress<'_>, DecodeError> {
+    let mut reader = Reader::new(column);
+    let keyspace = u32::from_be_bytes(reader.array()?);
+    let key = reader.slice("key", usize::MAX)?;
+    Ok(CellAddress::new(Keyspace(keyspace), key, reader.rest()))
+}

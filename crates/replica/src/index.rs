@@ -1,0 +1,9 @@
+//! Data derived from the cells. It is local: neither replicated nor part of the digest.
+
+mod counter_fields;
+mod expiry;
+pub(crate) mod key_metadata;
+pub(crate) mod ranks;
+mod rebuild;
+pub(crate) mod scores;
+pub(crate) mod totals;

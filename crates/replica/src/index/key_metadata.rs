@@ -1,0 +1,148 @@
+//! The metadata of a key: how many cells of each family have live versions, and how many members a
+//! sorted set has.
+//!
+//! Derived and local: it gives a key's types and cardinalities without a scan. A key that is only a
+//! plain string has no metadata row, so that the commonest write touches one row.
+//!
+//! ```text
+//! count x (family 1 B, live cells varint), families ascending, no zero counts;
+//! first byte of the index's columns instead of a family: members with a score;
+//! 0xf1: versions of fields that have an expiry;
+//! 0xf2: one more than the fields that have only increments; absent if they were not counted
+//! ```
+
+use cells::Family;
+use cells::types::counter::Part;
+use codec::{DecodeError, Reader, put_varint};
+use smallvec::SmallVec;
+
+use crate::format::COUNTER_MAX;
+use crate::index::scores::SCORE_COLUMN;
+
+/// The tag under which field versions with an expiry are counted.
+pub(crate) const EXPIRING_FIELDS: u8 = 0xf1;
+
+const COUNTER_FIELDS: u8 = 0xf2;
+
+/// Counts of cells with live versions, by family.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KeyMetadata {
+    counts: SmallVec<[(u8, u64); 4]>,
+}
+
+/// Whether a key exists according to its metadata row, ignoring expiry and the string's register.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Existence {
+    Absent,
+    Present,
+    /// There are increments, and floors that may hide them.
+    Unsure,
+}
+
+/// Whether a live version of this family is enough to make its key exist.
+pub(crate) const fn is_element(family: Family) -> bool {
+    family.is_clearable()
+        && !matches!(family, Family::Clear | Family::KeyExpiry | Family::StreamMark)
+}
+
+impl KeyMetadata {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let mut metadata = Self::default();
+        while !reader.is_empty() {
+            let (family, count) = (reader.byte()?, reader.varint()?);
+            if count == 0
+                || count > COUNTER_MAX
+                || metadata.counts.last().is_some_and(|(last, _)| *last >= family)
+            {
+                return Err(DecodeError::Inconsistent("head"));
+            }
+            metadata.counts.push((family, count));
+        }
+        Ok(metadata)
+    }
+
+    /// Reads the count of a key that has one kind of cells.
+    pub(crate) fn only(bytes: &[u8]) -> Option<(u8, u64)> {
+        let mut reader = Reader::new(bytes);
+        let only = (reader.byte().ok()?, reader.varint().ok()?);
+        reader.is_empty().then_some(only)
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        out.clear();
+        for (family, count) in &self.counts {
+            out.push(*family);
+            put_varint(out, *count);
+        }
+    }
+
+    pub(crate) fn count(&self, family: Family) -> u64 {
+        self.count_of(family as u8)
+    }
+
+    /// Returns the families of which there are live versions; the string's register is not counted.
+    pub(crate) fn families(&self) -> impl Iterator<Item = Family> {
+        self.counts.iter().filter_map(|(kind, _)| Family::from_byte(*kind))
+    }
+
+    pub(crate) fn existence(&self) -> Existence {
+        let of = |family: Family| match Part::of_count(family) {
+            Some(part) if self.count(part.floor()) > 0 => Existence::Unsure,
+            Some(_) => Existence::Present,
+            None if is_element(family) => Existence::Present,
+            None => Existence::Absent,
+        };
+        let has_any = |existence| self.families().any(|family| of(family) == existence);
+        let found = [Existence::Present, Existence::Unsure].into_iter().find(|one| has_any(*one));
+        found.unwrap_or(Existence::Absent)
+    }
+
+    fn count_of(&self, kind: u8) -> u64 {
+        self.counts.iter().find(|(held, _)| *held == kind).map_or(0, |(_, count)| *count)
+    }
+
+    /// Whether some of the fields that are counted may have expired.
+    pub(crate) fn has_expiring_fields(&self) -> bool {
+        self.count_of(EXPIRING_FIELDS) > 0
+    }
+
+    /// Returns how many rows the index by score has.
+    pub(crate) fn count_scores(&self) -> u64 {
+        self.count_of(SCORE_COLUMN)
+    }
+
+    /// The number of fields that have increments and no register, if they were counted.
+    pub(crate) fn counter_fields(&self) -> Option<u64> {
+        self.count_of(COUNTER_FIELDS).checked_sub(1)
+    }
+
+    pub(crate) fn set_counter_fields(&mut self, count: Option<u64>) {
+        // It sorts after all other kinds.
+        self.counts.retain(|(kind, _)| *kind != COUNTER_FIELDS);
+        self.counts.extend(count.map(|count| (COUNTER_FIELDS, count + 1)));
+    }
+
+    /// Notes that one more cell of a family has live versions.
+    pub(crate) fn raise(&mut self, family: u8) {
+        match self.counts.binary_search_by_key(&family, |(held, _)| *held) {
+            Ok(at) => self.counts[at].1 += 1,
+            Err(at) => self.counts.insert(at, (family, 1)),
+        }
+    }
+
+    /// Decrements a family's count; an error if it is zero.
+    pub(crate) fn lower(&mut self, family: u8) -> Result<(), DecodeError> {
+        let at = self.counts.binary_search_by_key(&family, |(held, _)| *held);
+        let Ok(at) = at else { return Err(DecodeError::Inconsistent("head")) };
+        self.counts[at].1 -= 1;
+        if self.counts[at].1 == 0 {
+            self.counts.remove(at);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.counts.is_empty()
+    }
+}

@@ -1,0 +1,309 @@
+//! How much a replica holds: how many keys there are, by keyspace, and how many bytes.
+//!
+//! Both are updated on every change and recomputed when a replica is opened; they are never stored.
+//! The key count ignores expiry: expired keys that are still stored are found in the expiry indexes
+//! and subtracted on request.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use causality::{Millis, SKEW_BOUND_MS};
+use cells::types::key;
+use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
+use storage::{Row, Store};
+
+use crate::error::ReplicaError;
+use crate::format::decode_cell;
+use crate::format::layout::METADATA_COLUMN;
+use crate::index::key_metadata::{Existence, KeyMetadata, is_element};
+use crate::replica::Replica;
+use crate::write::edit::{CellSummary, Edit, Listed};
+
+/// The most expired keys subtracted from a shard's key count. Any more are counted until their rows
+/// are removed, which takes seconds.
+const EXPIRED_MAX: usize = 4_096;
+
+/// With more keys than this, a range deletion is cheaper than deleting each.
+const MANY_KEYS: u64 = 256;
+
+/// A replica's key, byte and cell counts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Totals {
+    keys: BTreeMap<Keyspace, u64>,
+    bytes: u64,
+    /// Cells that hold floors of counters.
+    floors: u64,
+    /// Cells that clears do not cover: counters and their floors.
+    unclearable: u64,
+}
+
+/// Whether a key exists, ignoring expiry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct KeyStatus {
+    pub(crate) exists: bool,
+    /// It may have an expiry record.
+    may_expire: bool,
+}
+
+/// Computes [`Totals`] from a scan of all rows.
+#[derive(Debug, Default)]
+pub(crate) struct TotalsBuilder {
+    totals: Totals,
+    /// The current key.
+    key: Option<(Keyspace, Vec<u8>)>,
+    metadata: KeyMetadata,
+    has_register: bool,
+    /// Keys whose existence the metadata alone does not decide.
+    unsure: Vec<(Keyspace, Vec<u8>)>,
+}
+
+impl Totals {
+    pub(crate) fn note_key(&mut self, keyspace: Keyspace, listed: Listed) {
+        let count = self.keys.entry(keyspace).or_default();
+        match listed {
+            Listed::Yes => *count += 1,
+            // Saturating: corrupt rows can make the count wrong until a scrub detects it.
+            Listed::No => *count = count.saturating_sub(1),
+        }
+    }
+
+    /// Picks a random non-empty client keyspace.
+    pub(crate) fn random_keyspace(&self, chance: u64) -> Option<Keyspace> {
+        let clients = self.keys.iter().filter(|(keyspace, _)| **keyspace != Keyspace::OWN);
+        let held: Vec<_> = clients.filter(|(_, count)| **count > 0).collect();
+        let at = chance.checked_rem(held.len() as u64)?;
+        held.get(usize::try_from(at).ok()?).map(|(keyspace, _)| **keyspace)
+    }
+
+    /// Records that a cell became live or empty.
+    pub(crate) fn note_cell(&mut self, family: Family, listed: Listed) {
+        let (floor, unclearable) =
+            (u64::from(family.is_floor()), u64::from(!family.is_clearable()));
+        (self.floors, self.unclearable) = match listed {
+            Listed::Yes => (self.floors + floor, self.unclearable + unclearable),
+            Listed::No => {
+                (self.floors.saturating_sub(floor), self.unclearable.saturating_sub(unclearable))
+            }
+        };
+    }
+
+    /// Whether a keyspace has nearly all keys, and the replica has only clearable cells.
+    pub(crate) fn is_nearly_all(&self, keyspace: Keyspace) -> bool {
+        let others = self.keys.iter().filter(|(held, _)| **held != keyspace);
+        let others: u64 = others.map(|(_, count)| count).sum();
+        let count = self.keys.get(&keyspace).copied().unwrap_or(0);
+        self.unclearable == 0 && count > MANY_KEYS && others < MANY_KEYS
+    }
+
+    /// Whether any cell holds the floor of a counter.
+    pub(crate) const fn has_floors(&self) -> bool {
+        self.floors > 0
+    }
+
+    pub(crate) const fn has_counters(&self) -> bool {
+        self.unclearable > 0
+    }
+
+    /// Records a change of the size of a cell.
+    pub(crate) const fn note_bytes(&mut self, before: u64, after: u64) {
+        self.bytes = (self.bytes + after).saturating_sub(before);
+    }
+}
+
+/// The size of a cell's key, column and values; 0 without a live version.
+pub(crate) fn bytes_of(address: CellAddress<'_>, cell: &Cell<'_>) -> u64 {
+    if cell.live.is_empty() {
+        return 0;
+    }
+    let values: usize = cell.live.iter().map(|version| version.payload.len()).sum();
+    (address.key.key.len() + address.column.len() + values) as u64
+}
+
+impl TotalsBuilder {
+    /// Counts the next cell, in store order.
+    pub(crate) fn see(&mut self, address: CellAddress<'_>, cell: &Cell<'_>) {
+        let CellAddress { key, column } = address;
+        let is_same = self.key.as_ref().is_some_and(|(keyspace, held)| {
+            *keyspace == key.keyspace && held.as_slice() == key.key
+        });
+        if !is_same {
+            self.end_key();
+            self.key = Some((key.keyspace, key.key.to_vec()));
+        }
+        if cell.live.is_empty() {
+            return;
+        }
+        self.totals.bytes += bytes_of(address, cell);
+        match address.family() {
+            Some(Family::Register) => self.has_register = true,
+            _ => self.metadata.raise(column[0]),
+        }
+        if let Some(family) = address.family() {
+            self.totals.note_cell(family, Listed::Yes);
+        }
+    }
+
+    fn end_key(&mut self) {
+        let (metadata, has_register) =
+            (std::mem::take(&mut self.metadata), std::mem::take(&mut self.has_register));
+        let Some(key) = self.key.take() else { return };
+        match metadata.existence() {
+            Existence::Unsure if !has_register => self.unsure.push(key),
+            Existence::Absent if !has_register => {}
+            _ => self.totals.note_key(key.0, Listed::Yes),
+        }
+    }
+}
+
+impl Replica {
+    pub(crate) fn finish_count(&self, store: &mut dyn Store, mut builder: TotalsBuilder) -> Totals {
+        builder.end_key();
+        let TotalsBuilder { mut totals, unsure, .. } = builder;
+        let mut reader = self.stored_reader(store);
+        for (keyspace, key) in unsure {
+            if key::exists(&mut reader, KeyAddress { keyspace, key: &key }).unwrap_or(true) {
+                totals.note_key(keyspace, Listed::Yes);
+            }
+        }
+        totals
+    }
+
+    /// Returns how many keys of a keyspace exist at `now`.
+    ///
+    /// # Errors
+    /// The store failed, or rows are malformed.
+    pub fn count_keys(
+        &self,
+        store: &mut dyn Store,
+        keyspace: Keyspace,
+        now: Millis,
+    ) -> Result<u64, ReplicaError> {
+        let stored = self.key_count_of(keyspace);
+        // A key that expired and then got a new expiry is indexed up to this much later.
+        let until = now.plus(SKEW_BOUND_MS);
+        let ending = self.expirations(store, (None, until), EXPIRED_MAX)?.into_iter();
+        let ending: BTreeSet<_> = ending.map(|ending| (ending.keyspace, ending.key)).collect();
+        let mut reader = self.reader(store, now);
+        let mut ended = 0;
+        for (_, key) in ending.iter().filter(|(of, _)| *of == keyspace) {
+            let shows = key::exists(&mut reader, KeyAddress { keyspace, key }).unwrap_or(true);
+            ended += u64::from(!shows);
+        }
+        Ok(stored.saturating_sub(ended))
+    }
+
+    /// Returns the number of keys in all keyspaces, including expired ones that are still stored.
+    #[must_use]
+    pub fn key_count(&self) -> u64 {
+        self.totals.keys.values().sum()
+    }
+
+    /// Like [`Self::key_count`], for one keyspace.
+    #[must_use]
+    pub fn key_count_of(&self, keyspace: Keyspace) -> u64 {
+        self.totals.keys.get(&keyspace).copied().unwrap_or_default()
+    }
+
+    /// Returns how many bytes of keys, columns and values are stored.
+    #[must_use]
+    pub const fn data_bytes(&self) -> u64 {
+        self.totals.bytes
+    }
+
+    /// Returns whether a key exists before an edit; `None` if the edit cannot change that.
+    pub(crate) fn key_status_before(
+        &self,
+        store: &mut dyn Store,
+        address: CellAddress<'_>,
+        group: &[u8],
+        edit: &Edit,
+    ) -> Result<Option<KeyStatus>, ReplicaError> {
+        let is_same = edit.before.live == edit.after.live;
+        let may_matter = match address.family() {
+            None | Some(Family::Clear | Family::KeyExpiry) => false,
+            // An increment may outgrow its floor, and a floor may hide it.
+            Some(family) if !family.is_clearable() => {
+                !is_same || self.may_have_floors(store, group)?
+            }
+            Some(_) => !is_same,
+        };
+        let key_status = || self.key_status(store, address, group, edit.before);
+        may_matter.then(key_status).transpose()
+    }
+
+    /// Updates the key count and the key expiry index if an edit created or deleted the key.
+    pub(crate) fn update_key_count(
+        &mut self,
+        store: &mut dyn Store,
+        (address, group): (CellAddress<'_>, &[u8]),
+        before: KeyStatus,
+        after: CellSummary,
+    ) -> Result<(), ReplicaError> {
+        let after = self.key_status(store, address, group, after)?;
+        if before.exists == after.exists {
+            return Ok(());
+        }
+        let listed = if after.exists { Listed::Yes } else { Listed::No };
+        self.totals.note_key(address.key.keyspace, listed);
+        if before.may_expire || after.may_expire {
+            self.index_key_expiry(store, address.key, group, listed)?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a key exists, ignoring expiry, given the state of one of its cells.
+    pub(crate) fn key_status(
+        &self,
+        store: &mut dyn Store,
+        address: CellAddress<'_>,
+        group: &[u8],
+        presence: CellSummary,
+    ) -> Result<KeyStatus, ReplicaError> {
+        let family = address.family();
+        if presence.live && family.is_some_and(is_element) {
+            return Ok(KeyStatus { exists: true, may_expire: false });
+        }
+        let metadata = self.read_metadata(store, group)?;
+        let exists = match metadata.existence() {
+            Existence::Present => true,
+            Existence::Absent if family == Some(Family::Register) => false,
+            Existence::Absent => self.has_register(store, group)?,
+            // A key with malformed cells counts as existing.
+            Existence::Unsure => {
+                key::exists(&mut self.stored_reader(store), address.key).unwrap_or(true)
+            }
+        };
+        Ok(KeyStatus { exists, may_expire: metadata.count(Family::KeyExpiry) > 0 })
+    }
+
+    /// Whether a key has increments that a floor may hide.
+    fn may_have_floors(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {
+        if !self.totals.has_floors() {
+            return Ok(false);
+        }
+        // Most counter keys have a single family.
+        let is_alone = match store.opening(self.shard, group) {
+            Some([Some((METADATA_COLUMN, metadata)), _]) => KeyMetadata::only(metadata).is_some(),
+            _ => false,
+        };
+        Ok(!is_alone && self.read_metadata(store, group)?.existence() == Existence::Unsure)
+    }
+
+    fn has_register(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {
+        let column = [Family::Register as u8];
+        let Some(bytes) = store.get(Row { shard: self.shard, group, column: &column })? else {
+            return Ok(false);
+        };
+        let cell = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
+        Ok(!cell.live.is_empty())
+    }
+
+    pub(crate) fn read_metadata(
+        &self,
+        store: &mut dyn Store,
+        group: &[u8],
+    ) -> Result<KeyMetadata, ReplicaError> {
+        let at = Row { shard: self.shard, group, column: METADATA_COLUMN };
+        let Some(bytes) = store.get(at)? else { return Ok(KeyMetadata::default()) };
+        KeyMetadata::decode(bytes).map_err(|source| self.damaged("head", source))
+    }
+}

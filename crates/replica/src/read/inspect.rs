@@ -1,0 +1,105 @@
+//! Read-only access to raw cells and log entries, for tracing and for checkers.
+
+use causality::{Dot, Dots, HybridTime};
+use cells::{Body, Cell, CellAddress, OwnedOp};
+use storage::{EntryId, ScanControl, Store};
+
+use crate::error::ReplicaError;
+use crate::format::layout::{is_cell_column, scan_keys};
+use crate::format::{decode_cell, decode_record};
+use crate::replica::Replica;
+use crate::tracking::conflicts::{Conflict, Conflicts};
+use crate::write::pending_clears::Clear;
+
+/// The id of an operation's record in the log.
+pub(crate) fn entry_id(dot: Dot) -> EntryId {
+    EntryId { actor: dot.actor.bits(), counter: dot.counter }
+}
+
+impl Replica {
+    /// Visits every cell with its live versions and gone dots, in store order.
+    ///
+    /// # Errors
+    /// A row is malformed or the store failed.
+    pub fn for_each_cell(
+        &self,
+        store: &mut dyn Store,
+        visit: &mut dyn FnMut(CellAddress<'_>, &Cell<'_>),
+    ) -> Result<(), ReplicaError> {
+        self.for_each_row(store, &mut |address, _, cell| visit(address, cell))
+    }
+
+    /// Returns when an operation was minted, as long as the log holds it.
+    ///
+    /// # Errors
+    /// The record is malformed or the store failed.
+    pub fn time_of(
+        &self,
+        store: &mut dyn Store,
+        dot: Dot,
+    ) -> Result<Option<HybridTime>, ReplicaError> {
+        let mut record = Vec::new();
+        if !store.entry(self.shard, entry_id(dot), &mut record)? {
+            return Ok(None);
+        }
+        let mut removed = Dots::new();
+        let op = decode_record(dot, &record, &mut removed)
+            .map_err(|source| self.damaged("record", source))?;
+        Ok(Some(op.time))
+    }
+
+    /// Returns the counts of concurrent writes.
+    #[must_use]
+    pub const fn conflicts(&self) -> Conflicts {
+        self.conflict_log.counts()
+    }
+
+    /// Returns the most recent conflicts, oldest first.
+    pub fn last_conflicts(&self) -> impl Iterator<Item = &Conflict> {
+        self.conflict_log.last()
+    }
+
+    /// Returns the clears that cover versions which have not arrived yet.
+    pub fn outstanding_clears(&self) -> impl Iterator<Item = &Clear> {
+        self.clears().iter()
+    }
+
+    /// Reads an operation from the log; `None` if it was truncated or arrived without its value.
+    ///
+    /// # Errors
+    /// The record is malformed or the store failed.
+    pub fn logged(&self, store: &mut dyn Store, dot: Dot) -> Result<Option<OwnedOp>, ReplicaError> {
+        let (mut record, mut removed) = (Vec::new(), Dots::new());
+        if !store.entry(self.shard, entry_id(dot), &mut record)? {
+            return Ok(None);
+        }
+        let op = decode_record(dot, &record, &mut removed)
+            .map_err(|source| self.damaged("record", source))?;
+        let is_whole = !matches!(op.body, Body::Dead { .. });
+        Ok(is_whole.then(|| OwnedOp::from(&op)))
+    }
+
+    pub(crate) fn for_each_row(
+        &self,
+        store: &mut dyn Store,
+        visit: &mut dyn FnMut(CellAddress<'_>, u64, &Cell<'_>),
+    ) -> Result<(), ReplicaError> {
+        let mut failed = Ok(());
+        scan_keys(store, self.shard, &[], &mut |row, (key, key_hash), bytes| {
+            if !is_cell_column(row.column) {
+                return ScanControl::Continue;
+            }
+            match decode_cell(bytes) {
+                Ok(cell) => {
+                    visit(CellAddress { key, column: row.column }, key_hash, &cell);
+                    ScanControl::Continue
+                }
+                Err(source) => {
+                    failed = Err(self.damaged("row", source));
+                    ScanControl::Stop
+                }
+            }
+        })?;
+        failed
+    }
+}

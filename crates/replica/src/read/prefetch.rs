@@ -1,0 +1,70 @@
+//! Prefetching: loads the rows of upcoming operations into the CPU cache in one batch.
+
+use cells::types::Item;
+use cells::{CellAddress, KeyAddress};
+use smallvec::SmallVec;
+use storage::{ByShard, Entry, Row, Store};
+
+use crate::format::layout::put_group;
+use crate::format::record_cell;
+use crate::replica::Replica;
+
+/// The most rows that are fetched at once.
+const ROWS_MAX: usize = 32;
+
+/// How many log entries to prefetch at a time during replay.
+pub const ENTRIES_AHEAD: usize = 16;
+
+/// An upcoming access.
+#[derive(Clone, Copy, Debug)]
+pub enum Ahead<'a> {
+    /// An item of a key.
+    Item {
+        /// The key.
+        key: KeyAddress<'a>,
+        /// The item accessed.
+        item: Item<'a>,
+        /// Whether it is written too.
+        is_write: bool,
+    },
+    /// A cell that is written.
+    Cell(CellAddress<'a>),
+}
+
+/// Prefetches the rows of upcoming accesses and, for writes, their hash tree leaves.
+pub fn prefetch<'a>(
+    store: &dyn Store,
+    replicas: &ByShard<Replica>,
+    ahead: impl Iterator<Item = (u16, Ahead<'a>)>,
+) {
+    let (mut group, mut column) = (Vec::new(), Vec::new());
+    let mut written: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
+    // Empty while the store is too small to gain from prefetching.
+    let rows = ahead.take(ROWS_MAX).map_while(|(shard, ahead)| {
+        let (hash, column, is_write) = match ahead {
+            Ahead::Item { key, item, is_write } => {
+                item.put_column(&mut column);
+                (put_group(key, &mut group), &column[..], is_write)
+            }
+            Ahead::Cell(cell) => (put_group(cell.key, &mut group), cell.column, true),
+        };
+        let row = store.prefetched(Row { shard, group: &group, column })?;
+        written.extend(is_write.then_some((shard, hash)));
+        Some(row)
+    });
+    let rows: SmallVec<[_; ROWS_MAX]> = rows.collect();
+    for (shard, hash) in written {
+        if let Some(replica) = replicas.get(shard) {
+            replica.tree.fetch(hash);
+        }
+    }
+    store.fetch(&rows);
+}
+
+/// Prefetches the rows of the log entries that are replayed next.
+pub fn prefetch_entries(store: &dyn Store, replicas: &ByShard<Replica>, entries: &[Entry]) {
+    let cells = entries
+        .iter()
+        .filter_map(|entry| Some((entry.shard, Ahead::Cell(record_cell(&entry.record).ok()?))));
+    prefetch(store, replicas, cells);
+}

@@ -1,0 +1,304 @@
+//! Verification: the digest recomputed from the rows, and versions reinstated after a loss.
+//!
+//! Two replicas with equal clocks and horizons must have equal digests. If they do not, one has
+//! lost rows, and the repair is union, never deletion: a version that one holds live and the other
+//! does not, under equal clocks, was removed by no operation. The clocks need only agree on that
+//! version's cell: the log shows which cells are touched by the operations that the source lacks.
+
+use causality::{Clock, HybridTime, Millis};
+use cells::{CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
+use merkle::{Digest, Tree};
+use storage::{EntryId, Store};
+use wire::shard::{Reinstate, StateVersion, Summary};
+
+use crate::error::ReplicaError;
+use crate::format::{decode_cell, record_cell};
+use crate::index::totals::{Totals, TotalsBuilder};
+use crate::mutation::Mutation;
+use crate::replica::{Condition, Replica};
+use crate::write::edit::gone_digest;
+
+/// What a scrub found. Anything but `Sound` quarantines the replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scrubbed {
+    /// The rows match the digests.
+    Sound,
+    /// The live versions do not match their digest; the gone dots are intact.
+    VersionsLost,
+    /// Gone dots were lost, or unapplied versions are live, so deleted data may have been
+    /// resurrected. The replica must be rebuilt from peers.
+    Untrusted,
+}
+
+/// The most operations unknown to the source that are searched for one version: a source that lacks
+/// more must catch up first.
+const UNKNOWN_COUNT_MAX: u64 = 256;
+
+/// Digests and counts recomputed from the rows.
+#[derive(Debug, Default)]
+struct Sums {
+    tree: Tree,
+    digest: u128,
+    element_count: u64,
+    gone_digest: u128,
+    /// Live versions that were never applied here: rows of another time, or damaged ones.
+    unknown_count: u64,
+    newest: HybridTime,
+    totals: Totals,
+}
+
+impl Replica {
+    /// Recomputes the digests from every row, and quarantines the replica when they differ.
+    ///
+    /// # Errors
+    /// A row cannot be read; the replica is quarantined then too.
+    pub fn scrub(&mut self, store: &mut dyn Store) -> Result<Scrubbed, ReplicaError> {
+        let sums = self.sum_rows(store).inspect_err(|_| self.quarantine())?;
+        let found = self.judge(&sums);
+        match found {
+            Scrubbed::Sound => (self.tree, self.totals) = (sums.tree, sums.totals),
+            Scrubbed::VersionsLost | Scrubbed::Untrusted => {
+                self.quarantine();
+            }
+        }
+        Ok(found)
+    }
+
+    /// Accepts the rows of a quarantined replica that has lost versions: the digest is recomputed
+    /// from them. Versions that others still hold come back by reinstatement, since equal clocks
+    /// will then show unequal digests. Until [`Replica::confirm`] this replica is not a source for
+    /// snapshot sync.
+    ///
+    /// # Errors
+    /// A row cannot be read, or the rows are not to be trusted: it stays quarantined.
+    pub fn accept_rows(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+        if self.judge(&self.sum_rows(store)?) == Scrubbed::Untrusted {
+            return Err(ReplicaError::Quarantined);
+        }
+        self.reindex(store)?;
+        // Keys are counted by their metadata, so the totals are summed afterwards.
+        let sums = self.sum_rows(store)?;
+        (self.tree, self.totals) = (sums.tree, sums.totals);
+        self.state.digest = sums.digest;
+        self.state.element_count = sums.element_count;
+        self.state.has_losses = true;
+        if self.condition == Condition::Quarantined {
+            self.condition = Condition::Serving;
+        }
+        Ok(())
+    }
+
+    /// Compares with a peer that has no losses of its own: equal clocks, horizons and digests prove
+    /// that everything lost here is back. Returns whether the two are equal.
+    pub fn confirm(&mut self, peer: &Summary) -> bool {
+        let is_equal = *peer == self.summary();
+        if is_equal {
+            self.state.has_losses = false;
+        }
+        is_equal
+    }
+
+    /// Marks all losses as repaired: a peer without losses equals this replica, or no other owner
+    /// holds more.
+    pub const fn all_is_back(&mut self) {
+        self.state.has_losses = false;
+    }
+
+    /// Returns whether the replica is quarantined or has unrepaired losses.
+    #[must_use]
+    pub fn is_in_doubt(&self) -> bool {
+        self.condition == Condition::Quarantined || self.state.has_losses
+    }
+
+    /// Returns whether versions were lost here and may not all be restored.
+    #[must_use]
+    pub const fn has_losses(&self) -> bool {
+        self.state.has_losses
+    }
+
+    /// Drops all data: the last resort for untrusted rows. Peers must first have fetched the
+    /// operations that only this replica has, which it serves from its log even in quarantine. Its
+    /// actor must have minted nothing here, or dots would be reused.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn empty(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+        assert!(self.state.counters(self.me).is_empty(), "an emptied replica has a new name");
+        store.drop_shard(self.shard)?;
+        *self = Self::open(self.shard, self.me, self.settings, store)?;
+        Ok(())
+    }
+
+    /// A broken replica stays broken: only opening it again helps.
+    fn quarantine(&mut self) {
+        if self.condition != Condition::Broken {
+            self.condition = Condition::Quarantined;
+        }
+    }
+
+    const fn judge(&self, sums: &Sums) -> Scrubbed {
+        if sums.gone_digest != self.state.gone_digest || sums.unknown_count > 0 {
+            Scrubbed::Untrusted
+        } else if sums.digest != self.state.digest || sums.element_count != self.state.element_count
+        {
+            Scrubbed::VersionsLost
+        } else {
+            Scrubbed::Sound
+        }
+    }
+
+    /// Returns a version for a peer that has lost it.
+    ///
+    /// # Errors
+    /// The store failed, or the version is not live here.
+    pub fn give_back(
+        &self,
+        store: &mut dyn Store,
+        cell: &OwnedCellAddress,
+        dot: causality::Dot,
+    ) -> Result<Reinstate, ReplicaError> {
+        self.check_serving()?;
+        let bytes = self.read_row(store, cell.borrow())?;
+        let held = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+        let version = held
+            .version(dot)
+            .ok_or(ReplicaError::NotReinstated { dot, why: "the giver does not hold it" })?;
+        let version = StateVersion {
+            dot,
+            time: version.time,
+            expiry: version.expiry,
+            payload: Some(version.payload.into()),
+        };
+        Ok(Reinstate { clock: self.state.whole_clock(), cell: cell.clone(), version })
+    }
+
+    /// Reinstates a version that was lost here. Legal only if the source still held the version and
+    /// knew everything that was done to its cell here: then no operation known here removed it.
+    ///
+    /// # Errors
+    /// `NotReinstated` when a condition fails; nothing was changed.
+    pub fn reinstate(
+        &mut self,
+        store: &mut dyn Store,
+        given: &Reinstate,
+    ) -> Result<(), ReplicaError> {
+        self.check_serving()?;
+        let dot = given.version.dot;
+        let refuse = |why| Err(ReplicaError::NotReinstated { dot, why });
+        let Some(payload) = given.version.payload.as_deref() else {
+            return refuse("it came without its value");
+        };
+        if !self.state.is_applied(dot) {
+            return refuse("it was never applied here");
+        }
+        if !self.is_mutated(Mutation::ReinstatedUnproven)
+            && self.may_be_removed(store, given.cell.borrow(), &given.clock)?
+        {
+            return refuse("the giver does not know all that was done to its cell");
+        }
+        if given.version.expiry.is_some_and(|expiry: Millis| expiry <= self.state.horizon) {
+            return refuse("it has expired");
+        }
+        let bytes = self.read_row(store, given.cell.borrow())?;
+        let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+        if old.version(dot).is_some() {
+            return refuse("it is not lost here");
+        }
+        let mut new = old.clone();
+        let (time, expiry) = (given.version.time, given.version.expiry);
+        new.put(Version { dot, time, expiry, payload });
+        self.replace_cell(store, given.cell.borrow(), &old, &new)
+    }
+
+    /// Returns whether a version of a cell may have been removed here by an operation that is not
+    /// in a clock. Operations in that clock did not remove it: the clock's sender still held the
+    /// version.
+    pub(crate) fn may_be_removed(
+        &self,
+        store: &mut dyn Store,
+        cell: CellAddress<'_>,
+        clock: &Clock,
+    ) -> Result<bool, ReplicaError> {
+        let unknown = self.state.whole_clock().difference(clock);
+        let count = unknown.iter().flat_map(|(_, runs)| runs).map(|run| run.last - run.first + 1);
+        if count.fold(0, u64::saturating_add) > UNKNOWN_COUNT_MAX {
+            return Ok(true);
+        }
+        let mut record = Vec::new();
+        for (actor, runs) in unknown {
+            for counter in runs.iter().flat_map(|run| run.first..=run.last) {
+                let id = EntryId { actor: actor.bits(), counter };
+                // A truncated entry may have touched any cell.
+                if counter <= self.state.floor(actor)
+                    || !store.entry(self.shard, id, &mut record)?
+                {
+                    return Ok(true);
+                }
+                let touched =
+                    record_cell(&record).map_err(|source| self.damaged("record", source))?;
+                if touched == cell || is_clear_of(touched, cell) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Recomputes digests and totals after a range deletion.
+    pub(crate) fn recompute_digests(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+        let sums = self.sum_rows(store)?;
+        (self.tree, self.totals, self.resize) = (sums.tree, sums.totals, None);
+        self.state.digest = sums.digest;
+        self.state.element_count = sums.element_count;
+        self.ranks.clear();
+        Ok(())
+    }
+
+    pub(crate) fn rebuild_tree(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+        match self.sum_rows(store) {
+            Ok(sums) => {
+                if self.judge(&sums) != Scrubbed::Sound {
+                    self.quarantine();
+                }
+                (self.tree, self.totals) = (sums.tree, sums.totals);
+                self.time.note(sums.newest);
+                Ok(())
+            }
+            Err(error) if error.is_damage() => {
+                self.quarantine();
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn sum_rows(&self, store: &mut dyn Store) -> Result<Sums, ReplicaError> {
+        // The tree's count is reliable; the stored count may be corrupt.
+        let count_max = self.settings.expected_count_max.max(self.tree.count());
+        let tree = Tree::for_count(self.state.element_count.min(count_max));
+        let mut sums = Sums { tree, ..Sums::default() };
+        let mut builder = TotalsBuilder::default();
+        self.for_each_row(store, &mut |address, key_hash, cell| {
+            builder.see(address, cell);
+            let hash = CellHash::new(address);
+            for version in &cell.live {
+                let element = element_digest(hash, version.dot);
+                sums.tree.add(key_hash, Digest(element));
+                sums.digest = sums.digest.wrapping_add(element);
+                sums.element_count += 1;
+                sums.newest = sums.newest.max(version.time);
+                sums.unknown_count += u64::from(!self.state.is_applied(version.dot));
+            }
+            sums.gone_digest = sums.gone_digest.wrapping_add(gone_digest(address, &cell.gone));
+        })?;
+        sums.totals = self.finish_count(store, builder);
+        Ok(sums)
+    }
+}
+
+/// Returns whether an operation on one cell clears the key, or the keyspace, of another.
+fn is_clear_of(clear: CellAddress<'_>, cell: CellAddress<'_>) -> bool {
+    clear.family() == Some(Family::Clear)
+        && clear.key.keyspace == cell.key.keyspace
+        && (clear.key.key.is_empty() || clear.key.key == cell.key.key)
+}

@@ -1,0 +1,160 @@
+//! New dots for operations that peers did not count when they retired an actor.
+//!
+//! A replica restored from an old backup may hold operations that no owner had when their actor was
+//! sealed. No peer accepts them, so this replica could never converge. Each is minted again under a
+//! dot that all replicas accept: its version, if still live, replaces the old one, and its removals
+//! are repeated. Where possible the new dot is derived from the old one, so that several replicas
+//! produce the same operation. The old dots are then removed from the clock.
+//!
+//! The log has no record of an operation that came by snapshot sync. Its inserts are in the rows;
+//! its removals are known only to its minter, which also renames it if it returns.
+
+use std::collections::BTreeMap;
+
+use causality::{Actor, Clock, Counters, Dot, Dots, Millis, Sealed};
+use cells::{Body, Insert, Op, OwnedOp, Version};
+use storage::Store;
+
+use crate::error::ReplicaError;
+use crate::format::{decode_cell, decode_record};
+use crate::read::inspect::entry_id;
+use crate::replica::Replica;
+
+/// The operations that got new dots.
+#[derive(Debug, Default)]
+pub struct Renamed {
+    /// How many operations.
+    pub count: u64,
+    /// Those whose new dot is of this replica's actor.
+    pub minted: Vec<OwnedOp>,
+}
+
+impl Replica {
+    /// Finds local dots that peers did not count when they retired their actors.
+    #[must_use]
+    pub fn uncounted(&self, sealed: &Sealed) -> Clock {
+        let mut uncounted = Clock::new();
+        for (actor, counters) in sealed.iter() {
+            if self.state.sealed.is_retired(actor) || actor == self.me {
+                continue;
+            }
+            let mut extra = Counters::default();
+            let runs = self.state.counters(actor).difference(counters);
+            runs.into_iter().for_each(|run| extra.insert_run(run));
+            uncounted.insert_all(actor, &extra);
+        }
+        uncounted
+    }
+
+    /// Gives the `uncounted` operations new dots and forgets the old ones. A checkpoint must follow
+    /// at once, because replay would restore them. `name` derives a new dot from an old one.
+    ///
+    /// # Errors
+    /// This replica is not serving, or the store failed: what has been minted again may be minted
+    /// once more, which is harmless.
+    pub fn rename(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        uncounted: &Clock,
+        name: impl Fn(Dot) -> Option<Dot>,
+    ) -> Result<Renamed, ReplicaError> {
+        self.check_serving()?;
+        let mut live = self.unlogged_versions(store, uncounted)?;
+        let mut renamed = Renamed::default();
+        for (actor, counters) in uncounted.iter() {
+            for dot in dots(actor, counters) {
+                let old = match live.remove(&dot) {
+                    Some(old) => Some(old),
+                    None => self.repeat_logged(store, dot)?,
+                };
+                let Some(old) = old else { continue };
+                renamed.count += 1;
+                match name(dot) {
+                    Some(known) if self.state.is_applied(known) => {}
+                    Some(dot) if self.may_come(dot) => {
+                        self.apply_new(store, now, &Op { dot, ..old.borrow() })?;
+                    }
+                    _ => {
+                        let op = Op { dot: self.next_dot(), ..old.borrow() };
+                        self.apply_new(store, now, &op)?;
+                        renamed.minted.push(OwnedOp::from(&op));
+                    }
+                }
+            }
+            if let Some(held) = self.state.applied.remove(actor) {
+                let mut rest = Counters::default();
+                held.difference(counters).into_iter().for_each(|run| rest.insert_run(run));
+                self.state.applied.insert_all(actor, &rest);
+            }
+            store.forget(self.shard, actor.bits(), counters.highest())?;
+            let floor = self.state.floors.entry(actor).or_default();
+            *floor = counters.highest().max(*floor);
+        }
+        // This is the only place where a clock shrinks, so caches derived from it are invalid.
+        self.cached_hash = None;
+        self.drop_index();
+        Ok(renamed)
+    }
+
+    /// Finds the live versions that arrived by snapshot sync and have no log record. Returns for
+    /// each an operation that replaces it with a copy.
+    fn unlogged_versions(
+        &self,
+        store: &mut dyn Store,
+        uncounted: &Clock,
+    ) -> Result<BTreeMap<Dot, OwnedOp>, ReplicaError> {
+        let (mut beyond, mut live) = (Clock::new(), BTreeMap::new());
+        let mut record = Vec::new();
+        for dot in uncounted.iter().flat_map(|(actor, counters)| dots(actor, counters)) {
+            if !store.entry(self.shard, entry_id(dot), &mut record)? {
+                beyond.insert(dot);
+            }
+        }
+        if beyond.dot_count() == 0 {
+            return Ok(live);
+        }
+        self.for_each_cell(store, &mut |cell, held| {
+            for version in held.live.iter().filter(|version| beyond.contains(version.dot)) {
+                let Version { dot, time, expiry, payload } = *version;
+                let body = Body::Insert(Insert { payload, expiry });
+                let op = Op { dot, time, cell, removed: &Dots::from_slice(&[dot]), body };
+                live.insert(dot, OwnedOp::from(&op));
+            }
+        })?;
+        Ok(live)
+    }
+
+    /// Builds an operation that repeats the effect of a logged one; `None` without a log record.
+    fn repeat_logged(
+        &self,
+        store: &mut dyn Store,
+        dot: Dot,
+    ) -> Result<Option<OwnedOp>, ReplicaError> {
+        let (mut record, mut removed) = (Vec::new(), Dots::new());
+        if !store.entry(self.shard, entry_id(dot), &mut record)? {
+            return Ok(None);
+        }
+        let old = decode_record(dot, &record, &mut removed)
+            .map_err(|source| self.damaged("record", source))?;
+        let row = self.read_row(store, old.cell)?;
+        let held = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
+        let mut superseded = Dots::from_slice(old.removed);
+        let body = match (old.body, held.version(dot)) {
+            (Body::Clear(covered), _) => Body::Clear(covered),
+            (_, Some(live)) => {
+                superseded.push(dot);
+                Body::Insert(Insert { payload: live.payload, expiry: live.expiry })
+            }
+            // What it inserted is gone from here, by an operation, a clear or its expiry.
+            (_, None) => Body::Remove,
+        };
+        let (time, cell) = (old.time, old.cell);
+        Ok(Some(OwnedOp::from(&Op { dot, time, cell, removed: &superseded, body })))
+    }
+}
+
+fn dots(actor: Actor, counters: &Counters) -> impl Iterator<Item = Dot> {
+    let counters = counters.spans().flat_map(|run| run.first..=run.last);
+    counters.map(move |counter| Dot::new(actor, counter))
+}

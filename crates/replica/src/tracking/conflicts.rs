@@ -1,0 +1,103 @@
+//! Concurrent writes: counted, and the latest kept for operators to inspect.
+
+use std::collections::VecDeque;
+
+use causality::{Dot, HybridTime};
+use cells::{Cell, CellAddress, Effect, Family, Keyspace};
+
+/// How many recent conflicts a replica keeps.
+const CONFLICTS_COUNT_MAX: usize = 4;
+/// Conflicts with a longer key and column are counted but not kept.
+const ADDRESS_SIZE_MAX: usize = 512;
+
+/// Counts of concurrent writes since the replica was opened. Only registers, map fields and scores
+/// count: there the last writer wins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Conflicts {
+    /// Writes that created a sibling.
+    pub met: u64,
+    /// Losing siblings that a later write removed.
+    pub losers_removed: u64,
+}
+
+/// A cell that got siblings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Conflict {
+    /// The key's keyspace.
+    pub keyspace: Keyspace,
+    /// The key.
+    pub key: Vec<u8>,
+    /// Family byte and subkey.
+    pub column: Vec<u8>,
+    /// The dot and time of each value, latest arrival first.
+    pub versions: Vec<(Dot, HybridTime)>,
+}
+
+/// The conflicts caused by one operation.
+#[derive(Debug, Default)]
+pub(crate) struct NewConflicts {
+    counts: Conflicts,
+    conflict: Option<Box<Conflict>>,
+}
+
+/// A replica's conflict counts and recent conflicts.
+#[derive(Debug, Default)]
+pub(crate) struct ConflictLog {
+    counts: Conflicts,
+    /// Oldest first.
+    last: VecDeque<Conflict>,
+}
+
+impl NewConflicts {
+    /// Detects conflicts in a last-writer-wins cell.
+    pub(crate) fn of(address: CellAddress<'_>, cell: &Cell<'_>, effect: &Effect<'_>) -> Self {
+        let family = address.family();
+        if !matches!(family, Some(Family::Register | Family::MapField | Family::ZsetMember)) {
+            return Self::default();
+        }
+        let losers = effect.dropped.len().saturating_sub(1);
+        let came = effect.inserted.as_ref().filter(|_| cell.live.len() > 1);
+        let counts = Conflicts { met: u64::from(came.is_some()), losers_removed: losers as u64 };
+        let conflict = came.and_then(|came| Conflict::of(address, cell, came.dot)).map(Box::new);
+        Self { counts, conflict }
+    }
+
+    pub(crate) fn is_nothing(&self) -> bool {
+        self.counts == Conflicts::default()
+    }
+}
+
+impl Conflict {
+    fn of(address: CellAddress<'_>, cell: &Cell<'_>, came: Dot) -> Option<Self> {
+        let CellAddress { key, column } = address;
+        if key.key.len() + column.len() > ADDRESS_SIZE_MAX {
+            return None;
+        }
+        let mut versions: Vec<(Dot, HybridTime)> =
+            cell.live.iter().map(|version| (version.dot, version.time)).collect();
+        versions.sort_by_key(|(dot, _)| *dot != came);
+        let (keyspace, key) = (key.keyspace, key.key.to_vec());
+        Some(Self { keyspace, key, column: column.to_vec(), versions })
+    }
+}
+
+impl ConflictLog {
+    pub(crate) fn note(&mut self, met: &NewConflicts) {
+        self.counts.met += met.counts.met;
+        self.counts.losers_removed += met.counts.losers_removed;
+        if let Some(conflict) = &met.conflict {
+            if self.last.len() == CONFLICTS_COUNT_MAX {
+                self.last.pop_front();
+            }
+            self.last.push_back(Conflict::clone(conflict));
+        }
+    }
+
+    pub(crate) const fn counts(&self) -> Conflicts {
+        self.counts
+    }
+
+    pub(crate) fn last(&self) -> impl Iterator<Item = &Conflict> {
+        self.last.iter()
+    }
+}

@@ -1,0 +1,268 @@
+//! Whole-key clears: hiding every covered version of a key or keyspace, now and later.
+
+use causality::{Actor, Clock, Counters};
+use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace, Op, OwnedCellAddress};
+use storage::{Row, ScanControl, Store};
+
+use crate::error::ReplicaError;
+use crate::format::decode_cell;
+use crate::format::layout::{Index, first_group, is_cell_column, put_group, scan_keys, successor};
+use crate::mutation::Mutation;
+use crate::replica::Replica;
+use crate::write::pending_clears::Clear;
+
+/// A row picked for change, with its bytes.
+type Picked = (OwnedCellAddress, Vec<u8>);
+
+/// A row visitor: key, column, bytes.
+type RowVisitor<'a> = dyn FnMut(KeyAddress<'_>, &[u8], &[u8]) -> ScanControl + 'a;
+
+impl Replica {
+    /// Applies a clear: drops what it covers and remembers it while covered dots may still arrive.
+    pub(crate) fn apply_clear(
+        &mut self,
+        store: &mut dyn Store,
+        op: &Op<'_>,
+        covered: &Clock,
+    ) -> Result<(), ReplicaError> {
+        let clear = Clear {
+            keyspace: op.cell.key.keyspace,
+            key: op.cell.key.key.to_vec(),
+            dot: op.dot,
+            covered: covered.clone(),
+        };
+        self.drop_covered(store, &clear, op.cell.subkey())?;
+        if !self.state.covers(covered) && !self.is_mutated(Mutation::ClearForgotten) {
+            self.state.clears.add(clear);
+        }
+        Ok(())
+    }
+
+    /// Forgets clears whose covered dots have all been applied: none can arrive as new.
+    pub fn retire_clears(&mut self) {
+        if self.state.clears.is_empty() {
+            return;
+        }
+        let mut clears = std::mem::take(&mut self.state.clears);
+        let is_forgotten = self.is_mutated(Mutation::ClearForgotten);
+        clears.retain(|clear| !is_forgotten && !self.state.covers(&clear.covered));
+        self.state.clears = clears;
+    }
+
+    /// Drops the live versions that a clear covers. `range` holds the first and the last column in
+    /// which they can be, if those are known.
+    pub(crate) fn drop_covered(
+        &mut self,
+        store: &mut dyn Store,
+        clear: &Clear,
+        range: &[u8],
+    ) -> Result<(), ReplicaError> {
+        let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
+        let is_done = match clear.key.is_empty() {
+            true => self.drop_keyspace(store, clear)?,
+            false => range.is_empty() && self.clear_in_bulk(store, key, &clear.covered)?,
+        };
+        if is_done {
+            return Ok(());
+        }
+        for (cell, bytes) in self.pick_covered(store, clear, range)? {
+            let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+            let mut new = old.clone();
+            new.live.retain(|version| !clear.covered.contains(version.dot));
+            self.replace_cell(store, cell.borrow(), &old, &new)?;
+        }
+        Ok(())
+    }
+
+    /// Drops a keyspace with one range deletion, if the clear covers every dot and other keyspaces
+    /// are small. The digests are recomputed from the remaining rows. Returns whether it did.
+    fn drop_keyspace(
+        &mut self,
+        store: &mut dyn Store,
+        clear: &Clear,
+    ) -> Result<bool, ReplicaError> {
+        let is_simple = self.snapshots.is_empty()
+            && self.state.gone_digest == 0
+            && self.totals.is_nearly_all(clear.keyspace)
+            && clear.covered.covers(&self.state.whole_clock());
+        if !is_simple || self.other_keyspaces_have_expiries(store, clear.keyspace)? {
+            return Ok(false);
+        }
+        let next = first_group(Keyspace(clear.keyspace.0 + 1), 0);
+        store.drop_groups(self.shard, &first_group(clear.keyspace, 0), &next)?;
+        for index in [Index::Expiry, Index::KeyExpiry] {
+            store.drop_groups(self.shard, index.group(), &successor(index.group()))?;
+        }
+        self.recompute_digests(store)?;
+        Ok(true)
+    }
+
+    /// Whether a key of another keyspace is in the expiry indexes.
+    fn other_keyspaces_have_expiries(
+        &self,
+        store: &mut dyn Store,
+        keyspace: Keyspace,
+    ) -> Result<bool, ReplicaError> {
+        let mut found = false;
+        let mut look = |column: &[u8], bytes: &[u8]| {
+            let has_end = |cell: Cell<'_>| cell.has_expiry();
+            found |= column.first() == Some(&(Family::KeyExpiry as u8))
+                || is_cell_column(column) && decode_cell(bytes).map_or(true, has_end);
+            if found { ScanControl::Stop } else { ScanControl::Continue }
+        };
+        let next = first_group(Keyspace(keyspace.0 + 1), 0);
+        for from in [Vec::new(), next] {
+            scan_keys(store, self.shard, &from, &mut |row, (key, _), bytes| {
+                if key.keyspace == keyspace {
+                    return ScanControl::Stop;
+                }
+                look(row.column, bytes)
+            })?;
+        }
+        Ok(found)
+    }
+
+    fn pick_covered(
+        &self,
+        store: &mut dyn Store,
+        clear: &Clear,
+        range: &[u8],
+    ) -> Result<Vec<Picked>, ReplicaError> {
+        let mut picked = Vec::new();
+        let mut failed = Ok(());
+        let mut look = |key: KeyAddress<'_>, column: &[u8], bytes: &[u8]| {
+            let cell = CellAddress { key, column };
+            let is_clearable = cell.family().is_none_or(Family::is_clearable);
+            if !is_cell_column(column) || !is_clearable {
+                return ScanControl::Continue;
+            }
+            match decode_cell(bytes) {
+                Ok(held) if is_covered(&held, &clear.covered) => {
+                    picked.push((cell.into(), bytes.to_vec()));
+                }
+                Ok(_) => {}
+                Err(source) => {
+                    failed = Err(self.damaged("row", source));
+                    return ScanControl::Stop;
+                }
+            }
+            ScanControl::Continue
+        };
+        if clear.key.is_empty() {
+            scan_keyspace(store, self.shard, clear.keyspace, &mut look)?;
+        } else {
+            let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
+            let mut group = Vec::new();
+            put_group(key, &mut group);
+            let (first, last) = range.split_at(range.len() / 2);
+            let from = Row { shard: self.shard, group: &group, column: first };
+            store.scan_group(from, &mut |column, bytes| {
+                let is_behind = !last.is_empty() && column > last;
+                if is_behind { ScanControl::Stop } else { look(key, column, bytes) }
+            })?;
+        }
+        failed.map(|()| picked)
+    }
+
+    /// Removes a retired actor's unsealed dots from pending clears, which would otherwise wait for
+    /// them for ever.
+    pub(crate) fn trim_clears(&mut self, actor: Actor, sealed: &Counters) {
+        for clear in self.state.clears.iter_mut() {
+            if let Some(mut covered) = clear.covered.remove(actor) {
+                covered.intersect(sealed);
+                clear.covered.insert_all(actor, &covered);
+            }
+        }
+    }
+}
+
+fn is_covered(cell: &Cell<'_>, covered: &Clock) -> bool {
+    cell.live.iter().any(|version| covered.contains(version.dot))
+}
+
+fn scan_keyspace(
+    store: &mut dyn Store,
+    shard: u16,
+    keyspace: Keyspace,
+    look: &mut RowVisitor<'_>,
+) -> Result<(), ReplicaError> {
+    scan_keys(store, shard, &first_group(keyspace, 0), &mut |row, (key, _), bytes| {
+        if key.keyspace == keyspace { look(key, row.column, bytes) } else { ScanControl::Stop }
+    })?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use causality::{Dots, Incarnation, Millis, NodeId};
+    use cells::{Change, OwnedOp};
+    use storage::MemoryStore;
+
+    use super::*;
+    use crate::{Scrubbed, Settings};
+
+    const NOW: Millis = Millis(1_000);
+
+    fn open(node: u32, store: &mut MemoryStore) -> Replica {
+        let me = Actor::new(NodeId(node), Incarnation(1));
+        Replica::open(3, me, Settings::default(), store).unwrap()
+    }
+
+    fn write(
+        replica: &mut Replica,
+        store: &mut MemoryStore,
+        at: (u32, u32),
+        column: Vec<u8>,
+    ) -> OwnedOp {
+        let key = at.1.to_be_bytes();
+        let key = KeyAddress { keyspace: Keyspace(at.0), key: &key };
+        let expiry = at.1.is_multiple_of(3).then_some(Millis(90_000));
+        let insert = Some((b"value".to_vec(), expiry));
+        let change = Change { column, removed: Dots::new(), insert };
+        replica.mint(store, NOW, key, change).unwrap()
+    }
+
+    #[test]
+    fn a_keyspace_that_goes_at_once_leaves_what_looking_at_each_key_leaves() {
+        let (mut store, mut other_store) = (MemoryStore::new(), MemoryStore::new());
+        let (mut replica, mut other) = (open(1, &mut store), open(2, &mut other_store));
+        let set = |number: u32| Family::SetMember.column(&number.to_be_bytes());
+        let mut ops = Vec::new();
+        for number in 0..1_000 {
+            let column = if number % 2 == 0 { Family::Register.column(&[]) } else { set(number) };
+            ops.push(write(&mut replica, &mut store, (2, number), column));
+        }
+        (0..5).for_each(|number| {
+            ops.push(write(&mut replica, &mut store, (0, number * 3 + 1), set(1)));
+        });
+        (0..5).for_each(|number| {
+            ops.push(write(&mut replica, &mut store, (7, number * 3 + 1), set(1)));
+        });
+        for op in &ops {
+            other.apply(&mut other_store, NOW, &op.borrow()).unwrap();
+        }
+        let whole = KeyAddress { keyspace: Keyspace(2), key: &[] };
+        assert!(replica.totals.is_nearly_all(Keyspace(2)));
+        let clear = replica.mint_clear(&mut store, NOW, whole).unwrap();
+        // An open snapshot has each row looked at.
+        other.open_snapshot(&mut other_store, NOW, Millis(0)).unwrap();
+        other.apply(&mut other_store, NOW, &clear.borrow()).unwrap();
+        assert_eq!(replica.summary(), other.summary());
+        for (replica, store) in [(&mut replica, &mut store), (&mut other, &mut other_store)] {
+            assert_eq!(replica.scrub(store).unwrap(), Scrubbed::Sound);
+            assert_eq!(replica.count_keys(store, Keyspace(2), NOW).unwrap(), 0);
+            assert_eq!(replica.count_keys(store, Keyspace(7), NOW).unwrap(), 5);
+            replica.expire(store, Millis(900_000)).unwrap();
+        }
+        let rows = |store: &mut MemoryStore| {
+            let mut rows = Vec::new();
+            let mut visit = |row: Row<'_>, value: &[u8]| {
+                rows.push((row.group.to_vec(), row.column.to_vec(), value.to_vec()));
+                ScanControl::Continue
+            };
+            store.scan_shard(3, &[], &mut visit).unwrap();
+            rows
+        };
+        assert_eq!(rows(&mut store), rows(&mut other_store));
+    }
+}

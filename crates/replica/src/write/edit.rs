@@ -1,0 +1,335 @@
+//! The single write path for the rows of cells.
+//!
+//! Every change of a cell (an operation, a clear, expiry, a published snapshot, a reinstated
+//! version) goes through here, and derived data is updated only here: digest and hash tree, the
+//! key's metadata row, the expiry and gone indexes, preimages for open snapshots. So they cannot
+//! disagree.
+//!
+//! Overwriting a single value changes little of that, and has a fast path: `overwrite`.
+
+use causality::{Dot, Dots, Millis};
+use cells::{Cell, CellAddress, CellHash, Effect, Family, element_digest};
+use merkle::Digest;
+use smallvec::SmallVec;
+use storage::{Row, Store};
+
+use crate::error::ReplicaError;
+use crate::format::encode_cell;
+use crate::format::layout::{
+    Index, METADATA_COLUMN, put_expiry_column, put_gone_column, put_group,
+};
+use crate::index::key_metadata::{EXPIRING_FIELDS, KeyMetadata};
+use crate::index::scores::written_score;
+use crate::index::totals::bytes_of;
+use crate::replica::Replica;
+use crate::tracking::conflicts::NewConflicts;
+
+/// An inserted or dropped version: its dot, and its expiry for the index.
+type Named = (Dot, Option<Millis>);
+
+/// A change of one cell, apart from its row's bytes.
+#[derive(Debug, Default)]
+pub(crate) struct Edit {
+    dropped: SmallVec<[Named; 2]>,
+    inserted: SmallVec<[Named; 2]>,
+    pub(crate) before: CellSummary,
+    pub(crate) after: CellSummary,
+    met: NewConflicts,
+}
+
+/// The address and content of the row being written.
+#[derive(Clone, Copy)]
+pub(crate) struct Target<'a> {
+    pub(crate) address: CellAddress<'a>,
+    pub(crate) key_hash: u64,
+    pub(crate) group: &'a [u8],
+    /// The encoded cell.
+    pub(crate) row: &'a [u8],
+}
+
+/// A summary of a cell, for updating derived data.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CellSummary {
+    pub(crate) live: bool,
+    gone: bool,
+    /// The digest of the gone dots; usually 0.
+    gone_digest: u128,
+    /// A sorted-set member's written score, without increments.
+    pub(crate) score: Option<f64>,
+    /// The size of key, column and values; 0 without a live version.
+    bytes: u64,
+}
+
+impl CellSummary {
+    pub(crate) fn of(address: CellAddress<'_>, cell: &Cell<'_>) -> Self {
+        let gone_digest = gone_digest(address, &cell.gone);
+        let (live, gone) = (!cell.live.is_empty(), !cell.gone.is_empty());
+        let (score, bytes) = (written_score(address, cell), bytes_of(address, cell));
+        Self { live, gone, gone_digest, score, bytes }
+    }
+}
+
+/// Sums the gone dots of a cell. The sum differs between replicas and is never compared with
+/// theirs. A scrub uses it to detect lost gone dots, which could resurrect versions.
+pub(crate) fn gone_digest(address: CellAddress<'_>, gone: &Dots) -> u128 {
+    if gone.is_empty() {
+        return 0;
+    }
+    let hash = CellHash::new(address);
+    gone.iter().fold(0, |sum: u128, dot| sum.wrapping_add(element_digest(hash, *dot)))
+}
+
+impl Edit {
+    /// Describes what an operation did.
+    pub(crate) fn of_effect(
+        address: CellAddress<'_>,
+        before: CellSummary,
+        cell: &Cell<'_>,
+        effect: &Effect<'_>,
+    ) -> Self {
+        let named = |version: &cells::Version<'_>| (version.dot, version.expiry);
+        Self {
+            dropped: effect.dropped.iter().map(named).collect(),
+            inserted: effect.inserted.iter().map(named).collect(),
+            before,
+            after: CellSummary::of(address, cell),
+            met: NewConflicts::of(address, cell, effect),
+        }
+    }
+
+    /// Describes the step from one state of a cell to another.
+    pub(crate) fn between(address: CellAddress<'_>, old: &Cell<'_>, new: &Cell<'_>) -> Self {
+        let named = |version: &cells::Version<'_>| (version.dot, version.expiry);
+        let lost = old.live.iter().filter(|version| new.version(version.dot).is_none());
+        let came = new.live.iter().filter(|version| old.version(version.dot).is_none());
+        Self {
+            dropped: lost.map(named).collect(),
+            inserted: came.map(named).collect(),
+            before: CellSummary::of(address, old),
+            after: CellSummary::of(address, new),
+            met: NewConflicts::default(),
+        }
+    }
+
+    /// Whether one version replaced another, and nothing else changed.
+    pub(crate) fn is_overwrite(&self, from: Dot, to: Dot) -> bool {
+        self.dropped[..] == [(from, None)]
+            && self.inserted[..] == [(to, None)]
+            && self.before.live
+            && self.after.live
+            && !self.before.gone
+            && !self.after.gone
+            && self.met.is_nothing()
+    }
+
+    fn is_nothing(&self) -> bool {
+        self.dropped.is_empty() && self.inserted.is_empty()
+    }
+}
+
+impl Replica {
+    /// Replaces a cell's row and everything derived from it.
+    pub(crate) fn replace_cell(
+        &mut self,
+        store: &mut dyn Store,
+        address: CellAddress<'_>,
+        old: &Cell<'_>,
+        new: &Cell<'_>,
+    ) -> Result<(), ReplicaError> {
+        self.time.note(new.newest());
+        let edit = Edit::between(address, old, new);
+        if edit.is_nothing() && old.gone == new.gone {
+            return Ok(());
+        }
+        let mut row = std::mem::take(&mut self.scratch.row);
+        let mut group = std::mem::take(&mut self.scratch.group);
+        encode_cell(new, &mut row);
+        let key_hash = put_group(address.key, &mut group);
+        let target = Target { address, key_hash, group: &group, row: &row };
+        let done = self.commit_edit(store, &target, &edit);
+        self.scratch.row = row;
+        self.scratch.group = group;
+        done
+    }
+
+    /// Writes the encoded row of a cell and everything derived from it.
+    pub(crate) fn commit_edit(
+        &mut self,
+        store: &mut dyn Store,
+        target: &Target<'_>,
+        edit: &Edit,
+    ) -> Result<(), ReplicaError> {
+        let Target { address, key_hash, group, row } = *target;
+        let at = Row { shard: self.shard, group, column: address.column };
+        if !self.snapshots.is_empty() {
+            let old = store.get(at)?;
+            self.snapshots.keep_preimage(group, address.column, old);
+        }
+        let scored = self.score_before(store, address, group, edit);
+        let field = self.field_before(store, address, group, edit)?;
+        let key_status = self.key_status_before(store, address, group, edit)?;
+        let is_record = address.family() == Some(Family::KeyExpiry);
+        if is_record {
+            self.index_key_expiry(store, address.key, group, Listed::No)?;
+        }
+        if edit.after.live || edit.after.gone {
+            store.put(at, row)?;
+        } else {
+            store.delete(at)?;
+        }
+        self.sum_edit(address, key_hash, edit);
+        self.totals.note_bytes(edit.before.bytes, edit.after.bytes);
+        self.conflict_log.note(&edit.met);
+        if edit.before.live != edit.after.live {
+            self.count_cell(store, address, group, edit.after)?;
+        }
+        if let Some(scored) = &scored {
+            self.score_after(store, address.key, group, scored)?;
+        }
+        if let Some(field) = &field {
+            self.field_after(store, address.key, group, field)?;
+        }
+        if let Some(before) = key_status {
+            self.update_key_count(store, (address, group), before, edit.after)?;
+        }
+        if is_record && self.key_status(store, address, group, edit.after)?.exists {
+            self.index_key_expiry(store, address.key, group, Listed::Yes)?;
+        }
+        self.index_edit(store, (address, group), edit)
+    }
+
+    fn sum_edit(&mut self, address: CellAddress<'_>, key_hash: u64, edit: &Edit) {
+        let cell = (address, CellHash::new(address));
+        edit.dropped.iter().for_each(|(dot, _)| self.subtract_version(cell, key_hash, *dot));
+        let gone = edit.after.gone_digest.wrapping_sub(edit.before.gone_digest);
+        self.state.gone_digest = self.state.gone_digest.wrapping_add(gone);
+        edit.inserted.iter().for_each(|(dot, _)| self.add_version(cell, key_hash, *dot));
+    }
+
+    /// Takes a version out of the hash tree and the sums.
+    pub(crate) fn subtract_version(
+        &mut self,
+        (address, cell): (CellAddress<'_>, CellHash),
+        key_hash: u64,
+        dot: Dot,
+    ) {
+        let digest = element_digest(cell, dot);
+        self.tree.subtract(key_hash, Digest(digest));
+        if let Some(resize) = &mut self.resize {
+            resize.follow(address, (key_hash, Digest(digest)), false);
+        }
+        self.state.digest = self.state.digest.wrapping_sub(digest);
+        // Saturating: corrupt rows can make the count wrong until a scrub detects it.
+        self.state.element_count = self.state.element_count.saturating_sub(1);
+    }
+
+    /// Adds a version to the hash tree and the sums.
+    pub(crate) fn add_version(
+        &mut self,
+        (address, cell): (CellAddress<'_>, CellHash),
+        key_hash: u64,
+        dot: Dot,
+    ) {
+        let digest = element_digest(cell, dot);
+        self.tree.add(key_hash, Digest(digest));
+        if let Some(resize) = &mut self.resize {
+            resize.follow(address, (key_hash, Digest(digest)), true);
+        }
+        self.state.digest = self.state.digest.wrapping_add(digest);
+        self.state.element_count += 1;
+    }
+
+    /// Updates the key's metadata row: plain strings have none, so they cost one row.
+    fn count_cell(
+        &mut self,
+        store: &mut dyn Store,
+        address: CellAddress<'_>,
+        group: &[u8],
+        after: CellSummary,
+    ) -> Result<(), ReplicaError> {
+        let family = address.column.first().copied().unwrap_or_default();
+        if family == Family::Register as u8 {
+            return Ok(());
+        }
+        let listed = if after.live { Listed::Yes } else { Listed::No };
+        address.family().into_iter().for_each(|family| self.totals.note_cell(family, listed));
+        self.count_in_metadata(store, group, family, listed)
+    }
+
+    /// Increments or decrements one count in the key's metadata row.
+    pub(crate) fn count_in_metadata(
+        &mut self,
+        store: &mut dyn Store,
+        group: &[u8],
+        kind: u8,
+        listed: Listed,
+    ) -> Result<(), ReplicaError> {
+        let mut metadata = self.read_metadata(store, group)?;
+        if listed == Listed::Yes {
+            metadata.raise(kind);
+        } else {
+            metadata.lower(kind).map_err(|source| self.damaged("head", source))?;
+        }
+        self.write_metadata(store, group, &metadata)
+    }
+
+    pub(crate) fn write_metadata(
+        &mut self,
+        store: &mut dyn Store,
+        group: &[u8],
+        metadata: &KeyMetadata,
+    ) -> Result<(), ReplicaError> {
+        let at = Row { shard: self.shard, group, column: METADATA_COLUMN };
+        if metadata.is_empty() {
+            return Ok(store.delete(at)?);
+        }
+        metadata.encode(&mut self.scratch.index);
+        Ok(store.put(at, &self.scratch.index)?)
+    }
+
+    fn index_edit(
+        &mut self,
+        store: &mut dyn Store,
+        (address, group): (CellAddress<'_>, &[u8]),
+        edit: &Edit,
+    ) -> Result<(), ReplicaError> {
+        for (versions, listed) in [(&edit.dropped, Listed::No), (&edit.inserted, Listed::Yes)] {
+            for (dot, expiry) in versions {
+                let Some(expiry) = *expiry else { continue };
+                put_expiry_column(expiry, *dot, address, &mut self.scratch.index);
+                self.list(store, Index::Expiry, listed)?;
+                if address.family() == Some(Family::MapField) {
+                    self.count_in_metadata(store, group, EXPIRING_FIELDS, listed)?;
+                }
+            }
+        }
+        if edit.before.gone != edit.after.gone {
+            let listed = if edit.after.gone { Listed::Yes } else { Listed::No };
+            put_gone_column(address, &mut self.scratch.index);
+            self.list(store, Index::Gone, listed)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn list(
+        &self,
+        store: &mut dyn Store,
+        index: Index,
+        listed: Listed,
+    ) -> Result<(), ReplicaError> {
+        let column = &self.scratch.index;
+        let at = Row { shard: self.shard, group: index.group(), column };
+        match listed {
+            Listed::Yes => store.put(at, &[])?,
+            Listed::No => store.delete(at)?,
+        }
+        Ok(())
+    }
+}
+
+/// Whether an entry is added to an index or count, or removed from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Listed {
+    Yes,
+    No,
+}

@@ -1,0 +1,178 @@
+//! Minting: giving changes a dot and a time, and applying them here first.
+//!
+//! Own dots have no gaps, and their times rise with them.
+
+use std::borrow::Cow;
+
+use causality::{Dot, Dots, HybridTime, Millis};
+use cells::types::RangeClear;
+use cells::{
+    Body, Cell, CellAddress, Change, Family, Insert, KeyAddress, Op, OwnedBody, OwnedCellAddress,
+    OwnedOp,
+};
+use storage::{Row, Store};
+
+use crate::error::ReplicaError;
+use crate::format::decode_cell;
+use crate::format::layout::put_group;
+use crate::replica::Replica;
+
+impl Replica {
+    /// Returns the dot of the next minted operation.
+    #[must_use]
+    pub fn next_dot(&self) -> Dot {
+        let minted = self.state.applied.get(self.me).map_or(0, causality::Counters::highest);
+        Dot::new(self.me, minted + 1)
+    }
+
+    /// Makes all future operations get a time after `moment`.
+    pub fn write_after(&mut self, moment: Millis) {
+        self.time.resume(HybridTime::at(moment));
+    }
+
+    /// Mints an operation from a change and applies it here.
+    ///
+    /// # Errors
+    /// Nothing was minted; see [`ReplicaError`].
+    pub fn mint(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        key: KeyAddress<'_>,
+        change: Change,
+    ) -> Result<OwnedOp, ReplicaError> {
+        let Change { column, mut removed, insert } = change;
+        let cell = CellAddress { key, column: &column };
+        let body = match &insert {
+            Some((payload, expiry)) => Body::Insert(Insert { payload, expiry: *expiry }),
+            None => Body::Remove,
+        };
+        let (dot, time) = self.mint_op(store, now, cell, &mut removed, body)?;
+        let body = match insert {
+            Some((payload, expiry)) => OwnedBody::Insert { payload: payload.into(), expiry },
+            None => OwnedBody::Remove,
+        };
+        let (keyspace, key) = (key.keyspace, key.key.into());
+        let cell = OwnedCellAddress { keyspace, key, column: column.into() };
+        Ok(OwnedOp { dot, time, cell, removed, body })
+    }
+
+    /// Mints a clear of a key, or of a keyspace when the key is empty: it hides every version
+    /// that has been applied here.
+    ///
+    /// # Errors
+    /// Nothing was minted; see [`ReplicaError`].
+    pub fn mint_clear(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        key: KeyAddress<'_>,
+    ) -> Result<OwnedOp, ReplicaError> {
+        let (column, covered) = (Family::Clear.column(&[]), self.state.whole_clock());
+        self.mint_range_clear(store, now, key, RangeClear { column, covered })
+    }
+
+    /// Mints and applies a clear of some versions of a key.
+    ///
+    /// # Errors
+    /// Nothing was minted; see [`ReplicaError`].
+    pub fn mint_range_clear(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        key: KeyAddress<'_>,
+        RangeClear { column, covered }: RangeClear,
+    ) -> Result<OwnedOp, ReplicaError> {
+        let cell = CellAddress { key, column: &column };
+        let body = Body::Clear(Cow::Borrowed(&covered));
+        let (dot, time) = self.mint_op(store, now, cell, &mut Dots::new(), body)?;
+        let body = OwnedBody::Clear(covered);
+        Ok(OwnedOp { dot, time, cell: cell.into(), removed: Dots::new(), body })
+    }
+
+    /// Gives a late operation of a retired actor, which no replica has, a new dot: same time, same
+    /// effect. Done twice, it is harmless: sets and registers hold the value twice, and counter
+    /// entries of one birth are joined by their maximum.
+    ///
+    /// # Errors
+    /// Nothing was minted; see [`ReplicaError`].
+    pub fn remint(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        late: &Op<'_>,
+    ) -> Result<OwnedOp, ReplicaError> {
+        self.check_serving()?;
+        if !self.state.sealed.is_retired(late.dot.actor) || self.state.is_applied(late.dot) {
+            return Err(ReplicaError::Unexpected("operation to name anew"));
+        }
+        let op = Op { dot: self.next_dot(), ..late.clone() };
+        self.check_actor(op.dot)?;
+        self.apply_new(store, now, &op)?;
+        Ok(OwnedOp::from(&op))
+    }
+
+    fn mint_op(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        cell: CellAddress<'_>,
+        removed: &mut Dots,
+        body: Body<'_>,
+    ) -> Result<(Dot, HybridTime), ReplicaError> {
+        self.check_serving()?;
+        let mut row = std::mem::take(&mut self.scratch.before);
+        let done = self.cell_before(store, cell, &mut row).and_then(|before| {
+            supersede_expired(&before, now, removed);
+            self.mint_over(store, now, cell, (removed, body), &before)
+        });
+        self.scratch.before = row;
+        done
+    }
+
+    /// Mints an operation on a cell that was read just now.
+    pub(crate) fn mint_over<'a>(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        cell: CellAddress<'a>,
+        (removed, body): (&'a [Dot], Body<'a>),
+        before: &Cell<'a>,
+    ) -> Result<(Dot, HybridTime), ReplicaError> {
+        let dot = self.next_dot();
+        self.check_actor(dot)?;
+        // A new version must be newer than every version in the cell.
+        let time = self.time.mint(now, before.newest());
+        let op = Op { dot, time, cell, removed, body };
+        self.check_form(&op)?;
+        self.apply_over(store, now, &op, Some(before))?;
+        Ok((op.dot, time))
+    }
+
+    /// Reads a cell, once for the time of its new version and for the version itself.
+    fn cell_before<'a>(
+        &mut self,
+        store: &mut dyn Store,
+        cell: CellAddress<'_>,
+        row: &'a mut Vec<u8>,
+    ) -> Result<Cell<'a>, ReplicaError> {
+        put_group(cell.key, &mut self.scratch.group);
+        let at = Row { shard: self.shard, group: &self.scratch.group, column: cell.column };
+        let Some(bytes) = store.get(at)? else { return Ok(Cell::default()) };
+        row.clear();
+        row.extend_from_slice(bytes);
+        decode_cell(row).map_err(|source| self.damaged("row", source))
+    }
+}
+
+/// A write that supersedes all visible versions of a cell also supersedes the expired ones: by
+/// another node's clock they may not have expired, and would reappear.
+fn supersede_expired(before: &Cell<'_>, now: Millis, removed: &mut Dots) {
+    let mut live = before.live.iter();
+    let has_ended = live.clone().any(|version| version.is_expired(now));
+    if has_ended && live.all(|one| one.is_expired(now) || removed.contains(&one.dot)) {
+        removed.extend(before.live.iter().map(|version| version.dot));
+        removed.sort_unstable();
+        removed.dedup();
+    }
+}

@@ -1,0 +1,84 @@
+//! The fast path for overwriting a single value, which most writes do.
+//!
+//! A cell holds one version and nothing else, and an operation that has seen it writes the next
+//! one. Then no key is created or deleted and no index changes: only the row, the digests and the
+//! size are updated. That is little enough to stay in the L1 instruction cache, which the general
+//! path of [`crate::write::edit`] does not.
+//!
+//! Invariant: the result equals that of the general path. A build with debug assertions compares
+//! them each time.
+
+use causality::Dot;
+use cells::{Body, Cell, CellHash, Family, Insert, Op, Version};
+use storage::{Row, Store};
+
+use crate::error::ReplicaError;
+use crate::format::encode_only;
+use crate::replica::Replica;
+use crate::write::edit::Target;
+
+/// One version replaced by another.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Overwrite {
+    removed: Dot,
+    inserted: Dot,
+    size_before: u64,
+    size_after: u64,
+}
+
+impl Replica {
+    /// Encodes a cell's new row if the operation only replaces its single version.
+    pub(crate) fn try_overwrite_row<'a>(
+        &self,
+        cell: &Cell<'a>,
+        op: &Op<'a>,
+        row: &mut Vec<u8>,
+    ) -> Option<Overwrite> {
+        let Body::Insert(Insert { payload, expiry: None }) = op.body else { return None };
+        let ([old], [removed]) = (&cell.live[..], op.removed) else { return None };
+        let is_lone = match op.cell.family()? {
+            Family::Register | Family::MapField | Family::SetMember => true,
+            // An increment may outgrow a floor that hides it.
+            Family::RegisterCount | Family::MapCount => !self.totals.has_floors(),
+            _ => false,
+        };
+        let is_seen = old.dot == *removed && old.expiry.is_none() && cell.gone.is_empty();
+        let is_refused = || {
+            self.state.clears.cover(op.cell.key, op.dot)
+                || self.state.sealed.is_retired(op.dot.actor)
+        };
+        if !is_lone || !is_seen || !self.snapshots.is_empty() || is_refused() {
+            return None;
+        }
+        encode_only(&Version { dot: op.dot, time: op.time, expiry: None, payload }, row);
+        debug_assert!(self.matches_general_path(cell, op, row), "{op:?} over {cell:?}");
+        Some(Overwrite {
+            removed: old.dot,
+            inserted: op.dot,
+            size_before: old.payload.len() as u64,
+            size_after: payload.len() as u64,
+        })
+    }
+
+    /// Writes the row of [`Self::try_overwrite_row`] and what is derived from it.
+    pub(crate) fn commit_overwrite(
+        &mut self,
+        store: &mut dyn Store,
+        target: &Target<'_>,
+        overwrite: Overwrite,
+    ) -> Result<(), ReplicaError> {
+        let Target { address, key_hash, group, row } = *target;
+        store.put(Row { shard: self.shard, group, column: address.column }, row)?;
+        let cell = (address, CellHash::new(address));
+        self.subtract_version(cell, key_hash, overwrite.removed);
+        self.add_version(cell, key_hash, overwrite.inserted);
+        self.totals.note_bytes(overwrite.size_before, overwrite.size_after);
+        Ok(())
+    }
+
+    fn matches_general_path<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, row: &[u8]) -> bool {
+        let mut whole = Vec::new();
+        let edit = self.edit_row(cell.clone(), op, &mut whole);
+        whole == row && edit.is_some_and(|edit| edit.is_overwrite(cell.live[0].dot, op.dot))
+    }
+}

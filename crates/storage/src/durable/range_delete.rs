@@ -1,0 +1,61 @@
+//! Dropping many rows at once: a range tombstone instead of a tombstone for each row.
+//!
+//! Rows in the memtable are removed at once. Rows in tables are hidden until compaction drops them.
+//! The cost is proportional to the groups in memory.
+
+use super::DurableStore;
+use crate::store::{Row, ScanControl, Store, StoreError};
+
+/// Beyond this, ranges are dropped row by row: each read searches them, and the manifest holds them
+/// all.
+const RANGES_BYTES_MAX: usize = 64 << 10;
+/// Rows deleted per scan.
+const ROWS_PER_SCAN: usize = 1024;
+
+impl DurableStore {
+    pub(super) fn drop_range(
+        &mut self,
+        shard: u16,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<(), StoreError> {
+        if self.range_tombstones.ranges.bytes() + from.len() + to.len() > RANGES_BYTES_MAX {
+            return remove_rows(self, shard, from, to);
+        }
+        self.memtable.drop_groups(shard, from, to);
+        let is_anything_below =
+            self.checkpointing.is_some() || self.tables_of(shard).next().is_some();
+        if is_anything_below {
+            self.range_tombstones.ranges.insert(shard, from, to, self.next_age);
+            self.has_new_range_tombstone = true;
+        }
+        Ok(())
+    }
+}
+
+/// Removes the rows of a range of groups one by one.
+fn remove_rows(
+    store: &mut (impl Store + ?Sized),
+    shard: u16,
+    from: &[u8],
+    to: &[u8],
+) -> Result<(), StoreError> {
+    let mut start = from.to_vec();
+    loop {
+        let mut found: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
+        store.scan_shard(shard, &start, &mut |row, _| {
+            if row.group >= to || found.len() == ROWS_PER_SCAN {
+                return ScanControl::Stop;
+            }
+            found.push((row.group.to_vec(), row.column.to_vec()));
+            ScanControl::Continue
+        })?;
+        for (group, column) in &found {
+            store.delete(Row { shard, group, column })?;
+        }
+        match found.pop() {
+            Some((group, _)) => start = group,
+            None => return Ok(()),
+        }
+    }
+}

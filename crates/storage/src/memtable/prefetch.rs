@@ -1,0 +1,89 @@
+//! Prefetches rows that will be read soon.
+//!
+//! In a large store a lookup takes three or four dependent cache misses: hash entry, slot, row.
+//! Prefetching does each step for a whole batch of rows, so that the misses overlap.
+
+use std::hint::black_box;
+
+use super::Memtable;
+use super::group::{Body, Group};
+use super::many::Many;
+use crate::store::Prefetched;
+
+/// A smaller memtable mostly fits the CPU cache.
+const CPU_CACHE_BYTES: usize = 4 << 20;
+/// Enough rows to overlap the misses, and few enough to stay cached until they are used.
+const AT_ONCE: usize = 16;
+
+impl Memtable {
+    pub(crate) const fn is_worth_prefetching(&self) -> bool {
+        self.bytes > CPU_CACHE_BYTES
+    }
+
+    /// Prefetches those rows that are in the memtable.
+    pub(crate) fn fetch(&self, rows: &[Prefetched]) {
+        for rows in rows.chunks(AT_ONCE) {
+            let held = |row: &Prefetched| Some((self.shards.held.get(row.shard)?, *row));
+            let places: Vec<_> = rows.iter().filter_map(held).collect();
+            places.iter().for_each(|(shard, row)| shard.touch_place(row.hash));
+            let likely = places
+                .iter()
+                .filter_map(|&(shard, row)| Some((shard.likely(row.hash)?, row.column_hash)));
+            let likely: Vec<_> = likely.collect();
+            black_box(likely.iter().fold(0, |all, (group, _)| all ^ group.epoch));
+            likely.iter().for_each(|(group, _)| group.fetch());
+            let collections = likely.iter().filter_map(|(group, hash)| match &group.body {
+                Body::Many(many) => Some((&**many, *hash)),
+                _ => None,
+            });
+            let collections: Vec<_> = collections.collect();
+            if !collections.is_empty() {
+                Many::fetch(&collections);
+            }
+        }
+    }
+}
+
+/// Touches several groups, so that their cache misses overlap.
+pub(super) fn touch_groups<'a>(
+    groups: impl Iterator<Item = &'a Group> + Clone,
+    touch: impl Fn(&Group),
+) {
+    black_box(groups.clone().fold(0, |all, group| all ^ group.epoch));
+    groups.for_each(touch);
+}
+
+/// Reads one byte of each cache line of `bytes`, up to a bound.
+pub(super) fn touch_lines(bytes: &[u8]) {
+    const LINE_SIZE: usize = 64;
+    const LINES_MAX: usize = 4;
+    black_box(bytes.iter().step_by(LINE_SIZE).take(LINES_MAX).fold(0, |all, byte| all ^ byte));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{HashSeed, Hashed, InTables};
+    use super::*;
+    use crate::store::Row;
+
+    #[test]
+    fn groups_of_every_kind_may_be_fetched() {
+        let seed = HashSeed(7);
+        let mut rows = Memtable::new(seed, InTables::Absent);
+        let at = |group: &'static [u8], column: &'static [u8]| {
+            let row = Row { shard: 1, group, column };
+            Hashed { row, hash: seed.hash(1, group) }
+        };
+        rows.fetch(&[Prefetched { shard: 1, hash: 3, column_hash: 4 }]);
+        rows.put(at(b"one", b"a"), b"value", || InTables::Absent);
+        rows.put(at(b"empty", b""), b"", || InTables::Absent);
+        rows.put(at(b"gone", b"a"), b"value", || InTables::Absent);
+        rows.delete(at(b"gone", b"a"), || InTables::Absent);
+        for column in [b"a", b"b", b"c", b"d", b"e"] {
+            rows.put(at(b"many", column), &[1; 300], || InTables::Absent);
+            let names = [&b"one"[..], b"empty", b"gone", b"many", b"never"];
+            let prefetched = names.map(|group| seed.prefetched(at(group, b"a").row));
+            rows.fetch(&prefetched.repeat(AT_ONCE));
+        }
+    }
+}
