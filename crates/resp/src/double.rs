@@ -1,8 +1,7 @@
-//! Doubles as text, in the two spellings that Redis 7.2 uses.
+//! Doubles as text, formatted as in Redis 7.2.
 //!
-//! Scores and typed doubles take the fewest digits that read back as the same number, with an
-//! exponent for very large and very small ones ([`DoubleText`]). Increments by a float never show
-//! an exponent ([`append_plain_double`]).
+//! The text has the fewest digits that parse back to the same number, with an exponent for very
+//! large and very small ones.
 
 use std::fmt::{self, Write as _};
 
@@ -171,7 +170,7 @@ fn lay_out_exponent(digits: &[u8], exponent: i32, text: &mut Text<32>) {
     text.push(itoa::Buffer::new().format(exponent.unsigned_abs()).as_bytes());
 }
 
-/// A short text on the stack; too long a text is our mistake and panics.
+/// A short string on the stack. Panics on overflow.
 #[derive(Clone, Copy, Debug)]
 struct Text<const SIZE_MAX: usize> {
     bytes: [u8; SIZE_MAX],

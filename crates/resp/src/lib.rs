@@ -8,9 +8,9 @@
 //!          bytes in  -> Replies     -> Reply    (an owned tree)
 //! ```
 //!
-//! Nothing here knows a command, a socket or a clock. Any bytes give frames or an error; every
-//! length is checked before anything is kept for it, so that a hostile peer costs its own
-//! connection and nothing else. Where it matters to clients, bytes are those of Redis 7.2.
+//! This crate has no knowledge of commands, sockets or clocks. Any input gives frames or an error.
+//! Lengths are checked before memory is allocated, so a hostile peer affects only its own
+//! connection. Where it matters to clients, the bytes match Redis 7.2.
 
 mod double;
 mod encode;

@@ -1,6 +1,6 @@
-//! How much a peer may ask of us: the bound on every length that comes from outside.
+//! Limits on every length that a peer sends.
 //!
-//! Invariant: a limit is checked when a length is read, before the bytes it promises arrive.
+//! Invariant: a limit is checked when the length is read, before the payload arrives.
 
 /// Bounds on the requests of one connection; the defaults are those of Redis.
 ///

@@ -1,6 +1,6 @@
-//! Decimal integers in the one spelling that the protocol allows.
+//! Decimal integers in canonical form.
 
-/// Reads a 64-bit integer in its only valid spelling: no plus, no leading zero, no blanks, no `-0`.
+/// Parses a canonical 64-bit integer: no plus sign, leading zero, whitespace or `-0`.
 ///
 /// This is the rule for lengths on the wire and for integers that commands take as text.
 #[must_use]

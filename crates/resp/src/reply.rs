@@ -31,11 +31,11 @@ pub enum Reply {
     Map(Vec<(Reply, Reply)>),
     /// Elements of a set in the order sent.
     Set(Vec<Reply>),
-    /// A message that answers no command.
+    /// An out-of-band message.
     Push(Vec<Reply>),
     /// A double.
     Double(f64),
-    /// A truth value.
+    /// A boolean.
     Boolean(bool),
     /// The decimal digits of an integer of any size.
     BigNumber(Vec<u8>),
@@ -46,11 +46,11 @@ pub enum Reply {
         /// The text.
         text: Vec<u8>,
     },
-    /// A reply with facts about it.
+    /// A reply with RESP3 attributes.
     Attributed {
-        /// The facts, in the order sent.
+        /// The attributes, in the order sent.
         attributes: Vec<(Reply, Reply)>,
-        /// What they are about.
+        /// The reply itself.
         reply: Box<Reply>,
     },
 }

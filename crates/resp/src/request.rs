@@ -1,10 +1,9 @@
-//! Requests: bytes of a connection's buffer into commands, in place and across any split.
+//! An incremental request parser that works in place on a connection's buffer.
 //!
-//! Invariants: bytes that were understood are never looked at again, however many pieces a
-//! command arrives in; what the parser keeps is bounded by the bytes received and by [`Limits`].
-//! Line ends are trusted as Redis trusts them: the byte after a carriage return and the two bytes
-//! after an argument are skipped unread. A NUL in an inline command is an ordinary byte, where
-//! Redis would wait for more input until its line limit.
+//! Invariants: parsed bytes are never scanned again, however a command is split; memory use is
+//! bounded by the bytes received and by [`Limits`]. As in Redis, line ends are not verified: the
+//! byte after a carriage return and the two bytes after an argument are skipped. A NUL in an inline
+//! command is an ordinary byte, whereas Redis would wait for more input until its line limit.
 
 mod ahead;
 mod command;
@@ -20,9 +19,9 @@ pub use command::{ArgRange, Command};
 pub use error::ProtocolError;
 use header::{LINE_END_SIZE, bulk_size, multibulk_count, short_header};
 
-/// Room for arguments that a connection keeps between commands; larger lists are given back.
+/// The argument capacity retained between commands; a larger list is freed.
 const ARGS_KEPT_COUNT_MAX: usize = 1024;
-/// Room for unquoted inline commands that a connection keeps; larger ones are given back.
+/// The inline buffer capacity retained between commands; a larger buffer is freed.
 const INLINE_KEPT_SIZE_MAX: usize = 1024;
 
 /// What the front of a buffer holds.
@@ -67,12 +66,12 @@ pub struct Parser {
     inline: Vec<u8>,
 }
 
-/// How far the command at the front of the buffer is understood.
+/// How far the current command is parsed.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
-    /// Bytes of the command that are done with.
+    /// The bytes parsed so far.
     position: usize,
-    /// Bytes of the command in which the end of the current line is known not to be.
+    /// The offset up to which the current line was searched for its end.
     searched: usize,
     /// Arguments still to come; 0 before the header is read.
     args_missing: usize,
@@ -129,8 +128,8 @@ impl Parser {
     /// Commands without arguments are skipped.
     ///
     /// # Errors
-    /// The client broke the protocol: tell it with `Writer::protocol_error` and close the
-    /// connection. There is no way to find the next command; every later call fails alike.
+    /// The client broke the protocol: reply with `Writer::protocol_error` and close the connection.
+    /// The parser cannot resynchronize, so every later call returns the same error.
     pub fn parse<'a>(&'a mut self, buffer: &'a [u8]) -> Result<Parsed<'a>, ProtocolError> {
         if let Some(failure) = self.failure {
             return Err(failure);
@@ -167,7 +166,7 @@ impl Parser {
         }
     }
 
-    /// Empties the last command's arguments, and gives back what an unusual one took.
+    /// Clears the previous command's arguments and frees oversized buffers.
     fn forget_args(&mut self) {
         self.args.clear();
         self.inline.clear();

@@ -1,4 +1,4 @@
-//! Replies: values into bytes of the protocol version that the client speaks.
+//! Encodes replies in the client's protocol version.
 //!
 //! Invariant: each call appends one complete reply, or one header whose elements the caller then
 //! appends. Text that goes on a line of its own never breaks the line.
@@ -23,7 +23,7 @@ use memchr::memchr2;
 use crate::double::DoubleText;
 use crate::request::ProtocolError;
 
-/// The version of the protocol that a connection speaks.
+/// The protocol version of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
     /// What every connection starts with.
@@ -33,14 +33,14 @@ pub enum Protocol {
     Resp3,
 }
 
-/// What a header counts.
+/// The type of an aggregate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Aggregate {
     /// Elements in order.
     Array,
     /// Elements without order.
     Set,
-    /// Elements of a message that answers no command.
+    /// Elements of an out-of-band message.
     Push,
     /// Pairs: a key, then its value.
     Map,
@@ -95,7 +95,7 @@ impl<'a> Writer<'a> {
         self.out.len()
     }
 
-    /// Appends replies that are bytes already.
+    /// Appends replies that are already encoded.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
@@ -123,7 +123,7 @@ impl<'a> Writer<'a> {
         self.line(b'-', |out| out.write_fmt(text).expect("writing to memory cannot fail"));
     }
 
-    /// Appends what a client is told before its connection is closed.
+    /// Appends the error reply for a protocol violation.
     pub fn protocol_error(&mut self, error: ProtocolError) {
         match error {
             ProtocolError::ExpectedBulk(byte) => self.line(b'-', |out| {
@@ -150,7 +150,7 @@ impl<'a> Writer<'a> {
         put_bulk(self.out, b'$', bytes);
     }
 
-    /// Appends the absence of a value.
+    /// Appends a null.
     #[inline]
     pub fn null(&mut self) {
         match self.protocol {
@@ -159,7 +159,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Appends the absence of an array, which only RESP2 tells from the absence of a value.
+    /// Appends a null array, which differs from a null only in RESP2.
     #[inline]
     pub fn null_array(&mut self) {
         match self.protocol {
@@ -168,7 +168,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Appends a truth value.
+    /// Appends a boolean.
     pub fn boolean(&mut self, value: bool) {
         match (self.protocol, value) {
             (Protocol::Resp2, _) => self.integer(i64::from(value)),
@@ -247,8 +247,8 @@ impl<'a> Writer<'a> {
         put_header(self.out, marker, count);
     }
 
-    /// Appends `count` pairs of facts about the reply that follows; RESP2 has no place for them,
-    /// so there `pairs` is not called.
+    /// Appends `count` attribute pairs for the next reply. RESP2 has none, so `pairs` is not
+    /// called.
     pub fn attribute(&mut self, count: usize, pairs: impl FnOnce(&mut Self)) {
         if self.protocol == Protocol::Resp3 {
             put_header(self.out, b'|', count);
@@ -266,7 +266,7 @@ impl<'a> Writer<'a> {
     /// Writes a header at its place; costs one move of the elements written since.
     ///
     /// # Panics
-    /// When the output was taken away in between.
+    /// The output was truncated since [`Self::defer`].
     #[expect(clippy::needless_pass_by_value, reason = "a header is finished once")]
     pub fn finish(&mut self, deferred: Deferred, count: usize) {
         let end = self.out.len();

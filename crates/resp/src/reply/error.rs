@@ -1,4 +1,4 @@
-//! Why a server's bytes are not a reply.
+//! Errors of the reply parser.
 
 use thiserror::Error;
 
@@ -12,7 +12,7 @@ pub enum ReplyError {
     /// A line or a string is not followed by its line end.
     #[error("missing line end")]
     LineEnd,
-    /// A length, an integer, a double or a truth value is malformed.
+    /// A length, integer, double or boolean is malformed.
     #[error("malformed value after '{}'", .0.escape_ascii())]
     Value(u8),
     /// A line does not end within its limit.

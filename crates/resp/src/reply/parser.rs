@@ -1,8 +1,7 @@
-//! Bytes from a server into reply trees, across any split, without recursion.
+//! An incremental, non-recursive reply parser.
 //!
-//! Invariants: finished elements are taken from the buffer as they arrive and never read again;
-//! no memory is set aside for a count before its elements are there (but for a small first
-//! piece); open aggregates wait on a stack of bounded depth.
+//! Invariants: complete elements are consumed as they arrive and never parsed again; only a small,
+//! fixed capacity is reserved for an announced count; the stack of open aggregates is bounded.
 
 use memchr::memchr;
 
@@ -10,7 +9,7 @@ use super::{Reply, ReplyError};
 use crate::limits::ReplyLimits;
 use crate::number::parse_integer;
 
-/// Room set aside for the elements of an aggregate when its header arrives.
+/// The most elements that are reserved when an aggregate's header arrives.
 const ELEMENTS_RESERVED_COUNT_MAX: usize = 64;
 const LINE_END: &[u8] = b"\r\n";
 
@@ -53,7 +52,7 @@ pub struct ReplyParser {
     reply_size: usize,
     /// Elements announced by the headers of the current reply.
     elements_count: usize,
-    /// Bytes of the current line in which its end is known not to be.
+    /// How much of the current line was already searched for its end.
     searched: usize,
 }
 
@@ -71,13 +70,13 @@ enum Shape {
     Set,
     Push,
     Map,
-    /// Facts that come before a reply.
+    /// The attributes before a reply.
     Attributes,
-    /// The reply after its facts.
+    /// The reply after its attributes.
     Attributed(Vec<(Reply, Reply)>),
 }
 
-/// The front of a buffer, as far as it can be told without looking at what follows.
+/// The next token in the buffer.
 enum Token {
     Leaf { reply: Reply, size: usize },
     Header { shape: Shape, count: usize, size: usize },
@@ -110,7 +109,7 @@ impl ReplyParser {
     /// after reading more when incomplete. Bytes that are kept must not change in between.
     ///
     /// # Errors
-    /// The server broke the protocol or a limit; every later call fails alike.
+    /// The server broke the protocol or a limit; every later call fails too.
     pub fn parse(&mut self, buffer: &[u8]) -> Result<ParsedReply, ReplyError> {
         if let Some(failure) = self.failure {
             return Err(failure);
@@ -175,8 +174,7 @@ impl ReplyParser {
         }
     }
 
-    /// Turns an aggregate with all its elements into a reply. Attributes only now begin to wait
-    /// for the reply they are about.
+    /// Converts a complete aggregate into a reply. Attributes are reopened to await their reply.
     fn close(&mut self, open: Open) -> Option<Reply> {
         let Open { shape, mut elements, .. } = open;
         match shape {

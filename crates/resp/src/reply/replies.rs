@@ -1,4 +1,4 @@
-//! The replies in what a server sends, however the bytes are split.
+//! A reply parser with its own input buffer.
 
 use super::{ParsedReply, Reply, ReplyError, ReplyParser};
 use crate::limits::ReplyLimits;
@@ -19,7 +19,7 @@ use crate::limits::ReplyLimits;
 pub struct Replies {
     parser: ReplyParser,
     input: Vec<u8>,
-    /// How many of those bytes are done with; they go when more come.
+    /// The consumed prefix of `input`, dropped when more bytes arrive.
     done: usize,
 }
 
@@ -30,17 +30,17 @@ impl Replies {
         Self { parser: ReplyParser::new(limits), input: Vec::new(), done: 0 }
     }
 
-    /// Adds what was received.
+    /// Appends received bytes.
     pub fn receive(&mut self, bytes: &[u8]) {
         self.input.drain(..self.done);
         self.done = 0;
         self.input.extend_from_slice(bytes);
     }
 
-    /// Takes the next reply; nothing when more bytes are needed.
+    /// Takes the next reply; `None` when more bytes are needed.
     ///
     /// # Errors
-    /// The bytes are no reply, or one over the limits. Every later call says so again.
+    /// The reply is malformed or exceeds a limit. Every later call returns the same error.
     pub fn take(&mut self) -> Result<Option<Reply>, ReplyError> {
         match self.parser.parse(&self.input[self.done..])? {
             ParsedReply::Complete { reply, consumed } => {
@@ -54,7 +54,7 @@ impl Replies {
         }
     }
 
-    /// Returns the bytes that were received and belong to no reply that was taken.
+    /// Returns the bytes that the parser has not consumed.
     #[must_use]
     pub fn pending(&self) -> &[u8] {
         &self.input[self.done..]

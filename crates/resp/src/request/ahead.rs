@@ -1,10 +1,10 @@
-//! A look ahead at the commands of a buffer that are written as clients write them.
+//! Peeks at the pipelined commands in a buffer, for prefetching.
 
 use super::header::{LINE_END_SIZE, short_header};
 
-/// Returns the beginning of each complete command from the front of `buffer` on, where a command
-/// begins: its name, its first argument, which is mostly its key, and the next, empty if there is
-/// none. It ends at anything unusual; [`super::Parser`] judges that.
+/// Returns the name and first two arguments of each complete command; a missing second argument is
+/// empty. `buffer` must start at a command. Stops at anything unusual, which is left to
+/// [`super::Parser`].
 pub fn commands_ahead(buffer: &[u8]) -> impl Iterator<Item = [&[u8]; 3]> {
     let mut position = 0;
     std::iter::from_fn(move || {

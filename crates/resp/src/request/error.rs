@@ -1,4 +1,4 @@
-//! Why a client's bytes are not commands, in the words of Redis.
+//! Errors of the request parser. The texts match Redis.
 
 use thiserror::Error;
 
@@ -9,7 +9,7 @@ pub enum ProtocolError {
     /// The number of arguments is not a number or above its limit.
     #[error("Protocol error: invalid multibulk length")]
     MultibulkLength,
-    /// The number of arguments is above the limit for strangers.
+    /// The number of arguments is above the limit for unauthenticated clients.
     #[error("Protocol error: unauthenticated multibulk length")]
     UnauthenticatedMultibulkLength,
     /// The line with the number of arguments does not end.
@@ -18,14 +18,14 @@ pub enum ProtocolError {
     /// The size of an argument is not a number, negative or above its limit.
     #[error("Protocol error: invalid bulk length")]
     BulkLength,
-    /// The size of an argument is above the limit for strangers.
+    /// The size of an argument is above the limit for unauthenticated clients.
     #[error("Protocol error: unauthenticated bulk length")]
     UnauthenticatedBulkLength,
     /// The line with the size of an argument does not end.
     #[error("Protocol error: too big bulk count string")]
     BulkLineSize,
-    /// Something else stands where an argument has to begin. Bytes that do not print are escaped
-    /// here; the client is sent the byte itself.
+    /// An argument does not start with `$`. `Display` escapes the byte; the client gets it
+    /// unescaped.
     #[error("Protocol error: expected '$', got '{}'", .0.escape_ascii())]
     ExpectedBulk(u8),
     /// An inline command does not end.
@@ -34,7 +34,7 @@ pub enum ProtocolError {
     /// The quotes of an inline command do not close, or text follows a closing quote.
     #[error("Protocol error: unbalanced quotes in request")]
     UnbalancedQuotes,
-    /// All arguments together are above the limit. Redis closes the connection without a word.
+    /// The whole command is above the limit. Redis closes the connection without a reply.
     #[error("Protocol error: too big command")]
     CommandSize,
 }

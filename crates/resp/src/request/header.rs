@@ -8,8 +8,8 @@ const SHORT_DIGITS_COUNT_MAX: usize = 7;
 /// The two bytes that end a line or an argument.
 pub(super) const LINE_END_SIZE: usize = 2;
 
-/// Reads a header of few digits that is complete in `bytes`, and returns its number and what
-/// follows it. Everything else, broken headers too, is for the slower path to judge.
+/// The fast path for a short, complete header: returns its number and the offset after it. Anything
+/// else, including a malformed header, gives `None` and takes the slow path.
 #[inline]
 pub(super) fn short_header(bytes: &[u8], start: usize, marker: u8) -> Option<(usize, usize)> {
     let (&first, digits) = bytes.get(start..)?.split_first()?;

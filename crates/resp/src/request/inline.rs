@@ -114,7 +114,7 @@ const fn hex_value(digit: u8) -> u8 {
     }
 }
 
-/// Blanks between arguments. The vertical ones separate, but do not end a bare argument.
+/// Whitespace between arguments. Vertical tab and form feed do not end an unquoted argument.
 const fn is_space(byte: u8) -> bool {
     ends_bare(byte) || matches!(byte, 0x0b | 0x0c)
 }
