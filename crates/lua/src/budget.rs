@@ -1,19 +1,19 @@
-//! Bounds for work that is done for a script outside of Lua, whose own limits do not see it.
+//! Time and memory limits for Rust code that scripts call, which Lua's own limits do not cover.
 //!
-//! A small table can name one large string, or itself, many times, and writing it out copies each.
+//! A small table can reference a large string, or itself, many times; encoding copies each one.
 
 use std::cell::Cell;
 
 use mlua::{Function, Lua, MultiValue};
 
-/// Where the function is kept that [`pause`] calls.
+/// The registry key of the function that [`pause`] calls.
 pub(crate) const PAUSE: &str = "pause";
 
-/// Memory of all scripts together, and the most that is made of their values at once. The reply to
-/// a command is taken in first and checked afterwards, which is faster.
+/// The limit on Lua's heap, and on any output built from Lua values. Command replies are converted
+/// first and checked afterwards, which is faster.
 pub(crate) const MEMORY_MAX: usize = 256 * 1024 * 1024;
 
-/// After so many steps a script asks whether it may go on.
+/// The number of steps between yields.
 const STEPS_COUNT: u64 = 4_096;
 
 /// Counts the steps of one piece of work.
@@ -27,7 +27,7 @@ impl<'a> Budget<'a> {
         Self { lua, steps_count: Cell::new(0) }
     }
 
-    /// Fails when the output has grown too large, or the script was ended.
+    /// Fails if the output is too large or the script was killed.
     pub(crate) fn step(&self, output_size: usize) -> mlua::Result<()> {
         self.steps_count.set(self.steps_count.get() + 1);
         if self.steps_count.get().is_multiple_of(STEPS_COUNT) && !pause(self.lua)? {
@@ -37,7 +37,7 @@ impl<'a> Budget<'a> {
     }
 }
 
-/// Yields to the node; says whether the script may go on.
+/// Yields to the node; returns false if the script was killed.
 pub(crate) fn pause(lua: &Lua) -> mlua::Result<bool> {
     lua.named_registry_value::<Function>(PAUSE)?.call(())
 }

@@ -1,5 +1,5 @@
--- Functions of Lua's own libraries, behind the checks that they lack. They are written in C, so no
--- hook can end them; they cast numbers to 32 bits, and write past metatables.
+-- Wraps standard library functions in the checks that they lack. They are written in C, so no hook
+-- can interrupt them; they cast numbers to 32 bits, and bypass metatables.
 
 local host, check_writable = ...
 
@@ -12,7 +12,7 @@ local pause, MEMORY_MAX = host.pause, host.memory_max
 local LENGTH_MAX = MEMORY_MAX / 16
 local INDEX_MAX = 2 ^ 30 - 1
 
--- Before work on more elements than this, a script asks whether it may go on.
+-- A script yields before it works on more elements than this.
 local MANY = 10000
 
 local function check_count(count)

@@ -1,17 +1,17 @@
-//! The first line of a script or a library: `#!lua name=... flags=...`.
+//! The shebang line of a script or library: `#!lua name=... flags=...`.
 
 use crate::{Flags, Problem};
 
-/// What a first line says, and the code behind it.
+/// A parsed shebang and the code after it.
 pub(crate) struct Header<'a> {
     pub(crate) engine: &'a str,
-    /// Words behind the engine.
+    /// The options after the engine name.
     pub(crate) options: Vec<String>,
-    /// Begins with the end of the line, so that lines keep their numbers.
+    /// Starts with the shebang's newline, to preserve line numbers.
     pub(crate) code: &'a [u8],
 }
 
-/// Splits a first line off; nothing when there is none.
+/// Splits off the shebang, if there is one.
 pub(crate) fn split(code: &[u8]) -> Option<Result<Header<'_>, Problem>> {
     let rest = code.strip_prefix(b"#!")?;
     let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
@@ -23,13 +23,13 @@ pub(crate) fn split(code: &[u8]) -> Option<Result<Header<'_>, Problem>> {
     let is_named = !line.starts_with(char::is_whitespace);
     let first = if is_named { words.next() } else { None };
     let options = words.collect();
-    // The name of the engine is what the line itself begins with.
+    // The engine name follows `#!` directly.
     let size = first.map_or(0, |first| first.len());
     let engine = std::str::from_utf8(&rest[..size.min(end)]).unwrap_or_default();
     Some(Ok(Header { engine, options, code }))
 }
 
-/// Reads the flags of a script, and returns its code; one without a first line has none.
+/// Returns a script's flags, if it has a shebang, and its code.
 pub(crate) fn read_script(body: &[u8]) -> Result<(Option<Flags>, &[u8]), Problem> {
     let Some(header) = split(body) else { return Ok((None, body)) };
     let Header { engine, options, code } = header?;
@@ -50,7 +50,7 @@ pub(crate) fn read_script(body: &[u8]) -> Result<(Option<Flags>, &[u8]), Problem
     Ok((Some(flags), code))
 }
 
-/// Reads the name of a library, and returns its code.
+/// Returns a library's name and code.
 pub(crate) fn read_library(body: &[u8]) -> Result<(String, &[u8]), Problem> {
     let header = split(body).ok_or("Missing library metadata")?;
     let Header { engine, options, code } = header.map_err(|_| "Invalid library metadata")?;

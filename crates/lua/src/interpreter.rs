@@ -1,4 +1,4 @@
-//! The interpreter from outside: what goes into its stack, and what comes out.
+//! The interpreter's interface: exchanges messages with the coroutine in which Lua runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +10,7 @@ use resp::Protocol;
 use crate::header::{read_library, read_script};
 use crate::{Flags, Function, Library, Problem, Run, Sha, world};
 
-/// Room for the deepest recursion that Lua allows; only what is used takes memory.
+/// Enough for Lua's deepest recursion. Only the touched pages use memory.
 const STACK_SIZE: usize = 32 * 1024 * 1024;
 
 /// How often a library may pause while it is loaded: a million instructions at least.
@@ -19,37 +19,35 @@ const LOADING_PAUSES_MAX: u32 = 20_000;
 /// How many slices of time it may take. Other commands may have used up the first.
 const LOADING_SLICES_MAX: u32 = 6;
 
-/// Compiled scripts that are kept.
+/// The capacity of the compiled script cache.
 const SCRIPTS_COUNT_MAX: usize = 10_000;
 
-/// What a running script needs next.
+/// Why a script has returned control.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The reply to a command: go on with [`Interpreter::answer`].
+    /// It calls a command. Pass the reply to [`Interpreter::answer`].
     Called {
-        /// The command's words.
+        /// The command's name and arguments.
         words: Vec<Vec<u8>>,
-        /// How the reply is to be written.
+        /// The protocol for the reply.
         protocol: Protocol,
     },
-    /// Whether its user may run a command: go on with [`Interpreter::answer`] and `:1`, `:0` or an
-    /// error.
+    /// It calls `redis.acl_check_cmd`. Pass `:1`, `:0` or an error to [`Interpreter::answer`].
     Asked(Vec<Vec<u8>>),
-    /// A line in the log: go on with [`Interpreter::go_on`].
+    /// It calls `redis.log`. Continue with [`Interpreter::go_on`].
     Logged {
         /// 0 for debugging to 3 for warnings.
         level: u8,
         /// The line.
         text: Vec<u8>,
     },
-    /// Nothing; it has run for a while: go on with [`Interpreter::go_on`] or
-    /// [`Interpreter::kill`].
+    /// It yields periodically. Continue with [`Interpreter::go_on`] or [`Interpreter::kill`].
     Paused,
-    /// Nothing more: this is its reply.
+    /// It has finished with this reply.
     Done(Vec<u8>),
 }
 
-/// What goes in.
+/// A message to the coroutine.
 pub(crate) enum Input {
     Compile { sha: Sha, code: Vec<u8> },
     Load { name: String, code: Vec<u8>, taken: BTreeSet<String> },
@@ -62,7 +60,7 @@ pub(crate) enum Input {
     End,
 }
 
-/// What comes out.
+/// A message from the coroutine.
 pub(crate) enum Output {
     Step(Step),
     Compiled(Result<(), Problem>),
@@ -73,7 +71,7 @@ pub(crate) enum Output {
 /// Runs scripts, one at a time.
 #[derive(Default)]
 pub struct Interpreter {
-    /// Made when it is first needed.
+    /// Created on first use.
     stack: Option<Coroutine<Input, Output, ()>>,
     scripts: BTreeMap<Sha, Option<Flags>>,
     libraries: BTreeMap<String, Library>,
@@ -90,7 +88,7 @@ impl Interpreter {
     /// Compiles a script.
     ///
     /// # Errors
-    /// The script is none, and why.
+    /// The shebang or the code is invalid.
     pub fn compile(&mut self, sha: &Sha, body: &[u8]) -> Result<(), Problem> {
         if self.scripts.contains_key(sha) {
             return Ok(());
@@ -108,17 +106,17 @@ impl Interpreter {
         Ok(())
     }
 
-    /// The flags of a compiled script, if it has a first line; nothing when it is not compiled.
+    /// The flags of a script: `None` if it is not compiled, `Some(None)` if it has no shebang.
     #[must_use]
     pub fn script(&self, sha: &Sha) -> Option<Option<Flags>> {
         self.scripts.get(sha).copied()
     }
 
-    /// Loads a library in the place of one with its name, and returns that name; `is_late` says
-    /// when a slice of time is over.
+    /// Loads a library and returns its name. `is_replaced` allows replacing one of the same name;
+    /// `is_late` returns true at the end of each time slice.
     ///
     /// # Errors
-    /// The library is none, or has a function that another one has. Nothing has changed.
+    /// The library is invalid, or its name or a function name is taken. Nothing has changed.
     pub fn load(
         &mut self,
         body: &[u8],
@@ -147,7 +145,7 @@ impl Interpreter {
         Ok(name)
     }
 
-    /// Forgets a library; says whether it was there.
+    /// Unloads a library; returns whether it was loaded.
     pub fn unload(&mut self, name: &str) -> bool {
         let is_known = self.libraries.remove(name).is_some();
         if is_known {
@@ -162,7 +160,7 @@ impl Interpreter {
         &self.libraries
     }
 
-    /// Finds a function by its name, in any case.
+    /// Finds a function by its name, ignoring case.
     #[must_use]
     pub fn function(&self, name: &str) -> Option<&Function> {
         let mut all = self.libraries.values().flat_map(|library| &library.functions);
@@ -176,7 +174,7 @@ impl Interpreter {
         self.libraries.values().find(|library| library.functions.iter().any(has))
     }
 
-    /// Begins to run something that was compiled or loaded.
+    /// Starts a compiled script or a loaded function.
     ///
     /// # Panics
     /// Another script is running.
@@ -186,17 +184,17 @@ impl Interpreter {
         self.step(Input::Run(run))
     }
 
-    /// Gives a script the reply to what it has called or asked.
+    /// Resumes a script with the reply that it waits for.
     pub fn answer(&mut self, reply: Vec<u8>) -> Step {
         self.step(Input::Answer(reply))
     }
 
-    /// Lets a script run on.
+    /// Resumes a script after a pause or a log line.
     pub fn go_on(&mut self) -> Step {
         self.step(Input::GoOn)
     }
 
-    /// Ends a script with an error, whatever it does to prevent that.
+    /// Aborts a script with an error that it cannot catch.
     pub fn kill(&mut self, why: &'static str) -> Step {
         self.step(Input::Kill(why))
     }
@@ -232,7 +230,7 @@ impl Interpreter {
         self.scripts.len()
     }
 
-    /// Forgets every compiled script.
+    /// Clears the compiled script cache.
     ///
     /// # Panics
     /// A script is running.
@@ -244,10 +242,10 @@ impl Interpreter {
     }
 }
 
-/// What is said when the interpreter itself has failed; the next script has a new one.
+/// The error when the interpreter itself fails. The next script gets a new one.
 const BROKEN: &str = "the interpreter has failed";
 
-/// Nothing is left on the stack that would have to be unwound.
+/// Runs the coroutine to its end, so that its stack need not be unwound.
 impl Drop for Interpreter {
     fn drop(&mut self) {
         if self.stack.is_none() {

@@ -1,17 +1,17 @@
-//! Lua 5.1 as Redis runs it: scripts and functions in a sandbox, which hand out the commands that
-//! they call.
+//! Lua 5.1 as Redis runs it: sandboxed scripts and functions that yield their commands to the
+//! caller.
 //!
 //! ```text
 //! begin -> Called(words)  -> answer(reply) -> ...  -> Done(reply)
 //!       -> Paused         -> go_on | kill  -> ...
 //! ```
 //!
-//! A script runs on a stack of its own, so that the caller can do other things while it waits or
-//! has run for long, and resume it later. One runs at a time.
+//! Scripts run in a stackful coroutine, so the caller can suspend one, do other work, and resume
+//! it. One runs at a time.
 //!
-//! Invariants: no script sees what another one has left, reaches a file or a process, or loads
-//! bytecode; what it does wrong is its own error, and the interpreter goes on with the next one.
-//! Nothing here knows a command or a clock.
+//! Invariants: a script cannot see another script's state, access files or processes, or load
+//! bytecode. Its errors do not affect the next script. This crate has no knowledge of commands or
+//! clocks.
 
 mod budget;
 mod header;
@@ -27,15 +27,15 @@ pub use interpreter::{Interpreter, Step};
 use resp::Protocol;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-/// Why something was refused, without a code.
+/// An error message, without an error code.
 pub type Problem = Cow<'static, str>;
 
-/// The name of a script: the SHA-1 of its text in small hexadecimal digits.
+/// A script's id: the SHA-1 of its source in lowercase hexadecimal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sha(String);
 
 impl Sha {
-    /// Names a script.
+    /// Hashes a script.
     #[must_use]
     pub fn of(body: &[u8]) -> Self {
         let digest = digest(&SHA1_FOR_LEGACY_USE_ONLY, body);
@@ -48,7 +48,7 @@ impl Sha {
         Self(text)
     }
 
-    /// Reads a name as clients write it; nothing when it can be no script's.
+    /// Parses 40 hexadecimal digits, ignoring case.
     #[must_use]
     pub fn parse(text: &[u8]) -> Option<Self> {
         let is_name = text.len() == 40 && text.iter().all(u8::is_ascii_hexdigit);
@@ -63,14 +63,14 @@ impl Sha {
     }
 }
 
-/// What a script or a function says about itself.
+/// The flags that a script or function declares.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
     /// It calls no command that writes.
     pub no_writes: bool,
-    /// It may write when there is no room.
+    /// It may write when the memory limit is reached.
     pub allow_oom: bool,
-    /// It may run where data may be old.
+    /// It may run on a stale replica.
     pub allow_stale: bool,
     /// It must not run in a cluster.
     pub no_cluster: bool,
@@ -79,7 +79,7 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// Sets a flag by its name; says whether there is one.
+    /// Sets a flag by name; returns false if the name is unknown.
     fn set(&mut self, name: &str) -> bool {
         let name = name.to_ascii_lowercase();
         let flag = match name.as_str() {
@@ -110,11 +110,11 @@ impl Flags {
 /// A function of a library.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Function {
-    /// What it is called by, in any case.
+    /// Its name, matched ignoring case.
     pub name: String,
-    /// What its author says about it.
+    /// The description that it was registered with.
     pub description: Option<String>,
-    /// What it says about itself.
+    /// The flags that it was registered with.
     pub flags: Flags,
 }
 
@@ -127,7 +127,7 @@ pub struct Library {
     pub functions: Vec<Function>,
 }
 
-/// What is to run.
+/// The script or function to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Callee {
     /// A script that was compiled.
@@ -136,7 +136,7 @@ pub enum Callee {
     Function(String),
 }
 
-/// A script or a function with what it is given.
+/// One invocation of a script or function.
 #[derive(Clone, Debug)]
 pub struct Run {
     /// What runs.
@@ -147,6 +147,6 @@ pub struct Run {
     pub arguments: Vec<Vec<u8>>,
     /// The protocol that the reply is written in.
     pub protocol: Protocol,
-    /// Where its choices at random begin.
+    /// The seed of `math.random`.
     pub seed: u64,
 }

@@ -14,17 +14,17 @@ use mlua::{BString, FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue, Table
 use crate::budget::{check_arguments, pause};
 pub(crate) use json::Settings as JsonSettings;
 
-/// How deep tables and texts may be nested that a library walks through.
+/// The nesting limit for encoding and decoding.
 const DEPTH_MAX: usize = 1000;
 
-/// Why a function did not do what it was asked.
+/// The error of a library function.
 #[derive(Debug)]
 pub(crate) enum Refused {
-    /// The script gets this as an error.
+    /// Raised as a string.
     Text(String),
-    /// The script gets this as an error of a command, with its code.
+    /// Raised as an error reply, with its code.
     Reply(String),
-    /// Lua itself failed, for want of memory.
+    /// Lua itself failed, usually out of memory.
     Lua(mlua::Error),
 }
 
@@ -40,20 +40,19 @@ impl From<&str> for Refused {
     }
 }
 
-/// The last error that was raised from here: `prelude.lua` makes a plain one of it.
+/// The last error raised from Rust. `prelude.lua` converts it to a Lua value.
 #[derive(Debug, Default)]
 pub(crate) struct Raised(pub(crate) Option<(BString, Shape)>);
 
 /// How an error looks to a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// A text with the place where it was raised.
+    /// A string prefixed with the source location.
     Text,
-    /// A table, as commands have them.
+    /// A table with an `err` field.
     Reply,
 }
 
-/// Raises an error.
 pub(crate) fn raise(lua: &Lua, text: &[u8], shape: Shape) -> mlua::Error {
     let mut shown = Vec::new();
     if shape == Shape::Text {
@@ -70,7 +69,7 @@ pub(crate) fn raise(lua: &Lua, text: &[u8], shape: Shape) -> mlua::Error {
     mlua::Error::runtime("")
 }
 
-/// Makes a function that scripts may call.
+/// Wraps a Rust function for scripts, with argument size checks and error conversion.
 pub(crate) fn offer<A: FromLuaMulti, R: IntoLuaMulti>(
     lua: &Lua,
     function: impl Fn(&Lua, A) -> Result<R, Refused> + 'static,
@@ -95,7 +94,7 @@ fn check_results(values: &[mlua::Value]) -> Result<(), Refused> {
     if values.len() < COUNT_MAX { Ok(()) } else { Err("too many results to unpack".into()) }
 }
 
-/// Ends what is done when the script is to end.
+/// Yields, and fails if the script was killed.
 pub(crate) fn may_go_on(lua: &Lua) -> Result<(), Refused> {
     match pause(lua)? {
         true => Ok(()),
@@ -103,12 +102,12 @@ pub(crate) fn may_go_on(lua: &Lua) -> Result<(), Refused> {
     }
 }
 
-/// Makes the functions that replace those of Lua which match patterns.
+/// Builds the replacements for Lua's pattern matching functions.
 pub(crate) fn patterns(lua: &Lua) -> mlua::Result<Table> {
     patterns::library(lua)
 }
 
-/// Makes the libraries: tables by name.
+/// Builds a table of all libraries by name.
 pub(crate) fn all(lua: &Lua, json: &Rc<Cell<JsonSettings>>) -> mlua::Result<Table> {
     let libraries = lua.create_table()?;
     libraries.set("bit", bits::library(lua)?)?;

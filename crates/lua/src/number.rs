@@ -3,7 +3,7 @@
 /// Whole numbers below this have all their digits in a double.
 const EXACT_MAX: f64 = 1e15;
 
-/// Prints a number with so many significant digits, without zeros at the end.
+/// Formats like `%g` with `digits` significant digits.
 pub(crate) fn general(value: f64, digits: usize) -> String {
     if value.is_nan() {
         return if value.is_sign_negative() { "-nan".into() } else { "nan".into() };
@@ -29,7 +29,7 @@ pub(crate) fn general(value: f64, digits: usize) -> String {
     without_zeros(&format!("{value:.places$}")).to_owned()
 }
 
-/// Cuts a number off as C does on the usual machines.
+/// Truncates like a C cast on x86-64: values out of range give `i64::MIN`.
 #[expect(clippy::cast_possible_truncation, reason = "that is what is wanted")]
 pub(crate) fn whole(value: f64) -> i64 {
     let limit = 9_223_372_036_854_775_808.0;

@@ -1,7 +1,7 @@
--- What scripts see, and how they are run.
+-- The sandbox: the environment of scripts, and the entry points that run them.
 --
--- Scripts share one interpreter and must not reach each other: every table that they see is empty,
--- shows what another one holds, and takes nothing.
+-- Scripts share one interpreter and must be isolated from each other, so every shared table that
+-- they see is an empty, read-only proxy.
 
 local host = ...
 
@@ -24,7 +24,7 @@ local function refuse_write()
   error(READONLY, 2)
 end
 
--- What `getmetatable` returns for a table that takes nothing.
+-- What `getmetatable` returns for a read-only table.
 local lock = {}
 setmetatable(lock, {__newindex = refuse_write, __metatable = lock})
 
@@ -44,7 +44,7 @@ local function showing(contents)
   return setmetatable(shown, {__index = contents, __newindex = refuse_write, __metatable = lock})
 end
 
--- Lets a table refuse names that it does not hold.
+-- Makes reading a missing name an error.
 local function strict(contents)
   return setmetatable(contents, {
     __index = function(_, name)
@@ -128,7 +128,7 @@ function string.gmatch(text, pattern)
   end
 end
 
--- What stands in the place of a match: what a table holds for it or a function returns, or itself.
+-- The replacement for a match: from a table or a function, or else the match itself.
 local function replaced(text, by, first, last, ...)
   local value
   if type(by) == "table" then
@@ -197,7 +197,7 @@ end
 globals._G = scripts
 
 function globals.collectgarbage(what, ...)
-  -- Nobody stops the collector for others.
+  -- A script must not stop or tune the shared collector.
   if what == nil or what == "collect" or what == "count" or what == "step" then
     return collect(what or "collect", ...)
   end
@@ -233,8 +233,8 @@ function globals.setmetatable(changed, metatable)
   return setmetatable(changed, metatable)
 end
 
--- What a function of the host has raised is an object of the host's, and is made a plain error here:
--- a table when it is a command's, as in Redis.
+-- Errors raised by the host are userdata. This converts them to strings or, for command errors, to
+-- tables as in Redis.
 function plain(problem)
   if type(problem) ~= "userdata" then
     return problem
@@ -248,7 +248,7 @@ function plain(problem)
   return text
 end
 
--- Whoever catches the error of a command gets its text, as before Redis 7.
+-- `pcall` returns a command's error as a string, as before Redis 7.
 local function caught(is_done, problem, ...)
   if is_done then
     return true, problem, ...
@@ -272,7 +272,7 @@ local function handled(handler, is_done, ...)
   return false, result
 end
 
--- Lua's own calls the handler within the hook that ends a script, where no hook can end it.
+-- The built-in `xpcall` would run the handler inside the kill hook, where it cannot be killed.
 function globals.xpcall(called, handler)
   return handled(handler, pcall(called))
 end
@@ -342,8 +342,8 @@ end
 
 strings.__metatable = showing {__index = globals.string}
 
--- Functions have the same globals, but for the keys and arguments of scripts; while a library is
--- loaded there is only what registers them.
+-- Functions have the same globals as scripts, except `KEYS` and `ARGV`. While a library loads, only
+-- the registration API is visible.
 local loaded = {}
 local registering = {
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
@@ -435,7 +435,7 @@ function registering.register_function(...)
   end
 end
 
--- Says where an error was raised, for whoever reads it.
+-- Adds the source location to an error.
 local function explained(problem)
   problem = plain(problem)
   if type(problem) ~= "table" then
@@ -458,7 +458,7 @@ return {
   end,
   run_function = function(called, keys, arguments)
     depth = 0
-    -- A load that was ended has not set this back.
+    -- A killed load may not have restored this.
     now.__index = at_call
     return xpcall(function()
       return called(keys, arguments)

@@ -1,4 +1,4 @@
-//! Replies of commands as Lua values, and what a script returns as a reply.
+//! Conversion between RESP replies and Lua values.
 
 use mlua::{BString, Lua, Table, Value};
 use resp::{ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer, parse_integer};
@@ -9,7 +9,7 @@ use crate::number::{general, whole};
 /// How deep a reply may be nested.
 const DEPTH_MAX: usize = 1000;
 
-/// What a command has answered: a value, or the text of a status or of an error.
+/// A command's reply: a value, a status or an error.
 #[derive(Debug)]
 pub(crate) enum Answer {
     Value(Value),
@@ -17,7 +17,7 @@ pub(crate) enum Answer {
     Error(BString),
 }
 
-/// Turns the one reply that bytes are into what a script gets.
+/// Converts one encoded reply for a script.
 pub(crate) fn read(lua: &Lua, bytes: &[u8], protocol: Protocol) -> mlua::Result<Answer> {
     let line = bytes.strip_suffix(b"\r\n").unwrap_or(bytes);
     match line.split_first() {
@@ -89,7 +89,7 @@ fn to_value(lua: &Lua, reply: &Reply, protocol: Protocol) -> mlua::Result<Value>
     }
 }
 
-/// Writes what a script has returned; `protocol` is the one that it has chosen for itself.
+/// Writes a script's return value; `protocol` is the one chosen with `redis.setresp`.
 pub(crate) fn write(
     value: &Value,
     protocol: Protocol,
@@ -131,7 +131,7 @@ fn write_table(
         Ok(Value::String(text)) => Some(text),
         _ => None,
     };
-    // Only tables that are no plain array have one of these.
+    // Only tables without an array part are checked for the special fields.
     if table.raw_len() == 0 {
         if let Some(problem) = text("err") {
             writer.error(on_one_line(&problem.as_bytes()));
@@ -158,7 +158,7 @@ fn write_table(
     }
 }
 
-/// Writes a table that stands for one of the types of RESP3; says whether it does.
+/// Writes a table that represents a RESP3 type; returns false for any other table.
 fn write_typed(
     table: &Table,
     protocol: Protocol,
@@ -209,7 +209,7 @@ fn on_one_line(text: &[u8]) -> Vec<u8> {
     text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }).collect()
 }
 
-/// What a command gets of an argument: nothing of what is neither text nor number.
+/// Converts a string or number to a command argument; `None` for other types.
 pub(crate) fn argument(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),

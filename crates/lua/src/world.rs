@@ -1,4 +1,4 @@
-//! What lives on the stack of scripts: Lua's state, and the functions by which scripts reach out.
+//! The inside of the coroutine: the Lua state and the host functions that scripts call.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,15 +21,15 @@ use crate::number::whole;
 use crate::replies::{self, Answer};
 use crate::{Callee, Flags, Function, Problem, Run, Sha};
 
-/// After so many instructions a script asks whether it may go on. They are few, because one may
-/// copy a string of many megabytes.
+/// The number of instructions between yields. It is small because one instruction may copy a string
+/// of many megabytes.
 const INSTRUCTIONS_COUNT: u32 = 1_000;
 
 /// The same while scripts hold more memory than [`LARGE_SIZE`].
 const LARGE_INSTRUCTIONS_COUNT: u32 = 50;
 const LARGE_SIZE: usize = 2 * 1024 * 1024;
 
-/// The version of Redis whose interface this is.
+/// The Redis version reported to scripts.
 const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
 
 type Door<'a> = &'a Yielder<Input, Output>;
@@ -39,15 +39,15 @@ struct Shared {
     json: Rc<Cell<JsonSettings>>,
     rng: RefCell<fastrand::Rng>,
     protocol: Cell<Protocol>,
-    /// Why the script that runs is to end.
+    /// The reason, if the running script was killed.
     killed: Cell<Option<&'static str>>,
     registered: RefCell<Vec<(Function, LuaFunction)>>,
 }
 
-/// Does what is asked until the end.
+/// The coroutine's body: handles inputs until [`Input::End`].
 pub(crate) fn live(door: Door<'_>, first: Input) {
     let lived = catch_unwind(AssertUnwindSafe(|| try_live(door, first)));
-    // The caller finds the interpreter gone and starts a new one.
+    // After a failure the coroutine returns, and the caller starts a new one.
     drop(lived);
 }
 
@@ -96,13 +96,13 @@ fn try_live(door: Door<'_>, first: Input) -> mlua::Result<()> {
     })
 }
 
-/// Ends the script that runs: from now on every instruction is an error, so that none is caught.
+/// Kills the running script. Every further instruction raises an error, so `pcall` cannot help it.
 fn kill(lua: &Lua, shared: &Rc<Shared>, why: &'static str) -> mlua::Result<()> {
     shared.killed.set(Some(why));
     watch(lua, shared, 1)
 }
 
-/// Has scripts ask after so many instructions whether they may go on.
+/// Installs the hook that yields and checks for a kill; it runs every `count` instructions.
 fn watch(lua: &Lua, shared: &Rc<Shared>, count: u32) -> mlua::Result<()> {
     let (shared, unasked) = (Rc::clone(shared), Cell::new(0_u32));
     lua.set_global_hook(HookTriggers::new().every_nth_instruction(count), move |lua, _| {
@@ -125,7 +125,7 @@ fn table_of(lua: &Lua, name: &str, text: &[u8]) -> mlua::Result<Value> {
     Ok(Value::Table(table))
 }
 
-/// Hands out a command that a script calls.
+/// Yields a command to the caller and converts its reply.
 fn call(door: Door<'_>, lua: &Lua, shared: &Rc<Shared>, args: &MultiValue) -> mlua::Result<Answer> {
     let words = match words(args) {
         Ok(words) => words,
@@ -188,7 +188,7 @@ fn log(door: Door<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<()> {
     Ok(())
 }
 
-/// The functions that `prelude.lua` needs, but for those that leave the stack.
+/// The host functions for `prelude.lua`, except those that suspend the coroutine directly.
 fn host(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     let host = lua.create_table()?;
     host.set("libraries", libraries::all(lua, &shared.json)?)?;
@@ -198,7 +198,7 @@ fn host(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     host.set("null", Value::NULL)?;
     host.set("version", VERSION.0)?;
     host.set("version_number", VERSION.1)?;
-    // Levels count from this function on; scripts are what has their names.
+    // Finds the innermost stack frame in user code.
     let place = lua.create_function(|lua, ()| {
         for level in 1..16 {
             let found = lua.inspect_stack(level, |frame| {
@@ -260,7 +260,7 @@ fn redis_functions(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
         Ok(Sha::of(&text).as_str().to_owned())
     })?;
     redis.set("sha1hex", sha1hex)?;
-    // Whatever a script writes is replicated, so this only looks right.
+    // Only validates its argument: a script's writes are always replicated.
     let set_replicated = offer(lua, |_, args: MultiValue| {
         let [flags] = args.iter().collect::<Vec<_>>()[..] else {
             return Err(Refused::Reply("ERR redis.set_repl() requires two arguments.".into()));
@@ -298,12 +298,12 @@ fn register(
     Ok(())
 }
 
-/// Scripts and functions that may run.
+/// The Lua state with its compiled scripts and loaded functions.
 struct World<'a> {
     lua: &'a Lua,
     shared: Rc<Shared>,
     scripts: BTreeMap<Sha, LuaFunction>,
-    /// By library and name in small letters.
+    /// By library and name in lowercase.
     functions: BTreeMap<String, BTreeMap<String, LuaFunction>>,
     script_globals: Table,
     function_globals: Table,
@@ -411,7 +411,7 @@ impl<'a> World<'a> {
         Ok(functions)
     }
 
-    /// Lets the next script run after one was ended; says why that was.
+    /// Clears the kill state for the next script; returns the reason, if there was one.
     fn revive(&self) -> mlua::Result<Option<&'static str>> {
         let killed = self.shared.killed.take();
         if killed.is_some() {
@@ -456,7 +456,7 @@ impl<'a> World<'a> {
             (Some(why), _) => why.to_owned(),
             (None, Err(error)) => format!("Error running script {name}: {}", one_line(&error)),
         };
-        // The usual reason is that there was no memory.
+        // The usual cause is running out of memory.
         self.lua.gc_collect()?;
         Ok(format!("-ERR {why}\r\n").into_bytes())
     }
@@ -475,7 +475,7 @@ fn write_problem(problem: &Value, name: &str, writer: &mut Writer<'_>) {
         let value = problem.as_table()?.raw_get::<Value>(field).ok()?;
         replies::argument(&value)
     };
-    // Without memory there is a text and no table.
+    // An out-of-memory error is a string, not a table.
     let plain = replies::argument(problem).map(|text| [b"ERR ", &text[..]].concat());
     let text = field("err").or(plain);
     let mut text = text.unwrap_or_else(|| b"ERR execution failure".to_vec());

@@ -18,7 +18,7 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     Ok(library)
 }
 
-/// What one letter of a format stands for, with its size and how much goes before it.
+/// One format item, with its size and leading padding.
 struct Item {
     letter: u8,
     size: usize,
@@ -26,14 +26,14 @@ struct Item {
     is_big: bool,
 }
 
-/// Says which argument of a function is wrong, as Lua does.
+/// Builds Lua's standard error for a bad argument.
 fn bad(number: usize, function: &str, why: &str) -> Refused {
     Refused::Text(format!("bad argument #{number} to '{function}' ({why})"))
 }
 
-/// Reads a format; the state is what control letters have settled.
+/// A format parser, with the current endianness and alignment.
 struct Format<'a> {
-    /// Whose argument it is.
+    /// The calling function, for errors.
     function: &'static str,
     rest: &'a [u8],
     is_big: bool,
@@ -45,7 +45,7 @@ impl<'a> Format<'a> {
         Self { function, rest, is_big: false, alignment: 1 }
     }
 
-    /// Reads the next item, which begins at so many bytes; nothing at the end.
+    /// Parses the next item, whose data is at `position`; `None` at the end.
     fn next(&mut self, position: usize) -> Result<Option<Item>, Refused> {
         while let Some((&letter, rest)) = self.rest.split_first() {
             self.rest = rest;

@@ -45,7 +45,7 @@ fn signed(bits: u32) -> f64 {
     f64::from(bits.cast_signed())
 }
 
-/// The last digits; with a negative count in capital letters.
+/// The lowest hexadecimal digits; a negative count selects uppercase.
 fn hexadecimal(value: f64, digits: Option<f64>) -> String {
     let digits = digits.map_or(8, |digits| bits(digits).cast_signed());
     let count = digits.unsigned_abs().min(8) as usize;

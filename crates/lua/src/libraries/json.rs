@@ -11,20 +11,20 @@ use mlua::{BString, Function, Lua, Table, Value, Variadic};
 use super::{DEPTH_MAX, Refused, offer};
 use crate::budget::Budget;
 
-/// How texts are written and read; a script may change that for itself.
+/// The `cjson` settings. They are reset before each script.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
-    /// Whether arrays with many gaps become objects; else they are refused.
+    /// Whether sparse arrays are encoded as objects instead of rejected.
     is_sparse_converted: bool,
-    /// More gaps than this many times the elements are many; never with 0.
+    /// An array is sparse if its last index exceeds its count times this; 0 disables the check.
     sparse_ratio: i64,
-    /// Arrays up to this index have no gaps that count.
+    /// Arrays whose last index is at most this are never sparse.
     sparse_safe: i64,
     encode_depth_max: i64,
     decode_depth_max: i64,
     number_precision: i64,
     keeps_buffer: bool,
-    /// What becomes of numbers that JSON does not have.
+    /// How NaN and infinities are encoded.
     odd_numbers: OddNumbers,
     reads_odd_numbers: bool,
 }
@@ -93,7 +93,7 @@ pub(super) fn library(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<
     Ok(library)
 }
 
-/// A setting from 1 on, as a function that changes and returns it.
+/// Builds the function that gets or sets an integer setting in `1..=most`.
 fn number_setting(
     lua: &Lua,
     settings: &Rc<Cell<Settings>>,
@@ -160,7 +160,7 @@ fn switched(value: &Value) -> Result<bool, Refused> {
     }
 }
 
-/// How deep may be gone, whatever a script wants.
+/// Caps the nesting depth that a script has configured.
 fn depth_max(wanted: i64) -> usize {
     usize::try_from(wanted).unwrap_or(DEPTH_MAX).min(DEPTH_MAX)
 }

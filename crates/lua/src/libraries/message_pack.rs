@@ -5,7 +5,7 @@ use mlua::{BString, Lua, MultiValue, Table, Value, Variadic};
 use super::{DEPTH_MAX, Refused, check_results, offer};
 use crate::budget::Budget;
 
-/// Tables below this depth are written as nothing, so that one may hold itself.
+/// Deeper tables are encoded as nil, which also terminates cycles.
 const WRITTEN_DEPTH_MAX: usize = 16;
 
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
@@ -82,7 +82,7 @@ fn put_table(
     Ok(())
 }
 
-/// Writes how many elements follow: in the first byte, or behind it in two or four.
+/// Writes an array or map header in its fixed, 16-bit or 32-bit form.
 fn put_header(out: &mut Vec<u8>, (short, long): (u8, u8), count: u32) {
     match (u8::try_from(count), u16::try_from(count)) {
         (Ok(count @ 0..=15), _) => out.push(short | count),
@@ -149,7 +149,7 @@ fn put_integer(out: &mut Vec<u8>, value: i64) {
     out.extend_from_slice(&bytes[8 - size..]);
 }
 
-/// Returns all values, or so many from an offset, and before them where the rest begins.
+/// Returns all values; or, given a limit and an offset, the next offset followed by the values.
 fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue, Refused> {
     let (limit, offset) = part.filter(|part| *part != (0, 0)).unwrap_or((i64::MAX, 0));
     let size = text.len();

@@ -1,7 +1,7 @@
 //! `string.find`, `match`, `gmatch` and `gsub`, with the patterns of Lua 5.1.
 //!
-//! Lua's own functions may match for years without being asked whether they may go on, and recurse
-//! as deep as a pattern is long. These ask after so many steps, and have a bound.
+//! Lua's own functions cannot be interrupted, and recurse as deep as the pattern is long. These
+//! yield periodically and limit their depth.
 
 mod matcher;
 
@@ -29,7 +29,7 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
         }))
     })?;
     library.set("match", matching)?;
-    // Where a match begins and ends, and its captures, from so many bytes on.
+    // Returns the start, end and captures of the next match from an offset.
     let next =
         offer(lua, |lua, (text, pattern, from, is_anchored): (_, LuaString, usize, bool)| {
             let (text, pattern): (LuaString, _) = (text, pattern.as_bytes());

@@ -26,7 +26,7 @@ struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
-    /// The next byte that is no space, which is not taken.
+    /// Skips whitespace and peeks at the next byte.
     fn next_byte(&mut self) -> Option<u8> {
         let rest = &self.text[self.at..];
         let is_space = |byte: &u8| matches!(byte, b' ' | b'\t' | b'\n' | b'\r');
@@ -67,7 +67,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    /// Goes on behind an element: says whether another one follows.
+    /// Consumes a comma or the closing bracket; returns whether another element follows.
     fn is_continued(&mut self, end: u8, expected: &str) -> Result<bool, Refused> {
         match self.next_byte() {
             Some(b',') => {
@@ -167,7 +167,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    /// The symbol of an escape, or of two that belong together, and how long they are.
+    /// Decodes a `\u` escape or a surrogate pair; returns the character and the input size.
     fn unicode(&self) -> Option<(char, usize)> {
         let unit = |at: usize| {
             let digits = self.text.get(at..at + 6)?.strip_prefix(b"\\u")?;
@@ -204,7 +204,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// Says what stands where something else was expected.
+    /// Builds the error for an unexpected token.
     fn unexpected(&mut self, expected: &str) -> Refused {
         let found = match self.next_byte() {
             None | Some(0) => "T_END",

@@ -1,19 +1,18 @@
-//! Matching one text with one pattern, by trying and going back.
+//! A backtracking matcher for Lua patterns.
 
 use mlua::Lua;
 
 use crate::libraries::{Refused, may_go_on};
 
 const CAPTURES_COUNT_MAX: usize = 32;
-/// How deep matching goes: once for each repeated item and each capture.
+/// The recursion limit. Each repeated item and each capture takes one level.
 const DEPTH_MAX: usize = 4000;
-/// After so many steps it asks whether it may go on.
+/// The number of steps between yields.
 const STEPS_COUNT: u32 = 1_000_000;
 
-/// What is kept of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Capture {
-    /// It has begun.
+    /// Not closed yet.
     Open(usize),
     Text(usize, usize),
     Position(usize),
@@ -163,7 +162,7 @@ impl<'a> Matcher<'a> {
         Ok(end)
     }
 
-    /// Matches what a capture has matched before.
+    /// Matches a back reference.
     fn repeated(&self, at: usize, digit: u8) -> End {
         let index = usize::from(digit - b'0').checked_sub(1);
         let capture = index.and_then(|index| self.captures.get(index));
@@ -174,7 +173,7 @@ impl<'a> Matcher<'a> {
         Ok(self.text[at..].starts_with(wanted).then_some(at + wanted.len()))
     }
 
-    /// Matches from an opening byte to the closing one that belongs to it.
+    /// Matches `%b`: a balanced pair of delimiters.
     fn balanced(&mut self, at: usize, item: usize) -> End {
         let (Some(open), Some(close)) = (self.pattern.get(item), self.pattern.get(item + 1)) else {
             return Err("unbalanced pattern".into());
@@ -197,7 +196,7 @@ impl<'a> Matcher<'a> {
         Ok(None)
     }
 
-    /// As many repetitions as the rest allows.
+    /// Greedy repetition.
     fn most(&mut self, at: usize, item: usize, end: usize) -> End {
         let mut count = 0;
         while self.is_matched(at + count, item, end) {
@@ -213,7 +212,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// As few repetitions as the rest allows.
+    /// Lazy repetition.
     fn least(&mut self, mut at: usize, item: usize, end: usize) -> End {
         loop {
             if let Some(found) = self.rest(at, end + 1)? {
@@ -226,7 +225,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// Where an item that stands for one byte ends.
+    /// Returns the end of a single-byte pattern item.
     fn item_end(&self, item: usize) -> Result<usize, Refused> {
         match self.pattern[item] {
             b'%' if item + 1 < self.pattern.len() => Ok(item + 2),
