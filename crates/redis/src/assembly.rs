@@ -1,4 +1,4 @@
-//! Assembles the outcomes of calls into one reply.
+//! The common reply shapes, and the error replies of failed calls.
 //!
 //! Invariant: one reply whatever the outcomes are. A call that failed makes the whole reply its
 //! error, except where Redis answers otherwise (`MGET` over a key of another type).
@@ -16,9 +16,9 @@ use crate::now::Now;
 pub(crate) enum Assembly {
     /// `OK` once all are done.
     Ok,
-    /// `OK` whatever context is answered.
+    /// `OK`, ignoring the returned context.
     Resolved,
-    /// `OK` whatever was counted.
+    /// `OK`, ignoring the returned count.
     OkCounted,
     /// `OK`, or null when the condition failed.
     OkOrNull,
@@ -26,7 +26,7 @@ pub(crate) enum Assembly {
     DoneOrNot,
     /// The value or null.
     Value,
-    /// The value in a hash, whose errors name it.
+    /// Like `Value`, with the error text for a hash field.
     FieldValue,
     /// The size of the value in a hash; 0 for none.
     FieldSize,
@@ -34,11 +34,11 @@ pub(crate) enum Assembly {
     Size,
     /// Each value or null; keys of other types have none.
     EachValue,
-    /// A word.
+    /// A simple string.
     Word,
     /// The number.
     Integer,
-    /// The number in a hash, whose errors name it.
+    /// Like `Integer`, with the error text for a hash field.
     FieldInteger,
     /// The sum of all numbers.
     Sum,
@@ -62,21 +62,20 @@ pub(crate) enum Assembly {
     Names,
     /// The values of pairs.
     Values,
-    /// A moment as the client counts; -1 for never, -2 for no key.
+    /// An expiry in the command's time format; -1 for no expiry, -2 for no key.
     Expiry {
         form: TimeForm,
-        /// When the command came.
+        /// When the command arrived.
         now: Now,
     },
-    /// A string with its versions, who wrote them and when, and the context that names them.
+    /// A string with its versions, their dots and timestamps, and its causal context.
     Siblings,
 }
 
-/// An outcome that no operation of the command can have: a mistake of ours, not the client's.
+/// The reply to an outcome of the wrong type. It indicates a bug in the server.
 pub(crate) const MISFIT: &str = "ERR internal error: the outcome does not fit the command";
 
 impl Assembly {
-    /// Writes the reply.
     pub(crate) fn write(self, outcomes: &[Outcome], writer: &mut Writer<'_>) {
         if let Some(error) = outcomes.iter().find_map(|outcome| self.failure(outcome)) {
             return self.write_error(error, writer);
@@ -117,7 +116,7 @@ impl Assembly {
         }
     }
 
-    /// Writes the reply of a command with one call, unless the outcome does not fit it.
+    /// Writes the reply of a single-call command; returns false for an unexpected outcome.
     fn write_one(self, outcome: &Outcome, writer: &mut Writer<'_>) -> bool {
         match (self, outcome) {
             (Self::OkOrNull | Self::Resolved, Outcome::Done)

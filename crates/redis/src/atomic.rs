@@ -27,14 +27,14 @@ pub(crate) use scripts::{Begun, Manage, Named, Scripts, Way, refused};
 pub use sending::script_operation;
 pub(crate) use sending::send_script;
 
-/// Commands of a transaction that concern no data and are the same wherever they are carried out.
+/// Commands that touch no data and may run on any node as part of a transaction.
 const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];
 
-/// Lets the primary carry a command out whole, if there is one and the command needs that: it is
-/// about several keys, or asks again.
+/// Replaces a multi-key or multi-round step by one call that runs the whole command on the primary.
+/// Returns other steps unchanged.
 pub(crate) fn instead_of(step: Step, turn: &Turn<'_, '_>) -> Step {
     let Step::Calls { calls, pending } = &step else { return step };
-    // Only of a command that travels whole does the primary know whose it is.
+    // `NOLOOP` needs the writer's client id, which only a forwarded command carries.
     let is_named = turn.session.caching.is_some_and(|caching| caching.skips_own_writes)
         && turn.command.flags.contains(&Flag::Write);
     let is_one = calls.len() == 1 && pending.is_last_round() && !is_named;
@@ -49,8 +49,7 @@ pub(crate) fn instead_of(step: Step, turn: &Turn<'_, '_>) -> Step {
     send(turn, first.key.clone(), &Parcel::of(turn), is_write)
 }
 
-/// Lets the primary carry out each attempt of a command that waits for one key and writes another;
-/// nothing when it cannot.
+/// Forwards each attempt of a blocking move to the primary; `None` if it cannot run atomically.
 pub(crate) fn attempts(turn: &Turn<'_, '_>, key: &[u8], blocking: &Blocking) -> Option<Step> {
     let call =
         is_atomic(turn).then(|| call_of(&turn.asker(), key.to_vec(), &Parcel::of(turn), true))?;
@@ -72,7 +71,7 @@ fn after_attempt(call: Call, blocking: Blocking) -> Then {
     })
 }
 
-/// Lets the primary carry a transaction out whole; nothing when it cannot.
+/// Forwards a whole transaction to the primary; `None` if it cannot run atomically.
 pub(crate) fn transaction(
     turn: &Turn<'_, '_>,
     commands: &Commands,
@@ -96,7 +95,7 @@ pub(crate) fn transaction(
     Some(send(turn, key, &parcel, is_write))
 }
 
-/// Whether one node carries out all that this one asks.
+/// Whether the session's settings allow a command to be forwarded as a unit.
 fn is_atomic(turn: &Turn<'_, '_>) -> bool {
     let Consistency { read, write, staleness, .. } = turn.session.consistency();
     let is_had = |level| match level {
@@ -112,7 +111,7 @@ fn is_atomic(turn: &Turn<'_, '_>) -> bool {
         && is_had(write)
 }
 
-/// Whether the node that a command is sent to has every key.
+/// Whether the session's calls go to one primary for all shards.
 fn spans_all(turn: &Turn<'_, '_>) -> bool {
     turn.view.has_one_primary && turn.session.consistency().order == api::CallOrder::Primary
 }
@@ -122,15 +121,14 @@ fn send(turn: &Turn<'_, '_>, key: Vec<u8>, parcel: &Parcel, is_write: bool) -> S
     Step::Calls { calls: vec![call], pending: pending(turn, passed_on()) }
 }
 
-/// The call by which a command travels. Its own surface looks at each call that it makes, for the
-/// same user.
+/// Builds the call that carries a forwarded command. The receiver checks the user's permissions.
 fn call_of(asker: &Asker, key: Vec<u8>, parcel: &Parcel, is_write: bool) -> Call {
     let spans_all = parcel.only_shard.is_none();
     let operation = Operation::Atomic { command: parcel.encode(), is_write, spans_all };
     asker.make(key, operation)
 }
 
-/// A command whose calls are no client's own, so that its rights are not asked about them.
+/// A pending command whose calls are internal and skip the permission check.
 fn pending(turn: &Turn<'_, '_>, then: Then) -> Pending {
     let mut asker = turn.asker();
     asker.rights = None;
@@ -138,7 +136,7 @@ fn pending(turn: &Turn<'_, '_>, then: Then) -> Pending {
     Pending { then, asker, command, protocol, is_silent: false }
 }
 
-/// Answers with the reply that the other surface has written.
+/// Relays the reply that the executing node has encoded.
 fn passed_on() -> Then {
     Then::write(|outcomes, writer| {
         let Some(Outcome::Value(reply)) = outcomes.first() else { return Err(misfit()) };

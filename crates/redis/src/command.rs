@@ -1,14 +1,14 @@
-//! One row of the command table: everything that is true of a command.
+//! One row of the command table: a command's metadata and handler.
 //!
-//! Names, numbers and texts are those of Redis, so that clients which ask `COMMAND` find what they
-//! know. Invariant: a command whose row names keys takes them where the row says.
+//! Names, numbers and texts match Redis, because clients rely on `COMMAND`. Invariant: a handler
+//! takes its keys from the positions that its row declares.
 
 use crate::Step;
 use crate::keyspec::{Keys, Specs};
 use crate::refusal::Refusal;
 use crate::turn::Turn;
 
-/// What a command does once its arity is right.
+/// A command's handler, called after the arity check.
 pub(crate) type Run = fn(&mut Turn<'_, '_>) -> Result<Step, Refusal>;
 
 /// A command or a subcommand.
@@ -16,27 +16,23 @@ pub(crate) type Run = fn(&mut Turn<'_, '_>) -> Result<Step, Refusal>;
 pub(crate) struct Command {
     /// The container of a subcommand.
     pub(crate) container: Option<&'static str>,
-    /// Its name in small letters.
+    /// Its name in lowercase.
     pub(crate) name: &'static str,
-    /// How many arguments with the name; negative: at least so many.
+    /// The argument count, including the name; a negative value is a minimum.
     pub(crate) arity: i32,
-    /// What it is about.
     pub(crate) group: Group,
-    /// What may be relied on, in the order of [`Flag`].
+    /// In the order of [`Flag`].
     pub(crate) flags: &'static [Flag],
     /// Categories beyond those that follow from group and flags.
     pub(crate) categories: &'static [Category],
-    /// Where its keys are.
     pub(crate) keys: Specs,
     /// Hints to cluster clients.
     pub(crate) tips: &'static [&'static str],
-    /// The release of Redis, or of Starling for its own, that had it first.
+    /// The release of Redis (or Starling) that introduced it.
     pub(crate) since: &'static str,
-    /// One line about it.
     pub(crate) summary: &'static str,
-    /// What it does; nothing for a container that is no command by itself.
+    /// `None` for a container that needs a subcommand.
     pub(crate) run: Option<Run>,
-    /// What it contains.
     pub(crate) subcommands: &'static [Command],
 }
 
@@ -154,7 +150,7 @@ impl Command {
         self.keys(Keys::one(1, access))
     }
 
-    /// Adds keys to those that are there.
+    /// Adds a key specification.
     pub(crate) const fn keys(self, keys: Keys) -> Self {
         let [first, second, third] = self.keys;
         let keys = match (first, second) {
@@ -180,13 +176,12 @@ impl Command {
         }
     }
 
-    /// Whether a command of `count` arguments, the name included, can be this one.
+    /// Whether `count` arguments, including the name, satisfy the arity.
     pub(crate) fn takes(&self, count: usize) -> bool {
         let needed = usize::try_from(self.arity.unsigned_abs()).unwrap_or(usize::MAX);
         if self.arity < 0 { count >= needed } else { count == needed }
     }
 
-    /// Returns where its keys are.
     pub(crate) fn key_specs(&self) -> impl Iterator<Item = &Keys> {
         self.keys.iter().flatten()
     }
@@ -196,7 +191,7 @@ impl Command {
         Category::ALL.into_iter().filter(|category| self.is_in(*category)).collect()
     }
 
-    /// Says whether the row or what follows from it puts the command into a category.
+    /// Whether the command is in a category, explicitly or through its flags or group.
     pub(crate) fn is_in(&self, category: Category) -> bool {
         let has = |flag| self.flags.contains(&flag);
         let follows = match category {
@@ -205,30 +200,29 @@ impl Command {
             Category::Admin | Category::Dangerous => has(Flag::Admin),
             Category::Fast => has(Flag::Fast),
             Category::Slow => !has(Flag::Fast),
-            // A container is no command: what it contains has the group's category.
+            // A container does not get its group's category; its subcommands do.
             other => self.group.category() == Some(other) && self.run.is_some(),
         };
         follows || self.categories.contains(&category)
     }
 
-    /// Says whether an unauthenticated client may run the command.
+    /// Returns whether an unauthenticated client may run the command.
     pub(crate) fn is_for_everyone(&self) -> bool {
         self.flags.contains(&Flag::NoAuth)
     }
 
-    /// Says whether the command sends a message instead of listening to some.
+    /// Whether a pub/sub command leaves the subscriptions unchanged.
     pub(crate) fn is_publishing(&self) -> bool {
         self.container.is_some() || matches!(self.name, "publish" | "spublish" | "pubsub")
     }
 
-    /// Says whether the command reads or changes stored data.
+    /// Returns whether the command reads or changes stored data.
     pub(crate) fn is_about_data(&self) -> bool {
         self.flags.contains(&Flag::Write) || self.flags.contains(&Flag::Readonly)
     }
 }
 
 impl Group {
-    /// Returns the name.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Generic => "generic",
@@ -273,7 +267,6 @@ impl Group {
 }
 
 impl Flag {
-    /// Returns the name.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Write => "write",
@@ -294,7 +287,7 @@ impl Flag {
 }
 
 impl Category {
-    /// Finds a category by its name in small letters.
+    /// Finds a category by its name in lowercase.
     pub(crate) fn find(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|category| category.name() == name)
     }
@@ -323,7 +316,6 @@ impl Category {
         Self::Scripting,
     ];
 
-    /// Returns the name.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Keyspace => "keyspace",
@@ -353,22 +345,22 @@ impl Category {
 
 /// Flags of commands that only read.
 pub(crate) const READ: &[Flag] = &[Flag::Readonly];
-/// Flags of commands that only read one thing.
+/// Flags of fast commands that only read.
 pub(crate) const READ_FAST: &[Flag] = &[Flag::Readonly, Flag::Fast];
 /// Flags of commands that write and may need memory.
 pub(crate) const GROW: &[Flag] = &[Flag::Write, Flag::DenyOom];
-/// Flags of commands that write one thing and may need memory.
+/// Flags of fast commands that write and may need memory.
 pub(crate) const GROW_FAST: &[Flag] = &[Flag::Write, Flag::DenyOom, Flag::Fast];
-/// Flags of commands that write and need none.
+/// Flags of commands that write and need no memory.
 pub(crate) const WRITE: &[Flag] = &[Flag::Write];
-/// Flags of commands that write one thing and need none.
+/// Flags of fast commands that write and need no memory.
 pub(crate) const WRITE_FAST: &[Flag] = &[Flag::Write, Flag::Fast];
-/// Flags of commands that look at no data.
+/// Flags of commands that touch no data.
 pub(crate) const ANYTIME: &[Flag] = &[Flag::Loading, Flag::Stale];
-/// Flags of quick commands that look at no data.
+/// Flags of fast commands that touch no data.
 pub(crate) const ANYTIME_FAST: &[Flag] = &[Flag::Loading, Flag::Stale, Flag::Fast];
 
-/// Turns a count into what the protocol carries.
+/// Converts a count to a RESP integer, saturating.
 pub(crate) fn integer(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }

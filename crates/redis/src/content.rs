@@ -1,4 +1,4 @@
-//! Everything a key holds, as one value: what `COPY`, `RENAME`, `DUMP` and their relatives move.
+//! The whole value of a key, as `COPY`, `RENAME`, `DUMP` and similar commands read and write it.
 //!
 //! It is read by one batch and written by one, so that no other call interleaves at the
 //! coordinator.
@@ -13,7 +13,7 @@ use api::{
 use causality::Millis;
 use cells::Keyspace;
 
-/// What a key holds.
+/// The whole value of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Content {
     String(Vec<u8>),
@@ -26,12 +26,12 @@ pub(crate) enum Content {
     Stream(StreamCopy),
 }
 
-/// A key as it was at one moment.
+/// A key's value, expiry and version, read atomically.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Held {
     pub(crate) content: Content,
     pub(crate) expiry: Option<Millis>,
-    /// What a check compares.
+    /// The version that a [`Check`] compares.
     pub(crate) version: i64,
 }
 
@@ -43,17 +43,17 @@ pub(crate) struct Spot {
 }
 
 impl Spot {
-    /// Returns a part of a batch about the key.
+    /// Builds a batch part for this key.
     pub(crate) fn part(&self, operation: Operation) -> Part {
         Part { keyspace: self.keyspace, key: self.key.clone(), operation }
     }
 
-    /// Returns the condition that the key is as it was; 0 for absent.
+    /// Builds the check that the key has `version`; 0 means absent.
     pub(crate) fn check(&self, version: i64) -> Check {
         Check { keyspace: self.keyspace, key: self.key.clone(), version }
     }
 
-    /// Asks for everything the key holds.
+    /// Builds the batch that reads the whole value.
     pub(crate) fn look(&self) -> Operation {
         let all = ListOperation::Range { start: 0, stop: -1 };
         let parts = [
@@ -73,7 +73,7 @@ impl Spot {
         Operation::Batch(Batch::of(parts))
     }
 
-    /// Says what to write so that the key holds just this.
+    /// Builds the batch parts that replace the key's value and expiry.
     pub(crate) fn write(&self, content: Content, expiry: Option<Millis>) -> Vec<Part> {
         let lifetime = expiry.map_or(Lifetime::Forever, Lifetime::Until);
         let operations = match content {
@@ -105,8 +105,7 @@ impl Spot {
 }
 
 impl Held {
-    /// Reads the answer to [`Spot::look`]: nothing when there is no such key. An error when what
-    /// came does not fit.
+    /// Decodes the outcome of [`Spot::look`]; `None` if the key does not exist.
     pub(crate) fn read(outcome: &Outcome) -> Result<Option<Self>, CallError> {
         let odd = || CallError::Elsewhere("the answer is incomplete".to_owned());
         let Outcome::Batch(parts) = outcome else { return Err(odd()) };

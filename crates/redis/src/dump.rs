@@ -1,7 +1,6 @@
-//! What a key holds, as bytes with a version and a checksum.
+//! The `DUMP` payload format: a value, a version and a checksum.
 //!
-//! Bytes that come from outside are bounded by their own size and never trusted: what does not
-//! parse is [`Damage`].
+//! Payloads are untrusted. Allocation is bounded by their size, and malformed ones give [`Damage`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +10,7 @@ use codec::Coded;
 
 use crate::content::Content;
 
-/// The version of the format, as Redis 7.0 counts them.
+/// The RDB version of Redis 7.0.
 const VERSION: u16 = 10;
 /// Version and checksum.
 const FOOTER_SIZE: usize = 10;
@@ -25,19 +24,18 @@ const SKETCH: u8 = 200;
 const STREAM: u8 = 201;
 /// A map, followed by the expiries of its fields.
 const EXPIRING_MAP: u8 = 202;
-/// A library of functions, which is no key's.
+/// A function library, in `FUNCTION DUMP` only.
 const LIBRARY: u8 = 245;
 
-/// Why bytes are no dump.
+/// Why a payload is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Damage {
-    /// Version or checksum.
+    /// The version or checksum is wrong.
     Frame,
-    /// What is between them.
+    /// The body is malformed.
     Content,
 }
 
-/// Turns what a key holds into bytes.
 pub(crate) fn encode(content: &Content) -> Vec<u8> {
     let mut out = Vec::new();
     match content {
@@ -78,7 +76,7 @@ pub(crate) fn encode(content: &Content) -> Vec<u8> {
     sealed(out)
 }
 
-/// Turns the texts of libraries into bytes.
+/// Encodes the payload of `FUNCTION DUMP`.
 pub(crate) fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut out = Vec::new();
     for code in codes {
@@ -88,7 +86,7 @@ pub(crate) fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec
     sealed(out)
 }
 
-/// Turns bytes into the texts of libraries.
+/// Decodes the payload of `FUNCTION RESTORE` into source texts.
 pub(crate) fn decode_libraries(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Damage> {
     let (mut rest, mut codes) = (opened(bytes)?, Vec::new());
     while let Some((&kind, behind)) = rest.split_first() {
@@ -107,7 +105,7 @@ fn sealed(mut out: Vec<u8>) -> Vec<u8> {
     out
 }
 
-/// Checks version and checksum, and returns what is before them.
+/// Checks version and checksum, and returns the body.
 fn opened(bytes: &[u8]) -> Result<&[u8], Damage> {
     let at = bytes.len().checked_sub(FOOTER_SIZE).ok_or(Damage::Frame)?;
     let (body, footer) = bytes.split_at(at);
@@ -120,7 +118,7 @@ fn opened(bytes: &[u8]) -> Result<&[u8], Damage> {
     Ok(body)
 }
 
-/// Turns bytes into what a key is to hold: never an empty collection.
+/// Decodes a value. Empty collections are rejected.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Content, Damage> {
     let mut rest = opened(bytes)?;
     let content = take_content(&mut rest).ok_or(Damage::Content)?;
@@ -169,7 +167,7 @@ fn take_content(rest: &mut &[u8]) -> Option<Content> {
     })
 }
 
-/// Refuses elements of which two have the same name.
+/// Rejects duplicate names.
 fn each_once<T>(elements: Vec<(Vec<u8>, T)>) -> Option<Vec<(Vec<u8>, T)>> {
     let names: BTreeSet<&[u8]> = elements.iter().map(|(name, _)| name.as_slice()).collect();
     (names.len() == elements.len()).then_some(elements)
@@ -186,7 +184,7 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Writes a size: 6 bits, 14 bits, or 32 or 64 behind a byte of their own.
+/// Writes an RDB length: 6 bits, 14 bits, or a marker byte and 32 or 64 bits.
 fn put_size(out: &mut Vec<u8>, size: usize) {
     match u32::try_from(size) {
         Ok(size @ 0..0x40) => out.push(size.to_le_bytes()[0]),
@@ -205,7 +203,7 @@ fn put_size(out: &mut Vec<u8>, size: usize) {
     }
 }
 
-/// A size, or how a number stands in place of bytes.
+/// An RDB length, or the width of an integer-encoded string.
 enum Size {
     Bytes(usize),
     Integer(usize),
@@ -257,7 +255,7 @@ fn take_bytes(rest: &mut &[u8]) -> Option<Vec<u8>> {
 
 fn take_all<T>(rest: &mut &[u8], take: impl Fn(&mut &[u8]) -> Option<T>) -> Option<Vec<T>> {
     let Size::Bytes(count) = take_size(rest)? else { return None };
-    // Every item takes a byte at least, so the count cannot make us reserve more than came.
+    // Every item takes at least one byte, which bounds the allocation.
     (count <= rest.len()).then_some(())?;
     (0..count).map(|_| take(rest)).collect()
 }

@@ -1,4 +1,4 @@
-//! The four ways in which commands say when a key expires.
+//! The four formats of expiry times: seconds or milliseconds, relative or absolute.
 
 use causality::Millis;
 
@@ -6,23 +6,21 @@ use crate::now::Now;
 use crate::refusal::Refusal;
 use crate::turn::is_word;
 
-/// What a number in a command counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unit {
     Seconds,
     Millis,
 }
 
-/// What a number in a command counts from.
+/// The origin of a time argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Basis {
-    /// From now.
     Now,
     /// From the Unix epoch.
     Epoch,
 }
 
-/// A way of giving a moment as a number.
+/// The format of a time in an argument or reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeForm {
     pub(crate) unit: Unit,
@@ -50,7 +48,7 @@ impl TimeForm {
         forms.into_iter().find(|(name, _)| is_word(word, name)).map(|(_, form)| form)
     }
 
-    /// Returns when the form counts from, in cluster time.
+    /// Returns the origin in cluster time.
     const fn base(self, now: Now) -> i64 {
         match self.basis {
             Basis::Now => now.time.0.cast_signed(),
@@ -58,7 +56,7 @@ impl TimeForm {
         }
     }
 
-    /// Reads a moment; one before the epoch is the epoch, which is past as well.
+    /// Converts an argument to cluster time. Times before the epoch become 0.
     pub(crate) fn moment(self, amount: i64, now: Now) -> Result<Millis, Refusal> {
         let millis = match self.unit {
             Unit::Seconds => amount.checked_mul(1000),
@@ -69,7 +67,7 @@ impl TimeForm {
         Ok(Millis(u64::try_from(moment).unwrap_or(0)))
     }
 
-    /// Reads a moment that has to lie ahead of its basis, as `SET` wants it.
+    /// Like [`Self::moment`], but the argument must be positive, as in `SET`.
     pub(crate) fn moment_ahead(self, amount: i64, now: Now) -> Result<Millis, Refusal> {
         if amount <= 0 {
             return Err(Refusal::InvalidExpire);
@@ -77,7 +75,7 @@ impl TimeForm {
         self.moment(amount, now)
     }
 
-    /// Says a moment in this form: seconds are rounded, time that has run out is 0.
+    /// Converts cluster time for a reply. Seconds are rounded, and negative results become 0.
     pub(crate) fn say(self, moment: Millis, now: Now) -> i64 {
         let moment = i64::try_from(moment.0).unwrap_or(i64::MAX);
         let millis = moment.saturating_sub(self.base(now)).max(0);

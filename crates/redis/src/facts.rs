@@ -1,4 +1,4 @@
-//! What is known about one connection, for `CLIENT LIST` and its relatives.
+//! The state of a connection that other connections can see, as in `CLIENT LIST`.
 
 use std::cell::{Cell, RefCell};
 
@@ -7,13 +7,13 @@ use causality::Instant;
 use crate::command::Command;
 use crate::session::ClientId;
 
-/// One connection as others see it; its session keeps it up to date.
+/// Written only by the connection's own session.
 #[derive(Debug)]
 pub(crate) struct Facts {
     pub(crate) id: ClientId,
     /// Address and port of the client.
     pub(crate) peer: String,
-    /// Address and port that it reached.
+    /// Address and port of the listener.
     pub(crate) local: String,
     pub(crate) since: Instant,
     pub(crate) name: RefCell<Vec<u8>>,
@@ -48,7 +48,6 @@ impl Facts {
         }
     }
 
-    /// Says whether that user speaks.
     pub(crate) fn is_user(&self, name: &[u8]) -> bool {
         self.user.borrow().as_ref().is_some_and(|user| user.as_bytes() == name)
     }

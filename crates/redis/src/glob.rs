@@ -1,34 +1,33 @@
-//! Redis's patterns: `*`, `?`, `[a-z]`, `[^...]` and `\` before a character that means itself.
-//! Matching ignores case for command and parameter names, but not for keys.
+//! Redis's glob patterns: `*`, `?`, `[a-z]`, `[^...]` and `\` escapes. Matching ignores case for
+//! command and parameter names, but not for keys.
 //!
-//! Invariant: no recursion, and a bounded number of steps, whatever a client sends: only the last
-//! star is ever tried again, and where a long pattern nearly matches a long text everywhere, it
-//! counts as a mismatch.
+//! Invariant: no recursion, and a bounded number of steps for any input. Only the last star
+//! backtracks, and a match that exceeds the step budget counts as a mismatch.
 
-/// The steps that a pattern may take, besides some for each byte.
+/// The base step budget; each input byte adds to it.
 const STEPS_COUNT_MAX: usize = 1 << 16;
 
 /// How letters are compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Letters {
-    /// `a` fits `A`.
+    /// `a` matches `A`.
     Folded,
     Exact,
 }
 
-/// Whether the whole of `text` fits `pattern`, letters of both sizes being the same.
+/// Whether all of `text` matches `pattern`, ignoring case.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     matches_as(pattern, text, Letters::Folded)
 }
 
-/// Whether the whole of `text` fits `pattern`, byte for byte.
+/// Whether all of `text` matches `pattern`, case-sensitively.
 pub(crate) fn matches_exactly(pattern: &[u8], text: &[u8]) -> bool {
     matches_as(pattern, text, Letters::Exact)
 }
 
 fn matches_as(pattern: &[u8], text: &[u8], letters: Letters) -> bool {
     let (mut pattern_at, mut text_at) = (0, 0);
-    // Where to go on when what follows the last star does not fit here.
+    // The backtracking point of the last star.
     let mut retry: Option<(usize, usize)> = None;
     let mut steps = STEPS_COUNT_MAX + 4 * (pattern.len() + text.len());
     while let Some(&byte) = text.get(text_at) {
@@ -56,7 +55,7 @@ fn matches_as(pattern: &[u8], text: &[u8], letters: Letters) -> bool {
     pattern.get(pattern_at..).is_some_and(|rest| rest.iter().all(|&byte| byte == b'*'))
 }
 
-/// Returns how much of the pattern stands for one byte, and whether it fits.
+/// Returns the size of the next pattern item, and whether it matches `byte`.
 fn match_one(pattern: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
     match pattern {
         [] => (0, false),
@@ -67,7 +66,7 @@ fn match_one(pattern: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
     }
 }
 
-/// Reads a set after its bracket; an open one ends with the pattern, as in Redis.
+/// Matches a set, given the text after its `[`. An unclosed set ends with the pattern, as in Redis.
 fn match_set(set: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
     let is_inverted = set.first() == Some(&b'^');
     let mut at = usize::from(is_inverted);

@@ -1,8 +1,8 @@
-//! What the connections of one node share: settings, subscribers, blocked clients, counters.
+//! State shared by the connections of one node: settings, subscribers, blocked clients, counters.
 //!
-//! The driver makes one and hands it to every session. Nothing here is replicated, kept across a
-//! restart, or needed for an answer to be right. What has to leave the node, or reach a connection
-//! that did not ask, is a [`ClientAction`]: the driver takes them after every command.
+//! The driver creates one hub and gives it to every session. Nothing here is replicated or
+//! persisted. Effects on other connections or nodes are queued as [`ClientAction`]s, which the
+//! driver takes after every command.
 
 mod channels;
 mod cursors;
@@ -35,39 +35,39 @@ use waiters::Waiters;
 use waiters::Wake;
 pub use waiters::{Awaited, Fed, Wakes, fed_by};
 
-/// Something to be done for clients other than the one that asked.
+/// An effect on other clients or nodes, performed by the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientAction {
-    /// Send a client of this node something.
+    /// Send a push message to a local client.
     Push(ClientId, Push),
-    /// Tell every other node what was said on a channel.
+    /// Send a published message to all other nodes.
     Tell(Said),
-    /// Let a client that waits look again.
+    /// Retry the command of a blocked client.
     Retry(ClientId),
-    /// Let the client of another node that has waited longest for the key look again.
+    /// Wake the clients of another node that are blocked on the key.
     RetryAt(NodeId, Fed),
-    /// Wake the next one: something was taken of the key, and there may be more.
+    /// Wake the next waiter: the key may have more elements.
     Feed(Fed),
-    /// End a client's waiting.
+    /// Unblock a client without data.
     Unblock(ClientId, Unblocking),
-    /// End a connection, once its replies are sent.
+    /// Close a connection once its replies are sent.
     Close(ClientId),
-    /// Let every client go on that was held up.
+    /// Resume all paused clients.
     Resume,
-    /// Learn from now on which keys change: a client has begun to cache.
+    /// Start following key changes: the first client has enabled tracking.
     FollowChanges,
 }
 
-/// How a client's waiting ends that did not get anything.
+/// How `CLIENT UNBLOCK` ends a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unblocking {
-    /// As if its time were over.
+    /// As if it had timed out.
     Timeout,
     /// With an error.
     Error,
 }
 
-/// A script that has run for so long that whatever needs its keys is refused.
+/// A script that has exceeded `busy-reply-threshold`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BusyScript {
     /// The function, or the hash of the script.
@@ -78,18 +78,18 @@ pub struct BusyScript {
     pub is_function: bool,
 }
 
-/// How long it is believed that a script still runs.
+/// How long a report of a busy script stays valid.
 const BUSY_MS: u64 = 1_000;
 
-/// Commands that wait until a moment: what `CLIENT PAUSE` said.
+/// An active `CLIENT PAUSE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pause {
     pub(crate) until: Instant,
-    /// Those that only read go on.
+    /// Only writes are paused.
     pub(crate) spares_reads: bool,
 }
 
-/// The common room of a node's connections.
+/// The state shared by a node's connections.
 #[derive(Debug, Default)]
 pub struct ClientHub {
     /// The default consistency of each keyspace.
@@ -108,9 +108,9 @@ pub struct ClientHub {
     pub(crate) pause: Cell<Option<Pause>>,
     pub(crate) room: Room,
     pub(crate) scripts: RefCell<Scripts>,
-    /// Tells which library has a function. It runs nothing, so it can be asked while a script runs.
+    /// Maps functions to libraries. Separate from `scripts`, so it is usable while a script runs.
     pub(crate) catalog: RefCell<Scripts>,
-    /// Nearly always there is none.
+    /// When the report in `busy` expires. Checked for every command.
     busy_until: Cell<Option<Instant>>,
     busy: RefCell<Option<(BusyScript, Instant)>>,
     /// The enabled classes of keyspace events.
@@ -119,19 +119,19 @@ pub struct ClientHub {
 }
 
 impl ClientHub {
-    /// Makes the room of a node whose keyspaces have these defaults.
+    /// Creates a hub with the given keyspace defaults.
     #[must_use]
     pub fn new(usual_consistency: Rc<KeyspaceConsistency>) -> Self {
         Self { usual_consistency, ..Self::default() }
     }
 
-    /// Has choices at random differ from one command to the next.
+    /// Returns a new random seed for a forwarded command.
     pub(crate) fn next_choice(&self) -> u64 {
         self.choices_count.set(self.choices_count.get().wrapping_add(1));
         self.choices_count.get() ^ self.commands_count.get() << 32
     }
 
-    /// Takes what is to be done for others.
+    /// Takes the queued actions.
     pub fn take_actions(&self) -> Vec<ClientAction> {
         if self.actions.borrow().is_empty() { Vec::new() } else { self.actions.take() }
     }
@@ -154,13 +154,13 @@ impl ClientHub {
         count
     }
 
-    /// Notes that a client waits for keys.
+    /// Registers a client as blocked on keys.
     pub fn wait(&self, client: ClientId, keys: &[Awaited], since: Millis) {
         self.waiters.borrow_mut().wait(client, keys, since);
     }
 
-    /// Says whether another client has waited longer for the same elements. That one looks for
-    /// both, and wakes the next when it has found something.
+    /// Returns whether an older waiter has the same pop command and keys. Only that one needs to
+    /// retry: it wakes the next when it succeeds.
     #[must_use]
     pub fn is_queued(&self, client: ClientId) -> bool {
         let clients = self.clients.borrow();
@@ -172,7 +172,7 @@ impl ClientHub {
         ahead.is_some() && ahead == pop(client)
     }
 
-    /// Notes that a client waits no more.
+    /// Unregisters a blocked client.
     pub fn stop_waiting(&self, client: ClientId) {
         self.waiters.borrow_mut().leave(client);
     }
@@ -182,22 +182,22 @@ impl ClientHub {
         self.waiters.borrow().awaited_by(client)
     }
 
-    /// Lets a client that waits look again.
+    /// Queues a retry for a blocked client.
     pub fn retry(&self, client: ClientId) {
         self.add_action(ClientAction::Retry(client));
     }
 
-    /// Ends a client's waiting, as if its time were over.
+    /// Unblocks a client as if it had timed out.
     pub fn unblock(&self, client: ClientId) {
         self.add_action(ClientAction::Unblock(client, Unblocking::Timeout));
     }
 
-    /// Says whether a client on any node is known to be blocked.
+    /// Returns whether a client on any node is known to be blocked.
     pub fn is_anything_awaited(&self) -> bool {
         !self.waiters.borrow().is_empty()
     }
 
-    /// Notes that another node has a client blocked on a key.
+    /// Records that another node has a client blocked on a key.
     pub fn hear_awaited(&self, node: NodeId, key: Awaited, since: Millis, now: Instant) {
         self.waiters.borrow_mut().hear(node, key, since, now);
     }
@@ -220,7 +220,7 @@ impl ClientHub {
         }
     }
 
-    /// Forgets a client that has left.
+    /// Removes all state of a disconnected client.
     pub fn leave(&self, client: ClientId) {
         self.channels.borrow_mut().leave(client);
         self.waiters.borrow_mut().leave(client);
@@ -232,7 +232,7 @@ impl ClientHub {
     /// Sets a parameter of Redis, by any of its names.
     ///
     /// # Errors
-    /// There is no such parameter, or it does not take the value: why, in Redis's words.
+    /// The parameter is unknown or the value is invalid. The message matches Redis.
     pub fn set(&self, name: &str, value: &str) -> Result<(), String> {
         let checked = Settings::check(name, value).map_err(|error| match error {
             SetError::Unknown => "unknown parameter".to_owned(),
@@ -243,7 +243,7 @@ impl ClientHub {
         Ok(())
     }
 
-    /// Follows parameters that are looked at for every command.
+    /// Refreshes the cached values of the parameters that every command reads.
     pub(crate) fn follow_settings(&self) {
         let settings = self.settings.borrow();
         let size = |name| usize::try_from(settings.number(name)).unwrap_or(usize::MAX);
@@ -258,12 +258,12 @@ impl ClientHub {
         self.limit_tracking();
     }
 
-    /// After how long a script holds others up so much that they are refused.
+    /// How long a script may run before other commands get `BUSY`.
     pub fn busy_after_ms(&self) -> u64 {
         u64::try_from(self.settings.borrow().number("busy-reply-threshold")).unwrap_or(u64::MAX)
     }
 
-    /// Notes that a script on any node is blocking all clients, or has stopped. The report is
+    /// Records that a script on any node is blocking all clients, or has stopped. The report is
     /// repeated while the script runs.
     pub fn set_busy(&self, script: Option<BusyScript>, took: Millis, now: Instant) {
         self.busy_until.set(script.is_some().then(|| now.plus(BUSY_MS)));
@@ -276,12 +276,12 @@ impl ClientHub {
         self.busy.borrow().clone()
     }
 
-    /// Says whether any keyspace events are enabled.
+    /// Returns whether any keyspace events are enabled.
     pub fn publishes_events(&self) -> bool {
         self.classes.get().is_anything()
     }
 
-    /// Says whether expiry events are enabled.
+    /// Returns whether expiry events are enabled.
     pub fn publishes_expiries(&self) -> bool {
         self.classes.get().is_anything() && self.classes.get().has('x')
     }
@@ -306,7 +306,7 @@ impl ClientHub {
         self.timing.borrow_mut().note_slow(micros, now, args, by);
     }
 
-    /// Returns until when clients are to be held up, if they are; `writes` are held up always.
+    /// Returns the end of the current pause, if it applies. `writes` is true for a write command.
     pub(crate) fn paused(&self, writes: bool, now: Instant) -> Option<Instant> {
         let pause = self.pause.get()?;
         if pause.until <= now {
@@ -316,7 +316,6 @@ impl ClientHub {
         (writes || !pause.spares_reads).then_some(pause.until)
     }
 
-    /// Returns how many clients wait.
     pub(crate) fn blocked_count(&self) -> usize {
         self.waiters.borrow().count()
     }

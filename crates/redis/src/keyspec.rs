@@ -1,25 +1,22 @@
-//! Where the keys of a command are, as rows of the table say it.
+//! Key specifications: which arguments of a command are keys.
 //!
-//! A command has up to three specifications: keys it reads and a key it writes differ in what is
-//! done with them.
+//! A command has up to three, because source and destination keys have different access flags.
 
 use crate::command::integer;
 
-/// Some of the keys of a command, counted from its name at 0.
+/// One key specification. The command name has index 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Keys {
-    /// The first key; for counted keys their count, for a word where it may stand first.
+    /// The index of the first key, of `numkeys`, or where the keyword search starts.
     pub(crate) first: usize,
-    /// How the keys go on.
     pub(crate) span: Span,
-    /// What is done with them, in the words of Redis's key specifications.
+    /// Redis's key specification flags.
     pub(crate) access: &'static [&'static str],
 }
 
-/// How far keys reach.
+/// Which arguments from `first` on are keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Span {
-    /// One key.
     One,
     /// Every argument, or every second one, from the first key on.
     Rest {
@@ -28,21 +25,21 @@ pub(crate) enum Span {
     },
     /// Every argument from the first key on but the last one.
     AllButLast,
-    /// As many as the argument at the place says, right behind it.
+    /// A `numkeys` argument, followed by that many keys.
     Counted {
         /// From one key to the next.
         step: usize,
     },
-    /// One key, behind a word.
+    /// One key after a keyword.
     Behind(&'static str),
-    /// The first half of what follows the options of a read of streams.
+    /// The first half of the arguments after `STREAMS`.
     Streams,
 }
 
 /// The specifications of one command.
 pub(crate) type Specs = [Option<Keys>; 3];
 
-/// First, last and step as `COMMAND` tells them to clients that know no specifications.
+/// The first key, last key and step that `COMMAND` reports for clients before Redis 7.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Legacy {
     pub(crate) first: i64,
@@ -51,17 +48,16 @@ pub(crate) struct Legacy {
 }
 
 impl Keys {
-    /// One key.
     pub(crate) const fn one(first: usize, access: &'static [&'static str]) -> Self {
         Self { first, span: Span::One, access }
     }
 
-    /// All arguments from one on.
+    /// All arguments from `first` on.
     pub(crate) const fn rest(first: usize, access: &'static [&'static str]) -> Self {
         Self { first, span: Span::Rest { step: 1 }, access }
     }
 
-    /// As many as the argument at the place says.
+    /// Keys preceded by a `numkeys` argument at `first`.
     pub(crate) const fn counted(first: usize, access: &'static [&'static str]) -> Self {
         Self { first, span: Span::Counted { step: 1 }, access }
     }
@@ -74,7 +70,7 @@ impl Keys {
         }
     }
 
-    /// Says whether the keys have their places whatever the arguments are.
+    /// Whether the key positions are independent of the argument values.
     pub(crate) const fn is_fixed(&self) -> bool {
         matches!(self.span, Span::One | Span::Rest { .. } | Span::AllButLast)
     }
@@ -106,7 +102,6 @@ impl Keys {
     }
 }
 
-/// Returns what clients are told that know no specifications.
 pub(crate) fn legacy(specs: &Specs) -> Legacy {
     let fixed = || specs.iter().flatten().filter(|keys| keys.is_fixed());
     let Some(first) = fixed().map(|keys| keys.first).min() else {

@@ -8,12 +8,12 @@
 //! bytes <- resp::Writer <------------------------------------- finish <-----+
 //! ```
 //!
-//! Invariants: every command gives exactly one reply, in the protocol that was spoken when it
-//! came; a refused command has changed nothing and called nothing; the calls of one round write
-//! different keys or only read, so that a driver may make them all at once.
+//! Invariants: every command gives exactly one reply, in the protocol in use when it arrived; a
+//! refused command has changed nothing and called nothing; the calls of one round write different
+//! keys or only read, so that a driver may make them all at once.
 //!
-//! Nothing here knows a node, a peer, a socket or a clock. A command is defined in its row of the
-//! table and nowhere else: dispatch, `COMMAND` and the documents read it there.
+//! This crate has no access to nodes, peers, sockets or clocks. A command is defined by its row in
+//! the table, which dispatch, `COMMAND` and the documentation all read.
 
 mod assembly;
 mod atomic;
@@ -67,93 +67,91 @@ use users::Rights;
 pub use users::{DEFAULT_USER, Denial, Guard, RuleError, User, Users, Wish};
 pub use view::{ClusterNode, ClusterView, Liveness, SlotRange};
 
-/// What becomes of one command.
+/// What the driver must do next for a command.
 #[derive(Debug)]
 #[must_use]
 pub enum Step {
-    /// It is answered: the reply is written.
+    /// Nothing: the reply is written.
     Reply,
-    /// The calls are to be made, and their outcomes given to [`finish`].
+    /// Execute the calls and pass their outcomes to [`crate::finish`].
     Calls {
-        /// What to ask; nothing for a command that only waits for its turn.
+        /// Empty if the command only waits for earlier commands to complete.
         calls: Vec<Call>,
-        /// How to answer.
+        /// The state to pass along with the outcomes.
         pending: Pending,
     },
-    /// It blocks until data arrives or it times out. No later command of the connection begins
-    /// before.
+    /// Block until data arrives or the timeout expires. Later commands of the connection wait.
     Wait(Blocked),
-    /// Only the driver can answer, once all commands before are answered.
+    /// Answer a request, once all earlier commands are answered.
     Ask(Question),
-    /// It is answered, and the connection is to be closed once the reply is sent.
+    /// Send the reply, then close the connection.
     Close,
 }
 
-/// What only the driver knows.
+/// A request that only the driver can answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// What the node says about itself, as JSON: a bulk string.
+    /// The node's status: a bulk string of JSON.
     Status,
-    /// Where the versions of a key are, by what its owners say: a bulk string of JSON, or an error.
+    /// The versions of a key on each of its owners: a bulk string of JSON, or an error.
     Trace {
-        /// In which keyspace.
+        /// The keyspace.
         keyspace: Keyspace,
         /// The key.
         key: Vec<u8>,
     },
-    /// Whether every write that was answered before is everywhere within so many milliseconds: 1 or
-    /// 0, when that is known.
+    /// Wait up to this many milliseconds for all acknowledged writes to reach all owners: 1 or 0.
     AwaitConverged(u64),
-    /// What the session has seen: a bulk string.
+    /// The session token: a bulk string.
     Token,
-    /// What an operator asks or orders about the members, as the words behind `STARLING NODE`: a
-    /// bulk string of JSON, or an error.
+    /// A membership command, as the arguments of `STARLING NODE`: a bulk string of JSON, or an
+    /// error.
     Members(Vec<String>),
-    /// What the session has noted of its last answers; its connection tells it.
+    /// `STARLING LAST`, answered with [`crate::Session::tell_last`].
     Last,
-    /// Make the session see at least this: `OK`, or an error.
+    /// Merge a token into the session: `OK`, or an error.
     AdoptToken(Token),
-    /// Whether a password is a user's; [`finish_login`] writes the reply, and no later command of
-    /// the connection may begin before.
+    /// Verify a password. [`crate::finish_login`] writes the reply; later commands must wait for
+    /// it.
     Login {
         /// The claimed user name.
         user: String,
-        /// What it says.
+        /// The password to verify.
         password: Secret,
     },
-    /// Change a keyspace's default consistency: `OK`, or an error. What is named, and its value,
-    /// were checked.
+    /// Change a keyspace's default consistency: `OK`, or an error. The changes are already
+    /// validated.
     ChangeConsistency {
-        /// Which one.
+        /// The keyspace.
         keyspace: Keyspace,
-        /// What becomes different: pairs as [`api::Consistency::set`] takes them.
+        /// Pairs of name and value for [`api::Consistency::set`].
         changes: Vec<(String, String)>,
     },
     /// Change the users: `OK` or a number, or an error.
     ChangeUsers(UsersChange),
-    /// End the script or the function that has run for long, wherever it runs: `OK`, or an error.
+    /// Kill the busy script or function, on whichever node it runs: `OK`, or an error.
     EndScript {
-        /// Which of the two.
+        /// True for `FUNCTION KILL`, false for `SCRIPT KILL`.
         is_function: bool,
     },
-    /// A random password of so many hexadecimal digits: a bulk string.
+    /// Generate a random password: a bulk string.
     Password {
-        /// How many.
+        /// Its length in hexadecimal digits.
         digits: usize,
     },
 }
 
-/// What an operator wants of the users. Every word was checked, but for those of passwords.
+/// A change to the ACL users. All rules except passwords are already validated.
 #[derive(Clone, PartialEq, Eq)]
 pub enum UsersChange {
-    /// Make one, or change it: `OK`.
+    /// Create or modify a user; the reply is `OK`.
     Set {
         /// The user name.
         name: String,
-        /// The words, in order; `>` and `<` stand before passwords as they were typed.
+        /// The rules in order; `>` and `<` precede plaintext passwords.
         words: Vec<String>,
     },
-    /// Remove them: how many there were.
+    /// Delete users; the reply is the number deleted.
     Remove(Vec<String>),
 }
 
@@ -172,7 +170,7 @@ impl fmt::Debug for UsersChange {
 pub struct Secret(Vec<u8>);
 
 impl Secret {
-    /// Keeps bytes from being printed.
+    /// Wraps a copy of `bytes`.
     #[must_use]
     pub fn new(bytes: &[u8]) -> Self {
         Self(bytes.to_vec())
@@ -191,7 +189,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A command whose calls are under way.
+/// A command whose calls are in flight.
 #[derive(Debug)]
 #[must_use = "the client waits for its reply"]
 pub struct Pending {
@@ -204,23 +202,23 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Says whether the command is answered once its calls are. Otherwise it may ask again, and no
-    /// later command of the connection may begin before.
+    /// Returns whether the reply follows these calls. If not, another round may follow, and later
+    /// commands of the connection must wait.
     #[must_use]
     pub const fn is_last_round(&self) -> bool {
         self.then.is_last()
     }
 
-    /// Says whether the connection is to be closed in place of a reply: a command that takes or
-    /// waits has lost its primary. Many workers end at an error there, and all know a broken
-    /// connection, which says the same: it may have been done.
+    /// Returns whether to close the connection instead of replying: a blocking write has lost its
+    /// primary, so its result is unknown. Many queue workers exit on an error reply, but reconnect
+    /// after a closed connection.
     #[must_use]
     pub fn is_lost(&self, outcomes: &[Outcome]) -> bool {
         matches!(outcomes, [Outcome::Failed(api::CallError::Unanswered)])
             && [Flag::Blocking, Flag::Write].iter().all(|flag| self.command.flags.contains(flag))
     }
 
-    /// Returns which command it is.
+    /// Returns the command's table row.
     #[must_use]
     pub const fn command(&self) -> Named {
         Named(self.command)
@@ -234,7 +232,7 @@ impl Pending {
         self.make(calls)
     }
 
-    /// Makes calls that the user may make.
+    /// Checks the calls against the user's permissions.
     fn make(self, calls: Vec<Call>) -> Result<Step, Refusal> {
         if let Some(rights) = &self.asker.rights {
             rights.admit(&calls)?;
@@ -243,11 +241,11 @@ impl Pending {
     }
 }
 
-/// Takes one command: answers it, or says which calls it needs.
+/// Starts a command: writes its reply, or returns the step that it needs.
 ///
-/// `args` holds the name and the arguments as [`resp::Parser`] finds them. A reply in
-/// [`Step::Reply`] and [`Step::Close`] is written at once, behind the replies of all commands
-/// before: a driver that pipelines keeps the order.
+/// `args` holds the name and the arguments from [`resp::Parser`]. For [`Step::Reply`] and
+/// [`Step::Close`] the reply is written immediately; a pipelining driver must send it after the
+/// replies of earlier commands.
 pub fn begin(
     session: &mut Session,
     args: &[&[u8]],
@@ -270,8 +268,8 @@ pub fn begin(
     let mut unread = Vec::new();
     let mut nowhere = Writer::new(&mut unread, session.protocol);
     let step = look_up(session, args, now, view, &mut nowhere);
-    // The command that turns replies on is the first to be answered. What a client subscribes to is
-    // told to it in any case, so that is confirmed too.
+    // `CLIENT REPLY ON` is itself answered. Subscription confirmations are pushes, which are always
+    // sent.
     if session.answers == Answers::On || is_subscribing(args) {
         writer.raw(&unread);
     }
@@ -281,7 +279,7 @@ pub fn begin(
     silenced(step)
 }
 
-/// Finds the command that is meant, and takes it.
+/// Looks up a command and dispatches it.
 fn look_up(
     session: &mut Session,
     args: &[&[u8]],
@@ -294,7 +292,7 @@ fn look_up(
             session.note(found, now.instant);
             take(session, found, (args, now), view, writer)
         }
-        // A web page had a browser send this here: what follows was not meant by the user.
+        // Probably a cross-protocol attack from a web page: do not run the request body.
         Err(_) if is_http(args) => Step::Close,
         Err(refusal) => {
             session.transaction.spoil();
@@ -305,13 +303,13 @@ fn look_up(
     }
 }
 
-/// Whether a command listens to messages, or ends that.
+/// Whether a command subscribes or unsubscribes.
 fn is_subscribing(args: &[&[u8]]) -> bool {
     let found = table::find(args).ok().filter(|found| found.group == command::Group::PubSub);
     found.is_some_and(|found| !found.is_publishing())
 }
 
-/// Keeps the reply to a command from its client, whenever it comes.
+/// Marks a step so that its eventual reply is discarded.
 fn silenced(step: Step) -> Step {
     match step {
         Step::Calls { calls, pending } => {
@@ -322,7 +320,7 @@ fn silenced(step: Step) -> Step {
     }
 }
 
-/// Whether a line is one of a request that a browser makes.
+/// Whether the command is really a line of an HTTP request.
 fn is_http(args: &[&[u8]]) -> bool {
     args.first().is_some_and(|name| turn::is_word(name, "post") || turn::is_word(name, "host:"))
 }
@@ -334,8 +332,7 @@ pub const BUSY_SCRIPT: &str =
 pub const BUSY_FUNCTION: &str =
     "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.";
 
-/// Carries a command out, or queues it, if its user may run it. A denied command is not reported to
-/// monitors.
+/// Checks permissions, then runs or queues a command. A denied command is not sent to monitors.
 fn take(
     session: &mut Session,
     found: &'static Command,
@@ -391,7 +388,8 @@ fn take(
     }
 }
 
-/// Lets a command pass that its user may run, with all it names, and says what else may be asked.
+/// Checks the user's permissions for a command. For a restricted user, returns the permissions
+/// against which its calls must be checked too.
 fn admit(
     session: &Session,
     command: &'static Command,
@@ -417,16 +415,15 @@ fn admit(
     }
 }
 
-/// Whether a command carries its own proof: a node that asks to be let in knows the cluster's
-/// secret, and no user.
+/// Whether this is `STARLING NODE ADMIT`, which authenticates with the cluster secret.
 fn is_proven_otherwise(command: &Command, args: &[&[u8]]) -> bool {
     command.container == Some("starling")
         && command.name == "node"
         && args.get(2).is_some_and(|word| turn::is_word(word, "admit"))
 }
 
-/// Takes what the calls of a command came to, in the order of the calls: answers it, or says which
-/// calls it needs next.
+/// Continues a command with the outcomes of its calls, in call order: writes its reply, or returns
+/// the next step.
 pub fn finish(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
     if !pending.is_silent {
         return settle(pending, outcomes, writer);
@@ -446,7 +443,7 @@ fn settle(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> St
     })
 }
 
-/// Makes the calls of a round, if there is another.
+/// Converts a handler's result into a step for the driver.
 fn go_on(
     next: Next,
     asker: Asker,

@@ -1,8 +1,7 @@
 //! How long the commands of one connection take, for `SLOWLOG`, `LATENCY` and `INFO`.
 //!
-//! The driver has the clock and the connection: it says how long a command took. While a command is
-//! open, the arguments that the slow log would show wait in one queue for each connection, so that
-//! nothing is allocated for commands that are fast.
+//! The driver measures the durations. The slow log arguments of in-flight commands are kept in one
+//! buffer per connection, so fast commands allocate nothing.
 
 use std::rc::Rc;
 
@@ -25,25 +24,25 @@ pub struct Meter {
     pub(crate) hub: Rc<ClientHub>,
 }
 
-/// Notes that were dropped are kept up to this size before the others move to their place.
+/// The buffer is compacted when its consumed prefix exceeds this size.
 const DROPPED_SIZE_MAX: usize = 4096;
 
-/// What the slow log would show of the commands that are open, in order.
+/// A queue of the truncated arguments of in-flight commands, for the slow log.
 #[derive(Debug, Default)]
 pub struct Notes {
     bytes: Vec<u8>,
-    /// Where the first that is left begins.
+    /// The offset of the oldest entry.
     first: usize,
 }
 
 impl Meter {
-    /// Returns the command that began last; nothing if there is none by its name.
+    /// Returns the most recently started command; `None` if its name was unknown.
     #[must_use]
     pub fn last(&self) -> Option<Named> {
         self.facts.command.get().map(Named)
     }
 
-    /// Notes that a command was answered at once, and how many microseconds it took.
+    /// Records the duration of a command that was answered immediately.
     pub fn answered(
         &self,
         command: Named,
@@ -53,7 +52,7 @@ impl Meter {
         self.settled(command, (micros, now), reply, || shown(without_secrets(args)));
     }
 
-    /// Notes that a command was answered whose note is the first.
+    /// Records the duration of the oldest in-flight command, and drops its queue entry.
     pub fn answered_later(
         &self,
         command: Named,
@@ -62,7 +61,7 @@ impl Meter {
         reply: &[u8],
     ) {
         self.settled(command, (micros, now), reply, || {
-            // Of a command that has waited, only the name is left.
+            // A command that blocked has no entry any more, so only its name is logged.
             let note = notes.bytes.get(notes.first..notes.first + size).filter(|_| size > 0);
             note.map_or_else(|| vec![command.0.name.into()], read_note)
         });
@@ -88,14 +87,14 @@ impl Meter {
 }
 
 impl Notes {
-    /// Keeps what the slow log would show of a command, behind the others; returns its size.
+    /// Queues a command's truncated arguments; returns the size of the entry.
     pub fn put(&mut self, args: &[&[u8]]) -> usize {
         let before = self.bytes.len();
         put_note(without_secrets(args), &mut self.bytes);
         self.bytes.len() - before
     }
 
-    /// Drops the first note, of so many bytes.
+    /// Drops the oldest entry, which has `size` bytes.
     pub fn drop_first(&mut self, size: usize) {
         self.first += size;
         if self.first >= self.bytes.len() {
@@ -108,7 +107,8 @@ impl Notes {
     }
 }
 
-/// Says whether the arguments of a command may hold a password, or a proof of the cluster's secret.
+/// Returns whether the arguments of a command may hold a password, or a proof of the cluster's
+/// secret.
 pub(crate) fn has_secret(args: &[&[u8]]) -> bool {
     const PARAMETERS: &[&str] =
         &["masterauth", "requirepass", "tls-client-key-file-pass", "tls-key-file-pass"];

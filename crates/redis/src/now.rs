@@ -1,20 +1,20 @@
-//! What a node's clocks show when a command is carried out.
+//! The clock readings with which a command runs.
 
 use causality::{Instant, Millis};
 
-/// A moment, by each of the clocks that commands go by.
+/// The current time on each of the three clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// The monotonic clock: clients wait by it.
+    /// The monotonic clock, for timeouts.
     pub instant: Instant,
-    /// Cluster time: data is written and ends by it.
+    /// Cluster time, for write timestamps and expiry.
     pub time: Millis,
-    /// The date that clients know: cluster time, unless most wall clocks were set lately.
+    /// The wall time shown to clients: cluster time, unless most wall clocks were recently stepped.
     pub date: Millis,
 }
 
 impl Now {
-    /// The clocks of a driver that has only one.
+    /// Sets all three clocks to the same time.
     #[must_use]
     pub const fn at(time: Millis) -> Self {
         Self { instant: Instant(time.0), time, date: time }

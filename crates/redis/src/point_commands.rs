@@ -1,9 +1,8 @@
 //! Commands that read, write or increment one value and have no options: the bulk of typical
 //! traffic.
 //!
-//! Such a command needs no call and no outcome. A driver that can carry it out at once does so and
-//! writes the reply; it may leave this out altogether, since [`crate::begin`] gives the same
-//! result.
+//! The driver can run such a command directly, without a call or an outcome. This is only an
+//! optimization: [`crate::begin`] gives the same result.
 
 use api::{CallOrder, PointCall, PointOperation, PointResult};
 use causality::Instant;
@@ -20,19 +19,19 @@ use crate::{ClusterView, Now, Step, table};
 /// A command that is a point operation, and that its user may run.
 #[derive(Clone, Copy, Debug)]
 pub struct PointCommand<'a> {
-    /// What it asks of the node.
+    /// The request to the node.
     pub call: PointCall<'a>,
     command: &'static Command,
 }
 
-/// What a command is most likely about, by its name and first two arguments, to look ahead at it,
-/// and whether it changes that.
+/// Guesses from a command's name and first two arguments which item to prefetch, and whether the
+/// command writes it.
 #[must_use]
 pub fn item_ahead<'a>(
     keyspace: Keyspace,
     [name, key, next]: [&'a [u8]; 3],
 ) -> (KeyAddress<'a>, Item<'a>, bool) {
-    // Only the first three words are known yet: the command is tried with each length.
+    // The argument count is not known yet, so each one is tried.
     let words = [name, key, next, &[]];
     let operation = table::command(name)
         .and_then(|command| (2..=4).find_map(|count| operation_of(command, &words[..count])));
@@ -104,7 +103,7 @@ impl Session {
         })
     }
 
-    /// Whether a command concerns only the node and this client, which takes its reply now.
+    /// Whether no session or hub state requires the full dispatch path.
     fn is_alone(&self, is_write: bool) -> bool {
         let is_noticed = || self.hub.is_anything_awaited() || self.hub.publishes_events();
         self.answers == Answers::On
@@ -116,7 +115,7 @@ impl Session {
             && !(is_write && is_noticed())
     }
 
-    /// Answers a point command that was carried out.
+    /// Writes the reply of a point command that the node has run.
     pub fn answer_point_command(
         &self,
         point: &PointCommand<'_>,

@@ -1,38 +1,36 @@
-//! Why a command was not carried out, in Redis's words: clients compare them.
+//! Error replies of commands. The texts match Redis, because clients compare them.
 
 use std::borrow::Cow;
 
 use resp::Writer;
 
-/// A command that is answered with an error before anything happened.
+/// The error with which a command is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// The number of arguments is not the command's.
+    /// Wrong number of arguments.
     Arity,
     /// An option is unknown, incomplete or contradicts another.
     Syntax,
     /// An argument is not an integer of 64 bits.
     NotAnInteger,
-    /// A time to live that is not ahead, or beyond all clocks.
+    /// An expiry time is not positive, or overflows.
     InvalidExpire,
-    /// The empty key names a keyspace as a whole, inside.
+    /// The empty key is reserved: internally it denotes a whole keyspace.
     EmptyKey,
-    /// Anything else, with its code; bytes, because it may repeat what the client sent.
+    /// Any other error, with its code. Bytes, because it may quote client input.
     Text(Cow<'static, [u8]>),
 }
 
 impl Refusal {
-    /// Refuses with a text that is known beforehand.
     pub(crate) const fn text(text: &'static str) -> Self {
         Self::Text(Cow::Borrowed(text.as_bytes()))
     }
 
-    /// Refuses with a text made for the occasion.
     pub(crate) fn owned(text: impl Into<Vec<u8>>) -> Self {
         Self::Text(Cow::Owned(text.into()))
     }
 
-    /// Refuses with a text around something that the client sent.
+    /// Builds an error that quotes client input.
     pub(crate) fn quoting(before: &str, quoted: &[u8], after: &str) -> Self {
         Self::owned([before.as_bytes(), quoted, after.as_bytes()].concat())
     }

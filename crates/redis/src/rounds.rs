@@ -1,8 +1,8 @@
 //! How a command continues once its calls complete: it replies, or starts another round.
 //!
-//! Invariant: a round begins when the one before is complete, and every round but the first begins
-//! when all commands before are answered; a driver begins no later command before the last round.
-//! Between two rounds other clients may write: a command of several rounds is no transaction.
+//! Invariant: a round starts when the previous one is complete. Rounds after the first also wait
+//! for the replies of all earlier commands, and no later command starts before the last round.
+//! Other clients may write between rounds.
 
 use std::cell::Cell;
 use std::fmt;
@@ -20,64 +20,64 @@ use crate::hub::{Awaited, Unblocking};
 use crate::refusal::Refusal;
 use crate::users::Rights;
 
-/// Writes the reply to outcomes of which none failed.
+/// Writes the reply from a round's outcomes.
 type Write = Box<dyn FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal>>;
 
-/// Writes the reply to outcomes of which none failed, or says what to ask next.
+/// Writes the reply from a round's outcomes, or returns the next round.
 type Go = Box<dyn FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal>>;
 
-/// Does something when its turn comes, and writes the reply.
+/// Writes a reply that needs no outcomes.
 type Act = Box<dyn FnOnce(&mut Writer<'_>)>;
 
-/// What a command asks, in order: keys and what about them.
+/// The operations of one round, each with its key.
 pub(crate) type Asked = Vec<(Vec<u8>, Operation)>;
 
 /// What a command does with the outcomes of a round.
 pub(crate) enum Then {
-    /// One of the usual replies.
+    /// Writes a common reply shape.
     Assemble(Assembly),
-    /// A reply of its own.
+    /// Writes a custom reply.
     Write(Sees, Write),
-    /// A reply or another round.
+    /// Writes a reply or starts another round.
     Go(Sees, Go),
-    /// Nothing is asked: something is done once all commands before are answered.
+    /// Makes no calls; runs once all earlier commands are answered.
     Act(Act),
 }
 
-/// Which outcomes a command sees; others it is spared, and their error is its reply.
+/// Which outcomes are passed to a continuation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sees {
-    /// Those that did not fail.
+    /// If a call failed, its error is the reply and the continuation is skipped.
     Successes,
-    /// All.
+    /// Failures too.
     Everything,
 }
 
-/// What becomes of a command after a round.
+/// What a command does after a round.
 pub(crate) enum Next {
     /// Its reply is written.
     Answered,
-    /// It asks these, in order.
+    /// It runs these operations with the session's settings.
     Ask(Asked, Then),
-    /// It makes these calls.
+    /// It makes these prebuilt calls.
     Call(Vec<Call>, Then),
-    /// It waits for a key to get something.
+    /// It blocks.
     Wait(Wait),
 }
 
-/// A command that waits.
+/// What a blocked command waits for, and how it continues.
 pub(crate) struct Wait {
-    /// What it waits for; nothing but time when there are none.
+    /// Empty if no key can wake it.
     pub(crate) keys: Vec<Awaited>,
-    /// Since when.
+    /// When it first blocked.
     pub(crate) since: Millis,
-    /// When it gives up; never without it.
+    /// The deadline, if any.
     pub(crate) until: Option<Instant>,
-    /// Looks again.
+    /// Retries the command.
     pub(crate) again: Box<dyn FnOnce() -> Next>,
-    /// Answers that nothing came.
+    /// Writes the timeout reply.
     pub(crate) over: Act,
-    /// It waits for owners instead of keys; then the driver ends it.
+    /// Set by `WAIT` and `WAITAOF`, which the driver completes.
     pub(crate) spread: Option<SpreadWanted>,
 }
 
@@ -86,15 +86,15 @@ pub(crate) struct Wait {
 /// The node counts them. The driver sets `reached`, and ends the wait when that is enough.
 #[derive(Clone, Debug)]
 pub struct SpreadWanted {
-    /// How many owners must have everything, the one that took a write included.
+    /// The required number of owners, including the one that accepted the write.
     pub count: u64,
-    /// Whether it must be on their disks.
+    /// Whether the writes must be on disk.
     pub is_durable: bool,
-    /// How many have it, as far as is known.
+    /// How many owners have acknowledged so far.
     pub reached: Rc<Cell<u64>>,
 }
 
-/// A command whose client waits; the driver says when it looks again, and when it ends.
+/// A blocked command. The driver decides when it is retried or times out.
 #[must_use = "the client waits for its reply"]
 pub struct Blocked {
     pub(crate) wait: Wait,
@@ -106,31 +106,31 @@ pub struct Blocked {
 }
 
 impl Blocked {
-    /// Returns the keys that are waited for.
+    /// Returns the keys that it is blocked on.
     #[must_use]
     pub fn keys(&self) -> &[Awaited] {
         &self.wait.keys
     }
 
-    /// Returns since when.
+    /// Returns when it first blocked.
     #[must_use]
     pub const fn since(&self) -> Millis {
         self.wait.since
     }
 
-    /// Returns when it gives up; nothing for never.
+    /// Returns the deadline, if any.
     #[must_use]
     pub const fn until(&self) -> Option<Instant> {
         self.wait.until
     }
 
-    /// Returns how far writes are to spread, if it waits for that.
+    /// Returns the acknowledgements that `WAIT` or `WAITAOF` requires.
     #[must_use]
     pub const fn spread(&self) -> Option<&SpreadWanted> {
         self.wait.spread.as_ref()
     }
 
-    /// Looks again.
+    /// Retries the command.
     pub fn retry(self) -> Step {
         let Self { wait, asker, command, protocol, is_silent } = self;
         match crate::go_on((wait.again)(), asker, command, protocol) {
@@ -140,7 +140,7 @@ impl Blocked {
         }
     }
 
-    /// Answers that nothing came.
+    /// Writes the timeout reply.
     pub fn give_up(self, writer: &mut Writer<'_>) {
         writer.set_protocol(self.protocol);
         if self.is_silent {
@@ -150,7 +150,7 @@ impl Blocked {
         }
     }
 
-    /// Answers that nothing is there, in a transaction or a script, which cannot block.
+    /// Writes the empty reply inside a transaction or script, where commands cannot block.
     pub(crate) fn skip_wait(mut self, writer: &mut Writer<'_>) {
         // There these answer as `LMOVE` does.
         if matches!(self.command.name, "blmove" | "brpoplpush") {
@@ -177,7 +177,7 @@ impl fmt::Debug for Blocked {
     }
 }
 
-/// The caller: the same for all calls of a command.
+/// The session settings that apply to all calls of a command.
 #[derive(Clone, Debug)]
 pub(crate) struct Asker {
     /// Its permissions; `None` if unrestricted.
@@ -189,45 +189,44 @@ pub(crate) struct Asker {
 }
 
 impl Then {
-    /// Answers in its own words.
+    /// Writes a custom reply if all calls succeeded.
     pub(crate) fn write(
         write: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal> + 'static,
     ) -> Self {
         Self::Write(Sees::Successes, Box::new(write))
     }
 
-    /// Answers in its own words, failures as well.
+    /// Like [`Self::write`], but also receives failures.
     pub(crate) fn write_any(
         write: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal> + 'static,
     ) -> Self {
         Self::Write(Sees::Everything, Box::new(write))
     }
 
-    /// Does something when its turn comes, and answers.
     pub(crate) fn act(act: impl FnOnce(&mut Writer<'_>) + 'static) -> Self {
         Self::Act(Box::new(act))
     }
 
-    /// Answers or asks again.
+    /// Replies or starts another round if all calls succeeded.
     pub(crate) fn go(
         go: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
     ) -> Self {
         Self::Go(Sees::Successes, Box::new(go))
     }
 
-    /// Answers or asks again, after failures as well.
+    /// Like [`Self::go`], but also receives failures.
     pub(crate) fn go_any(
         go: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
     ) -> Self {
         Self::Go(Sees::Everything, Box::new(go))
     }
 
-    /// Says whether no other round can follow.
+    /// Returns whether no other round can follow.
     pub(crate) const fn is_last(&self) -> bool {
         !matches!(self, Self::Go(..))
     }
 
-    /// Goes on.
+    /// Runs the continuation on a round's outcomes.
     pub(crate) fn take(
         self,
         outcomes: &[Outcome],
@@ -264,7 +263,7 @@ impl Then {
     }
 }
 
-/// An outcome that no operation of the command can have.
+/// The error for an outcome of the wrong type.
 pub(crate) const fn misfit() -> Refusal {
     Refusal::text(MISFIT)
 }
@@ -277,7 +276,7 @@ const fn failure(outcome: &Outcome) -> Option<&CallError> {
 }
 
 impl Asker {
-    /// Makes a call.
+    /// Builds a call, rejecting the empty key.
     pub(crate) fn call(&self, key: Vec<u8>, operation: Operation) -> Result<Call, Refusal> {
         if key.is_empty() && !matches!(operation, Operation::OnShard { .. }) {
             return Err(Refusal::EmptyKey);
@@ -285,7 +284,7 @@ impl Asker {
         Ok(self.make(key, operation))
     }
 
-    /// Makes a call about a key that is one.
+    /// Builds a call without checking the key.
     pub(crate) fn make(&self, key: Vec<u8>, operation: Operation) -> Call {
         let Self { keyspace, consistency, session, .. } = *self;
         let Consistency { read, write, staleness, order, .. } = consistency;

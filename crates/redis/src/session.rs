@@ -21,22 +21,22 @@ use crate::rounds::Blocked;
 use crate::table;
 use crate::users::Guard;
 
-/// Commands that Redis holds up with those that write.
+/// Commands without the write flag that `CLIENT PAUSE WRITE` also pauses.
 const MAY_SPREAD: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
 
-/// Names a connection to this node; never used again while the node runs.
+/// Identifies a connection to this node; never reused while the node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId(pub u64);
 codec::coded_struct!(ClientId { 0 });
 
-/// Whether commands are answered: what `CLIENT REPLY` said last.
+/// The `CLIENT REPLY` mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answers {
     On,
     Off,
-    /// Not the next one.
+    /// Skip the reply of the next command.
     SkipNext,
-    /// Not this one.
+    /// Skip the reply of the current command.
     Skip,
 }
 
@@ -44,51 +44,50 @@ pub(crate) enum Answers {
 #[derive(Debug)]
 pub struct Session {
     pub(crate) id: ClientId,
-    /// What others are told about it.
+    /// The part that other connections can see.
     pub(crate) facts: Rc<Facts>,
     pub(crate) protocol: Protocol,
     pub(crate) database: Database,
-    /// How it asks, once it has said so itself.
+    /// Overrides the keyspace's default consistency.
     pub(crate) consistency: Option<Consistency>,
-    /// It stands for that of another node's client, for one command that is carried out here whole.
+    /// This is a temporary session that executes a forwarded command.
     pub(crate) is_atomic: bool,
-    /// The shard that such a command may touch, when that is not all of them.
+    /// The shard to which a forwarded command is confined, if any.
     pub(crate) only_shard: Option<u16>,
-    /// What such a command has begun to do with scripts.
+    /// The scripting command that the execution must start next.
     pub(crate) begun: Option<Begun>,
-    /// The keys that such a command has read, if its client caches them.
+    /// The keys that a forwarded command has read, if its client tracks them.
     pub(crate) read_keys: Option<BTreeSet<Vec<u8>>>,
     pub(crate) caching: Option<Caching>,
     /// Its reads are answered by the nearest owner.
     pub(crate) reads_near: bool,
     pub(crate) answers: Answers,
     pub(crate) transaction: Transaction,
-    /// What it shares with the other connections of the node.
     pub(crate) hub: Rc<ClientHub>,
-    /// Answers in which fallback nodes took part, since the client asked for them last.
+    /// Replies that involved fallback nodes, since the last `STARLING LAST`.
     sloppy_count: i64,
     pub(crate) guard: Rc<Guard>,
     /// The user; `None` until a required login succeeds.
     user: Option<String>,
-    /// What goes on once the driver has compared a password.
+    /// The login whose password the driver is verifying.
     pub(crate) login: Option<Login>,
-    /// Where choices at random begin.
+    /// Seeds commands with random results.
     rng: fastrand::Rng,
 }
 
-/// The keyspaces that clients reach by number.
+/// A database number, as in `SELECT`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Database(pub(crate) u32);
 
 impl Database {
-    /// Returns the keyspace; 0 is never a client's.
+    /// Returns the keyspace. Keyspace 0 is reserved for the system.
     pub(crate) const fn keyspace(self) -> Keyspace {
         Keyspace(self.0 + 1)
     }
 }
 
 impl Session {
-    /// Starts a session for a connection accepted at `now`, between two addresses with ports.
+    /// Creates a session for a connection accepted at `now`. The addresses include ports.
     #[must_use]
     pub fn new(id: ClientId, peer: String, local: String, now: Instant) -> Self {
         let mut session = Self::within((Rc::default(), Rc::default()), (id, peer, local), now);
@@ -96,7 +95,7 @@ impl Session {
         session
     }
 
-    /// Starts a session beside the other ones of a node, with no user yet.
+    /// Creates a session on an existing hub, unregistered and without a user.
     pub(crate) fn within(
         (hub, guard): (Rc<ClientHub>, Rc<Guard>),
         (id, peer, local): (ClientId, String, String),
@@ -125,17 +124,17 @@ impl Session {
         }
     }
 
-    /// Joins the other connections of the node; before, it is alone.
+    /// Registers the session with the node's hub, which replaces its private one.
     pub fn enter(&mut self, hub: Rc<ClientHub>) {
         hub.clients.borrow_mut().insert(self.id, Rc::clone(&self.facts));
         hub.connections_count.set(hub.connections_count.get() + 1);
         self.hub = hub;
     }
 
-    /// Returns until when a command is held up by `CLIENT PAUSE`, if it is.
+    /// Returns until when `CLIENT PAUSE` delays a command, if it does.
     #[must_use]
     pub fn held_up(&self, args: &[&[u8]], now: Instant) -> Option<Instant> {
-        // Nearly always nothing is held up.
+        // Avoids the table lookup when there is no pause.
         self.hub.pause.get()?;
         let command = table::find(args).ok()?;
         if command.full_name() == "client|unpause" {
@@ -146,18 +145,18 @@ impl Session {
         self.hub.paused(is_written || MAY_SPREAD.contains(&command.name), now)
     }
 
-    /// Returns the keyspace of its keys.
+    /// Returns the selected keyspace.
     #[must_use]
     pub const fn keyspace(&self) -> Keyspace {
         self.database.keyspace()
     }
 
-    /// Returns how its calls are made: as it has said, else as is usual in its keyspace.
+    /// Returns the session's consistency, or else the keyspace's default.
     pub(crate) fn consistency(&self) -> Consistency {
         let usual = || self.hub.usual_consistency.of(self.database.keyspace());
         let chosen = self.consistency.unwrap_or_else(usual);
         match self.caching {
-            // What is cached is read where its changes are told from.
+            // Cached values must be read at the primary, which sends the invalidations.
             Some(_) => Consistency { order: CallOrder::Primary, staleness: None, ..chosen },
             None => chosen,
         }
@@ -169,7 +168,7 @@ impl Session {
         Meter { facts: Rc::clone(&self.facts), hub: Rc::clone(&self.hub) }
     }
 
-    /// Notes that a command begins.
+    /// Records the start of a command.
     pub(crate) fn note(&self, command: &'static Command, now: Instant) {
         self.facts.command.set(Some(command));
         self.facts.active.set(now);
@@ -179,19 +178,19 @@ impl Session {
         self.hub.commands_count.set(self.hub.commands_count.get() + 1);
     }
 
-    /// Notes what a command has left, for others to see.
+    /// Publishes the session's settings to other connections.
     pub(crate) fn note_settled(&self) {
         self.facts.database.set(self.database.0);
         self.facts.protocol.set(protocol_number(self.protocol));
         self.facts.multi.set(self.multi_count());
     }
 
-    /// Gives the connection a name.
     pub(crate) fn set_name(&self, name: &[u8]) {
         *self.facts.name.borrow_mut() = name.to_vec();
     }
 
-    /// Puts the session behind a guard; `certified` is the name in a certificate that was checked.
+    /// Attaches the node's access control. `certified` is the name in a verified client
+    /// certificate.
     #[must_use]
     pub fn guarded(self, guard: Rc<Guard>, certified: Option<String>) -> Self {
         let certified = certified.filter(|name| guard.active(name).is_some());
@@ -201,7 +200,6 @@ impl Session {
         guarded
     }
 
-    /// Sets the session's user.
     pub(crate) fn set_user(&mut self, name: String) {
         self.speak_as(Some(name));
     }
@@ -217,21 +215,21 @@ impl Session {
         self.user.as_deref()
     }
 
-    /// Says whether its user may still be told what it listens to.
+    /// Returns whether the user is still permitted to receive a push message.
     #[must_use]
     pub fn may_hear(&self, push: &Push) -> bool {
         let user = self.user().and_then(|name| self.guard.active(name));
         user.is_some_and(|user| user.may_hear(push))
     }
 
-    /// Says whether its user may still be given what it waits for.
+    /// Returns whether the user is still permitted to run its blocked command.
     #[must_use]
     pub fn may_go_on(&self, blocked: &Blocked) -> bool {
         let user = self.user().and_then(|name| self.guard.active(name));
         user.is_some_and(|user| user.may_go_on(blocked, self.database.0))
     }
 
-    /// Forgets everything but the connection's identity; the library stays known, as in Redis.
+    /// Implements `RESET`. The library name and version are kept, as in Redis.
     pub(crate) fn reset(&mut self) {
         self.protocol = Protocol::Resp2;
         self.database = Database::default();
@@ -246,12 +244,12 @@ impl Session {
         self.speak_as(self.guard.nobody());
     }
 
-    /// Notes that fallback nodes for owners took part in an answer.
+    /// Counts a reply that involved fallback nodes.
     pub const fn note_sloppy(&mut self) {
         self.sloppy_count += 1;
     }
 
-    /// Tells what was noted of the answers since it was told last: a map.
+    /// Writes the reply of `STARLING LAST` and resets its counter.
     pub fn tell_last(&mut self, writer: &mut Writer<'_>) {
         writer.set_protocol(self.protocol);
         writer.map(1);
@@ -259,17 +257,16 @@ impl Session {
         writer.integer(std::mem::take(&mut self.sloppy_count));
     }
 
-    /// Begins its choices at random anew.
     pub(crate) fn choose_anew(&mut self, seed: u64) {
         self.rng.seed(seed);
     }
 
-    /// Returns what the next choice at random is made from.
+    /// Returns the next random seed.
     pub(crate) fn seed(&mut self) -> u64 {
         self.rng.u64(..)
     }
 
-    /// Returns the name that the node knows the session by.
+    /// Returns the session's id in calls to the node.
     #[must_use]
     pub const fn at_node(&self) -> SessionId {
         SessionId(self.id.0)

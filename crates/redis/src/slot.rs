@@ -1,21 +1,18 @@
-//! Which of the 16,384 hash slots a key has: the rule of Redis Cluster, which its clients compute
-//! for themselves.
+//! The mapping from keys to the 16,384 hash slots of Redis Cluster.
 
-/// How many slots there are.
 pub(crate) const SLOT_COUNT: u16 = 16_384;
 
-/// One hash slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Slot(pub(crate) u16);
 
 impl Slot {
-    /// Returns the slot of a key: of the part in its first braces, if they hold anything.
+    /// Returns the slot of a key, or of its hash tag if it has one.
     pub(crate) fn of(key: &[u8]) -> Self {
         Self(crc16(hash_tag(key)) % SLOT_COUNT)
     }
 }
 
-/// Returns the shard of a key: each is a run of slots of the same length.
+/// Returns the shard of a key. Shards are slot ranges of equal size.
 pub(crate) fn shard_of(key: &[u8], shard_count: u16) -> u16 {
     Slot::of(key).0 / (SLOT_COUNT / shard_count.max(1))
 }

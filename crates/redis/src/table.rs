@@ -1,4 +1,4 @@
-//! The command table: every family's rows under their names, and what is known to be absent.
+//! The command table: lookup by name, and the errors for unknown and unsupported commands.
 
 use std::sync::LazyLock;
 
@@ -13,21 +13,20 @@ static TABLE: LazyLock<Vec<&'static Command>> = LazyLock::new(|| {
     table
 });
 
-/// The same, where [`place_of`] puts their names: most places hold one command or none.
+/// A hash table over [`place_of`]. Most buckets hold at most one command.
 static PLACES: LazyLock<Vec<Vec<&'static Command>>> = LazyLock::new(|| {
     let mut places = vec![Vec::new(); PLACES_COUNT];
     TABLE.iter().for_each(|command| places[place_of(command.name.as_bytes())].push(*command));
     places
 });
 
-/// How many places names are spread over.
 const PLACES_COUNT: usize = 1 << 10;
 
 /// Redis 7.2's commands that this release does not have, so that a gap is not mistaken for a typo.
 /// A reason may follow the name.
 const ABSENT: &str = include_str!("absent.txt");
 
-/// How much of an unknown name, and of what follows it, an error repeats.
+/// How many bytes of an unknown command's name, and of its arguments, an error quotes.
 const QUOTED_SIZE_MAX: usize = 128;
 
 /// Returns every command, in the order of their names.
@@ -35,13 +34,13 @@ pub(crate) fn commands() -> &'static [&'static Command] {
     &TABLE
 }
 
-/// Finds a command by its name, in any case.
+/// Finds a command by its name, ignoring case.
 pub(crate) fn command(name: &[u8]) -> Option<&'static Command> {
     let mut there = PLACES[place_of(name)].iter().copied();
     there.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// Where a name is looked for: by its length and a few letters, in any case.
+/// A cheap case-insensitive hash of a name's length and three of its letters.
 fn place_of(name: &[u8]) -> usize {
     let letter = |at: usize| usize::from(name.get(at).copied().unwrap_or_default() & 0x1f);
     let (first, second) = (letter(0), letter(1));
@@ -49,7 +48,7 @@ fn place_of(name: &[u8]) -> usize {
     (name.len() ^ first << 5 ^ second << 2 ^ last << 4) % PLACES_COUNT
 }
 
-/// Finds a subcommand by its name, in any case.
+/// Finds a subcommand by its name, ignoring case.
 pub(crate) fn subcommand(container: &Command, name: &[u8]) -> Option<&'static Command> {
     let mut all = container.subcommands.iter();
     all.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
@@ -63,7 +62,7 @@ pub(crate) fn by_full_name(name: &[u8]) -> Option<&'static Command> {
     }
 }
 
-/// Finds the command that arguments call.
+/// Finds the command or subcommand for an argument list.
 pub(crate) fn find(args: &[&[u8]]) -> Result<&'static Command, Refusal> {
     let (name, rest) = args.split_first().expect("a command has a name");
     let found = command(name).ok_or_else(|| unknown(name, rest))?;

@@ -1,4 +1,4 @@
-//! One executing command: its context and argument parsing.
+//! The request that a command handler receives.
 
 use std::cmp::Reverse;
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use crate::rounds::{Asked, Asker, Next, Then};
 use crate::users::Rights;
 use crate::{ClusterView, Session, Step};
 
-/// What a command works with.
+/// One command with its arguments, session and reply writer.
 pub(crate) struct Turn<'t, 'w> {
     pub(crate) session: &'t mut Session,
     pub(crate) command: &'static Command,
@@ -25,18 +25,18 @@ pub(crate) struct Turn<'t, 'w> {
     pub(crate) now: Now,
     pub(crate) view: &'t ClusterView,
     pub(crate) writer: &'t mut Writer<'w>,
-    /// What its user may ask, if something is forbidden to it.
+    /// The user's permissions; `None` if unrestricted.
     pub(crate) rights: Option<Rc<Rights>>,
 }
 
 impl<'t> Turn<'t, '_> {
-    /// Carries the command out.
+    /// Checks the arity and calls the handler.
     pub(crate) fn run(&mut self) -> Result<Step, Refusal> {
         let run = self.command.run.filter(|_| self.command.takes(self.args.len()));
         run.ok_or(Refusal::Arity)?(self)
     }
 
-    /// Asks one thing about one key.
+    /// Runs one operation and replies in a common shape.
     pub(crate) fn call(
         &self,
         key: &[u8],
@@ -47,7 +47,7 @@ impl<'t> Turn<'t, '_> {
         self.go_on(Next::Call(vec![call], Then::Assemble(assembly)))
     }
 
-    /// Asks one thing about one key, and goes on from there.
+    /// Runs one operation and continues with `then`.
     pub(crate) fn call_then(
         &self,
         key: &[u8],
@@ -57,8 +57,9 @@ impl<'t> Turn<'t, '_> {
         self.ask(vec![(key.to_vec(), operation)], then)
     }
 
-    /// Refuses an argument that Redis reads only once it has found the key. `probe` tells of a
-    /// wrong type, and answers nothing where there is no key; then the reply is `absent`, or null.
+    /// Rejects an argument that Redis parses only after finding the key. `probe` must fail for a
+    /// wrong type and return `Nothing` for a missing key, in which case the reply is `absent`, or
+    /// null.
     pub(crate) fn refuse_if_present(
         &self,
         (key, probe): (&[u8], Operation),
@@ -76,14 +77,14 @@ impl<'t> Turn<'t, '_> {
         self.call_then(key, probe, then)
     }
 
-    /// Returns the names of commands behind a subcommand. Each has a long answer, so they are few.
+    /// Returns the command names after a subcommand. Their number is limited to bound the reply.
     pub(crate) fn command_names(&self) -> Result<&'t [&'t [u8]], Refusal> {
         const COUNT_MAX: usize = 1024;
         let names = self.args.get(2..).filter(|names| names.len() <= COUNT_MAX);
         names.ok_or(Refusal::text("ERR at most 1024 commands can be named"))
     }
 
-    /// Asks several things, in order.
+    /// Runs several operations and replies in a common shape.
     pub(crate) fn calls<'k>(
         &self,
         asked: impl IntoIterator<Item = (&'k [u8], Operation)>,
@@ -93,18 +94,17 @@ impl<'t> Turn<'t, '_> {
         self.ask(asked.collect(), Then::Assemble(assembly))
     }
 
-    /// Asks several things, in order, and goes on from there.
+    /// Runs several operations and continues with `then`.
     pub(crate) fn ask(&self, asked: Asked, then: Then) -> Result<Step, Refusal> {
         self.go_on(Next::Ask(asked, then))
     }
 
-    /// Makes the first round of a command.
+    /// Starts the command's first round.
     pub(crate) fn go_on(&self, next: Next) -> Result<Step, Refusal> {
         let (asker, protocol) = (self.asker(), self.session.protocol);
         crate::go_on(next, asker, self.command, protocol)
     }
 
-    /// Returns the caller.
     pub(crate) fn asker(&self) -> Asker {
         Asker {
             rights: self.rights.clone(),
@@ -123,7 +123,7 @@ impl<'t> Turn<'t, '_> {
         }
     }
 
-    /// What Redis says to a subcommand whose arguments make no sense.
+    /// Redis's error for a subcommand with invalid arguments.
     pub(crate) fn subcommand_syntax(&self) -> Refusal {
         let container = self.command.container.unwrap_or(self.command.name).to_ascii_uppercase();
         let before = "ERR unknown subcommand or wrong number of arguments for '";
@@ -137,23 +137,22 @@ impl<'t> Turn<'t, '_> {
     }
 }
 
-/// Reads an integer of 64 bits.
 pub(crate) fn parse_integer(text: &[u8]) -> Result<i64, Refusal> {
     resp::parse_integer(text).ok_or(Refusal::NotAnInteger)
 }
 
-/// Reads how many of something are wanted at most.
+/// Parses a non-negative count.
 pub(crate) fn parse_count(text: &[u8]) -> Result<u64, Refusal> {
     let refusal = Refusal::text("ERR value is out of range, must be positive");
     let count = resp::parse_integer(text).and_then(|count| u64::try_from(count).ok());
     count.ok_or(refusal)
 }
 
-/// How many elements at random a command may ask for that may repeat: they are chosen in one turn.
+/// The limit on random picks with repetition, which are all made in one turn.
 const REPEATED_COUNT_MAX: u64 = 65_536;
 
-/// Reads how many are wanted at random: negative ones may repeat. A lower one than `least` is out
-/// of range.
+/// Parses the count of `SRANDMEMBER` and similar commands; a negative one allows repeats. Values
+/// below `least` are out of range.
 pub(crate) fn parse_amount(text: &[u8], least: i64) -> Result<Amount, Refusal> {
     let count = parse_integer(text)?;
     if count < least {
@@ -172,16 +171,15 @@ pub(crate) fn parse_amount(text: &[u8], least: i64) -> Result<Amount, Refusal> {
     }
 }
 
-/// Reads a number as `SORT` and ranges of scores do: blanks may come first, and no text is zero.
+/// Parses a float as `SORT` and score ranges do: leading spaces are allowed, and empty means 0.
 pub(crate) fn parse_float_leniently(text: &[u8], parse: fn(&[u8]) -> Option<f64>) -> Option<f64> {
     if text.is_empty() { Some(0.0) } else { parse(text.trim_ascii_start()) }
 }
 
-/// Keys, and the arguments behind them.
 pub(crate) type KeysAndRest<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);
 
-/// Reads how many keys follow, and the keys; what is behind them is returned as well. The words
-/// of the refusals differ: for no number, for one below 1, and for more than there are arguments.
+/// Parses `numkeys` and splits the keys from the remaining arguments. The three errors are for a
+/// count that is not a number, is below 1, or exceeds the arguments.
 pub(crate) fn counted_keys<'a>(
     args: &'a [&'a [u8]],
     [odd, least, most]: [Refusal; 3],
@@ -192,13 +190,12 @@ pub(crate) fn counted_keys<'a>(
     rest.split_at_checked(count.ok_or(least)?).ok_or(most)
 }
 
-/// Whether an argument is a word, in any case.
+/// Whether an argument equals a keyword, ignoring case.
 pub(crate) fn is_word(text: &[u8], word: &str) -> bool {
     text.eq_ignore_ascii_case(word.as_bytes())
 }
 
-/// Copies arguments into what a call owns, each once: the node counts what was new, and a
-/// repeated argument is new only the first time.
+/// Copies arguments without duplicates, so that the node counts each one once.
 pub(crate) fn distinct(args: &[&[u8]]) -> Vec<Vec<u8>> {
     distinct_slices(args).map(<[u8]>::to_vec).collect()
 }
@@ -215,10 +212,10 @@ pub(crate) fn distinct_slices<'a>(args: &[&'a [u8]]) -> impl Iterator<Item = &'a
 /// A name and its value.
 pub(crate) type Pair<'a> = (&'a [u8], &'a [u8]);
 
-/// A name with its value, and how many stand before it.
+/// A pair with its original index.
 type Numbered<'a> = ([&'a [u8]; 2], usize);
 
-/// Reads names and values that alternate; of a repeated name, the last value counts.
+/// Parses alternating names and values. For a repeated name, the last value wins.
 pub(crate) fn pairs<'a>(args: &[&'a [u8]]) -> Result<Vec<Pair<'a>>, Refusal> {
     let (chunks, []) = args.as_chunks::<2>() else {
         return Err(Refusal::Arity);

@@ -1,4 +1,4 @@
-//! Access control: the users of a cluster, and the guard that every command passes.
+//! Access control: the cluster's users and their permissions.
 //!
 //! Invariants: a command is checked before it is executed or queued, and again when a transaction
 //! executes it; so is every call that it makes. Permissions are looked up each time, so a change
@@ -22,7 +22,7 @@ pub use rules::RuleError;
 pub(crate) use rules::names_of_commands;
 pub use user::User;
 
-/// The user of connections that say nothing about themselves.
+/// The user of unauthenticated connections.
 pub const DEFAULT_USER: &str = "default";
 /// Longest name of a user, in bytes.
 const NAME_SIZE_MAX: usize = 256;
@@ -38,7 +38,7 @@ impl Users {
         Self(BTreeMap::from([(DEFAULT_USER.to_owned(), Rc::new(User::unbound()))]))
     }
 
-    /// The users given, and the default one as given unless it is among them.
+    /// Collects `users`, adding `default` unless they include a default user.
     #[must_use]
     pub fn new(users: impl IntoIterator<Item = (String, User)>, default: User) -> Self {
         let mut all = BTreeMap::from([(DEFAULT_USER.to_owned(), Rc::new(default))]);
@@ -58,13 +58,13 @@ impl Users {
     }
 }
 
-/// Checks that a name can be a user's.
+/// Whether `name` is a valid user name.
 pub(crate) fn is_name(name: &str) -> bool {
     let is_fit = |symbol: char| !symbol.is_whitespace() && !symbol.is_control();
     !name.is_empty() && name.len() <= NAME_SIZE_MAX && name.chars().all(is_fit)
 }
 
-/// What stands before all connections of one node.
+/// A node's access control state: the current users and the `ACL LOG`.
 #[derive(Debug)]
 pub struct Guard {
     users: RefCell<Rc<Users>>,
@@ -78,23 +78,23 @@ impl Default for Guard {
 }
 
 impl Guard {
-    /// Lets users do what they may.
+    /// Starts with `users` and an empty log.
     #[must_use]
     pub fn new(users: Users) -> Self {
         Self { users: RefCell::new(Rc::new(users)), log: RefCell::default() }
     }
 
-    /// Replaces the users; connections obey from their next command on.
+    /// Replaces the users, effective from each connection's next command.
     pub fn set(&self, users: Users) {
         *self.users.borrow_mut() = Rc::new(users);
     }
 
-    /// Says whether there is a user of that name.
+    /// Returns whether there is a user of that name.
     pub(crate) fn knows(&self, name: &[u8]) -> bool {
         std::str::from_utf8(name).is_ok_and(|name| self.users.borrow().get(name).is_some())
     }
 
-    /// The users as they are now.
+    /// The current users.
     #[must_use]
     pub fn users(&self) -> Rc<Users> {
         Rc::clone(&self.users.borrow())
@@ -108,7 +108,7 @@ impl Guard {
         default.needs_no_password().then(|| DEFAULT_USER.to_owned())
     }
 
-    /// The user of that name, if it may do anything at all.
+    /// Finds an enabled user.
     #[must_use]
     pub fn active(&self, name: &str) -> Option<Rc<User>> {
         self.users.borrow().get(name).filter(|user| user.is_on()).cloned()

@@ -1,4 +1,4 @@
-//! What the surface tells clients about the cluster: a value that the server hands in.
+//! The cluster topology that commands report and route by, supplied by the server.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use causality::{Instant, NodeId};
 /// The cluster as this node sees it, replaced as a whole when it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterView {
-    /// The node that answers.
+    /// This node.
     pub me: NodeId,
     /// Its process id, for tools that measure resource use.
     pub process: u32,
@@ -15,11 +15,11 @@ pub struct ClusterView {
     pub started: Instant,
     /// Every member, this one included, by id.
     pub nodes: Vec<ClusterNode>,
-    /// How many shards there are; each is a run of slots of the same length.
+    /// The number of shards, which are slot ranges of equal size.
     pub shard_count: u16,
     /// Which nodes own which slots, in slot order.
     pub ranges: Vec<SlotRange>,
-    /// Whether one node carries out the calls on all keys in this node's datacenter.
+    /// Whether one node is the primary of all shards in this datacenter.
     pub has_one_primary: bool,
     /// Whether there is no other datacenter.
     pub has_one_datacenter: bool,
@@ -43,26 +43,26 @@ pub struct ClusterNode {
 /// Whether a member can be reached from here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
-    /// It answers.
+    /// Reachable.
     Up,
-    /// It does not.
+    /// Unreachable.
     Down,
 }
 
-/// A run of slots with the same owners.
+/// A range of slots with the same owners.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotRange {
     /// The first slot.
     pub first: u16,
     /// The last slot.
     pub last: u16,
-    /// The owners; clients are told that the first one is the master. All take reads and writes.
+    /// The owners. The first is reported as the master, but all accept reads and writes.
     pub owners: Vec<NodeId>,
 }
 
-/// A node id as clients know them: 40 hexadecimal digits.
+/// A node id in Redis Cluster format: 40 hexadecimal digits.
 ///
-/// The number is repeated, so that tools which cut ids short still tell nodes apart.
+/// The number is repeated, so that abbreviated ids still differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NodeName(pub(crate) NodeId);
 
@@ -73,7 +73,6 @@ impl fmt::Display for NodeName {
 }
 
 impl ClusterView {
-    /// Finds a member.
     pub(crate) fn node(&self, id: NodeId) -> Option<&ClusterNode> {
         self.nodes.iter().find(|node| node.id == id)
     }

@@ -20,19 +20,19 @@ use crate::session::{ClientId, Session};
 use crate::users::Guard;
 use crate::{ClusterView, Now, Origin, Step, begin, finish, table};
 
-/// What a command needs of the node that carries it out.
+/// The services of the executing node.
 pub trait World {
-    /// Makes a call at once.
+    /// Executes a call synchronously.
     fn call(&mut self, call: Call) -> Outcome;
 
-    /// Whether others should have a turn before it goes on: true once for each slice of time.
+    /// Whether execution should yield. True once per time slice.
     fn is_late(&mut self) -> bool;
 
     /// Writes a line into the node's log: 0 for debugging to 3 for warnings.
     fn log(&mut self, level: u8, text: &[u8]);
 }
 
-/// A command, a transaction or a script on its way to its reply.
+/// A forwarded command, transaction or script in progress.
 #[derive(Debug)]
 pub struct Execution {
     session: Session,
@@ -42,13 +42,13 @@ pub struct Execution {
     checks: Vec<Check>,
     ahead: VecDeque<Vec<Vec<u8>>>,
     script: Option<RunningScript>,
-    /// The words of the last one that was begun.
+    /// The arguments of the latest script command.
     command: Vec<Vec<u8>>,
     reply: Vec<u8>,
 }
 
 impl Execution {
-    /// Reads what another surface has sent; nothing when another release did.
+    /// Decodes a forwarded command; `None` if it is malformed or from an incompatible release.
     #[must_use]
     pub fn read(
         bytes: &[u8],
@@ -87,13 +87,13 @@ impl Execution {
         })
     }
 
-    /// Returns which keyspace events its client's node wants published.
+    /// Returns the keyspace event classes enabled on the client's node.
     #[must_use]
     pub const fn event_classes(&self) -> Classes {
         self.event_classes
     }
 
-    /// Goes on; returns the reply at the end, and nothing when others should have a turn.
+    /// Resumes execution. Returns the reply when done, or `None` when it yields.
     pub fn go_on(
         &mut self,
         now: Now,
@@ -120,7 +120,7 @@ impl Execution {
             let start = self.reply.len();
             let is_full = start > ANSWER_SIZE_MAX;
             let mut writer = Writer::new(&mut self.reply, self.session.protocol);
-            // Writes are still carried out: a transaction is not left half done.
+            // Writes still run, so that the transaction is not left half done.
             if is_full && table::find(&args).is_ok_and(|one| one.flags.contains(&Flag::Readonly)) {
                 write_failure(&CallError::TooLarge { what: "the answer".into() }, &mut writer);
                 continue;
@@ -134,7 +134,7 @@ impl Execution {
         }
     }
 
-    /// Looks whether watched keys are as they were; returns the reply when they are not.
+    /// Checks the watched keys; returns the reply if one has changed or the check failed.
     fn check(&mut self, world: &mut dyn World) -> Option<Vec<u8>> {
         for check in std::mem::take(&mut self.checks) {
             let key = check.key.clone();
@@ -165,7 +165,7 @@ impl Execution {
         }
     }
 
-    /// Its client, if that caches, and the keys that were read for it since this was asked last.
+    /// Takes the keys read since the last call, with their client; `None` if tracking is off.
     pub fn take_reads(&mut self) -> Option<(Origin, BTreeSet<Vec<u8>>)> {
         Some((
             self.origin?,
@@ -173,7 +173,7 @@ impl Execution {
         ))
     }
 
-    /// Says whether its client caches.
+    /// Returns whether the client has tracking enabled.
     #[must_use]
     pub const fn is_caching(&self) -> bool {
         self.origin.is_some()
@@ -195,7 +195,7 @@ impl Execution {
         BusyScript { name, command: self.command.join(&b' '), is_function }
     }
 
-    /// Has the script end with an error, once this goes on.
+    /// Makes the script fail with `why` when it is next resumed.
     pub fn kill(&mut self, why: &'static str) {
         if let Some(script) = &mut self.script {
             script.kill(why);
@@ -203,7 +203,7 @@ impl Execution {
     }
 }
 
-/// Carries one command out, making each call at once.
+/// Executes one command with synchronous calls.
 pub(super) fn carry_out(
     session: &mut Session,
     args: &[&[u8]],
@@ -237,7 +237,7 @@ pub(super) fn carry_out(
     }
 }
 
-/// Carries one command out and returns its reply in a protocol of its own.
+/// Executes one command and returns its reply, encoded in `protocol`.
 pub(super) fn reply_to(
     session: &mut Session,
     words: &[&[u8]],

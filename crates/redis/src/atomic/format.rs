@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! 1 B: + 1 in RESP3, + 2 a transaction, + 4 its reads are tracked | read level 1 B
-//! | write level 1 B | database | the only shard, if any | its client, if that caches | user
-//! | classes of keyspace events, if its node has a say
-//! | libraries | checks, each: keyspace, key, version | commands, each a list of words
+//! | write level 1 B | database | the only shard, if any | its client, if tracking | user
+//! | classes of keyspace events, if given
+//! | libraries | checks, each: keyspace, key, version | commands, each a list of arguments
 //! ```
 //!
 //! Everything after the levels is laid out by [`Coded`].
@@ -18,10 +18,10 @@ use crate::families::tracking::Caching;
 use crate::session::Database;
 use crate::turn::Turn;
 
-/// Several commands with their words.
+/// The argument lists of several commands.
 pub(super) type Commands = Vec<Vec<Vec<u8>>>;
 
-/// A command, or those of a transaction, with what its session has settled.
+/// A forwarded command or transaction, with its session's settings.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Parcel {
     pub(super) user: String,
@@ -30,10 +30,10 @@ pub(super) struct Parcel {
     pub(super) levels: [Level; 2],
     pub(super) only_shard: Option<u16>,
     pub(super) is_transaction: bool,
-    /// Its client, if that caches.
+    /// The client, if it has tracking enabled.
     pub(super) origin: Option<Origin>,
     pub(super) tracks_reads: bool,
-    /// The `notify-keyspace-events` of the client's node; nothing for those of the receiver.
+    /// The `notify-keyspace-events` of the client's node; `None` uses the receiver's.
     pub(super) event_classes: Option<u16>,
     /// Libraries of functions that it needs, where the receiver cannot look them up.
     pub(super) libraries: Vec<Vec<u8>>,
@@ -42,7 +42,7 @@ pub(super) struct Parcel {
 }
 
 impl Parcel {
-    /// The command of a turn.
+    /// Captures the current command and its session's settings.
     pub(super) fn of(turn: &Turn<'_, '_>) -> Self {
         let Consistency { read, write, .. } = turn.session.consistency();
         Self {
@@ -82,7 +82,6 @@ impl Parcel {
         out
     }
 
-    /// Reads what another surface wrote.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let flags = reader.byte()?;

@@ -1,4 +1,4 @@
-//! Scripts and libraries as the cluster keeps them: in its own keyspace, like any data.
+//! Scripts and function libraries, stored as ordinary data in the system keyspace.
 //!
 //! ```text
 //! keyspace 0, key `scripts`: a map of sha1 -> text
@@ -14,13 +14,13 @@ use crate::refusal::Refusal;
 pub(crate) const SCRIPTS: &[u8] = b"scripts";
 pub(crate) const FUNCTIONS: &[u8] = b"functions";
 
-/// One of the two maps, at the node that carries a command out.
+/// Synchronous access to one of the two maps, on the executing node.
 pub(crate) struct Records<'a> {
     key: &'static [u8],
     world: &'a mut dyn World,
 }
 
-/// Names and texts.
+/// Pairs of name and source code.
 type Texts = Vec<(Vec<u8>, Vec<u8>)>;
 
 impl<'a> Records<'a> {
@@ -35,7 +35,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Whether others should have a turn.
+    /// Whether execution should yield.
     pub(crate) fn is_late(&mut self) -> bool {
         self.world.is_late()
     }
@@ -89,7 +89,7 @@ pub(super) fn call(key: &[u8], operation: Operation) -> Call {
     }
 }
 
-/// What the outcome of reading a map holds.
+/// Extracts the entries from the outcome of `MapAll`.
 pub(super) fn texts_of(outcome: Outcome) -> Texts {
     if let Outcome::Pairs(pairs) = outcome { pairs } else { Vec::new() }
 }

@@ -18,15 +18,15 @@ use crate::turn::is_word;
 use crate::users::{Denial, Rights};
 use crate::{ClusterView, Now, table};
 
-/// After so many calls a script looks whether others should have a turn.
+/// A script checks whether to yield once per this many commands.
 const CALLS_COUNT: u32 = 4;
 
-/// Commands that write no data and are heard or kept elsewhere all the same.
+/// Commands without the write flag that Redis also forbids in read-only scripts.
 const MAY_SPREAD: [&str; 3] = ["publish", "spublish", "pfcount"];
 
 const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 
-/// What a script does once it goes on.
+/// What a script does when it is resumed.
 #[derive(Debug)]
 enum Ahead {
     Begin(Run),
@@ -36,7 +36,7 @@ enum Ahead {
     End(&'static str),
 }
 
-/// A script or a function under way.
+/// A script or function in progress.
 #[derive(Debug)]
 pub struct RunningScript {
     ahead: Ahead,
@@ -91,7 +91,7 @@ impl RunningScript {
         })
     }
 
-    /// Runs on; returns the reply at the end, and nothing when others should have a turn.
+    /// Resumes the script. Returns the reply when done, or `None` when it yields.
     pub(super) fn go_on(
         &mut self,
         session: &mut Session,
@@ -135,7 +135,7 @@ impl RunningScript {
         }
     }
 
-    /// Carries out what a script calls, if it may.
+    /// Checks and executes a command that the script calls.
     fn reply_to(
         &mut self,
         session: &mut Session,
@@ -165,7 +165,7 @@ impl RunningScript {
         (now, view): (Now, &ClusterView),
     ) -> Result<&'static Command, Refusal> {
         let command = table::find(args).map_err(|_| {
-            // A container is there, and what it contains in Redis changes a server.
+            // An unknown subcommand of a known container is assumed to be administrative.
             let is_known = table::command(args[0]).is_some();
             Refusal::text(if is_known {
                 NOT_ALLOWED
@@ -214,7 +214,7 @@ impl RunningScript {
         Ok(command)
     }
 
-    /// Whether it has changed anything, so that it cannot be ended any more.
+    /// Whether it has written data, after which it cannot be killed.
     #[must_use]
     pub const fn has_written(&self) -> bool {
         self.has_written
@@ -231,7 +231,7 @@ impl RunningScript {
     }
 }
 
-/// What the user of a script may not do.
+/// Checks a command against the permissions of the script's user.
 fn denial(session: &Session, command: &Command, args: &[&[u8]]) -> Option<Denial> {
     let user = session.user().and_then(|name| session.guard.active(name));
     let Some(user) = user else { return Some(Denial::Command(command.full_name())) };

@@ -15,24 +15,22 @@ use super::running::RunningScript;
 use crate::refusal::Refusal;
 use crate::session::Session;
 
-/// Scripts that were run without being loaded are kept as long as there are fewer than this.
+/// `EVAL` stores its script only while fewer than this many are stored.
 const KEPT_COUNT_MAX: i64 = 10_000;
 
-/// The interpreter of a node, and which libraries it has.
+/// A node's interpreter, with its cache of the cluster's libraries.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
     pub(super) interpreter: Interpreter,
-    /// The version of the cluster's libraries that it has.
+    /// The version of the stored libraries that is loaded.
     version: Option<i64>,
 }
 
 impl Scripts {
-    /// The libraries that this node has now.
     pub(crate) const fn libraries(&self) -> &BTreeMap<String, Library> {
         self.interpreter.libraries()
     }
 
-    /// Forgets every script that was compiled.
     pub(crate) fn forget_scripts(&mut self) {
         self.interpreter.forget_scripts();
     }
@@ -42,12 +40,11 @@ impl Scripts {
         self.interpreter.scripts_count()
     }
 
-    /// Compiles a script.
     pub(crate) fn compile(&mut self, sha: &Sha, body: &[u8]) -> Result<(), Refusal> {
         self.interpreter.compile(sha, body).map_err(|problem| refused(&problem))
     }
 
-    /// Has the libraries that a command brought along.
+    /// Loads the libraries that were sent with a forwarded command.
     pub(super) fn take_libraries(&mut self, libraries: &[Vec<u8>]) {
         for code in libraries {
             let mut held = self.interpreter.libraries().values();
@@ -59,7 +56,7 @@ impl Scripts {
         }
     }
 
-    /// Has the libraries that the cluster has, and no others.
+    /// Loads and unloads libraries to match `texts`.
     pub(super) fn follow(&mut self, texts: Vec<(Vec<u8>, Vec<u8>)>) {
         let texts: BTreeMap<String, Vec<u8>> = texts
             .into_iter()
@@ -73,13 +70,13 @@ impl Scripts {
         old.iter().for_each(|name| _ = self.interpreter.unload(name));
         for (name, text) in &texts {
             if !self.interpreter.libraries().contains_key(name) {
-                // Two datacenters may have loaded libraries with the same function: one has it.
+                // Two datacenters may have loaded the same function name: the first one wins.
                 let _ = self.interpreter.load(text, true, || false);
             }
         }
     }
 
-    /// The interpreter with the libraries that the cluster has now.
+    /// Returns the interpreter, after reloading the libraries if they have changed.
     pub(crate) fn with_libraries(
         &mut self,
         records: &mut Records<'_>,
@@ -92,22 +89,21 @@ impl Scripts {
         Ok(&mut self.interpreter)
     }
 
-    /// Has the cluster's libraries read again before the next call: what was tried was not kept.
+    /// Forces a reload of the stored libraries before their next use.
     pub(crate) fn forget_libraries(&mut self) {
         self.version = None;
     }
 }
 
-/// What a command does with scripts or libraries at the node that carries it out.
+/// The handler of a `SCRIPT` or `FUNCTION` subcommand, run on the executing node.
 pub(crate) type Manage =
     fn(&mut Scripts, &mut Records<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), Refusal>;
 
 /// How a script or a function is run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Way {
-    /// It may not write.
     pub(crate) is_readonly: bool,
-    /// By what it is named: its text, the hash of that, or the name of a function.
+    /// Whether the first argument is source code, a hash or a function name.
     pub(crate) by: Named,
 }
 
@@ -118,17 +114,17 @@ pub(crate) enum Named {
     Function,
 }
 
-/// A command about scripts that was let through, at the node that carries it out.
+/// A scripting command that has passed its checks and is ready to run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Begun {
-    /// `EVAL` and its likes.
+    /// `EVAL`, `FCALL` and their variants.
     Run(Way),
-    /// `SCRIPT LOAD`, `FUNCTION LIST` and so on, with the map that they are about.
+    /// `SCRIPT LOAD`, `FUNCTION LIST` and so on, with the key of their map.
     Manage(&'static [u8], Manage),
 }
 
 impl Begun {
-    /// Does it, or starts a script.
+    /// Runs the subcommand, or starts the script.
     pub(super) fn start(
         self,
         session: &mut Session,
@@ -155,7 +151,7 @@ impl Begun {
 }
 
 impl Scripts {
-    /// Finds what is to run; `is_kept` says whether the cluster's scripts are at hand.
+    /// Resolves a script or function. `is_kept` is true if the stored scripts can be read here.
     fn find(
         &mut self,
         by: Named,
@@ -183,7 +179,7 @@ impl Scripts {
         } else {
             self.compile(&sha, name)?;
             if is_kept && kept.is_none() && records.count()? < KEPT_COUNT_MAX {
-                // The script runs all the same, and is sent again when it is missed.
+                // On failure the script still runs; clients resend it after `NOSCRIPT`.
                 let _ = records.set(&field, name);
             }
         }

@@ -1,7 +1,7 @@
 //! Forwards script commands to the node that orders their keys.
 //!
-//! Where every shard has a primary of its own, a script's text is looked up first and sent along:
-//! the node that runs it may not have the cluster's scripts at hand.
+//! With one primary per shard, the source code is looked up first and sent along, because the
+//! executing node may not own the stored scripts.
 
 use std::rc::Rc;
 
@@ -21,10 +21,9 @@ use crate::slot::shard_of;
 use crate::turn::Turn;
 use crate::users::DEFAULT_USER;
 
-/// Keys, and what stands behind them.
 type KeysAndArguments<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);
 
-/// Reads how many keys there are, and splits them off.
+/// Splits a script's arguments into `KEYS` and `ARGV` by `numkeys`.
 pub(super) fn arguments<'a>(
     words: &'a [&'a [u8]],
     by: Named,
@@ -40,7 +39,7 @@ pub(super) fn arguments<'a>(
     rest.split_at_checked(count).ok_or(Refusal::text(most))
 }
 
-/// Sends a command about scripts to where it is carried out, or notes that it is to be done here.
+/// Forwards a scripting command. On the executing node, stores it in the session to be run.
 pub(crate) fn send_script(turn: &mut Turn<'_, '_>, begun: Begun) -> Result<Step, Refusal> {
     if turn.session.is_atomic {
         turn.session.begun = Some(begun);
@@ -56,7 +55,7 @@ pub(crate) fn send_script(turn: &mut Turn<'_, '_>, begun: Begun) -> Result<Step,
         Begun::Run(way) => {
             let keys = match arguments(turn.args, way.by) {
                 Ok((keys, _)) => keys,
-                // That there is no such function is said first.
+                // As in Redis, an unknown function is reported before a bad `numkeys`.
                 Err(_) if way.by == Named::Function => &[],
                 Err(refusal) => return Err(refusal),
             };
@@ -78,8 +77,8 @@ pub(crate) fn send_script(turn: &mut Turn<'_, '_>, begun: Begun) -> Result<Step,
     }
 }
 
-/// The operation that runs a script for an unrestricted user: the arguments of `EVAL`, in a
-/// database and at levels. With a count of shards it touches that of the key alone.
+/// Builds the operation that runs an `EVAL` command as the default user. If `shard_count` is given,
+/// the script is confined to the shard of `key`.
 #[must_use]
 pub fn script_operation(
     words: Vec<Vec<u8>>,
@@ -106,7 +105,7 @@ pub fn script_operation(
     Operation::Atomic { command: parcel.encode(), is_write: true, spans_all }
 }
 
-/// Looks a script or a function up, and sends it along to where it runs.
+/// Looks up the source of a script or function, then forwards it with the command.
 fn send_with_text(turn: &Turn<'_, '_>, way: Way, key: Vec<u8>, mut parcel: Parcel) -> Step {
     let (hub, name) = (Rc::clone(&turn.session.hub), turn.args[1].to_vec());
     let mut asker = turn.asker();

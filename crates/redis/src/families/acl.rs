@@ -14,10 +14,10 @@ use crate::{Question, Step, UsersChange};
 const QUIET: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale];
 const ADMIN: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];
 
-/// How many bits a made password has without a wish, and at most.
+/// The default and maximum bits of `ACL GENPASS`.
 const BITS: u64 = 256;
 const BITS_MAX: u64 = 4096;
-/// How many denials are shown without a wish.
+/// The default count of `ACL LOG`.
 const ENTRIES_COUNT: u64 = 10;
 
 const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
@@ -109,7 +109,7 @@ fn setuser(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let mut user = known.unwrap_or_default();
     let words = words.iter().map(|word| text(word)).collect::<Result<Vec<_>, _>>()?;
     for word in &words {
-        // The driver compares passwords; here it is enough that they are some.
+        // Password rules are applied by the driver, which hashes them.
         let is_password = word.starts_with(['>', '<']);
         let applied = if is_password { Ok(()) } else { user.apply(word) };
         applied.map_err(|error| {
@@ -230,7 +230,7 @@ fn write_entry(turn: &mut Turn<'_, '_>, entry: &Entry) {
     }
 }
 
-/// Names and rules are text.
+/// User names and rules must be UTF-8.
 fn text(bytes: &[u8]) -> Result<&str, Refusal> {
     let not_text = Refusal::text("ERR names of users and rules are UTF-8 text");
     std::str::from_utf8(bytes).map_err(|_| not_text)

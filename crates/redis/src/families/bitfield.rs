@@ -1,4 +1,4 @@
-//! `BITFIELD`: numbers of any width among the bits of a string.
+//! `BITFIELD`: integers of arbitrary width and offset within a string.
 
 use api::{BitOverflow, Field, FieldStep, Operation, Outcome, Sign, StringOperation};
 use resp::Writer;

@@ -12,7 +12,7 @@ use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
 use crate::turn::{Turn, is_word, parse_integer};
 
-/// Bits are counted from 0 up to, and without, this: a string has 512 MiB at most.
+/// The exclusive limit of bit offsets: a string has at most 512 MiB.
 pub(crate) const BITS_COUNT_MAX: u64 = 1 << 32;
 
 pub(crate) const fn row(
@@ -123,7 +123,7 @@ fn bitpos(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     ask(turn, key, StringOperation::FindBit { bit, start, end, unit }, Assembly::Integer)
 }
 
-/// What `BITOP` makes of bytes.
+/// The operator of `BITOP`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Join {
     And,
@@ -168,7 +168,7 @@ fn combine(join: Join, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
         result.iter_mut().for_each(|byte| *byte = !*byte);
     }
     for string in rest {
-        // A string costs its own size, however long the others are.
+        // Truncating instead of zeroing keeps the work proportional to this string's size.
         if join == Join::And {
             result.truncate(string.len());
         }
@@ -185,7 +185,7 @@ fn combine(join: Join, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
     Ok(result)
 }
 
-/// Writes the result, or deletes the target when there is none; answers the size.
+/// Stores the result, or deletes the target if it is empty; replies with the size.
 fn store(target: Vec<u8>, result: &[u8]) -> Result<Next, Refusal> {
     let size = integer(result.len());
     let operation = if result.is_empty() {

@@ -39,7 +39,7 @@ const fn row(
     Command::new(group, name, arity, since, summary).categories(&[Category::Blocking])
 }
 
-/// A row of the commands whose last argument is the time to wait.
+/// A row of the commands that take keys and then a timeout.
 const fn of_keys(command: Command, flags: &'static [Flag]) -> Command {
     command.flags(flags).keys(Keys { first: 1, span: Span::AllButLast, access: TAKING })
 }
@@ -103,7 +103,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(brpoplpush),
 ];
 
-/// What is taken, and how the reply looks.
+/// The kind of pop, which determines the reply.
 #[derive(Clone, Copy, Debug)]
 enum Taking {
     /// One element: key and element.
@@ -126,7 +126,7 @@ impl Taking {
         }
     }
 
-    /// Writes what was taken; false when it was nothing.
+    /// Writes the popped elements; returns false if there are none.
     fn write(self, key: &[u8], outcome: &Outcome, writer: &mut Writer<'_>) -> bool {
         match (self, outcome) {
             (Self::Element(_), Outcome::Values(values)) if !values.is_empty() => {
@@ -157,7 +157,7 @@ impl Taking {
     }
 }
 
-/// Until when a command waits, and where it says that it does.
+/// The start time and deadline of a blocking command.
 #[derive(Clone, Debug)]
 pub(crate) struct Blocking {
     pub(crate) since: Millis,
@@ -183,34 +183,34 @@ impl Blocking {
         Ok(Self { since: turn.now.time, until, hub: Rc::clone(&turn.session.hub) })
     }
 
-    /// Waits for keys, and looks again like this.
+    /// Blocks on `keys`; `again` builds the retry.
     pub(crate) fn wait(&self, keys: Vec<Awaited>, again: impl FnOnce() -> Next + 'static) -> Next {
         let over = Box::new(|writer: &mut Writer<'_>| writer.null_array());
         let (since, until) = (self.since, self.until);
         Next::Wait(Wait { keys, since, until, again: Box::new(again), over, spread: None })
     }
 
-    /// Lets the next one look at a key of which something was taken: there may be more.
+    /// Wakes the next waiter after a pop, because the key may have more elements.
     pub(crate) fn pass_on(&self, key: Awaited) {
         self.hub.add_action(ClientAction::Feed((key, Wakes::First)));
     }
 }
 
-/// Returns whole milliseconds, rounded up; nothing for what is negative or no time at all.
+/// Converts to milliseconds, rounding up; `None` if negative, NaN or too large.
 pub(crate) fn millis_of(seconds: f64) -> Option<u64> {
     let nanos = Duration::try_from_secs_f64(seconds).ok()?.as_nanos();
     let millis = i64::try_from(nanos.div_ceil(1_000_000)).ok()?;
     u64::try_from(millis).ok()
 }
 
-/// A pop from the first of several keys that has something.
+/// A pop from the first non-empty key.
 struct Pop {
     keys: Vec<Awaited>,
     taking: Taking,
     blocking: Blocking,
 }
 
-/// Whether a command looks for the first time or was woken.
+/// Whether this is the first attempt or a retry after blocking.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Look {
     First,
@@ -304,7 +304,7 @@ fn pop_counted(
     let least = Refusal::text("ERR numkeys should be greater than 0");
     let (keys, words) = counted_keys(args, [least.clone(), least, Refusal::Syntax])?;
     let [word, words @ ..] = words else { return Err(Refusal::Syntax) };
-    // The word is looked at before the count.
+    // As in Redis, the direction is validated before the count.
     let one = parse(word, 1)?;
     let taking = match words {
         [] => one,

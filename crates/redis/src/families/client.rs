@@ -122,7 +122,7 @@ fn is_printable(text: &[u8]) -> bool {
     text.iter().all(u8::is_ascii_graphic)
 }
 
-/// Connections are never closed to gain memory and reads leave no trace, so either wish is granted.
+/// `NO-EVICT` and `NO-TOUCH` have no effect: clients are not evicted and access times not tracked.
 fn either_way(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let wish = turn.only()?;
     if !is_word(wish, "on") && !is_word(wish, "off") {
@@ -159,7 +159,7 @@ fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Describes a connection in one line.
+/// Formats one line of `CLIENT LIST`.
 pub(crate) fn line_of(facts: &Facts, hub: &ClientHub, now: Instant) -> String {
     let text =
         |bytes: &std::cell::RefCell<Vec<u8>>| String::from_utf8_lossy(&bytes.borrow()).into_owned();
@@ -180,7 +180,7 @@ pub(crate) fn line_of(facts: &Facts, hub: &ClientHub, now: Instant) -> String {
         ("psub", count(Kind::Pattern)),
         ("ssub", count(Kind::Shard)),
         ("multi", facts.multi.get().to_string()),
-        // Clients turn these into numbers; here they are part of the node's memory.
+        // Not tracked per connection, but client libraries expect these fields.
         ("qbuf", "0".to_owned()),
         ("qbuf-free", "0".to_owned()),
         ("argv-mem", "0".to_owned()),
@@ -224,7 +224,7 @@ fn flags_of(facts: &Facts, hub: &ClientHub) -> String {
     if held.is_empty() { "N".to_owned() } else { held }
 }
 
-/// What clients are called by what they do.
+/// Whether a client matches a `TYPE` filter.
 fn is_of_type(facts: &Facts, hub: &ClientHub, kind: &[u8]) -> Result<bool, Refusal> {
     match () {
         () if is_word(kind, "normal") => Ok(!is_listening(facts, hub)),
@@ -263,7 +263,7 @@ fn parse_id(text: &[u8]) -> Option<ClientId> {
     id.filter(|id| *id > 0).map(ClientId)
 }
 
-/// Whose connections are to end.
+/// The filters of `CLIENT KILL`.
 #[derive(Default)]
 struct Killed<'a> {
     id: Option<ClientId>,
@@ -366,8 +366,7 @@ fn unblock(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// A second pause only adds to one that lasts: its end is the later one, and reads are spared if
-/// both spare them.
+/// Overlapping pauses combine: the later deadline and the stricter mode apply.
 fn pause(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let [_, _, timeout, words @ ..] = turn.args else {
         return Err(Refusal::Arity);

@@ -1,8 +1,8 @@
-//! `CLUSTER` and its companions: where the slots are, for clients that go to owners directly.
+//! `CLUSTER`, `READONLY`, `READWRITE`, `ASKING`: the slot map for cluster-aware clients.
 //!
-//! Every owner takes reads and writes, which the protocol has no word for: the first owner is
-//! called the master and the others its replicas, and a node is the master of what it comes first
-//! in. No client is ever redirected, so a stale map costs a hop and nothing else.
+//! Every owner accepts reads and writes, which Redis Cluster cannot express. The first owner of a
+//! range is reported as its master and the others as replicas. Clients are never redirected, so a
+//! stale map only costs a hop.
 
 use std::fmt::Write as _;
 
@@ -77,7 +77,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(accept),
 ];
 
-/// The node that is asked answers reads, if it is an owner, and not the primary.
+/// `READONLY`: reads go to the nearest owner instead of the primary.
 fn read_near(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.session.reads_near = true;
     turn.ok()
@@ -88,7 +88,7 @@ fn read_at_primary(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.ok()
 }
 
-/// Every node takes every command at any time, so this changes nothing.
+/// `ASKING` has no effect: every node accepts every key.
 fn accept(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.ok()
 }
@@ -122,7 +122,7 @@ fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         ("cluster_slots_fail", assigned.saturating_sub(reachable).to_string()),
         ("cluster_known_nodes", view.nodes.len().to_string()),
         ("cluster_size", masters.to_string()),
-        // Epochs order elections of masters; there are none.
+        // Redis Cluster's epochs have no equivalent here.
         ("cluster_current_epoch", "0".to_owned()),
         ("cluster_my_epoch", "0".to_owned()),
     ];
@@ -245,8 +245,7 @@ fn write_shard_node(node: &ClusterNode, role: &str, writer: &mut Writer<'_>) {
     writer.bulk(health.as_bytes());
 }
 
-/// The owners of a range: those that can be reached come first, so that clients which go to the
-/// first one go on while it is gone.
+/// The owners of a range, reachable ones first, so that clients fail over when the first is down.
 fn owners<'a>(
     view: &'a ClusterView,
     range: &'a SlotRange,

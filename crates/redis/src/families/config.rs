@@ -63,8 +63,7 @@ fn get(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Returns how a parameter's name is shown when it was asked for like this: as typed, unless by a
-/// pattern.
+/// Matches a parameter against a name or pattern. An exact name is returned as the client typed it.
 fn show<'a>(name: &'static str, asked: &'a [u8]) -> Option<&'a [u8]> {
     if !asked.iter().any(|byte| b"*?[".contains(byte)) {
         return is_word(asked, name).then_some(asked);

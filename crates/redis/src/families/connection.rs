@@ -1,7 +1,7 @@
 //! Connection commands: protocol version, keyspace selection, and closing.
 //!
-//! `AUTH` and `HELLO` authenticate the connection. The driver compares the password, which takes a
-//! while on purpose, and then [`finish_login`] goes on.
+//! `AUTH` and `HELLO` authenticate the connection. The driver verifies the password, which is
+//! deliberately slow, and then calls [`finish_login`].
 
 use api::KEYSPACE_COUNT;
 use resp::{Protocol, Writer};
@@ -44,7 +44,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn ping(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    // In the old protocol a client that listens is sent messages only.
+    // In RESP2, a subscribed client gets the reply in the shape of a message.
     if turn.session.is_listening_only() {
         let [_, text @ ..] = turn.args else { return Err(Refusal::Arity) };
         turn.writer.array(2);
@@ -116,7 +116,7 @@ pub(crate) struct Login {
 const WRONG: Refusal =
     Refusal::text("WRONGPASS invalid username-password pair or user is disabled.");
 
-/// Asks the driver whether a password is a user's.
+/// Starts a login; the driver verifies the password if one is needed.
 fn log_in(
     turn: &mut Turn<'_, '_>,
     user: &[u8],
@@ -150,11 +150,11 @@ impl Login {
     }
 }
 
-/// Goes on with a session of which the password was compared: lets the user in, or refuses.
+/// Completes a login after the driver has verified the password, and writes the reply.
 pub fn finish_login(session: &mut Session, is_accepted: bool, now: Now, writer: &mut Writer<'_>) {
     writer.set_protocol(session.protocol);
     let Some(login) = session.login.take() else { return };
-    // It may have been disabled while the password was compared.
+    // The user may have been disabled in the meantime.
     if is_accepted && session.guard.active(&login.user).is_some() {
         return login.accept(session, writer);
     }
@@ -224,7 +224,7 @@ fn write_greeting(session: &Session, writer: &mut Writer<'_>) {
     writer.array(0);
 }
 
-/// Returns the number that `HELLO` knows a protocol by.
+/// Returns the protocol version as in `HELLO`.
 pub(crate) const fn protocol_number(protocol: Protocol) -> i64 {
     match protocol {
         Protocol::Resp2 => 2,

@@ -1,8 +1,8 @@
-//! Keys copied and renamed as a whole.
+//! `COPY`, `RENAME`, `RENAMENX`, `MOVE`.
 //!
-//! A key is read at one moment and written at another. Keys of one shard are renamed in one batch;
-//! of two shards, the source is removed only if it is still what was written, and otherwise the
-//! rename is retried.
+//! The source is read in one round and the target written in the next. Within a shard, that batch
+//! also deletes the source. Across shards, the source is deleted afterwards if it is unchanged;
+//! otherwise the rename is retried.
 
 use api::{Batch, KEYSPACE_COUNT, Operation, Outcome};
 
@@ -18,7 +18,7 @@ use crate::session::Database;
 use crate::slot::shard_of;
 use crate::turn::{Turn, is_word, parse_integer};
 
-/// How often a renaming begins anew because others write to the key.
+/// The limit on attempts when concurrent writes change the source.
 const TRIES_MAX: u32 = 8;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -43,32 +43,32 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(move_key),
 ];
 
-/// How the reply tells what was done.
+/// The reply of the command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Told {
-    /// `OK`, or that there is no such key.
+    /// `OK`, or an error if the source is missing.
     Ok,
     /// 1 or 0.
     Count,
-    /// 1 or 0, or that there is no such key.
+    /// 1 or 0, or an error if the source is missing.
     CountOfKey,
 }
 
-/// What becomes of the source.
+/// Whether the source is deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
     Stays,
     Goes,
 }
 
-/// What becomes of a target that is there.
+/// Whether an existing target is overwritten.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Target {
     Replaced,
     Kept,
 }
 
-/// A key on its way to another place.
+/// A copy or rename in progress.
 struct Way {
     from: Spot,
     to: Spot,
@@ -150,7 +150,7 @@ fn start(
 }
 
 impl Way {
-    /// Looks at the source.
+    /// Reads the source.
     fn look(mut self) -> Result<Next, Refusal> {
         self.tries += 1;
         if self.tries > TRIES_MAX {
@@ -187,7 +187,7 @@ impl Way {
         let mut checks: Vec<_> = is_kept.then(|| self.to.check(0)).into_iter().collect();
         let mut parts = self.to.write(held.content, held.expiry);
         let goes = self.source == Source::Goes;
-        // A batch goes on behind a part that is refused, as the write to a long key may be.
+        // A batch continues after a failed part, and a write to a long key may fail.
         let is_short = self.to.key.len() <= api::SHORT_KEY_SIZE_MAX;
         let is_together = goes && is_short && self.shard(&self.from) == self.shard(&self.to);
         if is_together {
@@ -218,7 +218,7 @@ impl Way {
         Next::Ask(vec![asked], then)
     }
 
-    /// Finds out which of two keys was not as expected.
+    /// Finds out whether the check on the source or on the target failed.
     fn look_at_target(self) -> Result<Next, Refusal> {
         let asked = Batch::of(vec![self.to.part(Operation::Exists)]);
         let asked = vec![(self.to.key.clone(), Operation::Batch(asked))];
@@ -232,7 +232,7 @@ impl Way {
         Ok(Next::Ask(asked, then))
     }
 
-    /// Removes a source that is in another shard, if it is still what was written.
+    /// Deletes the source in a separate batch, if it is unchanged.
     fn remove(self, version: i64) -> Next {
         let (checks, parts) =
             (vec![self.from.check(version)], vec![self.from.part(Operation::Delete)]);
@@ -241,7 +241,7 @@ impl Way {
             Operation::Batch(Batch { checks, parts, idempotency_key: None }),
         );
         let then = Then::go(move |outcomes, writer| match outcomes {
-            // The target is this command's own by now.
+            // This command wrote the target, so the retry may overwrite it.
             [Outcome::Nothing] => Self { target: Target::Replaced, ..self }.look(),
             _ => {
                 self.tell(true, writer);
@@ -263,7 +263,6 @@ impl Way {
     }
 }
 
-/// Finds what kept a part of a batch from being done.
 pub(crate) fn first_failure(outcomes: &[Outcome]) -> Option<&api::CallError> {
     outcomes.iter().find_map(|outcome| match outcome {
         Outcome::Failed(error) => Some(error),

@@ -1,7 +1,7 @@
-//! `DEBUG`: what test suites ask of a server, as far as it means something here.
+//! `DEBUG`: the subcommands that Redis test suites need.
 //!
-//! Reload subcommands answer `OK`, because what is stored is what a reload would bring. Subcommands
-//! that change Redis's storage or replication are refused.
+//! Reload subcommands reply `OK` and do nothing, because a reload would not change the data.
+//! Subcommands that change Redis's storage or replication are refused.
 
 use causality::{Instant, Millis};
 use resp::{Aggregate, Writer};
@@ -18,7 +18,6 @@ use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, Wait, misfit};
 use crate::turn::{Turn, is_word, parse_float};
 
-/// The longest sleep.
 const SLEEP_SECONDS_MAX: f64 = 3600.0;
 
 pub(crate) const COMMANDS: &[Command] =
@@ -26,7 +25,7 @@ pub(crate) const COMMANDS: &[Command] =
         .flags(&[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale])
         .run(debug)];
 
-/// What changes nothing that a client could see.
+/// Subcommands that are accepted and ignored.
 const WITHOUT_EFFECT: [&str; 6] =
     ["set-active-expire", "quicklist-packed-threshold", "jmap", "pause-cron", "reload", "loadaof"];
 
@@ -44,12 +43,12 @@ fn debug(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     }
 }
 
-/// Keeps this connection waiting; Redis would keep all.
+/// Blocks only this connection, whereas Redis blocks the whole server.
 fn sleep(turn: &Turn<'_, '_>, seconds: &[u8]) -> Result<Step, Refusal> {
     let seconds = parse_float(seconds).unwrap_or(0.0).clamp(0.0, SLEEP_SECONDS_MAX);
     let millis = millis_of(seconds).unwrap_or(0);
     let until = turn.now.instant.plus(millis);
-    // It takes as long as it was told to: nothing has to be measured.
+    // Blocked time is not measured, so the slow log entry is added here.
     let (hub, shown) = (&turn.session.hub, timing::shown(turn.args));
     hub.note_slow(&turn.session.facts, millis.saturating_mul(1000), turn.now.date, shown);
     turn.go_on(rest(turn.now.time, until))
@@ -84,7 +83,7 @@ fn object(turn: &Turn<'_, '_>, key: &[u8]) -> Result<Step, Refusal> {
     turn.ask(vec![(spot.key.clone(), spot.look())], then)
 }
 
-/// Answers a digest of each key's content, the same for the same content; zeros for no key.
+/// Replies with a digest of each key's value; zeros for a missing key.
 fn digests(turn: &Turn<'_, '_>, keys: &[&[u8]]) -> Result<Step, Refusal> {
     let keyspace = turn.session.database.keyspace();
     let spots = keys.iter().map(|key| Spot { keyspace, key: key.to_vec() });

@@ -1,4 +1,4 @@
-//! `COMMAND`: the table as clients read it.
+//! `COMMAND` and the `HELP` subcommands: introspection of the command table.
 
 use resp::{Aggregate, Writer};
 
@@ -197,7 +197,7 @@ fn write_document(command: &Command, writer: &mut Writer<'_>) {
     }
 }
 
-/// Writes the name and the first three of `count` facts.
+/// Writes the name, and the first three entries of a map of `count`.
 fn write_document_alone(command: &Command, count: usize, writer: &mut Writer<'_>) {
     writer.bulk(command.full_name().as_bytes());
     writer.map(count);
@@ -225,7 +225,7 @@ fn list(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Which names `COMMAND LIST` answers.
+/// The filter of `COMMAND LIST`.
 enum Filter<'a> {
     All,
     /// There are no modules.
@@ -281,10 +281,10 @@ fn get_keys_and_flags(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// A key, and what is done with it.
+/// A key with its access flags.
 type Access<'t> = (&'t [u8], &'static [&'static str]);
 
-/// The keys of the command that the arguments spell.
+/// The keys of the command given to `COMMAND GETKEYS`.
 fn keys_asked<'t>(turn: &Turn<'t, '_>) -> Result<Vec<Access<'t>>, Refusal> {
     let args = turn.args.get(2..).unwrap_or_default();
     let command = table::find(args).map_err(|_| Refusal::text("ERR Invalid command specified"))?;

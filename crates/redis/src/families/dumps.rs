@@ -4,9 +4,8 @@
 //! type 1 B | content | format 2 B LE | CRC-64 of all before 8 B LE
 //! ```
 //!
-//! The layout, and each type's content, are those of Redis where it has plain ones, so a Redis
-//! server restores what is dumped here. Its packed layouts are not read: they are refused as bad
-//! data. A `HyperLogLog` has a type of its own.
+//! Payloads use Redis's plain RDB encodings where they exist, so Redis can restore them. Its packed
+//! encodings are rejected as bad data. A `HyperLogLog` has a type of its own.
 
 use api::{Batch, Outcome};
 use causality::Millis;

@@ -1,4 +1,4 @@
-//! Strings changed in part, read with a change, or several at once.
+//! String commands beyond plain get and set: `APPEND`, `SETRANGE`, `GETEX`, `MSETNX` and similar.
 
 use api::{Lifetime, Operation, SetCondition, StringOperation};
 
@@ -64,7 +64,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(msetnx),
 ];
 
-/// Asks one thing about a string.
+/// Runs one string operation.
 pub(crate) fn ask(
     turn: &Turn<'_, '_>,
     key: &[u8],
@@ -154,7 +154,6 @@ fn incrbyfloat(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     ask(turn, key, StringOperation::IncrementDecimal { by: by.to_vec() }, Assembly::Value)
 }
 
-/// Looks for all keys first, and writes when none is there.
 fn msetnx(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let pairs = pairs(turn.args.get(1..).unwrap_or_default())?;
     super::strings::set_all(turn, &pairs, Lifetime::Forever, SetCondition::IfAbsent)

@@ -1,4 +1,4 @@
-//! The expiry of single fields of a hash, as Redis has it since 7.4 and 8.0.
+//! Hash field expiry: `HEXPIRE` and the related commands of Redis 7.4 and 8.0.
 
 use api::{Comparison, FieldAction, Lifetime, Outcome, Presence, SetCondition};
 use causality::Millis;
@@ -65,15 +65,15 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(hsetex),
 ];
 
-/// The words of a command behind its key.
+/// A command's arguments, split into options and the `FIELDS` block.
 struct Words<'a> {
-    /// Those before `FIELDS`, and behind what it counts.
+    /// The arguments before and after the block.
     options: Vec<&'a [u8]>,
     counted: Vec<Vec<u8>>,
 }
 
 impl<'a> Words<'a> {
-    /// Finds `FIELDS` and its count, with so many words for each field.
+    /// Splits off `FIELDS numfields ...`, with `each` arguments per field.
     fn split(words: &[&'a [u8]], each: usize) -> Result<Self, Refusal> {
         let at = words.iter().position(|word| is_word(word, "fields")).ok_or(NO_FIELDS)?;
         let [count, rest @ ..] = &words[at + 1..] else { return Err(Refusal::Arity) };
@@ -91,7 +91,7 @@ impl<'a> Words<'a> {
 const MISCOUNTED: Refusal =
     Refusal::text("ERR The `numfields` parameter must match the number of arguments");
 
-/// Asks for what has no options.
+/// Runs a command that has no options.
 fn ask(turn: &Turn<'_, '_>, action: FieldAction, then: Then) -> Result<Step, Refusal> {
     let Words { options, counted } = Words::split(&turn.args[2..], 1)?;
     if !options.is_empty() {
@@ -144,7 +144,7 @@ fn hgetdel(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     ask(turn, FieldAction::Touch(Lifetime::Until(Millis(0))), Then::Assemble(Assembly::Optionals))
 }
 
-/// Reads `EX seconds` or one of its relatives.
+/// Parses an `EX`, `PX`, `EXAT` or `PXAT` option.
 fn parse_lifetime(turn: &Turn<'_, '_>, options: &[&[u8]]) -> Result<Lifetime, Refusal> {
     let [word, amount] = options else { return Err(Refusal::Syntax) };
     parse_moment(turn, TimeForm::named(word).ok_or(Refusal::Syntax)?, amount).map(Lifetime::Until)

@@ -1,4 +1,4 @@
-//! `FCALL` and `FUNCTION`: libraries of functions, which the cluster keeps like data.
+//! `FCALL` and `FUNCTION`. Libraries are replicated like ordinary data.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ const fn row(name: &'static str, arity: i32, about: &'static str) -> Command {
         .categories(&[Category::Scripting])
 }
 
-/// A row of what changes libraries.
+/// A row of the subcommands that change libraries.
 const fn writing_row(name: &'static str, arity: i32, about: &'static str) -> Command {
     row(name, arity, about)
         .flags(&[Flag::Write, Flag::NoScript])
@@ -119,7 +119,7 @@ fn load(
     let interpreter = scripts.with_libraries(records)?;
     let name = interpreter.load(code, !options.is_empty(), || records.is_late());
     let name = name.map_err(|problem| refused(&problem))?;
-    // The map has another version now, and what could not be written is not kept either.
+    // Forces a reload, which also drops the library if the write below fails.
     scripts.forget_libraries();
     records.set(name.as_bytes(), code)?;
     writer.bulk(name.as_bytes());
@@ -222,9 +222,9 @@ fn restore(
     }
     let loaded = codes.iter().map(|code| interpreter.load(code, is_replaced, || records.is_late()));
     let loaded: Result<Vec<String>, _> = loaded.collect();
-    // When one does not fit, none of them is kept.
+    // Forces a reload, which drops all of them if one failed to load.
     scripts.forget_libraries();
-    // Redis quotes the name of a library that is there already only when it is loaded.
+    // Redis quotes the library name in this error for `LOAD`, but not for `RESTORE`.
     let names = loaded.map_err(|problem| refused(&problem.replace('\'', "").into()))?;
     if is_flushed {
         records.clear()?;

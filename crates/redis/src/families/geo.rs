@@ -53,7 +53,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(geohash),
 ];
 
-/// Reads a place, and checks that it is one.
+/// Parses and validates coordinates.
 fn parse_place(longitude: &[u8], latitude: &[u8]) -> Result<Place, Refusal> {
     let number =
         |text: &[u8]| parse_float(text).ok_or(Refusal::text("ERR value is not a valid float"));
@@ -65,7 +65,7 @@ fn parse_place(longitude: &[u8], latitude: &[u8]) -> Result<Place, Refusal> {
     Ok(Place { longitude, latitude })
 }
 
-/// Reads a unit; returns how many meters it has.
+/// Parses a unit into its length in meters.
 fn parse_unit(text: &[u8]) -> Result<f64, Refusal> {
     match () {
         () if is_word(text, "m") => Ok(1.0),
@@ -76,7 +76,7 @@ fn parse_unit(text: &[u8]) -> Result<f64, Refusal> {
     }
 }
 
-/// The score of a number of 52 bits, which a double holds exactly.
+/// Converts a 52-bit geohash to a score, without loss.
 fn score_of(bits: u64) -> Result<Score, Refusal> {
     #[expect(clippy::cast_precision_loss, reason = "52 bits fit")]
     Score::new(bits as f64).ok_or_else(misfit)
@@ -118,7 +118,7 @@ fn geoadd(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.call(key, operation, Assembly::Integer)
 }
 
-/// Asks where members are.
+/// Reads the scores of members.
 fn ask(turn: &Turn<'_, '_>, key: &[u8], members: &[&[u8]], then: Then) -> Result<Step, Refusal> {
     let members = members.iter().map(|member| member.to_vec()).collect();
     turn.call_then(key, Operation::Zset(ZsetOperation::Scores { members }), then)
@@ -152,7 +152,7 @@ fn geopos(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     ask(turn, key, members, Then::write(write))
 }
 
-/// Writes coordinates with seventeen places, as Redis does.
+/// Writes coordinates with up to 17 decimals, as Redis does.
 fn write_place(place: Place, writer: &mut Writer<'_>) {
     writer.array(2);
     for value in [place.longitude, place.latitude] {

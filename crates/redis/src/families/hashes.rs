@@ -20,7 +20,7 @@ const fn row(
     Command::new(Group::Hash, name, arity, since, summary)
 }
 
-/// A row of the commands that answer a whole hash.
+/// A row of the commands that return a whole hash.
 const fn whole(command: Command) -> Command {
     command.flags(READ).key(&["RO", "access"]).tips(&["nondeterministic_output_order"])
 }
@@ -207,7 +207,7 @@ fn write_field(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refu
     Ok(())
 }
 
-/// Fields may come more than once, so they make no map: pairs, which the older protocol has not.
+/// Fields may repeat, so the reply is an array: of pairs in RESP3, flat in RESP2.
 fn write_pairs(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     let [Outcome::Pairs(pairs)] = outcomes else { return Err(misfit()) };
     let is_flat = writer.protocol() == Protocol::Resp2;

@@ -69,7 +69,7 @@ fn pfmerge(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::Arity);
     };
     let target = target.to_vec();
-    // The target takes part, so that its type is looked at before anything is written.
+    // The target is read too, to check its type before anything is written.
     let asked = turn.args.iter().skip(1).map(|key| (key.to_vec(), Operation::SketchGet)).collect();
     turn.ask(
         asked,

@@ -19,7 +19,7 @@ pub(crate) const fn row(
     Command::new(Group::Generic, name, arity, since, summary)
 }
 
-/// A row of the commands that take any number of keys and answer a sum.
+/// A row of the commands that take any number of keys and return a sum.
 const fn sum(command: Command, flags: &'static [Flag], access: &'static [&'static str]) -> Command {
     command
         .flags(flags)
@@ -32,7 +32,7 @@ const fn expiring(command: Command) -> Command {
     command.flags(WRITE_FAST).key(&["RW", "update"])
 }
 
-/// A row of the commands that tell an expiry.
+/// A row of the commands that return an expiry.
 const fn telling(command: Command) -> Command {
     command.flags(READ_FAST).key(&["RO", "access"])
 }
@@ -118,7 +118,7 @@ fn expire_at(turn: &Turn<'_, '_>, form: TimeForm) -> Result<Step, Refusal> {
     turn.call(key, Operation::ExpireIf { at, presence, comparison }, Assembly::Integer)
 }
 
-/// Reads which end a key must have before.
+/// Parses the `NX`, `XX`, `GT` and `LT` options.
 fn parse_conditions(words: &[&[u8]]) -> Result<(Presence, Comparison), Refusal> {
     let known = ["nx", "xx", "gt", "lt"];
     if let Some(odd) = words.iter().find(|word| !known.iter().any(|one| is_word(word, one))) {

@@ -18,9 +18,9 @@ use crate::session::Database;
 use crate::slot::{SLOT_COUNT, Slot};
 use crate::turn::{Turn, is_word, parse_integer};
 
-/// How many keys a shard is asked for when all are wanted.
+/// The page size for commands that read all keys.
 const PAGE_COUNT_MAX: u32 = 1024;
-/// The most keys that a reply holds; a walk with `SCAN` has no such bound.
+/// The limit on keys in one reply; `SCAN` can return more over several calls.
 const REPLY_KEYS_MAX: usize = 1 << 20;
 
 const fn row(
@@ -89,20 +89,20 @@ pub(crate) const GET_KEYS_IN_SLOT: Command = row(
 .tips(&["nondeterministic_output"])
 .run(get_keys_in_slot);
 
-/// Whether a key is wanted.
+/// A key filter.
 type Fits = Box<dyn Fn(&[u8]) -> bool>;
 
-/// A walk in steps of about `wanted` keys.
+/// One `SCAN` command, which visits about `wanted` keys.
 struct Scan {
     pattern: Option<Vec<u8>>,
     kind: Option<Vec<u8>>,
     wanted: usize,
     shard_count: u16,
-    /// Where the next round begins; nothing at the end.
+    /// Where the next round starts; `None` at the end.
     at: Option<Place>,
-    /// How many shards the next round asks.
+    /// How many shards the next round reads.
     width: u16,
-    /// How many the rounds so far asked.
+    /// How many pages were consumed so far.
     asked: u16,
     seen: usize,
     found: Vec<Vec<u8>>,
@@ -135,7 +135,7 @@ fn scan(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 impl Scan {
-    /// Asks the next shards for what is still wanted, each for all of it: most have less.
+    /// Requests the whole remaining count from each of the next shards, since most have fewer keys.
     fn next(self) -> Result<Next, Refusal> {
         let Some(at) = self.at else { return Ok(Next::Answered) };
         let count = u32::try_from(self.wanted - self.seen).unwrap_or(u32::MAX);
@@ -145,7 +145,7 @@ impl Scan {
         Ok(Next::Ask(asked, Then::go(|outcomes, writer| self.take(outcomes, writer))))
     }
 
-    /// Takes pages as far as they are wanted; the others are asked for again.
+    /// Consumes pages until the count is reached. The rest are dropped and read again later.
     fn take(mut self, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<Next, Refusal> {
         for outcome in outcomes {
             let (keys, next) = page(outcome)?;
@@ -178,7 +178,7 @@ impl Scan {
     }
 }
 
-/// Reads a cursor as Redis does: nothing is 0, and a negative one lies beyond the end.
+/// Parses a cursor as Redis does: empty means 0, and negative values wrap around.
 pub(super) fn parse_cursor(text: &[u8]) -> Result<u64, Refusal> {
     let refusal = Refusal::text("ERR invalid cursor");
     let (sign, digits) = match text {
@@ -194,7 +194,7 @@ pub(super) fn parse_cursor(text: &[u8]) -> Result<u64, Refusal> {
     Ok(if sign < 0 { cursor.wrapping_neg() } else { cursor })
 }
 
-/// Writes a cursor and what was found before it.
+/// Writes a `SCAN` reply.
 fn write_page(cursor: u64, found: &[Vec<u8>], writer: &mut Writer<'_>) {
     writer.array(2);
     writer.bulk(cursor.to_string().as_bytes());
@@ -202,7 +202,6 @@ fn write_page(cursor: u64, found: &[Vec<u8>], writer: &mut Writer<'_>) {
     found.iter().for_each(|one| writer.bulk(one));
 }
 
-/// What `SCAN` may be given.
 pub(super) struct ScanOptions<'a> {
     pub(super) pattern: Option<&'a [u8]>,
     pub(super) count: usize,
@@ -230,7 +229,7 @@ impl<'a> ScanOptions<'a> {
     }
 }
 
-/// Keys that fit, wherever they are.
+/// A full scan that collects the matching keys.
 struct Gathering {
     places: Everything,
     found: Vec<Vec<u8>>,
@@ -330,7 +329,7 @@ fn database_size(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.ask(asked, then)
 }
 
-/// Counts the keys of the shards from one on, beside those that were counted.
+/// Adds the key counts of all shards from `shard` on to `sum`.
 fn count_from(shard: u16, shard_count: u16, sum: i64) -> (Vec<Asked>, Then) {
     let end = shard.saturating_add(ROUND_SHARDS_MAX).min(shard_count);
     let count =
@@ -351,7 +350,7 @@ fn count_from(shard: u16, shard_count: u16, sum: i64) -> (Vec<Asked>, Then) {
     ((shard..end).map(count).collect(), Then::go(go))
 }
 
-/// A shard and a place in it by chance, then everything behind that, then what is before.
+/// Returns the first key after a random position, wrapping around.
 fn random_key(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let seed = turn.session.seed();
     let shard_count = turn.view.shard_count.max(1);
@@ -375,7 +374,7 @@ fn first_key(mut places: Everything, width: usize) -> (Vec<Asked>, Then) {
                 writer.bulk(key);
                 return Ok(Next::Answered);
             }
-            // What was there is over, and more lies behind it.
+            // The page held only expired keys; continue after it.
             left.extend(next.map(|position| Place { position, ..place }));
         }
         for place in left.into_iter().rev() {
@@ -407,7 +406,7 @@ fn flush(turn: &Turn<'_, '_>, keyspaces: Vec<Keyspace>) -> Result<Step, Refusal>
         [_, word] if is_word(word, "async") || is_word(word, "sync") => {}
         _ => return Err(Refusal::Syntax),
     }
-    // Shards without keys change nothing, and clients expect to be told all the same.
+    // Clearing an empty shard reports no change, but clients still expect an invalidation.
     turn.session.hub.invalidate_all();
     let (asked, then) = clear(Everything::of(0..turn.view.shard_count), keyspaces);
     turn.ask(asked, then)

@@ -21,7 +21,6 @@ pub(crate) const COMMANDS: &[Command] = &[row("lcs", -3, "7.0.0", "Find longest 
     .keys(Keys::one(2, &["RO", "access"]))
     .run(lcs)];
 
-/// What is answered.
 #[derive(Clone, Copy, Debug, Default)]
 struct Options {
     length: bool,
@@ -95,7 +94,7 @@ fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Re
     Ok(())
 }
 
-/// A run of bytes that both strings have: where it begins and ends in each, the end included.
+/// A common run of bytes, as an inclusive range in each string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Match {
     left: (usize, usize),
@@ -108,7 +107,7 @@ impl Match {
     }
 }
 
-/// What two strings have in common.
+/// The longest common subsequence.
 #[derive(Debug)]
 struct Common {
     text: Vec<u8>,
@@ -169,7 +168,7 @@ impl Common {
     }
 }
 
-/// How much every pair of beginnings has in common.
+/// The dynamic programming table: the LCS length for every pair of prefixes.
 struct Lengths {
     width: usize,
     table: Vec<u32>,

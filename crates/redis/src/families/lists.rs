@@ -1,4 +1,4 @@
-//! Lists: elements in an order, pushed and taken at both ends.
+//! List commands on a single key.
 
 pub(crate) mod moves;
 
@@ -161,7 +161,7 @@ fn lrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     ask(turn, key, ListOperation::Range { start, stop }, Assembly::List)
 }
 
-/// Reads the element that every list has.
+/// Probes whether a list exists.
 const FIRST: Operation = Operation::List(ListOperation::Get { index: 0 });
 
 fn lindex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {

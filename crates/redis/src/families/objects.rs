@@ -19,11 +19,11 @@ use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
 use crate::turn::{Turn, is_word, parse_integer};
 
-/// Strings up to this size are kept beside their header in Redis.
+/// Redis's size limit for the `embstr` encoding.
 const EMBEDDED_SIZE_MAX: usize = 44;
-/// Numbers below are shared in Redis.
+/// Redis shares the objects of integers below this.
 const SHARED_BELOW: i64 = 10_000;
-/// How Redis counts the users of what is shared.
+/// The reference count that Redis reports for shared objects.
 const SHARED_COUNT: i64 = i32::MAX as i64;
 
 const fn object_row(name: &'static str, since: &'static str, summary: &'static str) -> Command {
@@ -75,13 +75,13 @@ pub(crate) const COMMANDS: &[Command] = &[
         ]),
 ];
 
-/// Counts keys; nothing remembers when they were looked at.
+/// Only counts the keys: access times are not tracked.
 fn touch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let keys = turn.args.iter().skip(1);
     turn.calls(keys.map(|key| (*key, Operation::Exists)), Assembly::Sum)
 }
 
-/// What is known about a key without reading all of it.
+/// A key's type and size.
 struct Sketchy {
     kind: &'static str,
     /// The string, if it is one.
@@ -109,7 +109,7 @@ fn spot(turn: &Turn<'_, '_>, key: &[u8]) -> Spot {
     Spot { keyspace: turn.session.database.keyspace(), key: key.to_vec() }
 }
 
-/// Looks at type and size of a key, and goes on.
+/// Reads a key's type and size, and passes them to `go`.
 fn look(
     turn: &Turn<'_, '_>,
     go: impl FnOnce(Sketchy, &mut resp::Writer<'_>) -> Result<Next, Refusal> + 'static,
@@ -155,7 +155,7 @@ fn encoding(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     })
 }
 
-/// Reads a small collection, whose elements decide.
+/// Reads a small collection, whose encoding depends on its elements.
 fn look_whole(spot: &Spot, hub: Rc<ClientHub>) -> Next {
     let asked = vec![(spot.key.clone(), spot.look())];
     let then = Then::write(move |outcomes, writer| {
@@ -260,7 +260,7 @@ fn allocator_statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Tells what the node holds, in the words of Redis that fit.
+/// Reports the fields of `MEMORY STATS` that apply here.
 fn statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let room = &turn.session.hub.room;
     let (count, bytes) =
@@ -278,7 +278,7 @@ fn statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Tells the bytes of names and values: what a key takes in rows of the store.
+/// Reports the size of the key and its elements, without storage overhead.
 fn usage(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let [_, _, key, words @ ..] = turn.args else {
         return Err(Refusal::Arity);

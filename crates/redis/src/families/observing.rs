@@ -1,6 +1,6 @@
-//! `MONITOR`, `SLOWLOG`, `LATENCY`: watching a node through its clients' protocol.
+//! `MONITOR`, `SLOWLOG`, `LATENCY`.
 //!
-//! What commands cost is measured in [`crate::hub::timing`]; it is forgotten when the node stops.
+//! The statistics are in [`crate::hub::timing`], and are not persisted.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ use crate::session::Session;
 use crate::table;
 use crate::turn::{Turn, is_word};
 
-/// How many entries of the slow log are shown unless more are asked for.
+/// The default count of `SLOWLOG GET`.
 const SLOW_COUNT_USUAL: usize = 10;
 
 const OPERATOR: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];
@@ -57,7 +57,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         ]),
 ];
 
-/// From now on the client is told every command that the node begins.
 fn monitor(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if turn.session.transaction.is_open() {
         return Err(Refusal::text("ERR MONITOR isn't allowed in a transaction"));
@@ -140,7 +139,7 @@ fn slow_reset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.ok()
 }
 
-/// Each event with its last sample and its greatest.
+/// Replies with the latest and the maximum latency of each event.
 fn latest(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let timing = turn.session.hub.timing.borrow();
     let writer = &mut *turn.writer;
@@ -204,14 +203,14 @@ fn doctor(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Of each command, how many took at most so many microseconds.
+/// Replies with a cumulative latency histogram for each command.
 fn histogram(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let names = turn.command_names()?;
     let timing = turn.session.hub.timing.borrow();
     let mut asked = timing.measured();
     if !names.is_empty() {
         let found = names.iter().filter_map(|name| table::by_full_name(name));
-        // The name of a container stands for all that it contains.
+        // A container's name includes its subcommands.
         let found = found.flat_map(|command| std::iter::once(command).chain(command.subcommands));
         let measured = |command| Some((command, timing.measured_of(command)?));
         asked = found.filter_map(measured).collect();

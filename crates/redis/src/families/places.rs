@@ -7,10 +7,10 @@ use api::{Operation, Outcome, Position, ShardOperation};
 use crate::refusal::Refusal;
 use crate::rounds::misfit;
 
-/// The most shards that one round asks.
+/// The most shards that one round reads.
 pub(super) const ROUND_SHARDS_MAX: u16 = 256;
 
-/// A place in a walk over a keyspace: a shard, and a place in it.
+/// A shard and a position in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) shard: u16,
@@ -24,7 +24,7 @@ impl Place {
         Self { shard, position: Position::START }
     }
 
-    /// Reads a cursor; numbers that no walk gives out are places too, at the end.
+    /// Decodes a cursor. Any number is accepted; the shard may be out of range.
     pub(super) fn of_cursor(cursor: u64) -> Self {
         let shard = u16::try_from(cursor >> Self::POSITION_BITS).unwrap_or(u16::MAX);
         let position = Position::new(cursor & ((1 << Self::POSITION_BITS) - 1));
@@ -41,16 +41,15 @@ impl Place {
     }
 }
 
-/// An operation on a shard, as commands ask for it: without a key.
+/// A shard operation, paired with the empty key.
 pub(super) type Asked = (Vec<u8>, Operation);
 
-/// Key and name of its type.
+/// A key and its type name.
 pub(super) type Shown = (Vec<u8>, &'static str);
 
-/// Keys of a shard, and where it goes on.
+/// Keys of a shard, and the position of the next page.
 pub(super) type Page<'o> = (&'o [Shown], Option<Position>);
 
-/// Reads what a shard answered: its keys, and where it goes on.
 pub(super) fn page(outcome: &Outcome) -> Result<Page<'_>, Refusal> {
     match outcome {
         Outcome::Keys { keys, next } => Ok((keys, *next)),
@@ -58,7 +57,7 @@ pub(super) fn page(outcome: &Outcome) -> Result<Page<'_>, Refusal> {
     }
 }
 
-/// Places of a walk that takes everything, in any order.
+/// The remaining positions of a full scan.
 pub(super) struct Everything {
     pub(super) ahead: VecDeque<Place>,
 }
@@ -68,7 +67,7 @@ impl Everything {
         Self { ahead: shards.into_iter().map(Place::start_of).collect() }
     }
 
-    /// Takes the places of one round.
+    /// Takes the positions for one round.
     pub(super) fn round(&mut self) -> Vec<Place> {
         let count = self.ahead.len().min(usize::from(ROUND_SHARDS_MAX));
         self.ahead.drain(..count).collect()

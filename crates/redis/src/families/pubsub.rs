@@ -21,7 +21,7 @@ const LISTENING: &[Flag] = &[Flag::PubSub, Flag::NoScript, Flag::Loading, Flag::
 const SPEAKING: &[Flag] = &[Flag::PubSub, Flag::Loading, Flag::Stale, Flag::Fast];
 const ASKING: &[Flag] = &[Flag::PubSub, Flag::Loading, Flag::Stale];
 
-/// Channels and patterns that one connection listens to at most.
+/// The limit on subscriptions per connection.
 const COUNT_MAX: usize = 65_536;
 
 const fn row(
@@ -75,7 +75,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     ]),
 ];
 
-/// Refuses what a client that listens may not do in the old protocol.
+/// Rejects the commands that a subscribed RESP2 client may not run.
 pub(crate) fn check(turn: &Turn<'_, '_>) -> Result<(), Refusal> {
     const ALLOWED: [&str; 9] = [
         "ping",
@@ -88,7 +88,6 @@ pub(crate) fn check(turn: &Turn<'_, '_>) -> Result<(), Refusal> {
         "quit",
         "reset",
     ];
-    // Most clients do not listen.
     if !turn.session.is_listening_only() {
         return Ok(());
     }
@@ -103,14 +102,14 @@ pub(crate) fn check(turn: &Turn<'_, '_>) -> Result<(), Refusal> {
 }
 
 impl Session {
-    /// Says whether the client is sent messages and takes no other commands.
+    /// Whether the client is in RESP2 subscriber mode.
     pub(crate) fn is_listening_only(&self) -> bool {
         let all = [Kind::Channel, Kind::Pattern, Kind::Shard];
         self.protocol == Protocol::Resp2 && self.hub.channels.borrow().count(self.id, &all) > 0
     }
 }
 
-/// Counts what a client listens to as replies tell it: shards apart from the others.
+/// The subscription count for a confirmation. Shard channels are counted separately.
 fn count(turn: &Turn<'_, '_>, kind: Kind) -> i64 {
     let kinds: &[Kind] =
         if kind == Kind::Shard { &[Kind::Shard] } else { &[Kind::Channel, Kind::Pattern] };

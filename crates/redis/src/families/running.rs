@@ -1,4 +1,4 @@
-//! Executes a transaction: its commands in order, in as few batches as that allows.
+//! Executes a transaction that cannot be forwarded as a unit, in as few batches as possible.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,21 +12,21 @@ use crate::rounds::{Asker, Next, Then, misfit};
 use crate::slot::{SLOT_COUNT, Slot};
 use crate::{Pending, Step};
 
-/// A command of a transaction that was begun.
+/// A started command of a transaction.
 pub(crate) enum Planned {
-    /// It is answered.
+    /// Its reply is ready.
     Said(Vec<u8>),
-    /// It asks.
+    /// It needs these calls.
     Asks(Vec<Call>, Pending),
 }
 
 impl Planned {
-    /// Whether it is done after one round, so that others may share it.
+    /// Whether it can share a batch with other commands.
     fn is_simple(&self) -> bool {
         match self {
             Self::Said(_) => true,
             Self::Asks(calls, pending) => {
-                // A batch cannot be a part of another one, nor can a query about a shard.
+                // These operations cannot be parts of a batch.
                 let is_alone = |call: &Call| {
                     matches!(
                         call.operation,
@@ -39,7 +39,7 @@ impl Planned {
     }
 }
 
-/// A transaction under way.
+/// A transaction in progress.
 pub(crate) struct Run {
     ahead: VecDeque<Planned>,
     count: usize,
@@ -50,7 +50,7 @@ pub(crate) struct Run {
     replies: Vec<u8>,
 }
 
-/// Where the calls of commands have gone: shard, and place in its batch.
+/// A call's shard, and its index in that shard's batch.
 type Place = (u16, usize);
 
 impl Run {
@@ -64,7 +64,7 @@ impl Run {
         Self { ahead: planned, count, checks, shard_count, asker, replies: Vec::new() }
     }
 
-    /// Begins: with the checks alone, unless they can go with everything else.
+    /// Starts execution. Watched keys get their own round unless everything fits one batch.
     pub(crate) fn start(mut self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
         if self.checks.is_empty() || self.is_of_one_shard() {
             return self.next(writer);
@@ -81,7 +81,7 @@ impl Run {
         Ok(Next::Call(calls, then))
     }
 
-    /// Carries out what comes next.
+    /// Starts the next round, or writes the final reply.
     fn next(mut self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
         while let Some(planned) = self.ahead.pop_front_if(|one| asks_nothing(one)) {
             match planned {
@@ -100,7 +100,7 @@ impl Run {
         }
     }
 
-    /// Asks for a command that may take several rounds.
+    /// Runs a command that cannot be batched.
     fn rounds(mut self, calls: Vec<Call>, pending: Pending) -> Next {
         let then = Then::go_any(move |outcomes, writer| {
             let protocol = writer.protocol();
@@ -109,7 +109,7 @@ impl Run {
             match crate::finish(pending, outcomes, &mut own) {
                 Step::Calls { calls, pending } => Ok(self.rounds(calls, pending)),
                 Step::Wait(blocked) => {
-                    // No other client runs within a transaction, so nothing would come.
+                    // Commands do not block inside a transaction.
                     blocked.skip_wait(&mut own);
                     self.next(writer)
                 }
@@ -122,7 +122,7 @@ impl Run {
         Next::Call(calls, then)
     }
 
-    /// Asks for all commands up to the next that takes several rounds.
+    /// Batches all commands up to the next one that cannot be batched.
     fn ask_together(mut self) -> Next {
         let mut batches: BTreeMap<u16, Batch> = BTreeMap::new();
         for check in std::mem::take(&mut self.checks) {
@@ -206,7 +206,6 @@ impl Run {
     }
 }
 
-/// Whether a command's turn has come without any call.
 fn asks_nothing(planned: &Planned) -> bool {
     match planned {
         Planned::Said(_) => true,
@@ -214,7 +213,7 @@ fn asks_nothing(planned: &Planned) -> bool {
     }
 }
 
-/// What checks alone came to.
+/// The result of checking the watched keys.
 enum Verdict {
     Done,
     Changed,
@@ -242,7 +241,7 @@ impl Verdict {
     }
 }
 
-/// Finds what one call came to; a batch that failed has failed in all its parts.
+/// Extracts one call's outcome. If the batch failed, each of its calls gets that error.
 fn outcome_at(by_shard: &BTreeMap<u16, &Outcome>, (shard, place): Place) -> Outcome {
     let found = match by_shard.get(&shard) {
         Some(Outcome::Batch(outcomes)) => outcomes.get(place).cloned(),

@@ -1,6 +1,6 @@
 //! `EVAL` and `SCRIPT`: Lua that runs where the data is.
 //!
-//! A script that was loaded, or run once, is known at every node: the cluster keeps it like data.
+//! Scripts that were loaded or run are replicated like ordinary data, so every node can use them.
 
 use lua::Sha;
 use resp::Writer;
@@ -13,7 +13,7 @@ use crate::refusal::Refusal;
 use crate::turn::{Turn, is_word};
 use crate::{Question, Step};
 
-/// Flags of what runs scripts; whether one writes, only the script knows.
+/// There is no write flag: whether a script writes is not known in advance.
 pub(super) const RUNNING: &[Flag] = &[Flag::NoScript, Flag::Stale];
 pub(super) const READING: &[Flag] = &[Flag::Readonly, Flag::NoScript, Flag::Stale];
 

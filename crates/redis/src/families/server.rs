@@ -1,7 +1,6 @@
 //! The server as a whole: `INFO`, `TIME`.
 //!
-//! Only known values are reported: figures of the machine and counts of requests belong to the
-//! metrics, and a line that would be made up is left out.
+//! Fields that have no real value here are omitted. Most statistics are in the node's metrics.
 
 use std::fmt::Write as _;
 
@@ -13,7 +12,7 @@ use crate::refusal::Refusal;
 use crate::turn::{Turn, is_word};
 use crate::view::NodeName;
 
-/// The release of Redis whose commands and replies are spoken; clients choose features by it.
+/// The Redis version that is reported; clients choose features by it.
 pub(crate) const REDIS_VERSION: &str = "7.2.4";
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -57,7 +56,7 @@ fn version(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Every node is what others call a master, and has no replicas that follow it.
+/// Every node reports itself as a master without replicas.
 fn role(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.writer.array(3);
     turn.writer.bulk(b"master");
@@ -83,7 +82,7 @@ fn last_save(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Sections of `INFO` that have something to tell, in order.
+/// The supported sections of `INFO`, in order.
 const SECTIONS: [Section; 11] = [
     Section::Server,
     Section::Clients,
@@ -220,7 +219,7 @@ impl Section {
                 );
                 facts
             }
-            // A node serves once its recovery is done, so no client ever meets it loading.
+            // A node accepts clients only after recovery.
             Self::Persistence => vec![("loading", "0".to_owned())],
             Self::Replication => {
                 vec![("role", "master".to_owned()), ("connected_slaves", "0".to_owned())]
@@ -270,7 +269,7 @@ fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Seconds, and microseconds beyond them; the clock given here counts milliseconds.
+/// Replies with seconds and microseconds, at millisecond resolution.
 fn time(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let millis = turn.now.date.0;
     turn.writer.array(2);

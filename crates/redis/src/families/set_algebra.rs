@@ -1,4 +1,4 @@
-//! Unions, intersections and differences of sets, gathered from wherever their owners are.
+//! Unions, intersections and differences of sets, which may be in different shards.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,6 @@ use crate::refusal::Refusal;
 use crate::rounds::{Asked, Next, Then, misfit};
 use crate::turn::{Turn, counted_keys, is_word};
 
-/// What is made of several sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Algebra {
     Union,
@@ -21,7 +20,7 @@ enum Algebra {
     Difference,
 }
 
-/// A row of the commands that answer a set.
+/// A row of the commands that return a set.
 const fn answering(command: Command) -> Command {
     command
         .flags(READ)
@@ -166,7 +165,7 @@ fn sintercard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     )
 }
 
-/// Reads `LIMIT n`, where 0 is no limit; of several the last counts.
+/// Parses `LIMIT n`, where 0 means no limit. The last occurrence wins.
 pub(crate) fn parse_limit(words: &[&[u8]]) -> Result<usize, Refusal> {
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(Refusal::Syntax);

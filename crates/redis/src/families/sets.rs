@@ -1,4 +1,4 @@
-//! Sets: members without order, each once.
+//! Set commands, except for union, intersection and difference.
 
 use api::{Amount, Operation, Outcome, Pick};
 use resp::Writer;
@@ -146,7 +146,7 @@ fn write_first(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refu
     Ok(())
 }
 
-/// Adds first and removes then: another client may see the member in both sets, none in neither.
+/// Adds before it removes: another client may see the member in both sets, but never in neither.
 fn smove(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let [_, source, target, member] = turn.args else {
         return Err(Refusal::Arity);
@@ -172,7 +172,7 @@ fn smove(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
                     }
                     (true, _) => Ok(add_to(target, source, member)),
                 });
-                // The target's type counts even when there is nothing to move.
+                // The target's type is checked even when there is nothing to move.
                 Ok(Next::Ask(vec![(asked, contains)], then))
             }
             _ => Err(misfit()),

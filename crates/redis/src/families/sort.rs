@@ -1,7 +1,7 @@
-//! `SORT`: elements of a list, a set or a sorted set, in an order of their own or of other keys.
+//! `SORT` and `SORT_RO`.
 //!
-//! The elements are read at one moment, and what other keys say about them later: other clients
-//! may write in between, and keys may be in any shard.
+//! The elements are read first, and the `BY` and `GET` keys in later rounds. Other clients may
+//! write in between, and the keys may be in any shard.
 
 use std::cmp::Ordering;
 
@@ -16,10 +16,10 @@ use crate::refusal::Refusal;
 use crate::rounds::{Asked, Next, Then, misfit};
 use crate::turn::{Turn, is_word, parse_float, parse_float_leniently, parse_integer};
 
-/// How many keys one round asks about.
+/// The most keys that one round reads.
 const LOOKUPS_MAX: usize = 1024;
 
-/// What a look at another key counts as, in bytes, beside its name and its value.
+/// The overhead of one lookup, in bytes, counted towards the reply size limit.
 const LOOKUP_SIZE: usize = 64;
 
 const CATEGORIES: &[Category] =
@@ -41,18 +41,18 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(sort_ro),
 ];
 
-/// Where to find something about an element.
+/// A `BY` or `GET` pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Pattern {
     /// The element itself.
     Element,
-    /// A key made from the element, and a field of the hash there.
+    /// A key built from the element, and optionally a hash field.
     Key { before: Vec<u8>, after: Vec<u8>, field: Option<Vec<u8>> },
-    /// No key: nothing.
+    /// A pattern without `*`, which yields null.
     Nothing,
 }
 
-/// What is wanted.
+/// The options of `SORT`.
 #[derive(Debug)]
 struct Wish {
     by: Option<Pattern>,
@@ -87,7 +87,7 @@ impl Pattern {
         before.len() + after.len() + field.as_ref().map_or(0, Vec::len)
     }
 
-    /// Asks for what the pattern says about an element.
+    /// Builds the lookup for an element.
     fn ask(&self, element: &[u8]) -> Option<(Vec<u8>, Operation)> {
         let Self::Key { before, after, field } = self else { return None };
         let key = [before.as_slice(), element, after].concat();
@@ -95,7 +95,7 @@ impl Pattern {
             Some(field) => Operation::MapGet { fields: vec![field.clone()] },
             None => Operation::Get,
         };
-        // The empty key holds nothing.
+        // The empty key cannot exist.
         (!key.is_empty()).then_some((key, operation))
     }
 }
@@ -188,7 +188,7 @@ fn start(turn: &Turn<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
     turn.ask(vec![(spot.key.clone(), batch)], then)
 }
 
-/// Reads what the key holds, in the order in which it holds it.
+/// Extracts the elements in their stored order.
 fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
     let [Outcome::Batch(parts)] = outcomes else { return Err(misfit()) };
     let [Outcome::Text(kind), list, set, zset] = parts.as_slice() else { return Err(misfit()) };
@@ -207,13 +207,13 @@ fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
     }
 }
 
-/// What other keys say about elements: one entry for each pattern of each element.
+/// Lookup results: one for each pattern of each element.
 type Found = Vec<Option<Vec<u8>>>;
 
-/// What goes on once everything is looked up.
+/// The continuation after all lookups.
 type Go = Box<dyn FnOnce(Vec<Vec<u8>>, Found, &mut resp::Writer<'_>) -> Result<Next, Refusal>>;
 
-/// A look at other keys, in rounds of bounded size.
+/// The lookups of `BY` or `GET`, in rounds of bounded size.
 struct LookUp {
     patterns: Vec<Pattern>,
     elements: Vec<Vec<u8>>,
@@ -276,7 +276,7 @@ fn too_large(error: impl std::fmt::Display) -> Refusal {
     Refusal::owned(format!("ERR {error}"))
 }
 
-/// Orders and cuts the elements, and answers or stores what is wanted of them.
+/// Sorts, applies `LIMIT` and `GET`, and returns or stores the result.
 fn finish(
     wish: Wish,
     elements: Vec<Vec<u8>>,
@@ -315,13 +315,13 @@ fn order(
     let direct = |ordering: Ordering| if wish.falls { ordering.reverse() } else { ordering };
     if wish.is_alpha {
         let mut both: Vec<_> = weights.into_iter().zip(elements).collect();
-        // What is alike stays in its order.
+        // The sort is stable.
         both.sort_by(|(one, _), (other, _)| direct(one.cmp(other)));
         return Ok(both.into_iter().map(|(_, element)| element).collect());
     }
     let number = |weight: Option<Vec<u8>>| match weight {
         None => Ok(0.0),
-        // Adding zero makes both zeros one.
+        // Adding zero turns -0 into 0.
         Some(text) => parse_float_leniently(&text, parse_float)
             .map(|number| number + 0.0)
             .ok_or(Refusal::text("ERR One or more scores can't be converted into double")),

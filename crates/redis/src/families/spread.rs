@@ -1,7 +1,7 @@
-//! `WAIT`, `WAITAOF`: until enough owners have what this connection has written.
+//! `WAIT`, `WAITAOF`: block until enough owners have this connection's writes.
 //!
-//! Every owner takes writes, so the one that took a write stands for Redis's master and the others
-//! for its replicas. Only the driver can ask them; see [`SpreadWanted`].
+//! The owner that accepted a write counts as Redis's master and the others as its replicas. The
+//! node counts the acknowledgements; see [`SpreadWanted`].
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -34,7 +34,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(wait_for_disks),
 ];
 
-/// Writes the reply for how many owners have everything.
+/// Writes the reply, given the number of owners that acknowledged.
 type Write = fn(u64, &mut Writer<'_>);
 
 fn wait(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
@@ -56,7 +56,7 @@ fn wait_for_disks(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let others = u64::try_from(parse_integer(others)?);
     let text = "ERR value is out of range, must be positive";
     let others = others.map_err(|_| Refusal::text(text))?;
-    // Others on whose disks it is are beyond the one that took it.
+    // `numreplicas` excludes the owner that accepted the write.
     let count = if others > 0 { others.saturating_add(1) } else { local };
     let write: Write = |reached, writer| {
         writer.array(2);

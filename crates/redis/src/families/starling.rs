@@ -92,7 +92,7 @@ fn level(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.ok()
 }
 
-/// Tells or changes the part of a connection's consistency that the subcommand is named for.
+/// Gets or sets the consistency option that has the subcommand's name.
 fn setting(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let (mut consistency, name) = (turn.session.consistency(), turn.command.name);
     match turn.args.get(2..).unwrap_or_default() {
@@ -123,7 +123,7 @@ fn wait(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Ask(Question::AwaitConverged(ms)))
 }
 
-/// How calls are made in each keyspace, in one, or from now on.
+/// Lists, gets or sets the default consistency of keyspaces.
 fn keyspace(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let [_, _, words @ ..] = turn.args else { return Err(Refusal::Arity) };
     let usual_consistency = &turn.session.hub.usual_consistency;
@@ -149,7 +149,7 @@ fn keyspace(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Ask(Question::ChangeConsistency { keyspace, changes }))
 }
 
-/// Reads names with a value after each.
+/// Parses alternating names and values.
 fn pairs(words: &[&[u8]]) -> Result<Vec<(String, String)>, Refusal> {
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     let (pairs, rest) = words.as_chunks::<2>();

@@ -16,9 +16,9 @@ use crate::rounds::{Then, misfit};
 use crate::turn::{Turn, is_word, parse_integer};
 use words::{of_stream, parse_id, parse_ids, parse_range, parse_unsigned, write_entries, write_id};
 
-/// An approximate trim removes at most so many steps, unless it is given a limit; as in Redis.
+/// The default `LIMIT` of an approximate trim, in steps, as in Redis.
 const STEPS_COUNT: u64 = 100;
-/// The step where `stream-node-max-entries` sets none.
+/// The step when `stream-node-max-entries` is 0.
 const STEP: u64 = 100;
 
 const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
@@ -67,7 +67,7 @@ struct Trimming {
 }
 
 impl Trimming {
-    /// Takes one option off the front of the words; false when there is none.
+    /// Consumes one trimming option; returns false if the next argument is not one.
     fn take(&mut self, words: &mut &[&[u8]]) -> Result<bool, Refusal> {
         let [option, value, rest @ ..] = *words else { return Ok(false) };
         if is_word(option, "limit") {

@@ -117,20 +117,20 @@ fn set(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 /// The options of `SET`, as typed.
 struct SetOptions<'a> {
     condition: SetCondition,
-    /// What the string must be.
+    /// The value of `IFEQ`.
     expected: Option<&'a [u8]>,
     expiry: Expiry<'a>,
     old_value: OldValue,
 }
 
-/// What `SET` says about expiry.
+/// The expiry option of `SET`.
 enum Expiry<'a> {
     None,
     Keep,
     At(TimeForm, &'a [u8]),
 }
 
-/// Whether `SET` is to answer the value that was there.
+/// Whether `SET` has the `GET` option.
 #[derive(PartialEq, Eq)]
 enum OldValue {
     Wanted,
@@ -138,7 +138,7 @@ enum OldValue {
 }
 
 impl<'a> SetOptions<'a> {
-    /// Reads the options in any order. As in Redis an option may come twice, but not with another
+    /// Parses the options in any order. As in Redis an option may come twice, but not with another
     /// that contradicts it.
     fn parse(words: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut options = Self {

@@ -1,4 +1,4 @@
-//! `CLIENT TRACKING` and its relatives, and what a connection that caches does with its commands.
+//! `CLIENT TRACKING`, `CACHING`, `GETREDIR` and `TRACKINGINFO`.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -11,17 +11,17 @@ use crate::refusal::Refusal;
 use crate::session::{ClientId, Session};
 use crate::turn::{Turn, is_word, parse_integer};
 
-/// What a connection that caches keeps at hand.
+/// The tracking state that a session checks for every command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caching {
     mode: Mode,
     pub(crate) skips_own_writes: bool,
-    /// `CLIENT CACHING` came right before.
+    /// The previous command was `CLIENT CACHING`.
     is_excepted: bool,
 }
 
 impl Caching {
-    /// Whether what the present command reads is tracked.
+    /// Whether the current command's reads are tracked.
     pub(crate) const fn tracks_reads(self) -> bool {
         match self.mode {
             Mode::Reads => true,
@@ -33,7 +33,7 @@ impl Caching {
 }
 
 impl Session {
-    /// Says whether the connection caches what it reads.
+    /// Returns whether client tracking is enabled.
     #[must_use]
     pub const fn is_caching(&self) -> bool {
         self.caching.is_some()
@@ -50,7 +50,7 @@ impl Session {
         }
     }
 
-    /// Ends what `CLIENT CACHING` has said, after the next command or transaction.
+    /// Clears the effect of `CLIENT CACHING` after the next command or transaction.
     pub(crate) fn end_exception(&mut self) {
         if let Some(caching) = &mut self.caching {
             let is_client =
@@ -60,7 +60,7 @@ impl Session {
     }
 }
 
-/// Tracks the keys of a command that reads, before it does.
+/// Tracks the keys of a read command before it runs.
 pub(crate) fn note_reads(turn: &mut Turn<'_, '_>) {
     let session = &mut *turn.session;
     let is_tracked =
@@ -160,7 +160,7 @@ fn check_switch(before: Mode, after: Mode) -> Result<(), Refusal> {
     )))
 }
 
-/// Adds prefixes, of which none may begin with another.
+/// Adds prefixes, rejecting any that overlap.
 fn add_prefixes(held: &mut BTreeSet<Vec<u8>>, new: &[&[u8]]) -> Result<(), Refusal> {
     for (at, prefix) in new.iter().map(|prefix| prefix.to_vec()).enumerate().rev() {
         let below =

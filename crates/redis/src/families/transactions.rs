@@ -1,10 +1,9 @@
-//! `MULTI` and `EXEC`: commands are queued and carried out in order; `WATCH` makes that depend on
-//! keys being as they were.
+//! `MULTI`, `EXEC`, `DISCARD`, `WATCH`, `UNWATCH`.
 //!
-//! Single-round commands run in batches, one for each shard, with nothing between the operations of
-//! a batch at its coordinator. A command of several rounds ends a batch and begins the next.
-//! Watched keys are checked in the batch itself when everything is in one shard, and right before
-//! otherwise.
+//! If possible, the whole transaction is forwarded to the primary; see [`crate::atomic`]. Otherwise
+//! single-round commands run in one atomic batch per shard, and a multi-round command ends the
+//! batch. Watched keys are checked in the batch itself when everything is in one shard, and right
+//! before it otherwise.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -60,7 +59,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("unwatch", 1, "2.2.0", "Forget about all watched keys").run(unwatch),
 ];
 
-/// What a connection has queued and watches.
+/// A connection's queued commands and watched keys.
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
     queue: Option<Queue>,
@@ -71,22 +70,22 @@ pub(crate) struct Transaction {
 struct Queue {
     commands: Vec<Vec<Vec<u8>>>,
     size: usize,
-    /// A command was refused, so nothing will be carried out.
+    /// A command was rejected, so `EXEC` will abort.
     is_spoiled: bool,
 }
 
 impl Transaction {
-    /// Whether commands are queued.
+    /// Whether the connection is inside `MULTI`.
     pub(crate) const fn is_open(&self) -> bool {
         self.queue.is_some()
     }
 
-    /// How many commands are queued; nothing outside of a transaction.
+    /// The number of queued commands; `None` outside a transaction.
     pub(crate) fn count(&self) -> Option<usize> {
         self.queue.as_ref().map(|queue| queue.commands.len())
     }
 
-    /// Whether a command is the one that carries out queued ones, of which some write.
+    /// Whether `command` is an `EXEC` with queued writes.
     pub(crate) fn would_write(&self, command: &Command) -> bool {
         let queued = self.queue.iter().flat_map(|queue| &queue.commands);
         command.name == "exec"
@@ -95,26 +94,25 @@ impl Transaction {
                 .any(|queued| queued.flags.contains(&Flag::Write))
     }
 
-    /// Notes that a command was refused before it could be queued.
+    /// Makes `EXEC` abort, because a command could not be queued.
     pub(crate) fn spoil(&mut self) {
         if let Some(queue) = &mut self.queue {
             queue.is_spoiled = true;
         }
     }
 
-    /// Forgets everything.
+    /// Discards the queue and the watched keys.
     pub(crate) fn end(&mut self) {
         *self = Self::default();
     }
 }
 
-/// Whether a command is carried out at once, also in a transaction.
+/// Whether a command runs immediately even inside `MULTI`.
 pub(crate) fn is_immediate(command: &Command) -> bool {
     command.container.is_none()
         && matches!(command.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
 }
 
-/// Queues the command of a turn.
 pub(crate) fn queue(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if !turn.command.takes(turn.args.len()) || turn.command.run.is_none() {
         return Err(Refusal::Arity);
@@ -213,8 +211,8 @@ fn exec(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.go_on(next)
 }
 
-/// Puts an error in place of the reply from `start` on, if it is long and those before it have
-/// reached the bound. Its command stays done: a transaction is not left half done.
+/// Replaces the reply at `start` with an error if it is long and the earlier replies already exceed
+/// the size limit. The command's effect is not undone.
 pub(crate) fn bound_reply(replies: &mut Vec<u8>, start: usize, size_before: usize) {
     if size_before > ANSWER_SIZE_MAX && replies.len() - start > SHORT_ANSWER_SIZE_MAX {
         replies.truncate(start);
@@ -223,7 +221,7 @@ pub(crate) fn bound_reply(replies: &mut Vec<u8>, start: usize, size_before: usiz
     }
 }
 
-/// Begins a queued command; what it says by itself is kept for later.
+/// Starts a queued command, buffering any immediate reply.
 fn plan(turn: &mut Turn<'_, '_>, command: &[Vec<u8>]) -> Planned {
     let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
     let mut reply = Vec::new();
@@ -243,7 +241,7 @@ fn plan(turn: &mut Turn<'_, '_>, command: &[Vec<u8>]) -> Planned {
 }
 
 impl Session {
-    /// The state of the transaction as `CLIENT INFO` tells it.
+    /// The `multi` field of `CLIENT INFO`.
     pub(crate) fn multi_count(&self) -> i64 {
         self.transaction.count().map_or(-1, integer)
     }

@@ -1,9 +1,9 @@
 //! `HSCAN`, `SSCAN`, `ZSCAN`: collections page by page.
 //!
-//! Elements come in the order of their names' cells, which every owner shares: one that exists
-//! throughout is returned once, whatever else is written meanwhile. A cursor stands for the element
-//! that the last page ended with. Any node can continue it: one that does not remember the element
-//! looks for it, and one that cannot find it because it is gone starts over.
+//! Elements are returned in cell order, which is the same on every owner, so one that exists
+//! throughout the scan is returned despite concurrent writes. A cursor identifies the last element
+//! of a page. A node that has not cached the cursor searches for the element, and restarts the scan
+//! if it was deleted.
 
 use std::rc::Rc;
 
@@ -19,9 +19,9 @@ use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
 use crate::turn::Turn;
 
-/// Elements of a page at least: small collections come whole, as in Redis.
+/// The minimum page size: small collections are returned whole, as in Redis.
 const PAGE_COUNT_MIN: u64 = 128;
-/// Elements of a page at most, and of a page that is only looked through.
+/// The maximum page size, also used when searching for a cursor's element.
 const PAGE_COUNT_MAX: u64 = 8192;
 
 const fn row(group: Group, name: &'static str, summary: &'static str) -> Command {
@@ -54,7 +54,7 @@ fn zscan(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     walk(turn, Paged::Zset)
 }
 
-/// A walk over one collection.
+/// A scan of one collection.
 struct Walk {
     key: Vec<u8>,
     of: Paged,
@@ -93,10 +93,9 @@ impl Walk {
         vec![(self.key.clone(), Operation::Page { of: self.of, after, limit })]
     }
 
-    /// Answers the page behind an element.
+    /// Replies with the page after an element.
     fn page(self, after: Option<Vec<u8>>) -> Next {
         let asked = self.ask(after, self.limit);
-        // This round is the last, but the page's cursor is remembered once it is known.
         let then = Then::write(move |outcomes, writer| {
             let [page] = outcomes else { return Err(misfit()) };
             let (count, last) = extent(page).ok_or_else(misfit)?;
@@ -111,7 +110,7 @@ impl Walk {
         Next::Ask(asked, then)
     }
 
-    /// Looks for the element that a cursor stands for.
+    /// Searches for the element of a cursor that is not cached.
     fn look_for(self, cursor: u64, after: Option<Vec<u8>>) -> Next {
         let asked = self.ask(after, PAGE_COUNT_MAX);
         let then = Then::go(move |outcomes, _| {
@@ -170,7 +169,7 @@ fn names(page: &Outcome) -> Box<dyn Iterator<Item = &[u8]> + '_> {
     }
 }
 
-/// Returns how many elements a page has, and the last one; nothing when it is no page.
+/// Returns a page's size and last element; `None` for another kind of outcome.
 fn extent(page: &Outcome) -> Option<(usize, Option<&[u8]>)> {
     match page {
         Outcome::Values(_) | Outcome::Pairs(_) | Outcome::Scored(_) => {

@@ -70,7 +70,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(zrevrank),
 ];
 
-/// Asks one thing about a sorted set.
+/// Runs one sorted set operation.
 pub(crate) fn ask(
     turn: &Turn<'_, '_>,
     key: &[u8],
@@ -80,7 +80,6 @@ pub(crate) fn ask(
     turn.call_then(key, Operation::Zset(operation), then)
 }
 
-/// Reads a score.
 pub(crate) fn parse_score(text: &[u8]) -> Result<Score, Refusal> {
     let score = parse_float(text).and_then(Score::new);
     score.ok_or(Refusal::text("ERR value is not a valid float"))
@@ -94,7 +93,7 @@ struct AddOptions {
 }
 
 impl AddOptions {
-    /// Reads options as long as there are any; returns what is behind them.
+    /// Parses the leading options; returns the remaining arguments.
     fn parse<'a>(mut words: &'a [&'a [u8]]) -> Result<(Self, &'a [&'a [u8]]), Refusal> {
         let (mut has_nx, mut has_xx, mut has_gt, mut has_lt) = (false, false, false, false);
         let mut options =
@@ -266,7 +265,7 @@ pub(crate) enum Shown {
     WithScores,
 }
 
-/// Writes members; with scores they are pairs in the newer protocol and alternate in the older.
+/// Writes members. With scores, they are pairs in RESP3 and a flat array in RESP2.
 pub(crate) fn write_members<'m>(
     members: impl ExactSizeIterator<Item = (&'m [u8], Score)>,
     shown: Shown,

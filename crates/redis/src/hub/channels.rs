@@ -1,7 +1,7 @@
 //! This node's subscriptions, and the messages to push to each client.
 //!
-//! Invariant: a client is in a channel's set exactly if the channel is in the client's. Nothing is
-//! kept of clients that have left.
+//! Invariant: a client is in a channel's set exactly if the channel is in the client's set.
+//! Disconnected clients leave no entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,48 +10,48 @@ use resp::Writer;
 use crate::glob;
 use crate::session::ClientId;
 
-/// What is listened to.
+/// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// A channel by its name.
     Channel,
-    /// All channels that a pattern fits.
+    /// All channels that match a pattern.
     Pattern,
-    /// A channel of a shard; those are apart from the others.
+    /// A shard channel; these have their own namespace.
     Shard,
 }
 
-/// Something said on a channel, as nodes tell it each other.
+/// A published message, as sent between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said {
-    /// On a channel of a shard or on another.
+    /// `Channel` or `Shard`.
     pub kind: Kind,
     /// The channel.
     pub channel: Vec<u8>,
-    /// What.
+    /// The message body.
     pub payload: Vec<u8>,
 }
 
-/// Something that a client is sent without having asked right now.
+/// An out-of-band message to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Push {
-    /// Something was said on a channel it listens to; by a pattern, if there is one.
+    /// A message on a subscribed channel.
     Message {
-        /// What was said.
+        /// The message.
         said: Said,
-        /// Which pattern fitted.
+        /// The pattern that matched, for a pattern subscription.
         pattern: Option<Vec<u8>>,
     },
-    /// A command was begun, for `MONITOR` clients.
+    /// A line of `MONITOR` output.
     Command(Vec<u8>),
-    /// Keys that it may have cached have changed; without any, all may have.
+    /// Tracked keys have changed; `None` invalidates all keys.
     Invalidate(Option<Vec<Vec<u8>>>),
-    /// The client to which its invalidations go has left.
+    /// The `REDIRECT` target has disconnected.
     RedirectBroken(ClientId),
 }
 
 impl Push {
-    /// Writes it in the protocol that the client speaks.
+    /// Writes the message in the client's protocol.
     pub fn write(&self, writer: &mut Writer<'_>) {
         match self {
             Self::Message { said, pattern: None } => {
@@ -89,7 +89,7 @@ impl Push {
     }
 }
 
-/// The listeners of this node.
+/// The subscriptions on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
     listeners: BTreeMap<(Kind, Vec<u8>), BTreeSet<ClientId>>,
@@ -119,20 +119,20 @@ impl Channels {
         }
     }
 
-    /// Forgets a client.
+    /// Removes all subscriptions of a client.
     pub(crate) fn leave(&mut self, client: ClientId) {
         for (kind, name) in self.of_client.get(&client).cloned().unwrap_or_default() {
             self.unsubscribe(client, kind, &name);
         }
     }
 
-    /// Returns what a client listens to.
+    /// Returns a client's subscriptions of one kind.
     pub(crate) fn names(&self, client: ClientId, kind: Kind) -> Vec<Vec<u8>> {
         let all = self.of_client.get(&client).into_iter().flatten();
         all.filter(|(held, _)| *held == kind).map(|(_, name)| name.clone()).collect()
     }
 
-    /// Counts what a client listens to, of some kinds.
+    /// Counts a client's subscriptions of the given kinds.
     pub(crate) fn count(&self, client: ClientId, kinds: &[Kind]) -> usize {
         let all = self.of_client.get(&client).into_iter().flatten();
         all.filter(|(kind, _)| kinds.contains(kind)).count()
@@ -144,12 +144,12 @@ impl Channels {
         all.map(|((_, name), clients)| (name.as_slice(), clients.len()))
     }
 
-    /// Returns how many listen to a channel.
+    /// Counts the subscribers of a channel.
     pub(crate) fn listeners(&self, kind: Kind, name: &[u8]) -> usize {
         self.listeners.get(&(kind, name.to_vec())).map_or(0, BTreeSet::len)
     }
 
-    /// Returns the messages to push, ordered by client.
+    /// Returns the messages to push: direct subscriptions first, then patterns.
     pub(crate) fn hear(&self, said: &Said) -> Vec<(ClientId, Push)> {
         let place = (said.kind, said.channel.clone());
         let direct = self.listeners.get(&place).into_iter().flatten();

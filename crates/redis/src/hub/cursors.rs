@@ -1,16 +1,15 @@
-//! Which element a cursor of `HSCAN`, `SSCAN` or `ZSCAN` stands for.
+//! A cache from `HSCAN`, `SSCAN` and `ZSCAN` cursors to elements.
 //!
-//! A cursor is the hash of the element that the last page ended with, so that any node can find it
-//! again by walking; the node that gave it out remembers it and need not walk.
+//! A cursor is the hash of the last element of a page, so any node can find the element by
+//! scanning. The node that issued the cursor caches it to avoid that scan.
 
 use std::collections::{HashMap, VecDeque};
 
-/// Cursors that are remembered.
 const COUNT_MAX: usize = 4096;
-/// Names longer than this are looked for again.
+/// Longer names are not cached.
 const NAME_SIZE_MAX: usize = 1024;
 
-/// The cursors given out lately, the oldest first.
+/// Recently issued cursors, evicted oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Cursors {
     /// Looked up by cursor only, never iterated.
@@ -19,7 +18,7 @@ pub(crate) struct Cursors {
 }
 
 impl Cursors {
-    /// Returns the cursor that goes on behind an element of a key.
+    /// Issues the cursor that continues after an element.
     pub(crate) fn give(&mut self, key: &[u8], name: &[u8]) -> u64 {
         let cursor = cursor_of(key, name);
         if name.len() <= NAME_SIZE_MAX && self.names.insert(cursor, name.to_vec()).is_none() {
@@ -33,14 +32,14 @@ impl Cursors {
         cursor
     }
 
-    /// Returns the element that a cursor of a key stands for, if it is remembered.
+    /// Returns a cursor's element, if it is cached.
     pub(crate) fn find(&self, key: &[u8], cursor: u64) -> Option<Vec<u8>> {
         self.names.get(&cursor).filter(|name| cursor_of(key, name) == cursor).cloned()
     }
 }
 
-/// Hashes an element of a key: the same on every node and in every release; never 0, and no more
-/// than clients with signed numbers can hold.
+/// Hashes an element of a key. The result is stable across nodes and releases, never 0, and fits a
+/// signed 64-bit integer.
 pub(crate) fn cursor_of(key: &[u8], name: &[u8]) -> u64 {
     // FNV-1a, then a finalizer that spreads the last bytes.
     let bytes = key.len().to_le_bytes().into_iter().chain(key.iter().copied());

@@ -14,11 +14,11 @@ use cells::Keyspace;
 use super::channels::{Kind, Said};
 use crate::session::Database;
 
-/// The characters of the parameter, those that `A` stands for first, in the order of showing.
+/// The class characters in display order. Those that `A` includes come first.
 const CLASSES: &str = "g$lshzxetdnKEm";
 /// How many of them `A` stands for.
 const ALL_COUNT: usize = 10;
-/// Those that `A` stands for, and those that say on which channels.
+/// Bit masks of the classes in `A`, and of the two channel kinds.
 const ALL: u16 = (1 << ALL_COUNT) - 1;
 const CHANNELS: u16 = bit(b'K') | bit(b'E');
 
@@ -26,20 +26,20 @@ const CHANNELS: u16 = bit(b'K') | bit(b'E');
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Classes(pub(crate) u16);
 
-/// Something that may have happened to a key, once its call is answered.
+/// A possible keyspace event. The call's outcome decides whether it is published.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyEvent {
     keyspace: Keyspace,
     key: Vec<u8>,
     class: char,
     name: &'static str,
-    /// Which part of a batch it is about.
+    /// The index of its part, if the call is a batch.
     part: Option<usize>,
-    /// The outcome says whether a condition held.
+    /// The operation has a condition, whose result is in the outcome.
     is_conditional: bool,
 }
 
-/// The place of a character; nothing for one that means nothing.
+/// The bit of a class character; 0 if it is unknown.
 const fn bit(letter: u8) -> u16 {
     let (classes, mut at) = (CLASSES.as_bytes(), 0);
     while at < classes.len() {
@@ -52,7 +52,7 @@ const fn bit(letter: u8) -> u16 {
 }
 
 impl Classes {
-    /// Reads the parameter; nothing when a character means nothing.
+    /// Parses the parameter; `None` if a character is unknown.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let bit = |letter: char| match letter {
             'A' => Some(ALL),
@@ -61,7 +61,7 @@ impl Classes {
         text.chars().try_fold(0, |all, letter| Some(all | bit(letter)?)).map(Self)
     }
 
-    /// Shows it as Redis does.
+    /// Formats the parameter as Redis does.
     pub(crate) fn show(self) -> String {
         let (head, skipped) = if self.0 & ALL == ALL { ("A", ALL_COUNT) } else { ("", 0) };
         let rest = CLASSES.char_indices().filter(|(at, _)| *at >= skipped && self.0 >> at & 1 == 1);
@@ -72,7 +72,7 @@ impl Classes {
         CLASSES.find(letter).is_some_and(|at| self.0 >> at & 1 == 1)
     }
 
-    /// Whether anything can be told: a class, on a kind of channel.
+    /// Whether at least one event class and one channel kind are enabled.
     pub(crate) fn is_anything(self) -> bool {
         self.0 & CHANNELS != 0 && self.0 & ALL != 0
     }
@@ -88,7 +88,7 @@ impl Classes {
             .collect()
     }
 
-    /// What is said about an event, as far as it is wanted.
+    /// Returns the enabled keyspace and keyevent messages for an event.
     pub(crate) fn said(self, event: &KeyEvent) -> impl Iterator<Item = Said> + use<> {
         let KeyEvent { keyspace, key, class, name, .. } = event.clone();
         let database = (0..KEYSPACE_COUNT).find(|at| Database(*at).keyspace() == keyspace);
@@ -110,7 +110,7 @@ impl Classes {
     }
 }
 
-/// Returns what may happen to keys by a call.
+/// Returns the events that a call may cause.
 #[must_use]
 pub fn events_of(call: &Call) -> Vec<KeyEvent> {
     let of = |keyspace: Keyspace, key: &[u8], operation: &Operation, part| {
@@ -146,13 +146,13 @@ impl KeyEvent {
         Self { keyspace, key, class: 'x', name: "expired", part: None, is_conditional: false }
     }
 
-    /// A key went to make room.
+    /// A key was evicted.
     #[must_use]
     pub fn evicted((keyspace, key): (Keyspace, Vec<u8>)) -> Self {
         Self { keyspace, key, class: 'e', name: "evicted", part: None, is_conditional: false }
     }
 
-    /// Whether it has happened, by what the call came to.
+    /// Whether the call's outcome shows that the event occurred.
     #[must_use]
     pub fn has_happened(&self, outcome: &Outcome) -> bool {
         match (self.part, outcome) {
@@ -165,7 +165,7 @@ impl KeyEvent {
     }
 
     fn is_done_by(&self, outcome: &Outcome) -> bool {
-        // Numbers say how many there were, but for those that say a sum or a size.
+        // For these events an integer outcome counts changes, so 0 means no event.
         let counts = matches!(
             self.name,
             "del" | "expire" | "persist" | "sadd" | "srem" | "hdel" | "zrem" | "lrem" | "pfadd"
@@ -189,7 +189,7 @@ impl KeyEvent {
     }
 }
 
-/// The classes and names of what an operation does.
+/// The class and name of each event that an operation may cause.
 fn names(operation: &Operation) -> Vec<(char, &'static str)> {
     let one = |class, name| vec![(class, name)];
     let ends = |lifetime: &Lifetime| matches!(lifetime, Lifetime::Until(_));

@@ -1,4 +1,4 @@
-//! Memory use and the eviction policy.
+//! Memory, CPU and keyspace statistics, and the eviction policy.
 //!
 //! Nothing is evicted unless `maxmemory` and `maxmemory-policy` ask for it, as in Redis.
 
@@ -9,36 +9,36 @@ use causality::Instant;
 
 use super::ClientHub;
 
-/// Keys go while the node holds more than this.
+/// The memory limit and eviction policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Eviction {
-    /// Names and values, in bytes.
+    /// The limit on the size of keys and values.
     pub bytes_max: u64,
-    /// Which go first.
+    /// Which keys are evicted first.
     pub leaving: EvictionPolicy,
 }
 
-/// The expiries of some keys of a keyspace.
+/// Expiry statistics from a sample of a keyspace.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExpirySample {
-    /// How many keys were looked at.
+    /// The sample size.
     pub key_count: u64,
     /// How many of them expire.
     pub expiring_count: u64,
-    /// How long those have left, together.
+    /// The sum of their remaining TTLs.
     pub ttl_sum_ms: u128,
 }
 
-/// How long the process has computed.
+/// The CPU time of the process.
 #[derive(Clone, Copy, Debug)]
 pub struct CpuTime {
-    /// In its own code.
+    /// In user mode.
     pub user_ms: u64,
     /// In the kernel.
     pub system_ms: u64,
 }
 
-/// What the driver has found.
+/// Resource usage, as reported by the driver.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
     /// For each database.
@@ -51,7 +51,7 @@ pub(crate) struct Room {
 }
 
 impl ClientHub {
-    /// Returns which keys are to go while there is too much; nothing when all may stay.
+    /// Returns the eviction settings; `None` if eviction is off.
     #[must_use]
     pub fn eviction(&self) -> Option<Eviction> {
         let settings = self.settings.borrow();
@@ -66,7 +66,7 @@ impl ClientHub {
         (bytes_max > 0).then_some(Eviction { bytes_max, leaving })
     }
 
-    /// Notes how many keys the node holds, and how many bytes of names and values.
+    /// Records the node's key counts and data size.
     pub fn set_held(&self, key_count: impl Fn(cells::Keyspace) -> u64, bytes: u64) {
         for (count, (keyspace, _)) in self.room.key_counts.iter().zip(api::keyspaces()) {
             count.set(key_count(keyspace));
@@ -74,7 +74,7 @@ impl ClientHub {
         self.room.bytes.set(bytes);
     }
 
-    /// Takes the figures that are measured for `INFO` alone, unless those it has are fresh.
+    /// Refreshes the statistics that only `INFO` needs, unless they are recent.
     pub fn measure(
         &self,
         now: Instant,
@@ -93,16 +93,16 @@ impl ClientHub {
         self.room.measured.set(Some(now));
     }
 
-    /// Notes that a key went to make room.
+    /// Counts an evicted key.
     pub fn note_evicted(&self) {
         self.room.evicted_count.set(self.room.evicted_count.get() + 1);
     }
 }
 
-/// How long measured figures are told again.
+/// How long those statistics are cached.
 const FRESH_MS: u64 = 500;
 
-/// More are not looked at for one that goes.
+/// The cap on `maxmemory-samples`.
 const SAMPLES_MAX: usize = 64;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Redis's configuration parameters, by their own names, as `CONFIG` shows and takes them.
+//! Redis's configuration parameters, for `CONFIG GET` and `CONFIG SET`.
 //!
 //! Each is one line of `settings.txt`: name, kind, default. A value is checked as Redis checks it
 //! and kept in the form that Redis shows. What a parameter does, if anything, is documented where
@@ -22,7 +22,6 @@ static TABLE: LazyLock<BTreeMap<&'static str, Setting>> = LazyLock::new(|| {
     all.collect()
 });
 
-/// One parameter.
 #[derive(Debug)]
 struct Setting {
     kind: Kind,
@@ -33,25 +32,25 @@ struct Setting {
 #[derive(Debug)]
 enum Kind {
     Fixed,
-    /// That of the user `default`, which is no parameter of one node.
+    /// The default user's password. It is cluster-wide, so `CONFIG SET` refuses it.
     Password,
     YesNo,
     Text,
     Memory,
-    /// Which events are told.
+    /// Keyspace event classes.
     Events,
     Integer(i64, i64),
     One(Vec<&'static str>),
-    /// Another name of the same.
+    /// An alias of another parameter.
     Same(&'static str),
 }
 
-/// Why a value was not taken, in Redis's words.
+/// Why a parameter could not be set.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SetError {
     /// There is no such parameter.
     Unknown,
-    /// The value is refused.
+    /// The value is invalid; holds Redis's error text.
     Refused(String),
 }
 
@@ -83,7 +82,7 @@ impl Kind {
         }
     }
 
-    /// Checks a value, and returns it as it is shown.
+    /// Validates and normalizes a value.
     fn take(&self, value: &str) -> Result<String, String> {
         match self {
             Self::Fixed | Self::Same(_) => Err("can't set immutable config".to_owned()),
@@ -132,31 +131,30 @@ impl Settings {
         TABLE.keys().copied()
     }
 
-    /// Checks that a value could be set, and returns where and how it would be kept.
+    /// Validates a value; returns the canonical name and the normalized value.
     pub(crate) fn check(name: &str, value: &str) -> Result<(&'static str, String), SetError> {
         let (name, setting) = resolve(name).ok_or(SetError::Unknown)?;
         Ok((name, setting.kind.take(value).map_err(SetError::Refused)?))
     }
 
-    /// Keeps what [`Settings::check`] returned.
+    /// Stores the result of [`Settings::check`].
     pub(crate) fn keep(&mut self, (name, value): (&'static str, String)) {
         self.changed.insert(name, value);
     }
 
-    /// Returns a value as it is shown.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let (name, setting) = resolve(name)?;
         Some(self.changed.get(name).map_or(setting.default, String::as_str))
     }
 
-    /// Returns a number that a test knows to be one.
+    /// Returns a numeric parameter. Panics for any other name.
     pub(crate) fn number(&self, name: &'static str) -> i64 {
         let value = self.get(name).and_then(|value| value.parse().ok());
         value.expect("the parameter is in the table, and a number")
     }
 }
 
-/// Finds a parameter by any of its names, in any case.
+/// Finds a parameter by any of its names, ignoring case.
 fn resolve(name: &str) -> Option<(&'static str, &'static Setting)> {
     let lower = name.to_ascii_lowercase();
     let (name, setting) = TABLE.get_key_value(lower.as_str())?;
@@ -166,7 +164,7 @@ fn resolve(name: &str) -> Option<(&'static str, &'static Setting)> {
     }
 }
 
-/// Reads a number of bytes with its unit.
+/// Parses a number of bytes with its unit.
 fn parse_memory(text: &str) -> Option<u64> {
     let lower = text.to_ascii_lowercase();
     let at = lower.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(lower.len());

@@ -20,7 +20,7 @@ const ERRORS_COUNT_MAX: usize = 128;
 /// Buckets of a histogram: the last one holds what took longer than an hour.
 pub(crate) const BUCKETS_COUNT: usize = 32;
 
-/// A command that took long.
+/// An entry of the slow log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SlowEntry {
     pub(crate) id: i64,
@@ -31,31 +31,31 @@ pub(crate) struct SlowEntry {
     pub(crate) name: Vec<u8>,
 }
 
-/// What was measured of one command.
+/// The statistics of one command.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Measured {
     pub(crate) count: u64,
     pub(crate) micros: u64,
     pub(crate) failed_count: u64,
-    /// How many took up to 2^n microseconds, and longer than half of that.
+    /// Bucket n counts durations in (2^(n-1), 2^n] microseconds.
     pub(crate) buckets: [u64; BUCKETS_COUNT],
 }
 
-/// The seconds in which something took long, and how long it took at most, in milliseconds.
+/// The history of a latency event: pairs of Unix second and maximum latency in milliseconds.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Samples {
     pub(crate) all: VecDeque<(u64, u64)>,
     pub(crate) greatest: u64,
 }
 
-/// From when on something is remembered; parameters say.
+/// The settings of the slow log and the latency monitor.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Thresholds {
-    /// Slow commands, in microseconds; negative: none.
+    /// `slowlog-log-slower-than`; negative disables the log.
     pub(crate) slow_micros: i64,
-    /// How many slow commands are kept.
+    /// `slowlog-max-len`.
     pub(crate) slow_count_max: usize,
-    /// Events, in milliseconds; 0: none.
+    /// `latency-monitor-threshold`; 0 disables the monitor.
     pub(crate) event_ms: u64,
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct Runner<'a> {
     pub(crate) name: &'a [u8],
 }
 
-/// Everything that is measured.
+/// The slow log, latency events, and command and error statistics.
 #[derive(Debug, Default)]
 pub(crate) struct Timing {
     pub(crate) thresholds: Thresholds,
@@ -84,19 +84,19 @@ impl Default for Thresholds {
 }
 
 impl Timing {
-    /// Takes other thresholds; what the slow log has too much is dropped.
+    /// Sets the thresholds and trims the slow log to its new length.
     pub(crate) fn set_thresholds(&mut self, thresholds: Thresholds) {
         self.thresholds = thresholds;
         self.slow.truncate(thresholds.slow_count_max);
     }
 
-    /// Whether a command that took so long belongs into the slow log.
+    /// Whether a duration qualifies for the slow log.
     pub(crate) fn is_slow(&self, micros: u64) -> bool {
         u64::try_from(self.thresholds.slow_micros).is_ok_and(|least| micros >= least)
             && self.thresholds.slow_count_max > 0
     }
 
-    /// Notes that a command was answered, and the beginning of its reply.
+    /// Records a completed command. The start of `reply` is used to count errors.
     pub(crate) fn answered(
         &mut self,
         command: &'static Command,
@@ -104,7 +104,7 @@ impl Timing {
         now: impl Fn() -> Millis,
         reply: &[u8],
     ) {
-        // Rows of the table stay where they are.
+        // Table rows are static, so their address identifies them.
         let place = std::ptr::from_ref(command).addr();
         let (_, measured) = self.measured.entry(place).or_insert((command, Measured::default()));
         measured.count += 1;
@@ -161,20 +161,19 @@ impl Timing {
         self.slow.truncate(self.thresholds.slow_count_max);
     }
 
-    /// Every command that was measured, in the order of their names.
+    /// The statistics of all commands that have run, sorted by name.
     pub(crate) fn measured(&self) -> Vec<(&'static Command, Measured)> {
         let mut all: Vec<_> = self.measured.values().copied().collect();
         all.sort_unstable_by_key(|(command, _)| command.full_name());
         all
     }
 
-    /// What was measured of one command.
     pub(crate) fn measured_of(&self, command: &'static Command) -> Option<Measured> {
         let place = std::ptr::from_ref(command).addr();
         self.measured.get(&place).map(|(_, measured)| *measured)
     }
 
-    /// Forgets what was measured of commands and errors.
+    /// Resets the command and error statistics.
     pub(crate) fn reset(&mut self) {
         self.measured.clear();
         self.errors.clear();
@@ -186,7 +185,7 @@ fn bucket_of(micros: u64) -> usize {
     exact.min(BUCKETS_COUNT - 1)
 }
 
-/// Keeps of the arguments of a command what the slow log shows of them, behind what is there.
+/// Appends a command's arguments to `out`, truncated as in the slow log.
 ///
 /// ```text
 /// count of all 4 B | shown: (size 4 B | its first bytes) ...
@@ -202,7 +201,7 @@ pub(crate) fn put_note(args: &[&[u8]], out: &mut Vec<u8>) {
     }
 }
 
-/// Reads the arguments back, as the slow log shows them.
+/// Decodes the output of [`put_note`] for a slow log entry.
 pub(crate) fn read_note(mut note: &[u8]) -> Vec<Vec<u8>> {
     let mut number = || {
         let (first, rest) = note.split_first_chunk::<4>()?;
@@ -228,14 +227,14 @@ pub(crate) fn read_note(mut note: &[u8]) -> Vec<Vec<u8>> {
     args
 }
 
-/// What an entry shows of arguments that are at hand.
+/// Truncates arguments for a slow log entry.
 pub(crate) fn shown(args: &[&[u8]]) -> Vec<Vec<u8>> {
     let mut note = Vec::new();
     put_note(args, &mut note);
     read_note(&note)
 }
 
-/// Of too many arguments, the last that is shown says how many there are.
+/// With too many arguments, the last slot is used for the number omitted.
 const fn shown_count(count: usize) -> usize {
     if count > SHOWN_ARGS_MAX { SHOWN_ARGS_MAX - 1 } else { count }
 }

@@ -1,8 +1,8 @@
 //! Client-side caching: which clients of this node may have cached which keys.
 //!
 //! A key is tracked before it is read, and invalidations are sent after the pending replies. So a
-//! client may get extra invalidations, but never misses one. As in Redis, databases are not told
-//! apart.
+//! client may get extra invalidations, but never misses one. As in Redis, tracking ignores the
+//! database number.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use crate::users::Guard;
 /// A client of any node.
 pub type Origin = (NodeId, ClientId);
 
-/// Which keys a client is told about.
+/// Which keys a client gets invalidations for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// Those that it has read.
@@ -26,13 +26,13 @@ pub(crate) enum Mode {
     Reads,
     /// Those that it has read right after `CLIENT CACHING YES`.
     OptIn,
-    /// Those that it has read, but for right after `CLIENT CACHING NO`.
+    /// Those that it has read, except right after `CLIENT CACHING NO`.
     OptOut,
     /// All with one of its prefixes.
     Broadcast,
 }
 
-/// What `CLIENT TRACKING ON` has said.
+/// The options of `CLIENT TRACKING ON`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
     pub(crate) mode: Mode,
@@ -41,7 +41,7 @@ pub(crate) struct Options {
     pub(crate) skips_own_writes: bool,
 }
 
-/// A client that caches.
+/// A client with tracking enabled.
 #[derive(Debug)]
 pub(crate) struct Tracker {
     pub(crate) options: Options,
@@ -49,7 +49,7 @@ pub(crate) struct Tracker {
     pub(crate) guard: Rc<Guard>,
 }
 
-/// The clients that cache, and their keys. Clients that have left go with the keys.
+/// The tracking table. Disconnected clients are removed from `keys` lazily.
 #[derive(Debug, Default)]
 pub(crate) struct Tracking {
     pub(crate) trackers: BTreeMap<ClientId, Tracker>,
@@ -71,7 +71,7 @@ impl Tracking {
         }
     }
 
-    /// What `INFO` tells.
+    /// The counters for `INFO`.
     pub(crate) fn counts(&self) -> [(&'static str, usize); 3] {
         let prefixes = self.trackers.values().flat_map(|tracker| &tracker.options.prefixes);
         [
@@ -81,7 +81,7 @@ impl Tracking {
         ]
     }
 
-    /// Forgets a key; returns the clients that may have cached it.
+    /// Stops tracking a key; returns the clients that may have cached it.
     fn take(&mut self, key: &[u8]) -> impl Iterator<Item = &Tracker> + use<'_> {
         let clients = self.keys.remove(key).into_iter().flatten();
         clients
@@ -91,12 +91,12 @@ impl Tracking {
 }
 
 impl ClientHub {
-    /// Says whether any client of this node caches.
+    /// Returns whether any local client has tracking enabled.
     pub fn is_tracking(&self) -> bool {
         !self.tracking.borrow().trackers.is_empty()
     }
 
-    /// Notes that a client may cache a key.
+    /// Records that a client may cache a key.
     pub fn track(&self, client: ClientId, key: &[u8]) {
         let mut tracking = self.tracking.borrow_mut();
         let Tracking { trackers, keys, .. } = &mut *tracking;
@@ -110,7 +110,8 @@ impl ClientHub {
         self.limit_tracking();
     }
 
-    /// Tells clients that keys have changed, perhaps by one of them. The empty key stands for any.
+    /// Sends invalidations for changed keys; the empty key means all. `writer` is used for
+    /// `NOLOOP`.
     pub fn invalidate(&self, keys: &[(Keyspace, Vec<u8>)], writer: Option<ClientId>) {
         if keys.iter().any(|(_, key)| key.is_empty()) {
             return self.invalidate_all();
@@ -131,7 +132,7 @@ impl ClientHub {
             let Some(user) = user else { continue };
             let mut by_prefix: BTreeMap<_, BTreeSet<Vec<u8>>> = BTreeMap::new();
             for (keyspace, key) in keys {
-                // Prefixes do not overlap, so only the nearest one can fit.
+                // Prefixes do not overlap, so only the nearest one can match.
                 let nearest = tracker.options.prefixes.range::<Vec<u8>, _>(..=key).next_back();
                 if nearest.is_some_and(|one| key.starts_with(one)) && user.may_read(*keyspace, key)
                 {
@@ -142,7 +143,7 @@ impl ClientHub {
         }
     }
 
-    /// Tells clients to drop everything that they have cached.
+    /// Invalidates the whole cache of every tracking client.
     pub fn invalidate_all(&self) {
         let mut tracking = self.tracking.borrow_mut();
         let mut clients = tracking.broadcast.clone();
@@ -167,7 +168,7 @@ impl ClientHub {
         let (own, clients) = (tracker.facts.id, self.clients.borrow());
         let to = tracker.options.redirect.unwrap_or(own);
         let is_listening = || self.channels.borrow().count(to, &[Kind::Channel, Kind::Pattern]) > 0;
-        // RESP2 has no way to tell a client that does not listen.
+        // In RESP2, only a subscribed client can receive pushes.
         match clients.get(&to) {
             Some(facts) if facts.protocol.get() == 3 || is_listening() => {
                 self.add_action(ClientAction::Push(to, Push::Invalidate(keys)));

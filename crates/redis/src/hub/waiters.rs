@@ -1,10 +1,10 @@
 //! Clients blocked on keys, on this node and on others.
 //!
-//! Of all that wait for a key, the one that has waited longest is woken, wherever it is; once it
-//! has taken something, the next one is. Remote waiters are leased, so those of a dead node expire.
-//! A lost wake-up is harmless: each waiter retries every second.
+//! The oldest waiter for a key, on any node, is woken first. After a successful pop it wakes the
+//! next. Remote waiters are leased, so those of a dead node expire. A lost wake-up is harmless:
+//! each waiter retries every second.
 //!
-//! Invariant: a client waits here exactly while it is blocked.
+//! Invariant: a client is registered here exactly while it is blocked.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use cells::Keyspace;
 
 use crate::session::ClientId;
 
-/// A key that is waited for.
+/// A key that a client is blocked on.
 pub type Awaited = (Keyspace, Vec<u8>);
 
-/// A key that may have something now.
+/// A key that may now have data, and which waiters to wake.
 pub type Fed = (Awaited, Wakes);
 
 /// Which waiters a key wakes.
@@ -32,7 +32,7 @@ pub enum Wakes {
     AllHere,
 }
 
-/// Returns the keys to which a call may have given something that is waited for.
+/// Returns the keys on which a call may unblock clients.
 #[must_use]
 pub fn fed_by(call: &Call) -> Vec<Fed> {
     let fed = |keyspace, key: &[u8], operation| {
@@ -70,9 +70,9 @@ fn wakes(operation: &Operation) -> Option<Wakes> {
     }
 }
 
-/// How long another node's waiting is believed after it was told last.
+/// How long a remote waiter stays registered without a renewal.
 const LEASE_MS: u64 = 3_000;
-/// Keys of other nodes that are remembered.
+/// The limit on keys with remote waiters.
 const REMOTE_COUNT_MAX: usize = 65_536;
 
 /// A waiter to wake.
@@ -80,7 +80,7 @@ const REMOTE_COUNT_MAX: usize = 65_536;
 pub(crate) enum Wake {
     /// A client of this node.
     Here(ClientId),
-    /// The one of another node that has waited longest.
+    /// The oldest waiter on another node.
     At(NodeId),
 }
 
@@ -94,7 +94,7 @@ struct Remote {
 /// The waiters that this node knows.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
-    /// By key: since when, and in the order of arrival.
+    /// Local waiters by key, ordered by start time and then by arrival.
     here: BTreeMap<Awaited, BTreeMap<(Millis, u64), ClientId>>,
     of_client: BTreeMap<ClientId, (Vec<Awaited>, (Millis, u64))>,
     elsewhere: BTreeMap<Awaited, BTreeMap<NodeId, Remote>>,
@@ -102,7 +102,7 @@ pub(crate) struct Waiters {
 }
 
 impl Waiters {
-    /// Notes that a client waits, since a moment; one that waits already goes on with its place.
+    /// Registers a blocked client. Its queue position follows from `since`, so a retry keeps it.
     pub(crate) fn wait(&mut self, client: ClientId, keys: &[Awaited], since: Millis) {
         self.leave(client);
         self.last += 1;
@@ -113,7 +113,6 @@ impl Waiters {
         self.of_client.insert(client, (keys.to_vec(), place));
     }
 
-    /// Notes that a client waits no more.
     pub(crate) fn leave(&mut self, client: ClientId) {
         let Some((keys, place)) = self.of_client.remove(&client) else { return };
         for key in keys {
@@ -126,24 +125,23 @@ impl Waiters {
         }
     }
 
-    /// Says whether a client waits.
     pub(crate) fn is_waiting(&self, client: ClientId) -> bool {
         self.of_client.contains_key(&client)
     }
 
-    /// Returns the client that is first for a client's keys, if it is another with the same keys.
+    /// Returns the head of a client's queue, if that is another client blocked on the same keys.
     pub(crate) fn ahead_of(&self, client: ClientId) -> Option<ClientId> {
         let (keys, _) = self.of_client.get(&client)?;
         let (_, first) = self.here.get(keys.first()?)?.first_key_value()?;
         (*first != client && self.of_client.get(first)?.0 == *keys).then_some(*first)
     }
 
-    /// Counts the clients of this node that wait.
+    /// Counts the local waiters.
     pub(crate) fn count(&self) -> usize {
         self.of_client.len()
     }
 
-    /// Says whether there are no known waiters.
+    /// Returns whether there are no known waiters.
     pub(crate) fn is_empty(&self) -> bool {
         self.here.is_empty() && self.elsewhere.is_empty()
     }
@@ -185,7 +183,7 @@ impl Waiters {
         if let Wake::At(node) = wake
             && let Some(nodes) = self.elsewhere.get_mut(key)
         {
-            // It says so again if it still waits afterwards.
+            // The node registers again if it still has a waiter.
             nodes.remove(&node);
             if nodes.is_empty() {
                 self.elsewhere.remove(key);

@@ -8,7 +8,7 @@ use crate::hub::Push;
 use crate::refusal::Refusal;
 use crate::rounds::Blocked;
 
-/// What is not allowed.
+/// The object of a failed permission check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Denial {
     /// The command, by its full name.
@@ -21,10 +21,10 @@ pub enum Denial {
     Database(u32),
 }
 
-/// What a surface other than the command line of Redis wants to do.
+/// A permission check for a request from another API, such as HTTP.
 #[derive(Clone, Copy, Debug)]
 pub struct Wish<'a> {
-    /// The command that does the same.
+    /// The equivalent Redis command.
     pub command: &'a str,
     /// The number of the database.
     pub database: u32,
@@ -34,7 +34,7 @@ pub struct Wish<'a> {
     pub is_write: bool,
 }
 
-/// Where the commands of publish and subscribe name channels.
+/// The channel arguments of the pub/sub commands.
 const CHANNELS: &[(&str, Places)] = &[
     ("publish", Places::First),
     ("spublish", Places::First),
@@ -48,12 +48,12 @@ const CHANNELS: &[(&str, Places)] = &[
 enum Places {
     First,
     All,
-    /// Patterns, which must be among the user's own, letter by letter.
+    /// Patterns, each of which must literally equal one of the user's.
     Patterns,
 }
 
 impl User {
-    /// Checks one command with all it touches; `args` begin with its name.
+    /// Checks a command with its keys, channels and database. `args` includes the name.
     pub(crate) fn check(
         &self,
         command: &Command,
@@ -80,7 +80,7 @@ impl User {
         self.check_channels(command, args)
     }
 
-    /// `SORT` with `BY` or `GET` reads keys that only what is sorted names: it takes all of them.
+    /// `SORT` with `BY` or `GET` reads data-dependent keys, so it needs read access to all keys.
     fn check_patterns(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denial> {
         let is_sort = matches!((command.container, command.name), (None, "sort" | "sort_ro"));
         let words = args.get(2..).unwrap_or_default();
@@ -93,13 +93,13 @@ impl User {
         }
     }
 
-    /// Checks what another surface wants.
+    /// Checks a request from another API.
     ///
     /// # Errors
-    /// Says what is not allowed.
+    /// The command, database or key is denied.
     ///
     /// # Panics
-    /// The command is none of the table's.
+    /// The command is not in the table.
     pub fn check_wish(&self, wish: Wish<'_>) -> Result<(), Denial> {
         let command = crate::table::by_full_name(wish.command.as_bytes());
         let command = command.expect("surfaces name commands that there are");
@@ -140,7 +140,7 @@ impl User {
         })
     }
 
-    /// Whether a client of the user may be sent that, having asked for it once.
+    /// Whether the user may still receive a push message that it subscribed to.
     pub(crate) fn may_hear(&self, push: &Push) -> bool {
         match push {
             Push::Message { pattern: Some(pattern), .. } => self.may_use(Places::Patterns, pattern),
@@ -152,7 +152,7 @@ impl User {
         }
     }
 
-    /// Whether a command of the user that waits may still take what it waits for.
+    /// Whether the user may still run a blocked command.
     pub(crate) fn may_go_on(&self, blocked: &Blocked, database: u32) -> bool {
         let is_write = blocked.command.flags.contains(&crate::command::Flag::Write);
         self.may_run(blocked.command)
@@ -176,7 +176,7 @@ impl User {
             (None, "flushall") => return Err(Denial::Command(command.full_name())),
             _ => {}
         }
-        // Commands without keys may reveal the whole database; those of the connection do not.
+        // Data commands need database access even without keys; connection commands do not.
         if command.is_about_data() { self.enter(database) } else { Ok(()) }
     }
 
@@ -185,7 +185,7 @@ impl User {
     }
 }
 
-/// Whether a command that may read what it writes does not: `SET` without `GET`.
+/// Whether this is `SET` without `GET`, which needs no read permission.
 fn is_blind(command: &Command, args: &[&[u8]]) -> bool {
     let mut options = args.iter().skip(3);
     let reads = |word: &&[u8]| word.eq_ignore_ascii_case(b"get");
@@ -203,7 +203,7 @@ impl Denial {
         }
     }
 
-    /// Why, in one sentence with all names.
+    /// The detailed message, naming the user and the object.
     #[must_use]
     pub fn text(&self, user: &str) -> String {
         let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -224,7 +224,7 @@ impl Denial {
         }
     }
 
-    /// The kind of thing, and its name, as `ACL LOG` tells them.
+    /// The `reason` and `object` fields of `ACL LOG`.
     pub(crate) fn reason(&self) -> (&'static str, Vec<u8>) {
         match self {
             Self::Command(name) => ("command", name.clone().into_bytes()),

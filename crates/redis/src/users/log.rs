@@ -1,4 +1,4 @@
-//! What was denied lately, for `ACL LOG`: newest first, the same denial counted and not repeated.
+//! `ACL LOG`: recent denials, newest first. Repeated denials share one entry.
 //!
 //! Bound: a fixed number of entries; the oldest are dropped.
 
@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use causality::Millis;
 
 const ENTRIES_COUNT_MAX: usize = 128;
-/// A denial that comes again within this time is the same one.
+/// Equal denials within this time are merged.
 const SAME_MS: u64 = 60_000;
 
 /// One denial.
@@ -55,7 +55,6 @@ impl Log {
         self.entries.clear();
     }
 
-    /// The newest, at most so many.
     pub(crate) fn newest(&self, count: usize) -> Vec<Entry> {
         self.entries.iter().take(count).cloned().collect()
     }

@@ -1,7 +1,7 @@
 //! Permission checks on calls: every call made for a user passes here.
 //!
-//! Invariant: a call is checked as it will be carried out, with the keys, databases and operations
-//! that it names, so no form of a command bypasses the check.
+//! Invariant: the check uses a call's actual keys, databases and operations, so no command syntax
+//! can bypass it.
 
 use std::rc::Rc;
 
@@ -23,7 +23,7 @@ pub(crate) struct Rights {
     denials: Denials,
 }
 
-/// Where the denials of one command are noted, for `ACL LOG`.
+/// The context for logging one command's denials to `ACL LOG`.
 #[derive(Debug)]
 pub(crate) struct Denials {
     guard: Rc<Guard>,
@@ -38,13 +38,13 @@ impl Rights {
         Self { user, denials: Denials::of(session, now) }
     }
 
-    /// Lets calls pass that the user may make.
+    /// Checks calls against the user's permissions.
     pub(crate) fn admit(&self, calls: &[Call]) -> Result<(), Refusal> {
         let checked = calls.iter().try_for_each(|call| self.user.check_call(call));
         checked.map_err(|denial| self.refuse(&denial))
     }
 
-    /// Remembers a denial, and says it.
+    /// Logs a denial and returns its error.
     pub(crate) fn refuse(&self, denial: &Denial) -> Refusal {
         let user = self.denials.facts.user.borrow().clone().unwrap_or_default();
         self.denials.note(denial.reason(), user.clone());
@@ -84,7 +84,7 @@ impl User {
     /// Checks the keys and databases of a call.
     ///
     /// # Errors
-    /// Says what is not allowed.
+    /// A key or database is denied.
     pub fn check_call(&self, call: &Call) -> Result<(), Denial> {
         self.check_operation(call.keyspace, &call.key, &call.operation)
     }
@@ -117,7 +117,7 @@ impl User {
                     self.check_operation(part.keyspace, &part.key, &part.operation)
                 })
             }
-            // A reader's bookkeeping is written on its behalf.
+            // The internal writes of a stream read need only read permission.
             Operation::Stream(operation) if operation.awaited_clock().is_some() => {
                 self.check_operation(keyspace, key, &Operation::Get)
             }
@@ -129,7 +129,7 @@ impl User {
     }
 
     fn check_keyspace(&self, keyspace: Keyspace) -> Result<(), Denial> {
-        // Keyspace 0 is never a client's.
+        // Keyspace 0 is reserved for the system.
         match keyspace.0.checked_sub(1) {
             Some(number) => self.enter(number),
             None => Err(Denial::Database(0)),

@@ -15,10 +15,10 @@ use crate::table;
 /// How many rules, patterns and passwords one user may have, each.
 const RULES_COUNT_MAX: usize = 1024;
 
-/// Why a word changes nothing, as Redis says it.
+/// Why an ACL rule is invalid. The texts match Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum RuleError {
-    /// The word is none.
+    /// The rule is malformed.
     #[error("Syntax error")]
     Syntax,
     /// There is no such command or category.
@@ -36,35 +36,35 @@ pub enum RuleError {
          not have any effect. Try 'resetchannels' to start with an empty list of channels"
     )]
     AllChannels,
-    /// What should be the hash of a password is none.
+    /// The password hash is malformed.
     #[error(
         "The provided password hash must be exactly 64 characters and contain only lowercase \
          hexadecimal characters"
     )]
     Hash,
-    /// The password to be removed is none of the user's.
+    /// The user does not have the password to be removed.
     #[error("The password you are trying to remove from the user does not exist")]
     NoSuchPassword,
-    /// Several sets of permissions in one user.
+    /// Selectors are not supported.
     #[error("Selectors are not supported by this release of Starling")]
     Selector,
-    /// A user has room for so many.
+    /// The user has too many rules, patterns or passwords.
     #[error("A user can have no more rules, patterns or passwords")]
     TooMany,
 }
 
 impl User {
-    /// Applies one word. Passwords come in the driver's form, behind `#` and `!`.
+    /// Applies one rule. Passwords must already be hashed, and prefixed with `#` or `!`.
     ///
     /// # Errors
-    /// The word is wrong: the user is as it was.
+    /// The rule is invalid; the user is unchanged.
     pub fn apply(&mut self, word: &str) -> Result<(), RuleError> {
         if self.passwords.len().max(self.keys.len()).max(self.channels.len()) >= RULES_COUNT_MAX
             || self.commands.rules.len() >= RULES_COUNT_MAX
         {
             return Err(RuleError::TooMany);
         }
-        // Words are kept in one line, with spaces between them.
+        // Rules are stored separated by spaces, so they cannot contain any.
         let is_selector = word.starts_with('(');
         if !is_selector
             && word.contains(|symbol: char| symbol.is_whitespace() || symbol.is_control())
@@ -98,7 +98,7 @@ impl User {
         Ok(())
     }
 
-    /// Applies a word whose first characters say what it is.
+    /// Applies a rule that is identified by its prefix.
     fn apply_marked(&mut self, word: &str) -> Result<(), RuleError> {
         let mut symbols = word.chars();
         let mark = symbols.next().ok_or(RuleError::Syntax)?;
@@ -192,7 +192,7 @@ impl User {
         Ok(())
     }
 
-    /// Writes the words that make this user out of a new one.
+    /// Returns the rules that recreate this user.
     #[must_use]
     pub fn rules(&self) -> String {
         let mut words = vec![if self.is_on { "on" } else { "off" }.to_owned()];
@@ -238,10 +238,10 @@ impl User {
         std::iter::once(first).chain(rules).collect::<Vec<_>>().join(" ")
     }
 
-    /// Reads what [`Self::rules`] wrote.
+    /// Parses the output of [`Self::rules`].
     ///
     /// # Errors
-    /// A word is wrong, or from a release that knows more.
+    /// A rule is invalid, or from a newer release.
     pub fn parse(text: &str) -> Result<Self, RuleError> {
         let mut user = Self::default();
         text.split(' ').filter(|word| !word.is_empty()).try_for_each(|word| user.apply(word))?;
@@ -260,8 +260,7 @@ impl fmt::Display for KeyPattern {
     }
 }
 
-/// Whether this can be what is kept of a password: SHA-256 in hexadecimal digits, as Redis keeps
-/// it, or the driver's own form, which names its method.
+/// Whether this is a password hash: hexadecimal SHA-256 as in Redis, or the driver's PBKDF2 format.
 fn is_stored_form(stored: &str) -> bool {
     let is_digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
     let is_sha = stored.len() == 64 && stored.bytes().all(is_digit);

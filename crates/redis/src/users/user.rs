@@ -1,16 +1,16 @@
-//! One user: passwords, and the rules that say what it may do.
+//! One ACL user: passwords and permissions.
 
 use std::collections::BTreeSet;
 
 use crate::command::{Category, Command};
 
-/// What one user may do.
+/// An ACL user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct User {
     pub(super) is_on: bool,
-    /// Any password will do.
+    /// `nopass`: any password is accepted.
     pub(super) is_open: bool,
-    /// What the driver made of the passwords.
+    /// Password hashes.
     pub(super) passwords: Vec<String>,
     pub(super) commands: Commands,
     pub(super) keys: Vec<KeyPattern>,
@@ -18,7 +18,7 @@ pub struct User {
     pub(super) databases: Databases,
 }
 
-/// Which commands; later rules win over earlier ones.
+/// Command permissions; later rules override earlier ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Commands {
     /// Whether commands that no rule names are allowed.
@@ -26,7 +26,6 @@ pub(super) struct Commands {
     pub(super) rules: Vec<(Verdict, Target)>,
 }
 
-/// What a rule says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Allow,
@@ -41,7 +40,7 @@ pub(super) enum Target {
     Command(String),
 }
 
-/// Keys, and what may be done with them.
+/// A key pattern with its permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeyPattern {
     pub(super) may_read: bool,
@@ -49,7 +48,6 @@ pub(super) struct KeyPattern {
     pub(super) pattern: Vec<u8>,
 }
 
-/// Which databases.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Databases {
     #[default]
@@ -78,25 +76,25 @@ impl User {
         Self { is_open: false, passwords: vec![stored], ..Self::unbound() }
     }
 
-    /// Says whether the user may log in.
+    /// Returns whether the user may log in.
     #[must_use]
     pub const fn is_on(&self) -> bool {
         self.is_on
     }
 
-    /// Says whether the user may log in with any password, and without.
+    /// Returns whether the user is enabled and has `nopass`.
     #[must_use]
     pub const fn needs_no_password(&self) -> bool {
         self.is_on && self.is_open
     }
 
-    /// What the driver made of the passwords.
+    /// The password hashes.
     #[must_use]
     pub fn passwords(&self) -> &[String] {
         &self.passwords
     }
 
-    /// Whether nothing is forbidden, so that nothing need be looked at.
+    /// Whether the user has all permissions, so that checks can be skipped.
     pub(crate) fn is_unbound(&self) -> bool {
         self.commands.all
             && self.commands.rules.is_empty()

@@ -1,7 +1,7 @@
 //! Geohashes: 52 bits, longitude and latitude interleaved, as Redis keeps them in the scores of a
 //! sorted set.
 
-/// Where a place is, in degrees.
+/// Coordinates in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Place {
     pub(super) longitude: f64,
@@ -14,7 +14,7 @@ pub(super) const LATITUDE_MAX: f64 = 85.051_128_78;
 pub(super) const STEP_MAX: u32 = 26;
 
 const EARTH_RADIUS_METERS: f64 = 6_372_797.560_856;
-/// The digits of the usual text form.
+/// The geohash base-32 alphabet.
 const DIGITS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
 
 /// A cell of the grid that `step` bits of each coordinate make.
@@ -25,7 +25,7 @@ pub(super) struct Cell {
     pub(super) step: u32,
 }
 
-/// The ends of a cell, in degrees.
+/// A bounding box, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Area {
     pub(super) longitude: (f64, f64),
@@ -33,7 +33,7 @@ pub(super) struct Area {
 }
 
 impl Cell {
-    /// Returns the cell of a place.
+    /// Returns the cell that contains a point.
     pub(super) fn of(place: Place, step: u32) -> Self {
         Self::within(place, step, LATITUDE_MAX)
     }
@@ -49,7 +49,7 @@ impl Cell {
         Self { column, row: index(place.latitude, latitude_max), step }
     }
 
-    /// Returns the cell that a score of 52 bits names.
+    /// Decodes a 52-bit score.
     pub(super) fn of_score(score: f64) -> Self {
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "52 bits")]
         let bits = score as u64;
@@ -71,7 +71,7 @@ impl Cell {
         Area { longitude, latitude: ends(self.row, LATITUDE_MAX) }
     }
 
-    /// Returns the middle of the cell.
+    /// Returns the center of the cell.
     pub(super) fn place(self) -> Place {
         let Area { longitude, latitude } = self.area();
         let middle = |(least, most): (f64, f64), max: f64| ((least + most) / 2.0).clamp(-max, max);
@@ -79,7 +79,7 @@ impl Cell {
         Place { longitude, latitude: middle(latitude, LATITUDE_MAX) }
     }
 
-    /// Returns the cell so many columns east and rows north, around the edges.
+    /// Returns the cell at an offset, wrapping around at the edges.
     pub(super) const fn beside(self, east: i32, north: i32) -> Self {
         let mask = (1u32 << self.step) - 1;
         let column = self.column.wrapping_add_signed(east) & mask;
@@ -87,7 +87,7 @@ impl Cell {
     }
 }
 
-/// Returns the usual text form of a place: eleven digits, of which the last is always 0.
+/// Returns the standard geohash string: 11 characters, of which the last is always 0.
 pub(super) fn text(place: Place) -> [u8; 11] {
     let bits = Cell::within(place, STEP_MAX, 90.0).bits();
     let mut text = [DIGITS[0]; 11];
@@ -97,7 +97,7 @@ pub(super) fn text(place: Place) -> [u8; 11] {
     text
 }
 
-/// Returns meters between two places.
+/// Returns the haversine distance in meters.
 pub(super) fn distance(from: Place, to: Place) -> f64 {
     let (from_longitude, to_longitude) = (from.longitude.to_radians(), to.longitude.to_radians());
     let v = ((to_longitude - from_longitude) / 2.0).sin();

@@ -46,7 +46,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(georadiusbymember_ro),
 ];
 
-/// Where the middle is.
+/// The center of the search.
 #[derive(Clone, Debug)]
 enum Middle {
     At(Place),
@@ -60,7 +60,7 @@ enum Stored {
     Distances,
 }
 
-/// Which words a command knows.
+/// The command variant, which determines the valid options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Dialect {
     Search,
@@ -77,12 +77,12 @@ struct Details {
     place: bool,
 }
 
-/// A search as it was typed.
+/// A parsed search.
 #[derive(Clone, Debug, Default)]
 struct Search {
     middle: Option<Middle>,
     shape: Option<Shape>,
-    /// Meters of the unit that distances are told in.
+    /// The length of the reply's distance unit, in meters.
     unit: f64,
     order: Option<Order>,
     count: usize,
@@ -172,7 +172,6 @@ impl Search {
         Ok(self)
     }
 
-    /// Reads the options.
     fn parse(mut self, mut words: &[&[u8]], dialect: Dialect, name: &str) -> Result<Self, Refusal> {
         while let [word, rest @ ..] = words {
             words = match () {
@@ -206,7 +205,7 @@ impl Search {
         self.check(dialect, name)
     }
 
-    /// Reads an option with arguments, then the others.
+    /// Parses an option with arguments, then the others.
     fn parse_more(
         mut self,
         words: &[&[u8]],
@@ -286,13 +285,13 @@ impl Search {
             return Err(Refusal::text("ERR the ANY argument requires COUNT argument"));
         }
         if self.count > 0 && self.order.is_none() && !self.is_any {
-            // The nearest ones are meant.
+            // `COUNT` without `ANY` returns the nearest members.
             self.order = Some(Order::Rising);
         }
         Ok(self)
     }
 
-    /// Asks for what lies around the middle, and answers or stores what lies within the shape.
+    /// Reads the cells around the center, then returns or stores the members within the shape.
     fn around(self, key: Vec<u8>, middle: Place) -> Result<Next, Refusal> {
         let shape = self.shape.ok_or_else(misfit)?;
         let ranges = shape.ranges(middle).into_iter();
@@ -399,7 +398,7 @@ fn start(turn: &Turn<'_, '_>, key: &[u8], search: Search) -> Result<Step, Refusa
 }
 
 impl Search {
-    /// There is no such key.
+    /// Completes a search whose key does not exist.
     fn nothing(self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
         match self.target {
             Some((target, _)) => Ok(replace(target, [])),

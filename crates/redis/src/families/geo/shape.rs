@@ -13,7 +13,7 @@ pub(super) enum Shape {
 }
 
 impl Shape {
-    /// Returns how far a place is from the middle, if it lies within.
+    /// Returns a point's distance from the center, if it lies within the shape.
     pub(super) fn distance(self, middle: Place, place: Place) -> Option<f64> {
         match self {
             Self::Circle { radius } => {
@@ -29,8 +29,7 @@ impl Shape {
         }
     }
 
-    /// Returns the least and greatest score of each cell that may hold something, the middle one
-    /// first and the others in the order in which Redis looks at them.
+    /// Returns the score range of each candidate cell, in the order in which Redis searches them.
     pub(super) fn ranges(self, middle: Place) -> Vec<(u64, u64)> {
         let bounds = self.bounds(middle);
         let mut step = self.step(middle.latitude);
@@ -54,7 +53,7 @@ impl Shape {
         cells.into_iter().map(range).collect()
     }
 
-    /// The angles within which the shape lies.
+    /// The bounding box of the shape.
     fn bounds(self, middle: Place) -> Area {
         let (width, height) = match self {
             Self::Circle { radius } => (radius, radius),
@@ -90,7 +89,7 @@ impl Shape {
     }
 }
 
-/// The middle, north, south, east, west, and the corners.
+/// The center, north, south, east, west, and the corners.
 const NEIGHBOURS: [(i32, i32); 9] =
     [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
@@ -102,7 +101,7 @@ fn covers(cell: Cell, bounds: Area) -> bool {
         && cell.beside(-1, 0).area().longitude.0 <= bounds.longitude.0
 }
 
-/// Whether a neighbour lies on a side to which the middle cell reaches far enough by itself.
+/// Whether a neighbour can be skipped because the center cell covers the bounds on that side.
 fn is_useless(area: Area, bounds: Area, (east, north): (i32, i32)) -> bool {
     (north < 0 && area.latitude.0 < bounds.latitude.0)
         || (north > 0 && area.latitude.1 > bounds.latitude.1)

@@ -1,4 +1,4 @@
-//! Elements taken from whichever list has some, or moved from one list to another.
+//! `LMPOP`, `LMOVE`, `RPOPLPUSH`: list commands on several keys.
 
 use std::collections::VecDeque;
 
@@ -39,7 +39,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(rpoplpush),
 ];
 
-/// What `LMPOP` has still to try.
+/// The keys that `LMPOP` has not tried yet.
 struct Attempts {
     keys: VecDeque<Vec<u8>>,
     end: ListEnd,
@@ -112,7 +112,7 @@ fn rpoplpush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     start(turn, (source, ListEnd::Back), (target, ListEnd::Front), None)
 }
 
-/// An end of the list of a key.
+/// A key and one end of its list.
 pub(crate) type Place<'a> = (&'a [u8], ListEnd);
 
 /// From where an element is moved, and to where.
@@ -127,8 +127,8 @@ struct Move {
     blocking: Option<Blocking>,
 }
 
-/// Within one list an element moves at once. Between two, both are looked at, the element is taken,
-/// and pushed; if it cannot be pushed it is put back.
+/// A move within one list is one operation. Between two lists it checks both types, pops, and
+/// pushes; if the push fails, the element is put back.
 pub(crate) fn start(
     turn: &Turn<'_, '_>,
     (source, from): Place<'_>,
@@ -174,7 +174,7 @@ impl Move {
         Next::Ask(asked, then)
     }
 
-    /// There is no element: the command waits for one, or says so.
+    /// Handles an empty source: blocks, or replies with null.
     fn find_nothing(self, writer: &mut Writer<'_>) -> Next {
         let Some(blocking) = self.blocking.clone() else {
             writer.null();

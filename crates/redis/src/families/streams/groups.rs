@@ -1,4 +1,4 @@
-//! Consumer groups: `XGROUP`, and what is done with pending entries.
+//! Consumer groups: `XGROUP`, `XACK`, `XCLAIM`, `XAUTOCLAIM`.
 
 use api::streams::{
     Claim, Claimed, Consumer, Deliveries, GroupStart, StreamId, StreamOperation, StreamOutcome,
@@ -20,7 +20,7 @@ use crate::refusal::Refusal;
 use crate::rounds::misfit;
 use crate::turn::{Turn, is_word, parse_integer};
 
-/// How many entries `XAUTOCLAIM` claims unless it is told, and the most that Redis takes.
+/// The default and maximum `COUNT` of `XAUTOCLAIM`.
 const CLAIMED_COUNT: u64 = 100;
 const CLAIMED_COUNT_MAX: i64 = i64::MAX / 16;
 
@@ -109,7 +109,7 @@ fn xack(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.call(turn.args[1], StreamOperation::Acknowledge { group, ids }.into(), Assembly::Sum)
 }
 
-/// Reads a number of `XCLAIM` or `XAUTOCLAIM`; a negative one counts as none.
+/// Parses a numeric option of `XCLAIM` or `XAUTOCLAIM`; `None` if it is negative.
 fn parse_option(turn: &Turn<'_, '_>, what: &str, text: &[u8]) -> Result<Option<u64>, Refusal> {
     let invalid = || {
         let name = turn.command.name.to_ascii_uppercase();
@@ -118,7 +118,7 @@ fn parse_option(turn: &Turn<'_, '_>, what: &str, text: &[u8]) -> Result<Option<u
     Ok(u64::try_from(resp::parse_integer(text).ok_or_else(invalid)?).ok())
 }
 
-/// The claim that the first arguments of both commands state.
+/// Parses the leading arguments that `XCLAIM` and `XAUTOCLAIM` share.
 fn parse_claim(turn: &Turn<'_, '_>) -> Result<Claim, Refusal> {
     Ok(Claim {
         by: consumer(&turn.args[2..]),

@@ -18,7 +18,7 @@ use crate::refusal::Refusal;
 use crate::rounds::{Then, misfit};
 use crate::turn::{Turn, is_word, parse_integer};
 
-/// How many entries `XINFO STREAM FULL` lists unless it is told.
+/// The default `COUNT` of `XINFO STREAM FULL`.
 const LISTED_COUNT: u64 = 10;
 
 const fn of_info(name: &'static str, arity: i32, summary: &'static str) -> Command {
@@ -208,7 +208,7 @@ fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
 
 fn write_figures(info: &StreamInfo, writer: &mut Writer<'_>) {
     write_count(info.length, field("length", writer));
-    // There is no such tree here; clients are told about what Redis would have.
+    // There is no radix tree here; these numbers estimate what Redis would report.
     let blocks_count = info.length.div_ceil(super::STEP);
     write_count(blocks_count, field("radix-tree-keys", writer));
     write_count(blocks_count + 1, field("radix-tree-nodes", writer));

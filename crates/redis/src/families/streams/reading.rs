@@ -1,13 +1,13 @@
 //! `XREAD` and `XREADGROUP`: the next entries of several streams, or a wait for them.
 //!
-//! `XREAD` gives an entry only when none with a lower id can follow. Where the primary cannot tell
-//! that by itself, it takes three rounds:
+//! `XREAD` returns an entry only when none with a lower id can follow. If the primary cannot
+//! determine that alone, the read takes three rounds:
 //!
 //! ```text
 //! read -> a fence at the primary of each datacenter -> read up to the lowest fence
 //! ```
 //!
-//! When a fence fails, the reader gets what the first round found, and tries again by itself.
+//! If a fence fails, the client gets the result of the first round.
 
 use api::streams::{
     Consumer, Entry, Fences, ReadFrom, StreamError, StreamOperation, StreamOutcome, StreamReads,
@@ -26,7 +26,7 @@ use crate::refusal::Refusal;
 use crate::rounds::{Asker, Next, Then};
 use crate::turn::{Turn, is_word, parse_integer};
 
-/// The most entries of a stream in one answer, whatever the count: a reader asks again.
+/// The limit on entries per stream in one reply, regardless of `COUNT`.
 const LIMIT_MAX: u64 = 100_000;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -42,7 +42,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(read),
 ];
 
-/// A read of several streams, through its rounds and its waits.
+/// The state of a read across its rounds and retries.
 struct Reading {
     asker: Asker,
     sources: Vec<Source>,
@@ -56,16 +56,16 @@ struct Reading {
 
 struct Source {
     key: Vec<u8>,
-    /// For a group, the end stands for what it has not delivered.
+    /// For a group, `End` means `>`: the entries not yet delivered.
     from: ReadFrom,
-    /// What it answers, if it has a part in the reply.
+    /// `None` if the stream is left out of the reply.
     entries: Option<Vec<Entry>>,
     fences: Option<Fences>,
 }
 
 fn read(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let asker = turn.asker();
-    // A transaction or a script is one moment, and cannot wait for other nodes.
+    // An atomic transaction or script cannot wait for other nodes.
     let reads = if turn.session.is_atomic { StreamReads::Fast } else { asker.consistency.streams };
     let mut reading = Reading {
         asker,
@@ -96,7 +96,7 @@ fn read(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 impl Reading {
-    /// Reads the options; returns the keys and ids behind them.
+    /// Parses the options; returns the keys and ids after `STREAMS`.
     fn take_options<'t>(&mut self, turn: &Turn<'t, '_>) -> Result<&'t [&'t [u8]], Refusal> {
         let for_groups = |option: &str| match turn.command.name {
             "xreadgroup" => Ok(()),
@@ -150,7 +150,7 @@ impl Reading {
         }
     }
 
-    /// Nothing is taken from one stream when another lacks the group.
+    /// Checks that every stream has the group before anything is delivered.
     fn check_groups(self) -> Next {
         let Some(by) = self.consumer.as_ref().filter(|_| self.sources.len() > 1) else {
             return self.read();
@@ -165,7 +165,7 @@ impl Reading {
         let asked = asked.collect();
         let then = Then::go_any(move |outcomes, writer| {
             self.sources.iter_mut().zip(outcomes).for_each(|(source, found)| source.take(found));
-            // What a group has delivered reaches its consumer, whatever became of other streams.
+            // Entries marked as delivered must be returned, even if another stream failed.
             if self.consumer.is_none() || self.sources.iter().all(|one| one.entries.is_none()) {
                 self.check(outcomes)?;
             }
@@ -185,7 +185,7 @@ impl Reading {
         }
     }
 
-    /// Refuses with the first failure. A key that is waited for may have another type meanwhile.
+    /// Returns the first failure. A blocked `XREAD` ignores a key that has changed its type.
     fn check(&self, outcomes: &[Outcome]) -> Result<(), Refusal> {
         for (source, outcome) in self.sources.iter().zip(outcomes) {
             let Outcome::Failed(error) = outcome else { continue };
@@ -281,7 +281,7 @@ impl Source {
                 (self.from, self.fences) = (ReadFrom::After(*after), fences.clone());
                 self.entries = (!entries.is_empty()).then(|| entries.clone());
             }
-            // The history of a consumer is answered also when it is empty.
+            // A consumer's history is returned even when it is empty.
             Some(StreamOutcome::Entries(entries))
                 if !entries.is_empty() || self.from != ReadFrom::End =>
             {
@@ -292,7 +292,7 @@ impl Source {
     }
 }
 
-/// The watermark that fences come to; nothing when one of them failed.
+/// Combines the watermarks of all fences; `None` if one failed.
 fn watermark_of(fenced: &[Outcome]) -> Option<Watermark> {
     let mut each = fenced.iter().map(|outcome| match of_stream(outcome) {
         Some(StreamOutcome::Fenced(watermark)) => Some(watermark),

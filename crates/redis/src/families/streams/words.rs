@@ -8,7 +8,7 @@ use crate::refusal::Refusal;
 use crate::rounds::{Then, misfit};
 use crate::turn::parse_integer;
 
-/// Reads an id, of which the sequence number may be left out.
+/// Parses an id; the sequence number is optional.
 pub(super) fn parse_id(text: &[u8]) -> Result<StreamId, Refusal> {
     parse_partial(text, 0)
 }
@@ -26,7 +26,7 @@ fn parse_partial(text: &[u8], sequence: u64) -> Result<StreamId, Refusal> {
     id.map(|(millis, sequence)| StreamId { millis, sequence }).ok_or(invalid)
 }
 
-/// Reads an id, `-` or `+`.
+/// Parses an id, `-` or `+`.
 pub(super) fn parse_bound(text: &[u8], sequence: u64) -> Result<StreamId, Refusal> {
     match text {
         b"-" => Ok(StreamId::ZERO),
@@ -35,7 +35,7 @@ pub(super) fn parse_bound(text: &[u8], sequence: u64) -> Result<StreamId, Refusa
     }
 }
 
-/// Reads two bounds, each of which `(` excludes.
+/// Parses two bounds; a `(` prefix makes one exclusive.
 pub(super) fn parse_range(first: &[u8], last: &[u8]) -> Result<IdRange, Refusal> {
     let first = match first.strip_prefix(b"(") {
         Some(id) => parse_id(id)?.next(),
@@ -57,14 +57,14 @@ pub(super) fn of_stream(outcome: &Outcome) -> Option<&StreamOutcome> {
     if let Outcome::Stream(outcome) = outcome { Some(outcome) } else { None }
 }
 
-/// What a command says when there is no stream, and when there is no group.
+/// A command's errors for a missing stream and a missing group.
 pub(super) struct Missing {
     stream: Refusal,
     group: Refusal,
 }
 
 impl Missing {
-    /// The same for both.
+    /// Uses one error for both cases.
     pub(super) fn either(key: &[u8], group: &[u8], suffix: &str) -> Self {
         let parts = [b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"];
         let group = Refusal::quoting("", &parts.concat(), suffix);
@@ -76,7 +76,7 @@ impl Missing {
         Self { stream: Refusal::text(stream), group: Refusal::owned(parts.concat()) }
     }
 
-    /// For a client that has waited.
+    /// The errors for a client that was blocked.
     pub(super) const fn meanwhile() -> Self {
         let group = "NOGROUP the consumer group this client was blocked on no longer exists";
         let stream = Refusal::text("UNBLOCKED the stream key no longer exists");
@@ -91,7 +91,7 @@ impl Missing {
         }
     }
 
-    /// Answers a failure in these words, and anything else with `write`.
+    /// Replies with these errors on failure, and with `write` otherwise.
     pub(super) fn or(
         self,
         write: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal> + 'static,

@@ -1,5 +1,5 @@
-//! Unions, intersections and differences of sorted sets, gathered from wherever their owners are.
-//! A set takes part as a sorted set with a score of one for each member.
+//! Unions, intersections and differences of sorted sets, which may be in different shards. A plain
+//! set counts as a sorted set whose scores are all 1.
 
 use std::collections::BTreeMap;
 
@@ -15,12 +15,12 @@ use crate::refusal::Refusal;
 use crate::rounds::{Asked, Then, misfit};
 use crate::turn::{KeysAndRest, Turn, counted_keys, is_word, parse_float};
 
-/// A row of the commands that answer what they find.
+/// A row of the commands that return their result.
 const fn answering(command: Command) -> Command {
     command.flags(READ).keys(Keys::counted(1, &["RO", "access"]))
 }
 
-/// A row of the commands that store what they find.
+/// A row of the commands that store their result.
 const fn storing(command: Command) -> Command {
     command.flags(GROW).key(&["OW", "update"]).keys(Keys::counted(2, &["RO", "access"]))
 }
@@ -59,7 +59,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(zdiffstore),
 ];
 
-/// What is made of several sorted sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Algebra {
     Union,
@@ -67,7 +66,7 @@ enum Algebra {
     Difference,
 }
 
-/// What becomes of the scores of one member.
+/// The `AGGREGATE` option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Aggregate {
     Sum,
@@ -75,7 +74,7 @@ enum Aggregate {
     Max,
 }
 
-/// A command as it was typed.
+/// A parsed command.
 struct Plan {
     algebra: Algebra,
     weights: Vec<f64>,
@@ -96,13 +95,13 @@ impl Aggregate {
     }
 }
 
-/// Opposite infinities, and zero times infinity, come to zero.
+/// Maps NaN (from opposite infinities, or zero times infinity) to 0.
 const fn number(value: f64) -> f64 {
     if value.is_nan() { 0.0 } else { value }
 }
 
 impl Plan {
-    /// Reads the options behind the keys.
+    /// Parses the options after the keys.
     fn parse(
         algebra: Algebra,
         keys_count: usize,
@@ -140,7 +139,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Combines what was gathered, in the order of (score, member).
+    /// Combines the inputs, sorted by score and member.
     fn combine(&self, outcomes: &[Outcome]) -> Result<Members, Refusal> {
         let mut result: Option<BTreeMap<&[u8], f64>> = None;
         let mut inputs = Vec::new();
@@ -153,7 +152,7 @@ impl Plan {
             inputs.sort_by_key(|(members, _)| members.len());
         }
         for (members, weight) in inputs {
-            // Its intersection aggregates zero times infinity before it makes a number of it.
+            // Redis's intersection aggregates a NaN product before mapping it to 0.
             let is_raw = self.algebra == Algebra::Intersection && result.is_some();
             let weighed = |(_, score): &(Vec<u8>, Score)| {
                 if is_raw { score.get() * weight } else { number(score.get() * weight) }
@@ -214,7 +213,7 @@ fn parse_aggregate(word: &[u8]) -> Result<Aggregate, Refusal> {
     }
 }
 
-/// Reads the keys, and returns what is behind them.
+/// Splits the keys from the remaining arguments.
 fn keys_of<'a>(turn: &Turn<'_, '_>, args: &'a [&'a [u8]]) -> Result<KeysAndRest<'a>, Refusal> {
     let name = turn.command.name;
     let least = format!("ERR at least 1 input key is needed for '{name}' command");

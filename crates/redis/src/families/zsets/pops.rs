@@ -1,4 +1,4 @@
-//! Members of sorted sets taken from an end, or at random.
+//! `ZPOPMIN`, `ZPOPMAX`, `ZMPOP`, `ZRANDMEMBER`.
 
 use std::collections::VecDeque;
 
@@ -71,7 +71,7 @@ fn write_one(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusa
     Ok(())
 }
 
-/// What `ZMPOP` has still to try.
+/// The keys that `ZMPOP` has not tried yet.
 struct Attempts {
     keys: VecDeque<Vec<u8>>,
     order: Order,
@@ -97,7 +97,7 @@ fn zmpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     turn.ask(asked, then)
 }
 
-/// Reads the count of a pop.
+/// Parses the count of a pop.
 pub(crate) fn parse_positive(text: &[u8]) -> Result<u64, Refusal> {
     let count = resp::parse_integer(text).and_then(|count| u64::try_from(count).ok());
     let count = count.filter(|count| *count > 0);
@@ -162,7 +162,7 @@ fn zrandmember(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     ask(turn, key, ZsetOperation::Pick { pick: Pick { amount, seed } }, write_scored(shown))
 }
 
-/// Refuses so many pairs that their items could not be counted.
+/// Rejects a count that would overflow when doubled for a reply of pairs.
 pub(crate) fn check_doubled(amount: Amount) -> Result<(), Refusal> {
     let (Amount::Distinct(count) | Amount::Repeated(count)) = amount;
     let fits = count <= i64::MAX.unsigned_abs() / 2;

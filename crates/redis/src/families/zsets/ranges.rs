@@ -11,7 +11,7 @@ use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
 use crate::turn::{Turn, is_word, parse_float_leniently, parse_integer};
 
-/// A row of the commands that answer a range.
+/// A row of the commands that return a range.
 const fn answering(command: Command) -> Command {
     command.flags(READ).key(&["RO", "access"])
 }
@@ -105,7 +105,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(zrangestore),
 ];
 
-/// What the two ends of a range are.
+/// The type of a range's bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum By {
     Rank,
@@ -113,7 +113,7 @@ enum By {
     Lex,
 }
 
-/// What a command says about its range beyond the two ends.
+/// The options of a range command.
 #[derive(Clone, Copy, Debug)]
 struct Options {
     by: Option<By>,
@@ -123,12 +123,12 @@ struct Options {
     limit: i64,
 }
 
-/// What a command leaves open to its arguments.
+/// The defaults for `ZRANGE`, whose arguments choose the bound type and the order.
 const OPEN: Options =
     Options { by: None, order: None, shown: Shown::Members, offset: 0, limit: -1 };
 
 impl Options {
-    /// Reads options; what is stored has no scores to be answered.
+    /// Parses the options. `WITHSCORES` is invalid when the result is stored.
     fn parse(mut self, mut words: &[&[u8]], to_be: Use) -> Result<Self, Refusal> {
         while let [word, rest @ ..] = words {
             words = rest;
@@ -167,7 +167,7 @@ impl Options {
         Ok(self)
     }
 
-    /// Reads the two ends, which come in the order of the answer.
+    /// Parses the bounds, which are given in reply order.
     fn range(self, first: &[u8], last: &[u8]) -> Result<ZsetOperation, Refusal> {
         let order = self.order.unwrap_or(Order::Rising);
         let by = self.by.unwrap_or(By::Rank);
@@ -178,7 +178,7 @@ impl Options {
         let range = parse_range(by, least, greatest)?;
         let limit = match u64::try_from(self.offset) {
             Ok(_) => u64::try_from(self.limit).unwrap_or(u64::MAX),
-            // Redis passes over members until there are none.
+            // As in Redis, a negative offset gives an empty result.
             Err(_) => 0,
         };
         let skip = u64::try_from(self.offset).unwrap_or(0);
@@ -275,7 +275,7 @@ fn zrangestore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     ask(turn, source, options.range(first, last)?, then)
 }
 
-/// Asks for the sorted set to be written, and answers its size.
+/// Overwrites `target` with the members, and replies with their count.
 pub(crate) fn replace(
     target: Vec<u8>,
     members: impl IntoIterator<Item = (Score, Vec<u8>)>,
