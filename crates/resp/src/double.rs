@@ -9,8 +9,6 @@ use std::fmt::{self, Write as _};
 const WHOLE_MAX: f64 = 4_611_686_018_427_387_904.0;
 /// The most significant digits that a double needs.
 const DIGITS_COUNT_MAX: usize = 17;
-/// Decimals that a plain double shows at most.
-const PLAIN_DECIMALS_COUNT_MAX: usize = 17;
 
 /// A double as text, on the stack.
 ///
@@ -54,39 +52,6 @@ impl DoubleText {
     pub fn as_str(&self) -> &str {
         str::from_utf8(self.as_bytes()).expect("only ASCII is ever pushed")
     }
-}
-
-/// Appends a double without an exponent and with at most 17 decimals, as `INCRBYFLOAT` answers.
-///
-/// Redis computes these in 80 bits where the machine has them, and prints more digits of very
-/// large numbers than a double holds; we print the shortest digits that read back, then zeros.
-pub fn append_plain_double(out: &mut Vec<u8>, value: f64) {
-    if let Some(word) = special(value) {
-        return out.extend_from_slice(word.as_bytes());
-    }
-    let start = out.len();
-    put(out, format_args!("{value}"));
-    let decimals = match out[start..].iter().position(|&byte| byte == b'.') {
-        Some(point) => out.len() - start - point - 1,
-        None => 0,
-    };
-    if decimals > PLAIN_DECIMALS_COUNT_MAX {
-        out.truncate(start);
-        put(out, format_args!("{value:.PLAIN_DECIMALS_COUNT_MAX$}"));
-        let zeros = out[start..].iter().rev().take_while(|&&byte| byte == b'0').count();
-        out.truncate(out.len() - zeros);
-        if out.ends_with(b".") {
-            out.pop();
-        }
-    }
-    if &out[start..] == b"-0" {
-        out.remove(start);
-    }
-}
-
-fn put(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
-    use std::io::Write as _;
-    out.write_fmt(text).expect("writing to memory cannot fail");
 }
 
 fn special(value: f64) -> Option<&'static str> {

@@ -20,7 +20,7 @@ mod reply;
 mod request;
 mod writer;
 
-pub use double::{DoubleText, append_plain_double};
+pub use double::DoubleText;
 pub use encode::encode_command;
 pub use limits::{Limits, ReplyLimits, Trust};
 pub use number::parse_integer;

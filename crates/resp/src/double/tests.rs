@@ -6,12 +6,6 @@ fn text(value: f64) -> String {
     DoubleText::new(value).as_str().to_owned()
 }
 
-fn plain(value: f64) -> String {
-    let mut out = b"before".to_vec();
-    append_plain_double(&mut out, value);
-    String::from_utf8(out).unwrap().strip_prefix("before").unwrap().to_owned()
-}
-
 #[test]
 fn scores_are_spelled_as_in_redis() {
     for (value, expected) in [
@@ -52,40 +46,6 @@ fn scores_are_spelled_as_in_redis() {
     ] {
         assert_eq!(text(value), expected, "{value:e}");
     }
-}
-
-/// Answers of redis-server 7.0.15 to `INCRBYFLOAT` from zero; the last line is 10.5 and 0.1.
-#[test]
-fn increments_are_spelled_as_in_redis() {
-    for (value, expected) in [
-        (3.0, "3"),
-        (3.1, "3.1"),
-        (0.1, "0.1"),
-        (1e16, "10000000000000000"),
-        (1e17, "100000000000000000"),
-        (1e20, "100000000000000000000"),
-        (1e21, "1000000000000000000000"),
-        (1e-5, "0.00001"),
-        (1e-7, "0.0000001"),
-        (-0.0, "0"),
-        (4_503_599_627_370_497.0, "4503599627370497"),
-        (0.0001, "0.0001"),
-        (5e-324, "0"),
-        (-5e-324, "0"),
-        (10.5 + 0.1, "10.6"),
-    ] {
-        assert_eq!(plain(value), expected, "{value:e}");
-    }
-}
-
-#[test]
-fn increments_show_no_exponent_and_few_decimals() {
-    assert_eq!(plain(1e-17), "0.00000000000000001");
-    assert_eq!(plain(-1e-18), "0");
-    assert_eq!(plain(1.5e-17), "0.00000000000000002");
-    assert_eq!(plain(f64::INFINITY), "inf");
-    assert_eq!(plain(f64::NAN), "nan");
-    assert_eq!(plain(1.5e300).len(), 301);
 }
 
 #[test]
