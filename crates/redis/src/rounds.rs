@@ -15,8 +15,9 @@ use resp::{Protocol, Writer};
 
 use crate::Step;
 use crate::assembly::{Assembly, MISFIT, write_failure};
-use crate::command::Command;
+use crate::command::{Command, Flag};
 use crate::hub::{Awaited, Unblocking};
+use crate::meter::Named;
 use crate::refusal::Refusal;
 use crate::users::Rights;
 
@@ -133,8 +134,8 @@ impl Blocked {
     /// Retries the command.
     pub fn retry(self) -> Step {
         let Self { wait, asker, command, protocol, is_silent } = self;
-        match crate::go_on((wait.again)(), asker, command, protocol) {
-            Ok(step) if is_silent => crate::silenced(step),
+        match go_on((wait.again)(), asker, command, protocol) {
+            Ok(step) if is_silent => silenced(step),
             Ok(step) => step,
             Err(_) => unreachable!("it has asked the same before"),
         }
@@ -302,5 +303,111 @@ impl fmt::Debug for Then {
             Self::Go(..) => f.write_str("Go"),
             Self::Act(..) => f.write_str("Act"),
         }
+    }
+}
+
+/// A command whose calls are in flight.
+#[derive(Debug)]
+#[must_use = "the client waits for its reply"]
+pub struct Pending {
+    pub(crate) then: Then,
+    pub(crate) asker: Asker,
+    pub(crate) command: &'static Command,
+    pub(crate) protocol: Protocol,
+    /// The client wants no reply.
+    pub(crate) is_silent: bool,
+}
+
+impl Pending {
+    /// Returns whether the reply follows these calls. If not, another round may follow, and later
+    /// commands of the connection must wait.
+    #[must_use]
+    pub const fn is_last_round(&self) -> bool {
+        self.then.is_last()
+    }
+
+    /// Returns whether to close the connection instead of replying: a blocking write has lost its
+    /// primary, so its result is unknown. Many queue workers exit on an error reply, but reconnect
+    /// after a closed connection.
+    #[must_use]
+    pub fn is_lost(&self, outcomes: &[Outcome]) -> bool {
+        matches!(outcomes, [Outcome::Failed(CallError::Unanswered)])
+            && [Flag::Blocking, Flag::Write].iter().all(|flag| self.command.flags.contains(flag))
+    }
+
+    /// Returns the command's table row.
+    #[must_use]
+    pub const fn command(&self) -> Named {
+        Named(self.command)
+    }
+
+    fn ask(self, asked: Asked) -> Result<Step, Refusal> {
+        let is_turn_only = matches!(self.then, Then::Act(_));
+        assert!(is_turn_only || !asked.is_empty(), "a command that asks nothing is answered");
+        let calls = asked.into_iter().map(|(key, operation)| self.asker.call(key, operation));
+        let calls = calls.collect::<Result<Vec<_>, _>>()?;
+        self.make(calls)
+    }
+
+    /// Checks the calls against the user's permissions.
+    fn make(self, calls: Vec<Call>) -> Result<Step, Refusal> {
+        if let Some(rights) = &self.asker.rights {
+            rights.admit(&calls)?;
+        }
+        Ok(Step::Calls { calls, pending: self })
+    }
+}
+
+/// Continues a command with the outcomes of its calls, in call order: writes its reply, or returns
+/// the next step.
+pub fn finish(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
+    if !pending.is_silent {
+        return settle(pending, outcomes, writer);
+    }
+    let mut unread = Vec::new();
+    silenced(settle(pending, outcomes, &mut Writer::new(&mut unread, writer.protocol())))
+}
+
+fn settle(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
+    let Pending { then, asker, command, protocol, .. } = pending;
+    writer.set_protocol(protocol);
+    let next = then.take(outcomes, writer);
+    let step = next.and_then(|next| go_on(next, asker, command, protocol));
+    step.unwrap_or_else(|refusal| {
+        refusal.write(&command.full_name(), writer);
+        Step::Reply
+    })
+}
+
+/// Converts a handler's result into a step for the driver.
+pub(crate) fn go_on(
+    next: Next,
+    asker: Asker,
+    command: &'static Command,
+    protocol: Protocol,
+) -> Result<Step, Refusal> {
+    match next {
+        Next::Answered => Ok(Step::Reply),
+        Next::Ask(asked, then) => {
+            Pending { then, asker, command, protocol, is_silent: false }.ask(asked)
+        }
+        Next::Call(calls, then) => {
+            assert!(!calls.is_empty(), "a command that asks nothing is answered at once");
+            Pending { then, asker, command, protocol, is_silent: false }.make(calls)
+        }
+        Next::Wait(wait) => {
+            Ok(Step::Wait(Blocked { wait, asker, command, protocol, is_silent: false }))
+        }
+    }
+}
+
+/// Marks a step so that its eventual reply is discarded.
+pub(crate) fn silenced(step: Step) -> Step {
+    match step {
+        Step::Calls { calls, pending } => {
+            Step::Calls { calls, pending: Pending { is_silent: true, ..pending } }
+        }
+        Step::Wait(blocked) => Step::Wait(Blocked { is_silent: true, ..blocked }),
+        step => step,
     }
 }

@@ -102,7 +102,7 @@ impl<'t> Turn<'t, '_> {
     /// Starts the command's first round.
     pub(crate) fn go_on(&self, next: Next) -> Result<Step, Refusal> {
         let (asker, protocol) = (self.asker(), self.session.protocol);
-        crate::go_on(next, asker, self.command, protocol)
+        crate::rounds::go_on(next, asker, self.command, protocol)
     }
 
     pub(crate) fn asker(&self) -> Asker {

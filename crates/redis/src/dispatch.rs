@@ -1,0 +1,177 @@
+//! Starts a command: table lookup, permission checks, queueing in a transaction, and the handler.
+
+use std::rc::Rc;
+
+use resp::Writer;
+
+use crate::command::{Command, Flag, Group};
+use crate::families::{observing, pubsub, tracking, transactions};
+use crate::refusal::{BUSY_FUNCTION, BUSY_SCRIPT, Refusal};
+use crate::rounds::silenced;
+use crate::session::Answers;
+use crate::turn::{Turn, is_word};
+use crate::users::Rights;
+use crate::{ClusterView, Now, Session, Step, atomic, table};
+
+/// Starts a command: writes its reply, or returns the step that it needs.
+///
+/// `args` holds the name and the arguments from [`resp::Parser`]. For [`Step::Reply`] and
+/// [`Step::Close`] the reply is written immediately; a pipelining driver must send it after the
+/// replies of earlier commands.
+pub fn begin(
+    session: &mut Session,
+    args: &[&[u8]],
+    now: Now,
+    view: &ClusterView,
+    writer: &mut Writer<'_>,
+) -> Step {
+    writer.set_protocol(session.protocol);
+    if args.is_empty() {
+        // The parser skips empty commands, and clients expect no reply to them.
+        return Step::Reply;
+    }
+    if session.answers == Answers::On {
+        return look_up(session, args, now, view, writer);
+    }
+    if session.answers == Answers::SkipNext {
+        session.answers = Answers::Skip;
+    }
+    // With replies turned off, they go to a buffer that is discarded.
+    let mut unread = Vec::new();
+    let mut nowhere = Writer::new(&mut unread, session.protocol);
+    let step = look_up(session, args, now, view, &mut nowhere);
+    // `CLIENT REPLY ON` is itself answered. Subscription confirmations are pushes, which are always
+    // sent.
+    if session.answers == Answers::On || is_subscribing(args) {
+        writer.raw(&unread);
+    }
+    if session.answers == Answers::Skip {
+        session.answers = Answers::On;
+    }
+    silenced(step)
+}
+
+/// Looks up a command and dispatches it.
+fn look_up(
+    session: &mut Session,
+    args: &[&[u8]],
+    now: Now,
+    view: &ClusterView,
+    writer: &mut Writer<'_>,
+) -> Step {
+    match table::find(args) {
+        Ok(found) => {
+            session.note(found, now.instant);
+            take(session, found, (args, now), view, writer)
+        }
+        // Probably a cross-protocol attack from a web page: do not run the request body.
+        Err(_) if is_http(args) => Step::Close,
+        Err(refusal) => {
+            session.transaction.spoil();
+            session.facts.command.set(None);
+            refusal.write("", writer);
+            Step::Reply
+        }
+    }
+}
+
+/// Checks permissions, then runs or queues a command. A denied command is not sent to monitors.
+fn take(
+    session: &mut Session,
+    found: &'static Command,
+    (args, now): (&[&[u8]], Now),
+    view: &ClusterView,
+    writer: &mut Writer<'_>,
+) -> Step {
+    let is_held_up = !session.is_atomic && !found.flags.contains(&Flag::AllowBusy);
+    if is_held_up && let Some((script, _)) = session.hub.busy(now.instant) {
+        session.transaction.spoil();
+        writer.error(if script.is_function { BUSY_FUNCTION } else { BUSY_SCRIPT });
+        return Step::Reply;
+    }
+    let rights = match admit(session, found, args, now) {
+        Ok(rights) => rights,
+        Err(refusal) => {
+            session.transaction.spoil();
+            refusal.write(&found.full_name(), writer);
+            return Step::Reply;
+        }
+    };
+    if !session.is_atomic {
+        observing::tell_monitors(session, args, now);
+    }
+    let mut turn = Turn { session, command: found, args, now, view, writer, rights };
+    let is_queued = turn.session.transaction.is_open() && !transactions::is_immediate(found);
+    let step = match pubsub::check(&turn) {
+        Err(refusal) => Err(refusal),
+        Ok(()) if is_queued => transactions::queue(&mut turn),
+        Ok(()) => {
+            tracking::note_reads(&mut turn);
+            turn.run().map(|step| atomic::instead_of(step, &turn))
+        }
+    };
+    turn.session.end_exception();
+    turn.session.note_settled();
+    match step {
+        Ok(step) => step,
+        Err(Refusal::Arity) if session.transaction.is_open() && found.name == "exec" => {
+            session.transaction.end();
+            let text = "EXECABORT Transaction discarded because of: wrong number of arguments for \
+                        'exec' command";
+            Refusal::text(text).write("exec", writer);
+            Step::Reply
+        }
+        Err(refusal) => {
+            if is_queued {
+                session.transaction.spoil();
+            }
+            refusal.write(&found.full_name(), writer);
+            Step::Reply
+        }
+    }
+}
+
+/// Checks the user's permissions for a command. For a restricted user, returns the permissions
+/// against which its calls must be checked too.
+fn admit(
+    session: &Session,
+    command: &'static Command,
+    args: &[&[u8]],
+    now: Now,
+) -> Result<Option<Rc<Rights>>, Refusal> {
+    let user = session.user().and_then(|name| session.guard.active(name));
+    let Some(user) = user else {
+        let is_free = command.is_for_everyone() || is_proven_otherwise(command, args);
+        return if is_free {
+            Ok(None)
+        } else {
+            Err(Refusal::text("NOAUTH Authentication required."))
+        };
+    };
+    if user.is_unbound() {
+        return Ok(None);
+    }
+    let rights = Rights::new(session, user, now);
+    match rights.user.check(command, args, session.database.0) {
+        Ok(()) => Ok(Some(Rc::new(rights))),
+        Err(denial) => Err(rights.refuse(&denial)),
+    }
+}
+
+/// Whether this is `STARLING NODE ADMIT`, which authenticates with the cluster secret.
+fn is_proven_otherwise(command: &Command, args: &[&[u8]]) -> bool {
+    command.container == Some("starling")
+        && command.name == "node"
+        && args.get(2).is_some_and(|word| is_word(word, "admit"))
+}
+
+/// Whether a command subscribes or unsubscribes.
+fn is_subscribing(args: &[&[u8]]) -> bool {
+    let found = table::find(args).ok().filter(|found| found.group == Group::PubSub);
+    found.is_some_and(|found| !found.is_publishing())
+}
+
+/// Whether the command is really a line of an HTTP request.
+fn is_http(args: &[&[u8]]) -> bool {
+    args.first().is_some_and(|name| is_word(name, "post") || is_word(name, "host:"))
+}

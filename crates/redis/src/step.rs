@@ -1,0 +1,130 @@
+//! What a command needs from the driver.
+
+use std::fmt;
+
+use api::{Call, Token};
+use cells::Keyspace;
+
+use crate::rounds::{Blocked, Pending};
+
+/// What the driver must do next for a command.
+#[derive(Debug)]
+#[must_use]
+pub enum Step {
+    /// Nothing: the reply is written.
+    Reply,
+    /// Execute the calls and pass their outcomes to [`crate::finish`].
+    Calls {
+        /// Empty if the command only waits for earlier commands to complete.
+        calls: Vec<Call>,
+        /// The state to pass along with the outcomes.
+        pending: Pending,
+    },
+    /// Block until data arrives or the timeout expires. Later commands of the connection wait.
+    Wait(Blocked),
+    /// Answer a request, once all earlier commands are answered.
+    Ask(Question),
+    /// Send the reply, then close the connection.
+    Close,
+}
+
+/// A request that only the driver can answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Question {
+    /// The node's status: a bulk string of JSON.
+    Status,
+    /// The versions of a key on each of its owners: a bulk string of JSON, or an error.
+    Trace {
+        /// The keyspace.
+        keyspace: Keyspace,
+        /// The key.
+        key: Vec<u8>,
+    },
+    /// Wait up to this many milliseconds for all acknowledged writes to reach all owners: 1 or 0.
+    AwaitConverged(u64),
+    /// The session token: a bulk string.
+    Token,
+    /// A membership command, as the arguments of `STARLING NODE`: a bulk string of JSON, or an
+    /// error.
+    Members(Vec<String>),
+    /// `STARLING LAST`, answered with [`crate::Session::tell_last`].
+    Last,
+    /// Merge a token into the session: `OK`, or an error.
+    AdoptToken(Token),
+    /// Verify a password. [`crate::finish_login`] writes the reply; later commands must wait for
+    /// it.
+    Login {
+        /// The claimed user name.
+        user: String,
+        /// The password to verify.
+        password: Secret,
+    },
+    /// Change a keyspace's default consistency: `OK`, or an error. The changes are already
+    /// validated.
+    ChangeConsistency {
+        /// The keyspace.
+        keyspace: Keyspace,
+        /// Pairs of name and value for [`api::Consistency::set`].
+        changes: Vec<(String, String)>,
+    },
+    /// Change the users: `OK` or a number, or an error.
+    ChangeUsers(UsersChange),
+    /// Kill the busy script or function, on whichever node it runs: `OK`, or an error.
+    EndScript {
+        /// True for `FUNCTION KILL`, false for `SCRIPT KILL`.
+        is_function: bool,
+    },
+    /// Generate a random password: a bulk string.
+    Password {
+        /// Its length in hexadecimal digits.
+        digits: usize,
+    },
+}
+
+/// A change to the ACL users. All rules except passwords are already validated.
+#[derive(Clone, PartialEq, Eq)]
+pub enum UsersChange {
+    /// Create or modify a user; the reply is `OK`.
+    Set {
+        /// The user name.
+        name: String,
+        /// The rules in order; `>` and `<` precede plaintext passwords.
+        words: Vec<String>,
+    },
+    /// Delete users; the reply is the number deleted.
+    Remove(Vec<String>),
+}
+
+/// The arguments hold passwords, so they are never printed.
+impl fmt::Debug for UsersChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Set { name, .. } => f.debug_struct("Set").field("name", name).finish(),
+            Self::Remove(names) => f.debug_tuple("Remove").field(names).finish(),
+        }
+    }
+}
+
+/// Bytes that are never printed.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(Vec<u8>);
+
+impl Secret {
+    /// Wraps a copy of `bytes`.
+    #[must_use]
+    pub fn new(bytes: &[u8]) -> Self {
+        Self(bytes.to_vec())
+    }
+
+    /// The bytes.
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("***")
+    }
+}
