@@ -3,11 +3,10 @@
 //! Invariant: one reply whatever the outcomes are. A call that failed makes the whole reply its
 //! error, except where Redis answers otherwise (`MGET` over a key of another type).
 
-use api::{CallError, Outcome, Sibling, Siblings};
+use api::{ANSWER_SIZE_MAX, CallError, Outcome, SHORT_ANSWER_SIZE_MAX, Sibling, Siblings};
 use causality::Millis;
 use resp::Writer;
 
-use crate::command::integer;
 use crate::expiry::TimeForm;
 use crate::now::Now;
 
@@ -281,4 +280,19 @@ fn write_sibling(sibling: &Sibling, writer: &mut Writer<'_>) {
     writer.bulk(sibling.time.to_string().as_bytes());
     writer.bulk(b"value");
     writer.bulk(&sibling.value);
+}
+
+/// Converts a count to a RESP integer, saturating.
+pub(crate) fn integer(count: usize) -> i64 {
+    i64::try_from(count).unwrap_or(i64::MAX)
+}
+
+/// Replaces the reply at `start` with an error if it is long and the earlier replies already exceed
+/// the size limit. The command's effect is not undone.
+pub(crate) fn bound_reply(replies: &mut Vec<u8>, start: usize, size_before: usize) {
+    if size_before > ANSWER_SIZE_MAX && replies.len() - start > SHORT_ANSWER_SIZE_MAX {
+        replies.truncate(start);
+        let mut writer = Writer::new(replies, resp::Protocol::Resp2);
+        write_failure(&CallError::AnswerNotKept, &mut writer);
+    }
 }

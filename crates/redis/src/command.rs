@@ -359,8 +359,3 @@ pub(crate) const WRITE_FAST: &[Flag] = &[Flag::Write, Flag::Fast];
 pub(crate) const ANYTIME: &[Flag] = &[Flag::Loading, Flag::Stale];
 /// Flags of fast commands that touch no data.
 pub(crate) const ANYTIME_FAST: &[Flag] = &[Flag::Loading, Flag::Stale, Flag::Fast];
-
-/// Converts a count to a RESP integer, saturating.
-pub(crate) fn integer(count: usize) -> i64 {
-    i64::try_from(count).unwrap_or(i64::MAX)
-}

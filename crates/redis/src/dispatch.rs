@@ -4,12 +4,13 @@ use std::rc::Rc;
 
 use resp::Writer;
 
+use crate::args::is_word;
 use crate::command::{Command, Flag, Group};
 use crate::families::{observing, pubsub, tracking, transactions};
 use crate::refusal::{BUSY_FUNCTION, BUSY_SCRIPT, Refusal};
 use crate::rounds::silenced;
 use crate::session::Answers;
-use crate::turn::{Turn, is_word};
+use crate::turn::Turn;
 use crate::users::Rights;
 use crate::{ClusterView, Now, Session, Step, atomic, table};
 

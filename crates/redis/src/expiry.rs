@@ -2,9 +2,9 @@
 
 use causality::Millis;
 
+use crate::args::is_word;
 use crate::now::Now;
 use crate::refusal::Refusal;
-use crate::turn::is_word;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unit {

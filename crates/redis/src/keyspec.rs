@@ -2,7 +2,8 @@
 //!
 //! A command has up to three, because source and destination keys have different access flags.
 
-use crate::command::integer;
+use crate::args::is_word;
+use crate::assembly::integer;
 
 /// One key specification. The command name has index 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,10 +123,6 @@ pub(crate) fn legacy(specs: &Specs) -> Legacy {
         },
         step: integer(step),
     }
-}
-
-fn is_word(text: &[u8], word: &str) -> bool {
-    text.eq_ignore_ascii_case(word.as_bytes())
 }
 
 #[cfg(test)]

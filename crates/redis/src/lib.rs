@@ -15,6 +15,7 @@
 //! This crate has no access to nodes, peers, sockets or clocks. A command is defined by its row in
 //! the table, which dispatch, `COMMAND` and the documentation all read.
 
+mod args;
 mod assembly;
 mod atomic;
 mod command;

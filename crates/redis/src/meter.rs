@@ -7,11 +7,11 @@ use std::rc::Rc;
 
 use causality::Millis;
 
+use crate::args::is_word;
 use crate::command::Command;
 use crate::facts::Facts;
 use crate::hub::ClientHub;
 use crate::hub::timing::{put_note, read_note, shown};
-use crate::turn::is_word;
 
 /// A row of the command table.
 #[derive(Clone, Copy, Debug)]

@@ -1,12 +1,9 @@
 //! The request that a command handler receives.
 
-use std::cmp::Reverse;
 use std::rc::Rc;
 
-use api::{Amount, Operation, Outcome};
-pub(crate) use cells::types::float::parse_in_range as parse_float;
+use api::{Operation, Outcome};
 use resp::Writer;
-use smallvec::SmallVec;
 
 use crate::assembly::Assembly;
 use crate::command::Command;
@@ -135,94 +132,4 @@ impl<'t> Turn<'t, '_> {
         self.writer.ok();
         Ok(Step::Reply)
     }
-}
-
-pub(crate) fn parse_integer(text: &[u8]) -> Result<i64, Refusal> {
-    resp::parse_integer(text).ok_or(Refusal::NotAnInteger)
-}
-
-/// Parses a non-negative count.
-pub(crate) fn parse_count(text: &[u8]) -> Result<u64, Refusal> {
-    let refusal = Refusal::text("ERR value is out of range, must be positive");
-    let count = resp::parse_integer(text).and_then(|count| u64::try_from(count).ok());
-    count.ok_or(refusal)
-}
-
-/// The limit on random picks with repetition, which are all made in one turn.
-const REPEATED_COUNT_MAX: u64 = 65_536;
-
-/// Parses the count of `SRANDMEMBER` and similar commands; a negative one allows repeats. Values
-/// below `least` are out of range.
-pub(crate) fn parse_amount(text: &[u8], least: i64) -> Result<Amount, Refusal> {
-    let count = parse_integer(text)?;
-    if count < least {
-        let greatest = least.checked_neg().unwrap_or(i64::MAX);
-        let text = format!("ERR value is out of range, value must between {least} and {greatest}");
-        return Err(Refusal::owned(text));
-    }
-    let size = count.unsigned_abs();
-    match count < 0 {
-        true if size > REPEATED_COUNT_MAX => {
-            let text = "ERR value is out of range, at most 65536 elements may repeat";
-            Err(Refusal::text(text))
-        }
-        true => Ok(Amount::Repeated(size)),
-        false => Ok(Amount::Distinct(size)),
-    }
-}
-
-/// Parses a float as `SORT` and score ranges do: leading spaces are allowed, and empty means 0.
-pub(crate) fn parse_float_leniently(text: &[u8], parse: fn(&[u8]) -> Option<f64>) -> Option<f64> {
-    if text.is_empty() { Some(0.0) } else { parse(text.trim_ascii_start()) }
-}
-
-pub(crate) type KeysAndRest<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);
-
-/// Parses `numkeys` and splits the keys from the remaining arguments. The three errors are for a
-/// count that is not a number, is below 1, or exceeds the arguments.
-pub(crate) fn counted_keys<'a>(
-    args: &'a [&'a [u8]],
-    [odd, least, most]: [Refusal; 3],
-) -> Result<KeysAndRest<'a>, Refusal> {
-    let (count, rest) = args.split_first().ok_or(Refusal::Arity)?;
-    let count = resp::parse_integer(count).ok_or(odd)?;
-    let count = usize::try_from(count).ok().filter(|count| *count > 0);
-    rest.split_at_checked(count.ok_or(least)?).ok_or(most)
-}
-
-/// Whether an argument equals a keyword, ignoring case.
-pub(crate) fn is_word(text: &[u8], word: &str) -> bool {
-    text.eq_ignore_ascii_case(word.as_bytes())
-}
-
-/// Copies arguments without duplicates, so that the node counts each one once.
-pub(crate) fn distinct(args: &[&[u8]]) -> Vec<Vec<u8>> {
-    distinct_slices(args).map(<[u8]>::to_vec).collect()
-}
-
-/// Drops repeated arguments and keeps the order of the others.
-pub(crate) fn distinct_slices<'a>(args: &[&'a [u8]]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-    let mut sorted: SmallVec<[(&[u8], usize); 4]> = args.iter().copied().zip(0..).collect();
-    sorted.sort_unstable();
-    sorted.dedup_by_key(|(arg, _)| *arg);
-    sorted.sort_unstable_by_key(|(_, index)| *index);
-    sorted.into_iter().map(|(arg, _)| arg)
-}
-
-/// A name and its value.
-pub(crate) type Pair<'a> = (&'a [u8], &'a [u8]);
-
-/// A pair with its original index.
-type Numbered<'a> = ([&'a [u8]; 2], usize);
-
-/// Parses alternating names and values. For a repeated name, the last value wins.
-pub(crate) fn pairs<'a>(args: &[&'a [u8]]) -> Result<Vec<Pair<'a>>, Refusal> {
-    let (chunks, []) = args.as_chunks::<2>() else {
-        return Err(Refusal::Arity);
-    };
-    let mut sorted: SmallVec<[Numbered<'_>; 4]> = chunks.iter().copied().zip(0..).collect();
-    sorted.sort_unstable_by_key(|([name, _], index)| (*name, Reverse(*index)));
-    sorted.dedup_by_key(|([name, _], _)| *name);
-    sorted.sort_unstable_by_key(|(_, index)| *index);
-    Ok(sorted.into_iter().map(|([name, value], _)| (name, value)).collect())
 }

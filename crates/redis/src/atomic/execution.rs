@@ -9,11 +9,9 @@ use smallvec::SmallVec;
 
 use super::format::Parcel;
 use super::running::RunningScript;
-use crate::assembly::write_failure;
+use crate::assembly::{bound_reply, write_failure};
 use crate::command::Flag;
-use crate::families::transactions::bound_reply;
-use crate::hub::Classes;
-use crate::hub::{BusyScript, ClientHub};
+use crate::hub::{BusyScript, Classes, ClientHub};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::session::{ClientId, Session};

@@ -10,11 +10,11 @@ use smallvec::SmallVec;
 use super::execution::{World, reply_to};
 use super::scripts::{Named, Way};
 use super::sending::arguments;
+use crate::args::is_word;
 use crate::command::{Command, Flag};
 use crate::refusal::Refusal;
 use crate::session::{Database, Session};
 use crate::slot::shard_of;
-use crate::turn::is_word;
 use crate::users::{Denial, Rights};
 use crate::{ClusterView, Now, table};
 

@@ -3,13 +3,13 @@
 //! Users belong to the cluster, not to a node: the driver keeps them, and hashes their passwords.
 //! This module validates the arguments first.
 
+use crate::args::{is_word, parse_count};
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::documents::help_row;
 use crate::refusal::Refusal;
-use crate::table;
-use crate::turn::{Turn, is_word, parse_count};
+use crate::turn::Turn;
 use crate::users::{Entry, User, is_name, names_of_commands};
-use crate::{Question, Step, UsersChange};
+use crate::{Question, Step, UsersChange, table};
 
 const QUIET: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale];
 const ADMIN: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];

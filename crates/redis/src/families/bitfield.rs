@@ -3,13 +3,13 @@
 use api::{BitOverflow, Field, FieldStep, Operation, Outcome, Sign, StringOperation};
 use resp::Writer;
 
-use super::bits::BITS_COUNT_MAX;
-use super::bits::row;
+use super::bits::{BITS_COUNT_MAX, row};
 use crate::Step;
+use crate::args::{is_word, parse_integer};
 use crate::command::{Command, GROW, READ_FAST};
 use crate::refusal::Refusal;
 use crate::rounds::{Then, misfit};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("bitfield", -2, "3.2.0", "Perform arbitrary bitfield integer operations on strings")

@@ -5,12 +5,13 @@ use resp::Writer;
 
 use super::edits::ask;
 use crate::Step;
-use crate::assembly::Assembly;
-use crate::command::{Command, GROW, Group, READ, READ_FAST, integer};
+use crate::args::{is_word, parse_integer};
+use crate::assembly::{Assembly, integer};
+use crate::command::{Command, GROW, Group, READ, READ_FAST};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
 
 /// The exclusive limit of bit offsets: a string has at most 512 MiB.
 pub(crate) const BITS_COUNT_MAX: u64 = 1 << 32;

@@ -13,6 +13,7 @@ use causality::{Instant, Millis};
 use resp::Writer;
 
 use crate::Step;
+use crate::args::{counted_keys, is_word, parse_float};
 use crate::assembly::write_failure;
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::lists::moves::{self, parse_end};
@@ -21,7 +22,7 @@ use crate::hub::{Awaited, ClientAction, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, Wait, misfit};
-use crate::turn::{Turn, counted_keys, is_word, parse_float};
+use crate::turn::Turn;
 
 const POP: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking];
 const POP_FAST: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking, Flag::Fast];

@@ -6,14 +6,16 @@ use std::rc::Rc;
 use causality::Instant;
 
 use crate::Step;
-use crate::command::{Command, Flag, Group, integer};
+use crate::args::{is_word, parse_integer};
+use crate::assembly::integer;
+use crate::command::{Command, Flag, Group};
 use crate::facts::Facts;
 use crate::families::documents::help_row;
 use crate::families::tracking;
 use crate::hub::{ClientAction, ClientHub, Kind, Pause, Unblocking};
 use crate::refusal::Refusal;
 use crate::session::{Answers, ClientId};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
 
 const QUIET: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale];
 const OPERATOR: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];

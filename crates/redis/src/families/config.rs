@@ -1,13 +1,14 @@
 //! `CONFIG`: Redis's parameters by name, on this node.
 
-use crate::Step;
+use api::KEYSPACE_COUNT;
+
+use crate::args::is_word;
 use crate::command::{Command, Flag, Group};
 use crate::families::documents::help_row;
-use crate::glob;
 use crate::hub::{SetError, Settings};
 use crate::refusal::Refusal;
-use crate::turn::{Turn, is_word};
-use api::KEYSPACE_COUNT;
+use crate::turn::Turn;
+use crate::{Step, glob};
 
 const fn row(
     name: &'static str,

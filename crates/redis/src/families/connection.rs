@@ -6,13 +6,14 @@
 use api::KEYSPACE_COUNT;
 use resp::{Protocol, Writer};
 
+use crate::args::{is_word, parse_integer};
 use crate::command::{ANYTIME_FAST, Command, Flag, Group};
 use crate::families::client::check_name;
 use crate::families::server::REDIS_VERSION;
 use crate::now::Now;
 use crate::refusal::Refusal;
 use crate::session::{Database, Session};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
 use crate::users::{DEFAULT_USER, Denials};
 use crate::{Question, Secret, Step};
 

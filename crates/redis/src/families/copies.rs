@@ -8,6 +8,7 @@ use api::{Batch, KEYSPACE_COUNT, Operation, Outcome};
 
 use super::keys::row;
 use crate::Step;
+use crate::args::{is_word, parse_integer};
 use crate::assembly::write_failure;
 use crate::command::{Command, GROW, WRITE, WRITE_FAST};
 use crate::content::{Held, Spot};
@@ -16,7 +17,7 @@ use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
 use crate::session::Database;
 use crate::slot::shard_of;
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
 
 /// The limit on attempts when concurrent writes change the source.
 const TRIES_MAX: u32 = 8;

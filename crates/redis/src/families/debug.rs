@@ -6,17 +6,17 @@
 use causality::{Instant, Millis};
 use resp::{Aggregate, Writer};
 
-use crate::Step;
+use crate::args::{is_word, parse_float};
 use crate::assembly::write_failure;
 use crate::command::{Command, Flag, Group};
 use crate::content::{Content, Held, Spot};
-use crate::dump;
 use crate::families::blocking::millis_of;
 use crate::families::objects::encoding_of;
 use crate::hub::timing;
 use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, Wait, misfit};
-use crate::turn::{Turn, is_word, parse_float};
+use crate::turn::Turn;
+use crate::{Step, dump};
 
 const SLEEP_SECONDS_MAX: f64 = 3600.0;
 

@@ -2,13 +2,13 @@
 
 use resp::{Aggregate, Writer};
 
-use crate::Step;
-use crate::command::{ANYTIME, Category, Command, Group, integer};
-use crate::glob;
+use crate::args::is_word;
+use crate::assembly::integer;
+use crate::command::{ANYTIME, Category, Command, Group};
 use crate::keyspec::{Keys, Legacy, Span, legacy};
 use crate::refusal::Refusal;
-use crate::table;
-use crate::turn::{Turn, is_word};
+use crate::turn::Turn;
+use crate::{Step, glob, table};
 
 const fn row(
     name: &'static str,

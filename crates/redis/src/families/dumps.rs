@@ -11,16 +11,16 @@ use api::{Batch, Outcome};
 use causality::Millis;
 
 use super::keys::row;
-use crate::Step;
+use crate::args::{is_word, parse_integer};
 use crate::assembly::write_failure;
 use crate::command::{Category, Command, GROW, READ};
 use crate::content::{Content, Held, Spot};
-use crate::dump;
 use crate::expiry::TimeForm;
 use crate::families::copies::first_failure;
 use crate::refusal::Refusal;
 use crate::rounds::{Then, misfit};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
+use crate::{Step, dump};
 
 pub(crate) const COMMANDS: &[Command] = &[
     row(

@@ -8,11 +8,12 @@ use api::{Comparison, Counted, Operation, Outcome, Presence, Score, ScoreRule, Z
 use resp::Writer;
 
 use crate::Step;
+use crate::args::{is_word, parse_float};
 use crate::assembly::Assembly;
 use crate::command::{Command, GROW, Group, READ};
 use crate::refusal::Refusal;
 use crate::rounds::{Then, misfit};
-use crate::turn::{Turn, is_word, parse_float};
+use crate::turn::Turn;
 use hash::{Cell, LATITUDE_MAX, LONGITUDE_MAX, Place, STEP_MAX};
 
 pub(crate) const fn row(

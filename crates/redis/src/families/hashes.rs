@@ -4,12 +4,14 @@ use api::{Amount, Operation, Outcome, Pick};
 use resp::{Protocol, Writer};
 
 use crate::Step;
+use crate::args::{
+    check_doubled, distinct, is_word, pairs, parse_amount, parse_float, parse_integer,
+};
 use crate::assembly::Assembly;
 use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE_FAST};
-use crate::families::zsets::pops::check_doubled;
 use crate::refusal::Refusal;
 use crate::rounds::{Then, misfit};
-use crate::turn::{Turn, distinct, is_word, pairs, parse_amount, parse_float, parse_integer};
+use crate::turn::Turn;
 
 const fn row(
     name: &'static str,

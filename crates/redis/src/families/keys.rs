@@ -3,12 +3,13 @@
 use api::{Comparison, Operation, Presence};
 
 use crate::Step;
+use crate::args::{distinct_slices, is_word, parse_integer};
 use crate::assembly::Assembly;
 use crate::command::{Command, Flag, Group, READ_FAST, WRITE, WRITE_FAST};
 use crate::expiry::TimeForm;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::turn::{Turn, distinct_slices, is_word, parse_integer};
+use crate::turn::Turn;
 
 pub(crate) const fn row(
     name: &'static str,

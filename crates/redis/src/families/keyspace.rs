@@ -8,15 +8,16 @@ use api::{KEYSPACE_COUNT, Operation, Outcome, Position, ShardOperation};
 use cells::Keyspace;
 use resp::Writer;
 
-use crate::Step;
-use crate::command::{Category, Command, Flag, Group, READ, READ_FAST, WRITE, integer};
+use crate::args::{is_word, parse_integer};
+use crate::assembly::integer;
+use crate::command::{Category, Command, Flag, Group, READ, READ_FAST, WRITE};
 use crate::families::places::{Asked, Everything, Place, ROUND_SHARDS_MAX, Shown, page};
-use crate::glob;
 use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
 use crate::session::Database;
 use crate::slot::{SLOT_COUNT, Slot};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
+use crate::{Step, glob};
 
 /// The page size for commands that read all keys.
 const PAGE_COUNT_MAX: u32 = 1024;

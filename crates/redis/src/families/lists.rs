@@ -6,11 +6,12 @@ use api::{ListEnd, ListOperation, ListSide, Operation, Outcome, PushRule};
 use resp::Writer;
 
 use crate::Step;
+use crate::args::{is_word, parse_count, parse_integer};
 use crate::assembly::Assembly;
 use crate::command::{Command, GROW, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
 use crate::refusal::Refusal;
 use crate::rounds::{Then, misfit};
-use crate::turn::{Turn, is_word, parse_count, parse_integer};
+use crate::turn::Turn;
 
 pub(crate) const fn row(
     name: &'static str,

@@ -4,8 +4,9 @@
 
 use std::rc::Rc;
 
-use crate::Step;
-use crate::command::{Command, Flag, Group, integer};
+use crate::args::is_word;
+use crate::assembly::integer;
+use crate::command::{Command, Flag, Group};
 use crate::families::documents::help_row;
 use crate::hub::{ClientAction, Push};
 use crate::meter::has_secret;
@@ -13,8 +14,8 @@ use crate::now::Now;
 use crate::refusal::Refusal;
 use crate::rounds::Then;
 use crate::session::Session;
-use crate::table;
-use crate::turn::{Turn, is_word};
+use crate::turn::Turn;
+use crate::{Step, table};
 
 /// The default count of `SLOWLOG GET`.
 const SLOW_COUNT_USUAL: usize = 10;

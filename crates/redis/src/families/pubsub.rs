@@ -7,15 +7,15 @@ use std::rc::Rc;
 
 use resp::{Protocol, Writer};
 
-use crate::Step;
-use crate::command::{Category, Command, Flag, Group, integer};
+use crate::assembly::integer;
+use crate::command::{Category, Command, Flag, Group};
 use crate::families::documents::help_row;
-use crate::glob;
 use crate::hub::{ClientAction, Kind, Said};
 use crate::refusal::Refusal;
 use crate::rounds::Then;
 use crate::session::Session;
 use crate::turn::Turn;
+use crate::{Step, glob};
 
 const LISTENING: &[Flag] = &[Flag::PubSub, Flag::NoScript, Flag::Loading, Flag::Stale];
 const SPEAKING: &[Flag] = &[Flag::PubSub, Flag::Loading, Flag::Stale, Flag::Fast];

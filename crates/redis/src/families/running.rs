@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use api::{Batch, Call, CallError, Check, Operation, Outcome, Part};
 use resp::{Protocol, Writer};
 
-use crate::assembly::write_failure;
-use crate::families::transactions::bound_reply;
+use crate::assembly::{bound_reply, write_failure};
 use crate::refusal::Refusal;
 use crate::rounds::{Asker, Next, Then, misfit};
 use crate::slot::{SLOT_COUNT, Slot};

@@ -5,11 +5,12 @@
 use std::fmt::Write as _;
 
 use crate::Step;
+use crate::args::is_word;
 use crate::command::{ANYTIME, ANYTIME_FAST, Category, Command, Flag, Group};
 use crate::hub::timing::Measured;
 use crate::hub::{CpuTime, ExpirySample, Kind};
 use crate::refusal::Refusal;
-use crate::turn::{Turn, is_word};
+use crate::turn::Turn;
 use crate::view::NodeName;
 
 /// The Redis version that is reported; clients choose features by it.

@@ -6,12 +6,13 @@ use api::{Operation, Outcome};
 
 use super::sets::row;
 use crate::Step;
-use crate::assembly::Assembly;
-use crate::command::{Command, GROW, READ, integer};
+use crate::args::{counted_keys, is_word};
+use crate::assembly::{Assembly, integer};
+use crate::command::{Command, GROW, READ};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Asked, Next, Then, misfit};
-use crate::turn::{Turn, counted_keys, is_word};
+use crate::turn::Turn;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Algebra {

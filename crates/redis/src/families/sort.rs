@@ -9,12 +9,14 @@ use api::{Batch, CallError, ListOperation, Operation, Outcome, ZsetOperation};
 use cells::types::AnswerSize;
 
 use crate::Step;
-use crate::command::{Category, Command, Flag, Group, integer};
+use crate::args::{is_word, parse_float, parse_float_leniently, parse_integer};
+use crate::assembly::integer;
+use crate::command::{Category, Command, Flag, Group};
 use crate::content::Spot;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::rounds::{Asked, Next, Then, misfit};
-use crate::turn::{Turn, is_word, parse_float, parse_float_leniently, parse_integer};
+use crate::turn::Turn;
 
 /// The most keys that one round reads.
 const LOOKUPS_MAX: usize = 1024;

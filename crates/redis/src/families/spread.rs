@@ -10,10 +10,11 @@ use causality::{Instant, Millis};
 use resp::Writer;
 
 use crate::Step;
+use crate::args::parse_integer;
 use crate::command::{Category, Command, Flag, Group};
 use crate::refusal::Refusal;
 use crate::rounds::{Next, SpreadWanted, Wait};
-use crate::turn::{Turn, parse_integer};
+use crate::turn::Turn;
 
 const fn row(
     name: &'static str,

@@ -9,11 +9,12 @@ use api::Outcome;
 use api::streams::{Keep, NewId, StreamId, StreamOperation, StreamOutcome, Trim};
 
 use crate::Step;
+use crate::args::{is_word, parse_integer};
 use crate::assembly::Assembly;
 use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
 use crate::refusal::Refusal;
 use crate::rounds::{Then, misfit};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
 use words::{of_stream, parse_id, parse_ids, parse_range, parse_unsigned, write_entries, write_id};
 
 /// The default `LIMIT` of an approximate trim, in steps, as in Redis.

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::Step;
+use crate::args::{is_word, parse_integer};
 use crate::command::{Flag, Group};
 use crate::hub::ClientAction;
 use crate::hub::tracking::{Mode, Options, Tracker};
 use crate::refusal::Refusal;
 use crate::session::{ClientId, Session};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
 
 /// The tracking state that a session checks for every command.
 #[derive(Clone, Copy, Debug)]

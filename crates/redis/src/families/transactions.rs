@@ -8,19 +8,17 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use api::{ANSWER_SIZE_MAX, CallError, Check, Operation, Outcome, SHORT_ANSWER_SIZE_MAX};
+use api::{Check, Operation, Outcome};
 
-use crate::Step;
-use crate::assembly::write_failure;
-use crate::atomic;
-use crate::command::{Category, Command, Flag, Group, integer};
+use crate::assembly::{bound_reply, integer};
+use crate::command::{Category, Command, Flag, Group};
 use crate::families::running::{Planned, Run};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
 use crate::session::Session;
-use crate::table;
 use crate::turn::Turn;
+use crate::{Step, atomic, table};
 
 /// Commands that one transaction holds at most.
 const COMMANDS_MAX: usize = 1 << 16;
@@ -209,16 +207,6 @@ fn exec(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let run = Run::new(planned, watched.take(), shard_count, turn.asker());
     let next = run.start(turn.writer)?;
     turn.go_on(next)
-}
-
-/// Replaces the reply at `start` with an error if it is long and the earlier replies already exceed
-/// the size limit. The command's effect is not undone.
-pub(crate) fn bound_reply(replies: &mut Vec<u8>, start: usize, size_before: usize) {
-    if size_before > ANSWER_SIZE_MAX && replies.len() - start > SHORT_ANSWER_SIZE_MAX {
-        replies.truncate(start);
-        let mut writer = resp::Writer::new(replies, resp::Protocol::Resp2);
-        write_failure(&CallError::AnswerNotKept, &mut writer);
-    }
 }
 
 /// Starts a queued command, buffering any immediate reply.

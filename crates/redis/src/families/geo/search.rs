@@ -7,12 +7,13 @@ use super::hash::{Cell, Place};
 use super::shape::Shape;
 use super::{parse_place, parse_unit, row, score_of, write_distance, write_place};
 use crate::Step;
+use crate::args::{is_word, parse_float, parse_integer};
 use crate::command::{Command, GROW, READ};
 use crate::families::zsets::ranges::replace;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
-use crate::turn::{Turn, is_word, parse_float, parse_integer};
+use crate::turn::Turn;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("geosearch", -7, "6.2.0", "Find the places inside a circle or box")

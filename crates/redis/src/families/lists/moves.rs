@@ -7,6 +7,7 @@ use cells::Keyspace;
 use resp::Writer;
 
 use super::row;
+use crate::args::{counted_keys, is_word};
 use crate::assembly::write_failure;
 use crate::command::{Command, GROW, WRITE};
 use crate::families::blocking::Blocking;
@@ -14,7 +15,7 @@ use crate::families::zsets::pops::parse_positive;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Asked, Next, Then, misfit};
-use crate::turn::{Turn, counted_keys, is_word};
+use crate::turn::Turn;
 use crate::{Step, atomic};
 
 pub(crate) const COMMANDS: &[Command] = &[

@@ -12,13 +12,14 @@ use super::words::{
     write_plain,
 };
 use crate::Step;
+use crate::args::{is_word, parse_integer};
 use crate::assembly::Assembly;
 use crate::command::{Command, Flag, GROW, Group, WRITE, WRITE_FAST};
 use crate::families::documents::help_row;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::misfit;
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
 
 /// The default and maximum `COUNT` of `XAUTOCLAIM`.
 const CLAIMED_COUNT: u64 = 100;

@@ -11,12 +11,13 @@ use super::words::{
     Missing, of_stream, parse_range, write_count, write_entries, write_entry, write_id,
 };
 use crate::Step;
+use crate::args::{is_word, parse_integer};
 use crate::command::{Command, Group, READ};
 use crate::families::documents::help_row;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Then, misfit};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
 
 /// The default `COUNT` of `XINFO STREAM FULL`.
 const LISTED_COUNT: u64 = 10;

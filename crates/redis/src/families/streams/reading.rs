@@ -19,12 +19,13 @@ use resp::{Protocol, Writer};
 use super::row;
 use super::words::{Missing, of_stream, parse_id, write_entries};
 use crate::Step;
+use crate::args::{is_word, parse_integer};
 use crate::command::{Category, Command, Flag};
 use crate::families::blocking::Blocking;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::rounds::{Asker, Next, Then};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::turn::Turn;
 
 /// The limit on entries per stream in one reply, regardless of `COUNT`.
 const LIMIT_MAX: u64 = 100_000;

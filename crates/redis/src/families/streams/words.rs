@@ -4,9 +4,9 @@ use api::streams::{Entry, IdRange, StreamError, StreamId, StreamOutcome};
 use api::{CallError, Outcome};
 use resp::Writer;
 
+use crate::args::parse_integer;
 use crate::refusal::Refusal;
 use crate::rounds::{Then, misfit};
-use crate::turn::parse_integer;
 
 /// Parses an id; the sequence number is optional.
 pub(super) fn parse_id(text: &[u8]) -> Result<StreamId, Refusal> {

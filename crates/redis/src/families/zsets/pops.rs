@@ -7,11 +7,12 @@ use resp::Writer;
 
 use super::{Shown, ask, row, write_scored};
 use crate::Step;
+use crate::args::{check_doubled, counted_keys, is_word, parse_amount, parse_count};
 use crate::command::{Command, READ, WRITE, WRITE_FAST};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Asked, Next, Then, misfit};
-use crate::turn::{Turn, counted_keys, is_word, parse_amount, parse_count};
+use crate::turn::Turn;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("zpopmin", -2, "5.0.0", "Remove and return members with the lowest scores in a sorted set")
@@ -160,13 +161,6 @@ fn zrandmember(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         _ => return Err(Refusal::Syntax),
     };
     ask(turn, key, ZsetOperation::Pick { pick: Pick { amount, seed } }, write_scored(shown))
-}
-
-/// Rejects a count that would overflow when doubled for a reply of pairs.
-pub(crate) fn check_doubled(amount: Amount) -> Result<(), Refusal> {
-    let (Amount::Distinct(count) | Amount::Repeated(count)) = amount;
-    let fits = count <= i64::MAX.unsigned_abs() / 2;
-    fits.then_some(()).ok_or(Refusal::text("ERR value is out of range"))
 }
 
 fn write_member(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
