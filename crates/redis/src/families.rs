@@ -6,10 +6,10 @@ mod acl;
 mod bitfield;
 mod bits;
 pub(crate) mod blocking;
-pub(crate) mod client;
+mod client;
 mod cluster;
 mod config;
-pub(crate) mod connection;
+mod connection;
 mod copies;
 mod debug;
 mod documents;
@@ -44,7 +44,6 @@ mod walks;
 pub(crate) mod zsets;
 
 use crate::command::Command;
-pub(crate) use connection::protocol_number;
 
 /// The rows of all families.
 pub(crate) const FAMILIES: &[&[Command]] = &[

@@ -5,6 +5,7 @@
 //! driver takes after every command.
 
 mod channels;
+pub(crate) mod client_list;
 mod cursors;
 mod events;
 mod memory;
@@ -105,7 +106,7 @@ pub struct ClientHub {
     pub(crate) connections_count: Cell<u64>,
     choices_count: Cell<u64>,
     pub(crate) timing: RefCell<Timing>,
-    pub(crate) pause: Cell<Option<Pause>>,
+    pause: Cell<Option<Pause>>,
     pub(crate) room: Room,
     pub(crate) scripts: RefCell<Scripts>,
     /// Maps functions to libraries. Separate from `scripts`, so it is usable while a script runs.
@@ -220,6 +221,25 @@ impl ClientHub {
         }
     }
 
+    /// Counts a client's subscriptions of all kinds.
+    pub(crate) fn subscription_count(&self, client: ClientId) -> usize {
+        self.channels.borrow().count(client, &[Kind::Channel, Kind::Pattern, Kind::Shard])
+    }
+
+    /// Implements `CONFIG RESETSTAT`.
+    pub(crate) fn reset_statistics(&self) {
+        self.commands_count.set(0);
+        self.connections_count.set(0);
+        self.room.evicted_count.set(0);
+        self.timing.borrow_mut().reset();
+    }
+
+    /// Adds a new connection.
+    pub(crate) fn register(&self, facts: Rc<Facts>) {
+        self.clients.borrow_mut().insert(facts.id, facts);
+        self.connections_count.set(self.connections_count.get() + 1);
+    }
+
     /// Removes all state of a disconnected client.
     pub fn leave(&self, client: ClientId) {
         self.channels.borrow_mut().leave(client);
@@ -304,6 +324,26 @@ impl ClientHub {
         let name = facts.name.borrow();
         let by = Runner { peer: &facts.peer, name: &name };
         self.timing.borrow_mut().note_slow(micros, now, args, by);
+    }
+
+    /// Starts a pause. If one is active, the later deadline and the stricter mode apply.
+    pub(crate) fn pause(&self, mut pause: Pause, now: Instant) {
+        if let Some(active) = self.pause.get().filter(|active| active.until > now) {
+            pause.until = pause.until.max(active.until);
+            pause.spares_reads &= active.spares_reads;
+        }
+        self.pause.set(Some(pause));
+    }
+
+    pub(crate) fn unpause(&self) {
+        if self.pause.take().is_some() {
+            self.add_action(ClientAction::Resume);
+        }
+    }
+
+    /// Whether a pause is set, even if it has expired.
+    pub(crate) fn has_pause(&self) -> bool {
+        self.pause.get().is_some()
     }
 
     /// Returns the end of the current pause, if it applies. `writes` is true for a write command.

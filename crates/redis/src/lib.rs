@@ -43,7 +43,6 @@ mod view;
 
 pub use atomic::{Execution, RunningScript, World, script_operation};
 pub use dispatch::begin;
-pub use families::connection::finish_login;
 pub use hub::tracking::Origin;
 pub use hub::{
     Awaited, BusyScript, Classes, ClientAction, ClientHub, CpuTime, Eviction, ExpirySample, Fed,
@@ -54,6 +53,7 @@ pub use now::Now;
 pub use point_commands::{PointCommand, item_ahead};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT};
 pub use rounds::{Blocked, Pending, SpreadWanted, finish};
+pub use session::login::finish_login;
 pub use session::{ClientId, Session};
 pub use step::{Question, Secret, Step, UsersChange};
 pub use users::{DEFAULT_USER, Denial, Guard, RuleError, User, Users, Wish};

@@ -110,7 +110,7 @@ impl Session {
             && !self.is_caching()
             && !self.transaction.is_open()
             && !self.is_listening_only()
-            && self.hub.pause.get().is_none()
+            && !self.hub.has_pause()
             && self.hub.monitors.borrow().is_empty()
             && !(is_write && is_noticed())
     }

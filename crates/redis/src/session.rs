@@ -1,5 +1,9 @@
 //! The settings of one connection: protocol, keyspace, levels, names.
 
+pub(crate) mod login;
+pub(crate) mod tracking;
+mod transaction;
+
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -11,13 +15,12 @@ use resp::{Protocol, Writer};
 use crate::atomic::Begun;
 use crate::command::{Command, Flag};
 use crate::facts::Facts;
-use crate::families::connection::Login;
-use crate::families::protocol_number;
-use crate::families::tracking::Caching;
-use crate::families::transactions::Transaction;
 use crate::hub::{ClientHub, Push};
 use crate::meter::Meter;
 use crate::rounds::Blocked;
+use crate::session::login::{Login, protocol_number};
+use crate::session::tracking::Caching;
+use crate::session::transaction::Transaction;
 use crate::table;
 use crate::users::Guard;
 
@@ -126,8 +129,7 @@ impl Session {
 
     /// Registers the session with the node's hub, which replaces its private one.
     pub fn enter(&mut self, hub: Rc<ClientHub>) {
-        hub.clients.borrow_mut().insert(self.id, Rc::clone(&self.facts));
-        hub.connections_count.set(hub.connections_count.get() + 1);
+        hub.register(Rc::clone(&self.facts));
         self.hub = hub;
     }
 
@@ -135,7 +137,9 @@ impl Session {
     #[must_use]
     pub fn held_up(&self, args: &[&[u8]], now: Instant) -> Option<Instant> {
         // Avoids the table lookup when there is no pause.
-        self.hub.pause.get()?;
+        if !self.hub.has_pause() {
+            return None;
+        }
         let command = table::find(args).ok()?;
         if command.full_name() == "client|unpause" {
             return None;
@@ -143,6 +147,11 @@ impl Session {
         let is_written =
             command.flags.contains(&Flag::Write) || self.transaction.would_write(command);
         self.hub.paused(is_written || MAY_SPREAD.contains(&command.name), now)
+    }
+
+    /// Whether the client is in RESP2 subscriber mode.
+    pub(crate) fn is_listening_only(&self) -> bool {
+        self.protocol == Protocol::Resp2 && self.hub.subscription_count(self.id) > 0
     }
 
     /// Returns the selected keyspace.

@@ -14,8 +14,8 @@ use codec::{Coded, DecodeError, Reader, put_slice};
 use resp::Protocol;
 
 use crate::Origin;
-use crate::families::tracking::Caching;
 use crate::session::Database;
+use crate::session::tracking::Caching;
 use crate::turn::Turn;
 
 /// The argument lists of several commands.

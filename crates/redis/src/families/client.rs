@@ -1,9 +1,6 @@
 //! `CLIENT`: inspects and configures connections.
 
-use std::fmt::Write as _;
 use std::rc::Rc;
-
-use causality::Instant;
 
 use crate::Step;
 use crate::args::{is_word, parse_integer};
@@ -12,7 +9,8 @@ use crate::command::{Command, Flag, Group};
 use crate::facts::Facts;
 use crate::families::documents::help_row;
 use crate::families::tracking;
-use crate::hub::{ClientAction, ClientHub, Kind, Pause, Unblocking};
+use crate::hub::client_list::line_of;
+use crate::hub::{ClientAction, ClientHub, Pause, Unblocking};
 use crate::refusal::Refusal;
 use crate::session::{Answers, ClientId};
 use crate::turn::Turn;
@@ -161,76 +159,11 @@ fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Formats one line of `CLIENT LIST`.
-pub(crate) fn line_of(facts: &Facts, hub: &ClientHub, now: Instant) -> String {
-    let text =
-        |bytes: &std::cell::RefCell<Vec<u8>>| String::from_utf8_lossy(&bytes.borrow()).into_owned();
-    let seconds = |from: Instant| (now.since(from) / 1000).to_string();
-    let channels = hub.channels.borrow();
-    let count = |kind| channels.count(facts.id, &[kind]).to_string();
-    let command = facts.command.get().map_or("NULL".to_owned(), Command::full_name);
-    let fields = [
-        ("id", facts.id.0.to_string()),
-        ("addr", facts.peer.clone()),
-        ("laddr", facts.local.clone()),
-        ("name", text(&facts.name)),
-        ("age", seconds(facts.since)),
-        ("idle", seconds(facts.active.get())),
-        ("flags", flags_of(facts, hub)),
-        ("db", facts.database.get().to_string()),
-        ("sub", count(Kind::Channel)),
-        ("psub", count(Kind::Pattern)),
-        ("ssub", count(Kind::Shard)),
-        ("multi", facts.multi.get().to_string()),
-        // Not tracked per connection, but client libraries expect these fields.
-        ("qbuf", "0".to_owned()),
-        ("qbuf-free", "0".to_owned()),
-        ("argv-mem", "0".to_owned()),
-        ("multi-mem", "0".to_owned()),
-        ("rbs", "0".to_owned()),
-        ("rbp", "0".to_owned()),
-        ("obl", "0".to_owned()),
-        ("oll", "0".to_owned()),
-        ("omem", "0".to_owned()),
-        ("tot-mem", "0".to_owned()),
-        ("cmd", command),
-        ("user", facts.user.borrow().clone().unwrap_or_default()),
-        ("resp", facts.protocol.get().to_string()),
-        ("lib-name", text(&facts.library_name)),
-        ("lib-ver", text(&facts.library_version)),
-    ];
-    let mut line = String::new();
-    for (index, (name, value)) in fields.iter().enumerate() {
-        let gap = if index == 0 { "" } else { " " };
-        write!(line, "{gap}{name}={value}").expect("writing to memory cannot fail");
-    }
-    line.push('\n');
-    line
-}
-
-fn is_listening(facts: &Facts, hub: &ClientHub) -> bool {
-    let all = [Kind::Channel, Kind::Pattern, Kind::Shard];
-    hub.channels.borrow().count(facts.id, &all) > 0
-}
-
-fn flags_of(facts: &Facts, hub: &ClientHub) -> String {
-    let is_blocked = hub.waiters.borrow().is_waiting(facts.id);
-    let flags = [
-        ('O', hub.monitors.borrow().contains(&facts.id)),
-        ('P', is_listening(facts, hub)),
-        ('x', facts.multi.get() >= 0),
-        ('b', is_blocked),
-        ('t', hub.tracking.borrow().trackers.contains_key(&facts.id)),
-    ];
-    let held: String = flags.iter().filter(|(_, is)| *is).map(|(flag, _)| *flag).collect();
-    if held.is_empty() { "N".to_owned() } else { held }
-}
-
 /// Whether a client matches a `TYPE` filter.
 fn is_of_type(facts: &Facts, hub: &ClientHub, kind: &[u8]) -> Result<bool, Refusal> {
     match () {
-        () if is_word(kind, "normal") => Ok(!is_listening(facts, hub)),
-        () if is_word(kind, "pubsub") => Ok(is_listening(facts, hub)),
+        () if is_word(kind, "normal") => Ok(hub.subscription_count(facts.id) == 0),
+        () if is_word(kind, "pubsub") => Ok(hub.subscription_count(facts.id) > 0),
         () if ["master", "replica", "slave"].iter().any(|one| is_word(kind, one)) => Ok(false),
         () => Err(Refusal::quoting("ERR Unknown client type '", kind, "'")),
     }
@@ -368,7 +301,6 @@ fn unblock(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Overlapping pauses combine: the later deadline and the stricter mode apply.
 fn pause(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let [_, _, timeout, words @ ..] = turn.args else {
         return Err(Refusal::Arity);
@@ -387,20 +319,12 @@ fn pause(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let timeout = resp::parse_integer(timeout)
         .ok_or(Refusal::text("ERR timeout is not an integer or out of range"))?;
     let timeout = u64::try_from(timeout).map_err(|_| Refusal::text("ERR timeout is negative"))?;
-    let hub = &turn.session.hub;
-    let mut pause = Pause { until: turn.now.instant.plus(timeout), spares_reads };
-    if let Some(held) = hub.pause.get().filter(|held| held.until > turn.now.instant) {
-        pause.until = pause.until.max(held.until);
-        pause.spares_reads &= held.spares_reads;
-    }
-    hub.pause.set(Some(pause));
+    let now = turn.now.instant;
+    turn.session.hub.pause(Pause { until: now.plus(timeout), spares_reads }, now);
     turn.ok()
 }
 
 fn unpause(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let hub = &turn.session.hub;
-    if hub.pause.take().is_some() {
-        hub.add_action(ClientAction::Resume);
-    }
+    turn.session.hub.unpause();
     turn.ok()
 }

@@ -112,11 +112,7 @@ fn set(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn reset_statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let hub = &turn.session.hub;
-    hub.commands_count.set(0);
-    hub.connections_count.set(0);
-    hub.room.evicted_count.set(0);
-    hub.timing.borrow_mut().reset();
+    turn.session.hub.reset_statistics();
     turn.ok()
 }
 

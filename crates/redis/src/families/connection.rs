@@ -1,20 +1,19 @@
 //! Connection commands: protocol version, keyspace selection, and closing.
 //!
 //! `AUTH` and `HELLO` authenticate the connection. The driver verifies the password, which is
-//! deliberately slow, and then calls [`finish_login`].
+//! deliberately slow, and then calls [`crate::finish_login`].
 
 use api::KEYSPACE_COUNT;
-use resp::{Protocol, Writer};
+use resp::Protocol;
 
 use crate::args::{is_word, parse_integer};
 use crate::command::{ANYTIME_FAST, Command, Flag, Group};
 use crate::families::client::check_name;
-use crate::families::server::REDIS_VERSION;
-use crate::now::Now;
 use crate::refusal::Refusal;
-use crate::session::{Database, Session};
+use crate::session::Database;
+use crate::session::login::{Greeting, Login, WRONG};
 use crate::turn::Turn;
-use crate::users::{DEFAULT_USER, Denials};
+use crate::users::DEFAULT_USER;
 use crate::{Question, Secret, Step};
 
 const HANDSHAKE: &[Flag] =
@@ -87,36 +86,6 @@ fn hello(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     }
 }
 
-/// What `HELLO` does after authentication.
-#[derive(Debug)]
-struct Greeting {
-    protocol: Option<Protocol>,
-    name: Option<Vec<u8>>,
-}
-
-impl Greeting {
-    fn carry_out(self, session: &mut Session, writer: &mut Writer<'_>) {
-        if let Some(name) = self.name {
-            session.set_name(&name);
-        }
-        if let Some(protocol) = self.protocol {
-            session.protocol = protocol;
-            writer.set_protocol(protocol);
-        }
-        write_greeting(session, writer);
-    }
-}
-
-/// A login whose password is being checked.
-#[derive(Debug)]
-pub(crate) struct Login {
-    user: String,
-    greeting: Option<Greeting>,
-}
-
-const WRONG: Refusal =
-    Refusal::text("WRONGPASS invalid username-password pair or user is disabled.");
-
 /// Starts a login; the driver verifies the password if one is needed.
 fn log_in(
     turn: &mut Turn<'_, '_>,
@@ -138,30 +107,6 @@ fn log_in(
     // Unknown names take as long as known ones, so timing reveals nothing.
     turn.session.login = Some(login);
     Ok(Step::Ask(Question::Login { user, password: Secret::new(password) }))
-}
-
-impl Login {
-    fn accept(self, session: &mut Session, writer: &mut Writer<'_>) {
-        session.set_user(self.user);
-        match self.greeting {
-            Some(greeting) => greeting.carry_out(session, writer),
-            None => writer.ok(),
-        }
-        session.note_settled();
-    }
-}
-
-/// Completes a login after the driver has verified the password, and writes the reply.
-pub fn finish_login(session: &mut Session, is_accepted: bool, now: Now, writer: &mut Writer<'_>) {
-    writer.set_protocol(session.protocol);
-    let Some(login) = session.login.take() else { return };
-    // The user may have been disabled in the meantime.
-    if is_accepted && session.guard.active(&login.user).is_some() {
-        return login.accept(session, writer);
-    }
-    let name = if login.greeting.is_some() { "hello" } else { "auth" };
-    Denials::of(session, now).note(("auth", name.as_bytes().to_vec()), login.user);
-    WRONG.write(name, writer);
 }
 
 /// The arguments of `HELLO`, as typed.
@@ -202,34 +147,6 @@ fn parse_protocol(text: &[u8]) -> Result<Protocol, Refusal> {
         Some(3) => Ok(Protocol::Resp3),
         Some(_) => Err(Refusal::text("NOPROTO unsupported protocol version")),
         None => Err(Refusal::text("ERR Protocol version is not an integer or out of range")),
-    }
-}
-
-fn write_greeting(session: &Session, writer: &mut Writer<'_>) {
-    let id = i64::try_from(session.id.0).unwrap_or(i64::MAX);
-    let protocol = protocol_number(session.protocol);
-    writer.map(7);
-    writer.bulk(b"server");
-    writer.bulk(b"redis");
-    writer.bulk(b"version");
-    writer.bulk(REDIS_VERSION.as_bytes());
-    writer.bulk(b"proto");
-    writer.integer(protocol);
-    writer.bulk(b"id");
-    writer.integer(id);
-    writer.bulk(b"mode");
-    writer.bulk(b"cluster");
-    writer.bulk(b"role");
-    writer.bulk(b"master");
-    writer.bulk(b"modules");
-    writer.array(0);
-}
-
-/// Returns the protocol version as in `HELLO`.
-pub(crate) const fn protocol_number(protocol: Protocol) -> i64 {
-    match protocol {
-        Protocol::Resp2 => 2,
-        Protocol::Resp3 => 3,
     }
 }
 

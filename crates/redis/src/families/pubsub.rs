@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use resp::{Protocol, Writer};
+use resp::Writer;
 
 use crate::assembly::integer;
 use crate::command::{Category, Command, Flag, Group};
@@ -13,7 +13,6 @@ use crate::families::documents::help_row;
 use crate::hub::{ClientAction, Kind, Said};
 use crate::refusal::Refusal;
 use crate::rounds::Then;
-use crate::session::Session;
 use crate::turn::Turn;
 use crate::{Step, glob};
 
@@ -101,14 +100,6 @@ pub(crate) fn check(turn: &Turn<'_, '_>) -> Result<(), Refusal> {
     )))
 }
 
-impl Session {
-    /// Whether the client is in RESP2 subscriber mode.
-    pub(crate) fn is_listening_only(&self) -> bool {
-        let all = [Kind::Channel, Kind::Pattern, Kind::Shard];
-        self.protocol == Protocol::Resp2 && self.hub.channels.borrow().count(self.id, &all) > 0
-    }
-}
-
 /// The subscription count for a confirmation. Shard channels are counted separately.
 fn count(turn: &Turn<'_, '_>, kind: Kind) -> i64 {
     let kinds: &[Kind] =
@@ -133,8 +124,7 @@ fn listen(turn: &mut Turn<'_, '_>, word: &str, kind: Kind) -> Result<Step, Refus
     if turn.session.transaction.is_open() {
         return Err(Refusal::text("ERR SUBSCRIBE isn't allowed in a transaction"));
     }
-    let all = [Kind::Channel, Kind::Pattern, Kind::Shard];
-    let held = turn.session.hub.channels.borrow().count(turn.session.id, &all);
+    let held = turn.session.hub.subscription_count(turn.session.id);
     if held + names.len() > COUNT_MAX {
         return Err(Refusal::text("ERR too many channels for one connection"));
     }

@@ -10,11 +10,9 @@ use crate::command::{ANYTIME, ANYTIME_FAST, Category, Command, Flag, Group};
 use crate::hub::timing::Measured;
 use crate::hub::{CpuTime, ExpirySample, Kind};
 use crate::refusal::Refusal;
+use crate::session::login::REDIS_VERSION;
 use crate::turn::Turn;
 use crate::view::NodeName;
-
-/// The Redis version that is reported; clients choose features by it.
-pub(crate) const REDIS_VERSION: &str = "7.2.4";
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command::new(

@@ -5,25 +5,17 @@
 //! batch. Watched keys are checked in the batch itself when everything is in one shard, and right
 //! before it otherwise.
 
-use std::cell::RefCell;
-use std::rc::Rc;
-
 use api::{Check, Operation, Outcome};
 
-use crate::assembly::{bound_reply, integer};
+use crate::assembly::bound_reply;
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::running::{Planned, Run};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::rounds::{Next, Then, misfit};
-use crate::session::Session;
 use crate::turn::Turn;
-use crate::{Step, atomic, table};
+use crate::{Step, atomic};
 
-/// Commands that one transaction holds at most.
-const COMMANDS_MAX: usize = 1 << 16;
-/// Bytes of arguments that one transaction holds at most.
-const SIZE_MAX: usize = 64 * 1024 * 1024;
 /// Keys that one connection watches at most.
 const WATCHED_MAX: usize = 1 << 12;
 
@@ -57,54 +49,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("unwatch", 1, "2.2.0", "Forget about all watched keys").run(unwatch),
 ];
 
-/// A connection's queued commands and watched keys.
-#[derive(Debug, Default)]
-pub(crate) struct Transaction {
-    queue: Option<Queue>,
-    watched: Rc<RefCell<Vec<Check>>>,
-}
-
-#[derive(Debug, Default)]
-struct Queue {
-    commands: Vec<Vec<Vec<u8>>>,
-    size: usize,
-    /// A command was rejected, so `EXEC` will abort.
-    is_spoiled: bool,
-}
-
-impl Transaction {
-    /// Whether the connection is inside `MULTI`.
-    pub(crate) const fn is_open(&self) -> bool {
-        self.queue.is_some()
-    }
-
-    /// The number of queued commands; `None` outside a transaction.
-    pub(crate) fn count(&self) -> Option<usize> {
-        self.queue.as_ref().map(|queue| queue.commands.len())
-    }
-
-    /// Whether `command` is an `EXEC` with queued writes.
-    pub(crate) fn would_write(&self, command: &Command) -> bool {
-        let queued = self.queue.iter().flat_map(|queue| &queue.commands);
-        command.name == "exec"
-            && queued
-                .filter_map(|args| table::command(args.first()?))
-                .any(|queued| queued.flags.contains(&Flag::Write))
-    }
-
-    /// Makes `EXEC` abort, because a command could not be queued.
-    pub(crate) fn spoil(&mut self) {
-        if let Some(queue) = &mut self.queue {
-            queue.is_spoiled = true;
-        }
-    }
-
-    /// Discards the queue and the watched keys.
-    pub(crate) fn end(&mut self) {
-        *self = Self::default();
-    }
-}
-
 /// Whether a command runs immediately even inside `MULTI`.
 pub(crate) fn is_immediate(command: &Command) -> bool {
     command.container.is_none()
@@ -118,12 +62,7 @@ pub(crate) fn queue(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if turn.command.flags.contains(&Flag::NoMulti) {
         return Err(Refusal::text("ERR Command not allowed inside a transaction"));
     }
-    let Some(queue) = &mut turn.session.transaction.queue else { return Err(misfit()) };
-    queue.size += turn.args.iter().map(|arg| arg.len()).sum::<usize>();
-    if queue.commands.len() >= COMMANDS_MAX || queue.size > SIZE_MAX {
-        return Err(Refusal::text("ERR the transaction is too large"));
-    }
-    queue.commands.push(turn.args.iter().map(|arg| arg.to_vec()).collect());
+    turn.session.transaction.push(turn.args)?;
     turn.writer.simple("QUEUED");
     Ok(Step::Reply)
 }
@@ -132,7 +71,7 @@ fn multi(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if turn.session.transaction.is_open() {
         return Err(Refusal::text("ERR MULTI calls can not be nested"));
     }
-    turn.session.transaction.queue = Some(Queue::default());
+    turn.session.transaction.open();
     turn.ok()
 }
 
@@ -145,8 +84,7 @@ fn discard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn unwatch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    // A watch that is still being answered keeps the old list, which is no longer read.
-    turn.session.transaction.watched = Rc::default();
+    turn.session.transaction.unwatch();
     turn.ok()
 }
 
@@ -156,7 +94,7 @@ fn watch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     }
     let keyspace = turn.session.database.keyspace();
     let keys: Vec<Vec<u8>> = turn.args.iter().skip(1).map(|key| key.to_vec()).collect();
-    let watched = Rc::clone(&turn.session.transaction.watched);
+    let watched = turn.session.transaction.watched();
     if watched.borrow().len() + keys.len() > WATCHED_MAX {
         return Err(Refusal::text("ERR too many watched keys"));
     }
@@ -178,18 +116,14 @@ fn watch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn exec(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let Transaction { queue, watched } = std::mem::take(&mut turn.session.transaction);
-    let queue = queue.ok_or(Refusal::text("ERR EXEC without MULTI"))?;
-    if queue.is_spoiled {
-        let text = "EXECABORT Transaction discarded because of previous errors.";
-        return Err(Refusal::text(text));
-    }
-    if let Some(step) = atomic::transaction(turn, &queue.commands, &watched.borrow()) {
+    let watched = turn.session.transaction.watched();
+    let commands = turn.session.transaction.take_commands()?;
+    if let Some(step) = atomic::transaction(turn, &commands, &watched.borrow()) {
         return Ok(step);
     }
     let caching = turn.session.caching;
     let mut said_size = 0;
-    let planned = queue.commands.iter().map(|command| {
+    let planned = commands.iter().map(|command| {
         // `CLIENT CACHING` before a transaction holds for all of it.
         turn.session.repeat_exception(caching);
         let mut planned = plan(turn, command);
@@ -225,12 +159,5 @@ fn plan(turn: &mut Turn<'_, '_>, command: &[Vec<u8>]) -> Planned {
             writer.error("ERR this command cannot be part of a transaction");
             Planned::Said(reply)
         }
-    }
-}
-
-impl Session {
-    /// The `multi` field of `CLIENT INFO`.
-    pub(crate) fn multi_count(&self) -> i64 {
-        self.transaction.count().map_or(-1, integer)
     }
 }

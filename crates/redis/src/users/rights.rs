@@ -11,8 +11,8 @@ use cells::Keyspace;
 use super::{Denial, Entry, Guard, User};
 use crate::Session;
 use crate::facts::Facts;
-use crate::families::client;
 use crate::hub::ClientHub;
+use crate::hub::client_list::line_of;
 use crate::now::Now;
 use crate::refusal::Refusal;
 
@@ -72,7 +72,7 @@ impl Denials {
             context: if self.is_in_transaction { "multi" } else { "toplevel" },
             object,
             user,
-            client: client::line_of(&self.facts, &self.hub, self.now.instant),
+            client: line_of(&self.facts, &self.hub, self.now.instant),
             created: self.now.date,
             updated: self.now.date,
         };

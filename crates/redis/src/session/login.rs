@@ -1,0 +1,93 @@
+//! Completes `AUTH` and `HELLO` once the password is verified.
+
+use resp::{Protocol, Writer};
+
+use crate::now::Now;
+use crate::refusal::Refusal;
+use crate::session::Session;
+use crate::users::Denials;
+
+/// A login whose password is being checked.
+#[derive(Debug)]
+pub(crate) struct Login {
+    pub(crate) user: String,
+    pub(crate) greeting: Option<Greeting>,
+}
+
+impl Login {
+    pub(crate) fn accept(self, session: &mut Session, writer: &mut Writer<'_>) {
+        session.set_user(self.user);
+        match self.greeting {
+            Some(greeting) => greeting.carry_out(session, writer),
+            None => writer.ok(),
+        }
+        session.note_settled();
+    }
+}
+
+/// What `HELLO` does after authentication.
+#[derive(Debug)]
+pub(crate) struct Greeting {
+    pub(crate) protocol: Option<Protocol>,
+    pub(crate) name: Option<Vec<u8>>,
+}
+
+impl Greeting {
+    pub(crate) fn carry_out(self, session: &mut Session, writer: &mut Writer<'_>) {
+        if let Some(name) = self.name {
+            session.set_name(&name);
+        }
+        if let Some(protocol) = self.protocol {
+            session.protocol = protocol;
+            writer.set_protocol(protocol);
+        }
+        write_greeting(session, writer);
+    }
+}
+
+pub(crate) const WRONG: Refusal =
+    Refusal::text("WRONGPASS invalid username-password pair or user is disabled.");
+
+/// Completes a login after the driver has verified the password, and writes the reply.
+pub fn finish_login(session: &mut Session, is_accepted: bool, now: Now, writer: &mut Writer<'_>) {
+    writer.set_protocol(session.protocol);
+    let Some(login) = session.login.take() else { return };
+    // The user may have been disabled in the meantime.
+    if is_accepted && session.guard.active(&login.user).is_some() {
+        return login.accept(session, writer);
+    }
+    let name = if login.greeting.is_some() { "hello" } else { "auth" };
+    Denials::of(session, now).note(("auth", name.as_bytes().to_vec()), login.user);
+    WRONG.write(name, writer);
+}
+
+fn write_greeting(session: &Session, writer: &mut Writer<'_>) {
+    let id = i64::try_from(session.id.0).unwrap_or(i64::MAX);
+    let protocol = protocol_number(session.protocol);
+    writer.map(7);
+    writer.bulk(b"server");
+    writer.bulk(b"redis");
+    writer.bulk(b"version");
+    writer.bulk(REDIS_VERSION.as_bytes());
+    writer.bulk(b"proto");
+    writer.integer(protocol);
+    writer.bulk(b"id");
+    writer.integer(id);
+    writer.bulk(b"mode");
+    writer.bulk(b"cluster");
+    writer.bulk(b"role");
+    writer.bulk(b"master");
+    writer.bulk(b"modules");
+    writer.array(0);
+}
+
+/// Returns the protocol version as in `HELLO`.
+pub(crate) const fn protocol_number(protocol: Protocol) -> i64 {
+    match protocol {
+        Protocol::Resp2 => 2,
+        Protocol::Resp3 => 3,
+    }
+}
+
+/// The Redis version that is reported; clients choose features by it.
+pub(crate) const REDIS_VERSION: &str = "7.2.4";

@@ -1,0 +1,110 @@
+//! The transaction state of a session.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use api::Check;
+
+use crate::assembly::integer;
+use crate::command::{Command, Flag};
+use crate::refusal::Refusal;
+use crate::rounds::misfit;
+use crate::session::Session;
+use crate::table;
+
+/// Commands that one transaction holds at most.
+const COMMANDS_MAX: usize = 1 << 16;
+
+/// Bytes of arguments that one transaction holds at most.
+const SIZE_MAX: usize = 64 * 1024 * 1024;
+
+/// A connection's queued commands and watched keys.
+#[derive(Debug, Default)]
+pub(crate) struct Transaction {
+    queue: Option<Queue>,
+    watched: Rc<RefCell<Vec<Check>>>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    commands: Vec<Vec<Vec<u8>>>,
+    size: usize,
+    /// A command was rejected, so `EXEC` will abort.
+    is_spoiled: bool,
+}
+
+impl Transaction {
+    /// Starts queueing commands.
+    pub(crate) fn open(&mut self) {
+        self.queue = Some(Queue::default());
+    }
+
+    /// Queues a command, unless the transaction would grow too large.
+    pub(crate) fn push(&mut self, args: &[&[u8]]) -> Result<(), Refusal> {
+        let Some(queue) = &mut self.queue else { return Err(misfit()) };
+        queue.size += args.iter().map(|arg| arg.len()).sum::<usize>();
+        if queue.commands.len() >= COMMANDS_MAX || queue.size > SIZE_MAX {
+            return Err(Refusal::text("ERR the transaction is too large"));
+        }
+        queue.commands.push(args.iter().map(|arg| arg.to_vec()).collect());
+        Ok(())
+    }
+
+    /// Ends the transaction for `EXEC`, and returns the commands to run.
+    pub(crate) fn take_commands(&mut self) -> Result<Vec<Vec<Vec<u8>>>, Refusal> {
+        let queue = std::mem::take(self).queue.ok_or(Refusal::text("ERR EXEC without MULTI"))?;
+        if queue.is_spoiled {
+            let text = "EXECABORT Transaction discarded because of previous errors.";
+            return Err(Refusal::text(text));
+        }
+        Ok(queue.commands)
+    }
+
+    pub(crate) fn unwatch(&mut self) {
+        // A `WATCH` that is still in flight keeps the old list, which is no longer read.
+        self.watched = Rc::default();
+    }
+
+    /// The watched keys. `WATCH` adds to them when its calls complete.
+    pub(crate) fn watched(&self) -> Rc<RefCell<Vec<Check>>> {
+        Rc::clone(&self.watched)
+    }
+
+    /// Whether the connection is inside `MULTI`.
+    pub(crate) const fn is_open(&self) -> bool {
+        self.queue.is_some()
+    }
+
+    /// The number of queued commands; `None` outside a transaction.
+    pub(crate) fn count(&self) -> Option<usize> {
+        self.queue.as_ref().map(|queue| queue.commands.len())
+    }
+
+    /// Whether `command` is an `EXEC` with queued writes.
+    pub(crate) fn would_write(&self, command: &Command) -> bool {
+        let queued = self.queue.iter().flat_map(|queue| &queue.commands);
+        command.name == "exec"
+            && queued
+                .filter_map(|args| table::command(args.first()?))
+                .any(|queued| queued.flags.contains(&Flag::Write))
+    }
+
+    /// Makes `EXEC` abort, because a command could not be queued.
+    pub(crate) fn spoil(&mut self) {
+        if let Some(queue) = &mut self.queue {
+            queue.is_spoiled = true;
+        }
+    }
+
+    /// Discards the queue and the watched keys.
+    pub(crate) fn end(&mut self) {
+        *self = Self::default();
+    }
+}
+
+impl Session {
+    /// The `multi` field of `CLIENT INFO`.
+    pub(crate) fn multi_count(&self) -> i64 {
+        self.transaction.count().map_or(-1, integer)
+    }
+}
