@@ -8,7 +8,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::{CallError, ListEnd, ListOperation, Operation, Order, Outcome, ZsetOperation};
+use api::{CallError, ListEnd, ListOperation, Operation, Order, Outcome, Score, ZsetOperation};
 use causality::{Instant, Millis};
 use resp::Writer;
 
@@ -17,7 +17,6 @@ use crate::args::{counted_keys, is_word, parse_float};
 use crate::assembly::write_failure;
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::lists::moves::{self, parse_end};
-use crate::families::zsets::pops::{parse_positive, write_key_and_members};
 use crate::hub::{Awaited, ClientAction, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
@@ -81,11 +80,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     row(Group::List, "blmpop", -5, "7.0.0", "Take elements of a list, or wait for some")
         .flags(POP_SOME)
         .keys(Keys::counted(2, TAKING))
-        .run(blmpop),
+        .run(pop_lists),
     row(Group::SortedSet, "bzmpop", -5, "7.0.0", "Take members of a sorted set, or wait for some")
         .flags(POP_SOME)
         .keys(Keys::counted(2, TAKING))
-        .run(bzmpop),
+        .run(pop_zsets),
     row(Group::List, "blmove", 6, "6.2.0", "Move an element between lists, or wait for one")
         .flags(MOVE)
         .key(TAKING)
@@ -208,7 +207,7 @@ pub(crate) fn millis_of(seconds: f64) -> Option<u64> {
 struct Pop {
     keys: Vec<Awaited>,
     taking: Taking,
-    blocking: Blocking,
+    blocking: Option<Blocking>,
 }
 
 /// Whether this is the first attempt or a retry after blocking.
@@ -223,7 +222,7 @@ impl Pop {
         turn: &Turn<'_, '_>,
         keys: &[&[u8]],
         taking: Taking,
-        blocking: Blocking,
+        blocking: Option<Blocking>,
     ) -> Result<Step, Refusal> {
         let keyspace = turn.session.database.keyspace();
         let keys = keys.iter().map(|key| (keyspace, key.to_vec())).collect();
@@ -232,10 +231,7 @@ impl Pop {
     }
 
     fn attempt(self: Rc<Self>, at: usize, look: Look) -> Next {
-        let Some((_, key)) = self.keys.get(at) else {
-            let (keys, pop) = (self.keys.clone(), Rc::clone(&self));
-            return self.blocking.wait(keys, move || pop.attempt(0, Look::Again));
-        };
+        let (_, key) = self.keys.get(at).expect("a pop has a key at every index that it tries");
         let asked = vec![(key.clone(), self.taking.operation())];
         let then = Then::go_any(move |outcomes, writer| {
             let ([outcome], Some(key)) = (outcomes, self.keys.get(at)) else {
@@ -248,12 +244,22 @@ impl Pop {
                     return Ok(Next::Answered);
                 }
                 taken if self.taking.write(&key.1, taken, writer) => {
-                    self.blocking.pass_on(key.clone());
+                    if let Some(blocking) = &self.blocking {
+                        blocking.pass_on(key.clone());
+                    }
                     return Ok(Next::Answered);
                 }
                 _ => {}
             }
-            Ok(Rc::clone(&self).attempt(at + 1, look))
+            if at + 1 < self.keys.len() {
+                return Ok(self.attempt(at + 1, look));
+            }
+            let Some(blocking) = &self.blocking else {
+                writer.null_array();
+                return Ok(Next::Answered);
+            };
+            let pop = Rc::clone(&self);
+            Ok(blocking.wait(self.keys.clone(), move || pop.attempt(0, Look::Again)))
         });
         Next::Ask(asked, then)
     }
@@ -263,7 +269,7 @@ fn pop_of_keys(turn: &Turn<'_, '_>, taking: Taking) -> Result<Step, Refusal> {
     let [_, keys @ .., seconds] = turn.args else {
         return Err(Refusal::Arity);
     };
-    Pop::start(turn, keys, taking, Blocking::parse(turn, seconds)?)
+    Pop::start(turn, keys, taking, Some(Blocking::parse(turn, seconds)?))
 }
 
 fn blpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
@@ -282,11 +288,13 @@ fn bzpopmax(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     pop_of_keys(turn, Taking::Member(Order::Falling))
 }
 
-fn blmpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+/// `LMPOP` and `BLMPOP`.
+pub(super) fn pop_lists(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     pop_counted(turn, |word, limit| Ok(Taking::Elements(parse_end(word)?, limit)))
 }
 
-fn bzmpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+/// `ZMPOP` and `BZMPOP`.
+pub(super) fn pop_zsets(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     pop_counted(turn, |word, limit| match () {
         () if is_word(word, "min") => Ok(Taking::Members(Order::Rising, limit)),
         () if is_word(word, "max") => Ok(Taking::Members(Order::Falling, limit)),
@@ -298,10 +306,13 @@ fn pop_counted(
     turn: &Turn<'_, '_>,
     parse: impl FnOnce(&[u8], u64) -> Result<Taking, Refusal>,
 ) -> Result<Step, Refusal> {
-    let [_, seconds, args @ ..] = turn.args else {
-        return Err(Refusal::Arity);
+    let (blocking, args) = match turn.args {
+        [_, seconds, args @ ..] if turn.command.flags.contains(&Flag::Blocking) => {
+            (Some(Blocking::parse(turn, seconds)?), args)
+        }
+        [_, args @ ..] => (None, args),
+        [] => return Err(Refusal::Arity),
     };
-    let blocking = Blocking::parse(turn, seconds)?;
     let least = Refusal::text("ERR numkeys should be greater than 0");
     let (keys, words) = counted_keys(args, [least.clone(), least, Refusal::Syntax])?;
     let [word, words @ ..] = words else { return Err(Refusal::Syntax) };
@@ -334,4 +345,22 @@ fn brpoplpush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     };
     let blocking = Blocking::parse(turn, seconds)?;
     moves::start(turn, (source, ListEnd::Back), (target, ListEnd::Front), Some(blocking))
+}
+
+/// Parses the count of a pop.
+fn parse_positive(text: &[u8]) -> Result<u64, Refusal> {
+    let count = resp::parse_integer(text).and_then(|count| u64::try_from(count).ok());
+    let count = count.filter(|count| *count > 0);
+    count.ok_or(Refusal::text("ERR count should be greater than 0"))
+}
+
+fn write_key_and_members(key: &[u8], members: &[(Vec<u8>, Score)], writer: &mut Writer<'_>) {
+    writer.array(2);
+    writer.bulk(key);
+    writer.array(members.len());
+    for (member, score) in members {
+        writer.array(2);
+        writer.bulk(member);
+        writer.double(score.get());
+    }
 }

@@ -1,20 +1,17 @@
 //! `LMPOP`, `LMOVE`, `RPOPLPUSH`: list commands on several keys.
 
-use std::collections::VecDeque;
-
 use api::{ListEnd, ListOperation, Operation, Outcome, PushRule};
 use cells::Keyspace;
 use resp::Writer;
 
 use super::row;
-use crate::args::{counted_keys, is_word};
+use crate::args::is_word;
 use crate::assembly::write_failure;
 use crate::command::{Command, GROW, WRITE};
-use crate::families::blocking::Blocking;
-use crate::families::zsets::pops::parse_positive;
+use crate::families::blocking::{Blocking, pop_lists};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Asked, Next, Then, misfit};
+use crate::rounds::{Next, Then, misfit};
 use crate::turn::Turn;
 use crate::{Step, atomic};
 
@@ -22,7 +19,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("lmpop", -4, "7.0.0", "Pop elements from a list")
         .flags(WRITE)
         .keys(Keys::counted(1, &["RW", "access", "delete"]))
-        .run(lmpop),
+        .run(pop_lists),
     row("lmove", 5, "6.2.0", "Pop an element from a list, push it to another list and return it")
         .flags(GROW)
         .key(&["RW", "access", "delete"])
@@ -40,61 +37,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(rpoplpush),
 ];
 
-/// The keys that `LMPOP` has not tried yet.
-struct Attempts {
-    keys: VecDeque<Vec<u8>>,
-    end: ListEnd,
-    limit: u64,
-}
-
 pub(crate) fn parse_end(word: &[u8]) -> Result<ListEnd, Refusal> {
     match () {
         () if is_word(word, "left") => Ok(ListEnd::Front),
         () if is_word(word, "right") => Ok(ListEnd::Back),
         () => Err(Refusal::Syntax),
-    }
-}
-
-fn lmpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let least = Refusal::text("ERR numkeys should be greater than 0");
-    let args = turn.args.get(1..).unwrap_or_default();
-    let (keys, words) = counted_keys(args, [least.clone(), least, Refusal::Syntax])?;
-    let [end, words @ ..] = words else { return Err(Refusal::Syntax) };
-    let end = parse_end(end)?;
-    let limit = match words {
-        [] => 1,
-        [word, count] if is_word(word, "count") => parse_positive(count)?,
-        _ => return Err(Refusal::Syntax),
-    };
-    let keys = keys.iter().map(|key| key.to_vec()).collect();
-    let (asked, then) = (Attempts { keys, end, limit }).next().ok_or(Refusal::Syntax)?;
-    turn.ask(asked, then)
-}
-
-impl Attempts {
-    /// Tries the next key; the first list that has elements answers.
-    fn next(mut self) -> Option<(Asked, Then)> {
-        let key = self.keys.pop_front()?;
-        let (end, limit) = (self.end, self.limit);
-        let asked = vec![(key.clone(), Operation::List(ListOperation::Pop { end, limit }))];
-        let then = Then::go(move |outcomes, writer| match outcomes {
-            [Outcome::Values(values)] => {
-                writer.array(2);
-                writer.bulk(&key);
-                writer.array(values.len());
-                values.iter().for_each(|value| writer.bulk(value));
-                Ok(Next::Answered)
-            }
-            [Outcome::Nothing] => Ok(match self.next() {
-                Some((asked, then)) => Next::Ask(asked, then),
-                None => {
-                    writer.null_array();
-                    Next::Answered
-                }
-            }),
-            _ => Err(misfit()),
-        });
-        Some((asked, then))
     }
 }
 

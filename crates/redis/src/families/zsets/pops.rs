@@ -1,17 +1,16 @@
 //! `ZPOPMIN`, `ZPOPMAX`, `ZMPOP`, `ZRANDMEMBER`.
 
-use std::collections::VecDeque;
-
-use api::{Amount, Operation, Order, Outcome, Pick, Score, ZsetOperation};
+use api::{Amount, Order, Outcome, Pick, ZsetOperation};
 use resp::Writer;
 
 use super::{Shown, ask, row, write_scored};
 use crate::Step;
-use crate::args::{check_doubled, counted_keys, is_word, parse_amount, parse_count};
+use crate::args::{check_doubled, is_word, parse_amount, parse_count};
 use crate::command::{Command, READ, WRITE, WRITE_FAST};
+use crate::families::blocking::pop_zsets;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Asked, Next, Then, misfit};
+use crate::rounds::{Then, misfit};
 use crate::turn::Turn;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -31,7 +30,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("zmpop", -4, "7.0.0", "Remove and return members with scores in a sorted set")
         .flags(WRITE)
         .keys(Keys::counted(1, &["RW", "access", "delete"]))
-        .run(zmpop),
+        .run(pop_zsets),
     row("zrandmember", -2, "6.2.0", "Get one or multiple random elements from a sorted set")
         .flags(READ)
         .key(&["RO", "access"])
@@ -70,79 +69,6 @@ fn write_one(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusa
         writer.double(score.get());
     }
     Ok(())
-}
-
-/// The keys that `ZMPOP` has not tried yet.
-struct Attempts {
-    keys: VecDeque<Vec<u8>>,
-    order: Order,
-    limit: u64,
-}
-
-fn zmpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let least = Refusal::text("ERR numkeys should be greater than 0");
-    let args = turn.args.get(1..).unwrap_or_default();
-    let (keys, words) = counted_keys(args, [least.clone(), least, Refusal::Syntax])?;
-    let (order, words) = match words {
-        [word, words @ ..] if is_word(word, "min") => (Order::Rising, words),
-        [word, words @ ..] if is_word(word, "max") => (Order::Falling, words),
-        _ => return Err(Refusal::Syntax),
-    };
-    let limit = match words {
-        [] => 1,
-        [word, count] if is_word(word, "count") => parse_positive(count)?,
-        _ => return Err(Refusal::Syntax),
-    };
-    let keys = keys.iter().map(|key| key.to_vec()).collect();
-    let (asked, then) = (Attempts { keys, order, limit }).next().ok_or(Refusal::Syntax)?;
-    turn.ask(asked, then)
-}
-
-/// Parses the count of a pop.
-pub(crate) fn parse_positive(text: &[u8]) -> Result<u64, Refusal> {
-    let count = resp::parse_integer(text).and_then(|count| u64::try_from(count).ok());
-    let count = count.filter(|count| *count > 0);
-    count.ok_or(Refusal::text("ERR count should be greater than 0"))
-}
-
-impl Attempts {
-    /// Tries the next key; the first one that has members answers.
-    fn next(mut self) -> Option<(Asked, Then)> {
-        let key = self.keys.pop_front()?;
-        let (order, limit) = (self.order, self.limit);
-        let operation = Operation::Zset(ZsetOperation::Pop { order, limit });
-        let asked = vec![(key.clone(), operation)];
-        let then = Then::go(move |outcomes, writer| {
-            let [Outcome::Scored(members)] = outcomes else { return Err(misfit()) };
-            if !members.is_empty() {
-                write_key_and_members(&key, members, writer);
-                return Ok(Next::Answered);
-            }
-            Ok(match self.next() {
-                Some((asked, then)) => Next::Ask(asked, then),
-                None => {
-                    writer.null_array();
-                    Next::Answered
-                }
-            })
-        });
-        Some((asked, then))
-    }
-}
-
-pub(crate) fn write_key_and_members(
-    key: &[u8],
-    members: &[(Vec<u8>, Score)],
-    writer: &mut Writer<'_>,
-) {
-    writer.array(2);
-    writer.bulk(key);
-    writer.array(members.len());
-    for (member, score) in members {
-        writer.array(2);
-        writer.bulk(member);
-        writer.double(score.get());
-    }
 }
 
 fn zrandmember(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
