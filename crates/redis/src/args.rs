@@ -104,3 +104,10 @@ pub(crate) fn check_doubled(amount: Amount) -> Result<(), Refusal> {
     let fits = count <= i64::MAX.unsigned_abs() / 2;
     fits.then_some(()).ok_or(Refusal::text("ERR value is out of range"))
 }
+
+/// Parses a timeout in milliseconds.
+pub(crate) fn parse_timeout_ms(text: &[u8]) -> Result<u64, Refusal> {
+    let timeout = resp::parse_integer(text)
+        .ok_or(Refusal::text("ERR timeout is not an integer or out of range"))?;
+    u64::try_from(timeout).map_err(|_| Refusal::text("ERR timeout is negative"))
+}

@@ -283,8 +283,8 @@ fn write_sibling(sibling: &Sibling, writer: &mut Writer<'_>) {
 }
 
 /// Converts a count to a RESP integer, saturating.
-pub(crate) fn integer(count: usize) -> i64 {
-    i64::try_from(count).unwrap_or(i64::MAX)
+pub(crate) fn integer(count: impl TryInto<i64>) -> i64 {
+    count.try_into().unwrap_or(i64::MAX)
 }
 
 /// Replaces the reply at `start` with an error if it is long and the earlier replies already exceed

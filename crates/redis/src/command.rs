@@ -359,3 +359,7 @@ pub(crate) const WRITE_FAST: &[Flag] = &[Flag::Write, Flag::Fast];
 pub(crate) const ANYTIME: &[Flag] = &[Flag::Loading, Flag::Stale];
 /// Flags of fast commands that touch no data.
 pub(crate) const ANYTIME_FAST: &[Flag] = &[Flag::Loading, Flag::Stale, Flag::Fast];
+/// Flags of commands that touch no data and that scripts may not call.
+pub(crate) const ANYTIME_NO_SCRIPT: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale];
+/// Flags of administrative commands.
+pub(crate) const ADMIN: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];

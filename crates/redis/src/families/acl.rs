@@ -4,15 +4,13 @@
 //! This module validates the arguments first.
 
 use crate::args::{is_word, parse_count};
-use crate::command::{Category, Command, Flag, Group};
+use crate::assembly::integer;
+use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Category, Command, Group};
 use crate::families::documents::help_row;
 use crate::refusal::Refusal;
 use crate::turn::Turn;
 use crate::users::{Entry, User, is_name, names_of_commands};
 use crate::{Question, Step, UsersChange, table};
-
-const QUIET: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale];
-const ADMIN: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];
 
 /// The default and maximum bits of `ACL GENPASS`.
 const BITS: u64 = 256;
@@ -28,18 +26,20 @@ pub(crate) const COMMANDS: &[Command] =
     &[Command::new(Group::Server, "acl", -2, "6.0.0", "A container for access control commands")
         .subcommands(&[
             row("cat", -2, "List the categories of commands, or the commands of one")
-                .flags(QUIET)
+                .flags(ANYTIME_NO_SCRIPT)
                 .run(cat),
             row("deluser", -3, "Remove users, and end what their connections may do").run(deluser),
             row("dryrun", -4, "Say whether a user may run a command, without running it")
                 .run(dryrun),
-            row("genpass", -2, "Make a random password").flags(QUIET).run(genpass),
+            row("genpass", -2, "Make a random password").flags(ANYTIME_NO_SCRIPT).run(genpass),
             row("getuser", 3, "Get what a user may do").run(getuser),
             row("list", 2, "List all users with their rules").run(list),
             row("log", -2, "List what was denied lately, or forget it").run(log),
             row("setuser", -3, "Make a user, or change what one may do").run(setuser),
             row("users", 2, "List the names of all users").run(users),
-            row("whoami", 2, "Get the name of the connection's user").flags(QUIET).run(whoami),
+            row("whoami", 2, "Get the name of the connection's user")
+                .flags(ANYTIME_NO_SCRIPT)
+                .run(whoami),
             help_row(Group::Server, "acl"),
         ])];
 
@@ -200,12 +200,11 @@ fn log(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn write_entry(turn: &mut Turn<'_, '_>, entry: &Entry) {
-    let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     let now = turn.now.date.0;
     let writer = &mut *turn.writer;
     writer.map(10);
     writer.bulk(b"count");
-    writer.integer(number(entry.count));
+    writer.integer(integer(entry.count));
     for (name, value) in [
         ("reason", entry.reason.as_bytes()),
         ("context", entry.context.as_bytes()),
@@ -226,7 +225,7 @@ fn write_entry(turn: &mut Turn<'_, '_>, entry: &Entry) {
         ("timestamp-last-updated", entry.updated.0),
     ] {
         writer.bulk(name.as_bytes());
-        writer.integer(number(value));
+        writer.integer(integer(value));
     }
 }
 

@@ -13,7 +13,7 @@ use causality::{Instant, Millis};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{counted_keys, is_word, parse_float};
+use crate::args::{counted_keys, is_word, parse_float, parse_timeout_ms};
 use crate::assembly::write_failure;
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::lists::moves::{self, parse_end};
@@ -173,8 +173,7 @@ impl Blocking {
     }
 
     pub(crate) fn parse_millis(turn: &Turn<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
-        let refusal = Refusal::text("ERR timeout is not an integer or out of range");
-        Self::of(turn, u64::try_from(resp::parse_integer(text).ok_or(refusal)?).ok())
+        Self::of(turn, Some(parse_timeout_ms(text)?))
     }
 
     fn of(turn: &Turn<'_, '_>, millis: Option<u64>) -> Result<Self, Refusal> {

@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_word, parse_integer, parse_timeout_ms};
 use crate::assembly::integer;
-use crate::command::{Command, Flag, Group};
+use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, Group};
 use crate::facts::Facts;
 use crate::families::documents::help_row;
 use crate::families::tracking;
@@ -15,16 +15,15 @@ use crate::refusal::Refusal;
 use crate::session::{Answers, ClientId};
 use crate::turn::Turn;
 
-const QUIET: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale];
-const OPERATOR: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];
-
 const fn row(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Connection, name, arity, since, summary).within("client").flags(QUIET)
+    Command::new(Group::Connection, name, arity, since, summary)
+        .within("client")
+        .flags(ANYTIME_NO_SCRIPT)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[Command::new(
@@ -44,18 +43,18 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
     row("info", 2, "6.2.0", "Returns information about the current client connection.")
         .tips(&["nondeterministic_output"])
         .run(info),
-    row("kill", -3, "2.4.0", "Kill the connection of a client").flags(OPERATOR).run(kill),
+    row("kill", -3, "2.4.0", "Kill the connection of a client").flags(ADMIN).run(kill),
     row("list", -2, "2.4.0", "Get the list of client connections")
-        .flags(OPERATOR)
+        .flags(ADMIN)
         .tips(&["nondeterministic_output"])
         .run(list),
     row("no-evict", 3, "7.0.0", "Set client eviction mode for the current connection")
-        .flags(OPERATOR)
+        .flags(ADMIN)
         .run(either_way),
     row("no-touch", 3, "7.2.0", "Control whether commands alter the access times of keys")
         .run(either_way),
     row("pause", -3, "3.0.0", "Stop processing commands from clients for some time")
-        .flags(OPERATOR)
+        .flags(ADMIN)
         .run(pause),
     row("reply", 3, "3.2.0", "Instruct the server whether to reply to commands").run(reply),
     row("setinfo", 4, "7.2.0", "Set client or connection specific info").run(set_info),
@@ -65,10 +64,10 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
     row("trackinginfo", 2, "6.2.0", "Return information about server assisted client side caching")
         .run(tracking::info),
     row("unblock", -3, "5.0.0", "Unblock a client blocked in a blocking command")
-        .flags(OPERATOR)
+        .flags(ADMIN)
         .run(unblock),
     row("unpause", 2, "6.2.0", "Resume processing of clients that were paused")
-        .flags(OPERATOR)
+        .flags(ADMIN)
         .run(unpause),
     help_row(Group::Connection, "client"),
 ])];
@@ -316,9 +315,7 @@ fn pause(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
             return Err(Refusal::text(text));
         }
     };
-    let timeout = resp::parse_integer(timeout)
-        .ok_or(Refusal::text("ERR timeout is not an integer or out of range"))?;
-    let timeout = u64::try_from(timeout).map_err(|_| Refusal::text("ERR timeout is negative"))?;
+    let timeout = parse_timeout_ms(timeout)?;
     let now = turn.now.instant;
     turn.session.hub.pause(Pause { until: now.plus(timeout), spares_reads }, now);
     turn.ok()

@@ -3,7 +3,7 @@
 use api::KEYSPACE_COUNT;
 
 use crate::args::is_word;
-use crate::command::{Command, Flag, Group};
+use crate::command::{ADMIN, Command, Group};
 use crate::families::documents::help_row;
 use crate::hub::{SetError, Settings};
 use crate::refusal::Refusal;
@@ -16,12 +16,7 @@ const fn row(
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Server, name, arity, since, summary).within("config").flags(&[
-        Flag::Admin,
-        Flag::NoScript,
-        Flag::Loading,
-        Flag::Stale,
-    ])
+    Command::new(Group::Server, name, arity, since, summary).within("config").flags(ADMIN)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[Command::new(

@@ -8,7 +8,7 @@ use resp::{Aggregate, Writer};
 
 use crate::args::{is_word, parse_float};
 use crate::assembly::write_failure;
-use crate::command::{Command, Flag, Group};
+use crate::command::{ADMIN, Command, Group};
 use crate::content::{Content, Held, Spot};
 use crate::families::blocking::millis_of;
 use crate::families::objects::encoding_of;
@@ -22,7 +22,7 @@ const SLEEP_SECONDS_MAX: f64 = 3600.0;
 
 pub(crate) const COMMANDS: &[Command] =
     &[Command::new(Group::Server, "debug", -2, "1.0.0", "A container for debugging commands")
-        .flags(&[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale])
+        .flags(ADMIN)
         .run(debug)];
 
 /// Subcommands that are accepted and ignored.

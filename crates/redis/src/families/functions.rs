@@ -278,5 +278,6 @@ fn write_engines(libraries: &BTreeMap<String, Library>, writer: &mut Writer<'_>)
     writer.bulk(b"libraries_count");
     writer.integer(integer(libraries.len()));
     writer.bulk(b"functions_count");
-    writer.integer(integer(libraries.values().map(|library| library.functions.len()).sum()));
+    writer
+        .integer(integer(libraries.values().map(|library| library.functions.len()).sum::<usize>()));
 }

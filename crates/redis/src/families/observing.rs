@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use crate::args::is_word;
 use crate::assembly::integer;
-use crate::command::{Command, Flag, Group};
+use crate::command::{ADMIN, Command, Group};
 use crate::families::documents::help_row;
 use crate::hub::{ClientAction, Push};
 use crate::meter::has_secret;
@@ -20,8 +20,6 @@ use crate::{Step, table};
 /// The default count of `SLOWLOG GET`.
 const SLOW_COUNT_USUAL: usize = 10;
 
-const OPERATOR: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];
-
 const fn row(
     container: &'static str,
     name: &'static str,
@@ -29,12 +27,12 @@ const fn row(
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Server, name, arity, since, summary).within(container).flags(OPERATOR)
+    Command::new(Group::Server, name, arity, since, summary).within(container).flags(ADMIN)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command::new(Group::Server, "monitor", 1, "1.0.0", "Listen for all requests in real time")
-        .flags(OPERATOR)
+        .flags(ADMIN)
         .run(monitor),
     Command::new(Group::Server, "slowlog", -2, "2.2.12", "A container for slow log commands")
         .subcommands(&[
@@ -119,8 +117,8 @@ fn slow_entries(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     for entry in timing.slow.iter().take(wanted) {
         writer.array(6);
         writer.integer(entry.id);
-        writer.integer(signed(entry.at.0 / 1000));
-        writer.integer(signed(entry.micros));
+        writer.integer(integer(entry.at.0 / 1000));
+        writer.integer(integer(entry.micros));
         writer.array(entry.args.len());
         entry.args.iter().for_each(|arg| writer.bulk(arg));
         writer.bulk(entry.peer.as_bytes());
@@ -150,7 +148,7 @@ fn latest(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         writer.array(4);
         writer.bulk(event.as_bytes());
         for number in [at, took_ms, samples.greatest] {
-            writer.integer(signed(number));
+            writer.integer(integer(number));
         }
     }
     Ok(Step::Reply)
@@ -164,8 +162,8 @@ fn history(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     writer.array(found.map_or(0, |(_, samples)| samples.all.len()));
     for (at, took_ms) in found.into_iter().flat_map(|(_, samples)| &samples.all) {
         writer.array(2);
-        writer.integer(signed(*at));
-        writer.integer(signed(*took_ms));
+        writer.integer(integer(*at));
+        writer.integer(integer(*took_ms));
     }
     Ok(Step::Reply)
 }
@@ -222,7 +220,7 @@ fn histogram(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         writer.bulk(command.full_name().as_bytes());
         writer.map(2);
         writer.bulk(b"calls");
-        writer.integer(signed(measured.count));
+        writer.integer(integer(measured.count));
         writer.bulk(b"histogram_usec");
         let held = measured.buckets.iter().filter(|count| **count > 0);
         writer.map(held.count());
@@ -230,12 +228,8 @@ fn histogram(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         for (power, count) in measured.buckets.iter().enumerate().filter(|(_, count)| **count > 0) {
             sum += count;
             writer.integer(1 << power);
-            writer.integer(signed(sum));
+            writer.integer(integer(sum));
         }
     }
     Ok(Step::Reply)
-}
-
-fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
 }

@@ -207,7 +207,7 @@ fn list(turn: &mut Turn<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let pattern = match turn.args {
         [_, _] => None,
         [_, _, pattern] => Some(*pattern),
-        _ => return Err(unfit(turn)),
+        _ => return Err(turn.subcommand_syntax()),
     };
     let channels = turn.session.hub.channels.borrow();
     let fits = |name: &[u8]| pattern.is_none_or(|pattern| glob::matches_exactly(pattern, name));
@@ -240,10 +240,4 @@ fn pattern_count(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let count = turn.session.hub.channels.borrow().active(Kind::Pattern).count();
     turn.writer.integer(integer(count));
     Ok(Step::Reply)
-}
-
-fn unfit(turn: &Turn<'_, '_>) -> Refusal {
-    let before = "ERR unknown subcommand or wrong number of arguments for '";
-    let word = turn.args.get(1).copied().unwrap_or_default();
-    Refusal::quoting(before, word, "'. Try PUBSUB HELP.")
 }

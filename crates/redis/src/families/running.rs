@@ -8,7 +8,7 @@ use resp::{Protocol, Writer};
 use crate::assembly::{bound_reply, write_failure};
 use crate::refusal::Refusal;
 use crate::rounds::{Asker, Next, Then, misfit};
-use crate::slot::{SLOT_COUNT, Slot};
+use crate::slot::shard_of;
 use crate::{Pending, Step};
 
 /// A started command of a transaction.
@@ -68,10 +68,7 @@ impl Run {
         if self.checks.is_empty() || self.is_of_one_shard() {
             return self.next(writer);
         }
-        let mut batches: BTreeMap<u16, Batch> = BTreeMap::new();
-        for check in std::mem::take(&mut self.checks) {
-            batches.entry(self.shard_of(&check.key)).or_default().checks.push(check);
-        }
+        let batches = self.take_checks();
         let calls = self.calls(batches);
         let then = Then::go_any(move |outcomes, writer| match verdict(outcomes) {
             Verdict::Done => self.next(writer),
@@ -123,10 +120,7 @@ impl Run {
 
     /// Batches all commands up to the next one that cannot be batched.
     fn ask_together(mut self) -> Next {
-        let mut batches: BTreeMap<u16, Batch> = BTreeMap::new();
-        for check in std::mem::take(&mut self.checks) {
-            batches.entry(self.shard_of(&check.key)).or_default().checks.push(check);
-        }
+        let mut batches = self.take_checks();
         let mut together = Vec::new();
         while let Some(planned) = self.ahead.pop_front_if(|planned| planned.is_simple()) {
             let mut places: Vec<Place> = Vec::new();
@@ -165,6 +159,15 @@ impl Run {
         Next::Call(calls, then)
     }
 
+    /// Moves the checks of watched keys into one batch per shard.
+    fn take_checks(&mut self) -> BTreeMap<u16, Batch> {
+        let mut batches: BTreeMap<u16, Batch> = BTreeMap::new();
+        for check in std::mem::take(&mut self.checks) {
+            batches.entry(self.shard_of(&check.key)).or_default().checks.push(check);
+        }
+        batches
+    }
+
     fn answer(
         &mut self,
         pending: Pending,
@@ -190,7 +193,7 @@ impl Run {
     }
 
     fn shard_of(&self, key: &[u8]) -> u16 {
-        Slot::of(key).0 / (SLOT_COUNT / self.shard_count.max(1))
+        shard_of(key, self.shard_count)
     }
 
     fn is_of_one_shard(&self) -> bool {

@@ -10,7 +10,8 @@ use causality::{Instant, Millis};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::parse_integer;
+use crate::args::{parse_integer, parse_timeout_ms};
+use crate::assembly::integer;
 use crate::command::{Category, Command, Flag, Group};
 use crate::refusal::Refusal;
 use crate::rounds::{Next, SpreadWanted, Wait};
@@ -43,7 +44,7 @@ fn wait(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::Arity);
     };
     let others = u64::try_from(parse_integer(others)?).unwrap_or(0);
-    let write: Write = |reached, writer| writer.integer(signed(reached.saturating_sub(1)));
+    let write: Write = |reached, writer| writer.integer(integer(reached.saturating_sub(1)));
     start(turn, (others.saturating_add(1), false), timeout, write)
 }
 
@@ -61,8 +62,8 @@ fn wait_for_disks(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let count = if others > 0 { others.saturating_add(1) } else { local };
     let write: Write = |reached, writer| {
         writer.array(2);
-        writer.integer(signed(reached.min(1)));
-        writer.integer(signed(reached.saturating_sub(1)));
+        writer.integer(integer(reached.min(1)));
+        writer.integer(integer(reached.saturating_sub(1)));
     };
     start(turn, (count, true), timeout, write)
 }
@@ -73,9 +74,7 @@ fn start(
     timeout: &[u8],
     write: Write,
 ) -> Result<Step, Refusal> {
-    let timeout = resp::parse_integer(timeout)
-        .ok_or(Refusal::text("ERR timeout is not an integer or out of range"))?;
-    let timeout = u64::try_from(timeout).map_err(|_| Refusal::text("ERR timeout is negative"))?;
+    let timeout = parse_timeout_ms(timeout)?;
     let until = (timeout > 0).then(|| turn.now.instant.plus(timeout));
     let wanted = SpreadWanted { count, is_durable, reached: Rc::new(Cell::new(0)) };
     turn.go_on(spread(turn.now.time, until, wanted, write))
@@ -86,8 +85,4 @@ fn spread(since: Millis, until: Option<Instant>, wanted: SpreadWanted, write: Wr
     let over = Box::new(move |writer: &mut Writer<'_>| write(reached.get(), writer));
     let again = Box::new(move || spread(since, until, again, write));
     Next::Wait(Wait { keys: Vec::new(), since, until, again, over, spread: Some(wanted) })
-}
-
-fn signed(count: u64) -> i64 {
-    i64::try_from(count).unwrap_or(i64::MAX)
 }

@@ -202,15 +202,10 @@ pub(crate) fn put_note(args: &[&[u8]], out: &mut Vec<u8>) {
 }
 
 /// Decodes the output of [`put_note`] for a slow log entry.
-pub(crate) fn read_note(mut note: &[u8]) -> Vec<Vec<u8>> {
-    let mut number = || {
-        let (first, rest) = note.split_first_chunk::<4>()?;
-        note = rest;
-        Some((u32::from_le_bytes(*first) as usize, note))
-    };
-    let Some((count, _)) = number() else { return Vec::new() };
+pub(crate) fn read_note(note: &[u8]) -> Vec<Vec<u8>> {
+    let Some((count, mut rest)) = note.split_first_chunk::<4>() else { return Vec::new() };
+    let count = u32::from_le_bytes(*count) as usize;
     let mut args = Vec::new();
-    let mut rest = note;
     for _ in 0..shown_count(count) {
         let Some((size, behind)) = rest.split_first_chunk::<4>() else { break };
         let size = u32::from_le_bytes(*size) as usize;

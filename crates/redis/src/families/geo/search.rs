@@ -373,13 +373,9 @@ fn as_typed(turn: &Turn<'_, '_>) -> String {
 
 fn start(turn: &Turn<'_, '_>, key: &[u8], search: Search) -> Result<Step, Refusal> {
     let key = key.to_vec();
-    let (asked, then) = match search.middle.clone() {
-        None => return Err(Refusal::Syntax),
-        Some(Middle::At(middle)) => match search.around(key, middle)? {
-            Next::Ask(asked, then) => (asked, then),
-            Next::Answered => return Ok(Step::Reply),
-            Next::Call(..) | Next::Wait(_) => return Err(misfit()),
-        },
+    match search.middle.clone() {
+        None => Err(Refusal::Syntax),
+        Some(Middle::At(middle)) => turn.go_on(search.around(key, middle)?),
         Some(Middle::Member(member)) => {
             let scores = Operation::Zset(ZsetOperation::Scores { members: vec![member] });
             let asked = vec![(key.clone(), Operation::Exists), (key.clone(), scores)];
@@ -392,10 +388,9 @@ fn start(turn: &Turn<'_, '_>, key: &[u8], search: Search) -> Result<Step, Refusa
                 }
                 _ => Err(misfit()),
             });
-            (asked, then)
+            turn.ask(asked, then)
         }
-    };
-    turn.ask(asked, then)
+    }
 }
 
 impl Search {
