@@ -8,7 +8,7 @@ use corosensei::{Coroutine, CoroutineResult};
 use resp::Protocol;
 
 use crate::header::{read_library, read_script};
-use crate::{Flags, Function, Library, Problem, Run, Sha, world};
+use crate::{Flags, Function, Library, Problem, Run, Sha, runtime};
 
 /// Enough for Lua's deepest recursion. Only the touched pages use memory.
 const STACK_SIZE: usize = 32 * 1024 * 1024;
@@ -211,7 +211,7 @@ impl Interpreter {
     fn resume(&mut self, input: Input) -> Output {
         let stack = self.stack.get_or_insert_with(|| {
             let stack = DefaultStack::new(STACK_SIZE).expect("there is room for another stack");
-            Coroutine::with_stack(stack, world::live)
+            Coroutine::with_stack(stack, runtime::live)
         });
         match stack.resume(input) {
             CoroutineResult::Yield(output) => output,

@@ -19,7 +19,7 @@ mod interpreter;
 mod libraries;
 mod number;
 mod replies;
-mod world;
+mod runtime;
 
 use std::borrow::Cow;
 

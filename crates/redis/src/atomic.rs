@@ -7,25 +7,25 @@
 
 mod execution;
 mod format;
-mod records;
-mod running;
+mod running_script;
+mod script_forwarding;
+mod script_store;
 mod scripts;
-mod sending;
 
 use api::{Call, Check, Consistency, Level, Operation, Outcome};
 
 use crate::command::{Flag, Group};
+use crate::continuation::{Asker, Next, Then, misfit};
 use crate::families::blocking::Blocking;
-use crate::rounds::{Asker, Next, Then, misfit};
-use crate::turn::Turn;
+use crate::request::Turn;
 use crate::{Pending, Step, table};
 pub use execution::{Execution, World};
 use format::{Commands, Parcel};
-pub(crate) use records::{FUNCTIONS, Records, SCRIPTS};
-pub use running::RunningScript;
+pub use running_script::RunningScript;
+pub use script_forwarding::script_operation;
+pub(crate) use script_forwarding::send_script;
+pub(crate) use script_store::{FUNCTIONS, Records, SCRIPTS};
 pub(crate) use scripts::{Begun, Manage, Named, Scripts, Way, refused};
-pub use sending::script_operation;
-pub(crate) use sending::send_script;
 
 /// Commands that touch no data and may run on any node as part of a transaction.
 const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];

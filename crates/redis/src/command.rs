@@ -6,7 +6,7 @@
 use crate::Step;
 use crate::keyspec::{Keys, Specs};
 use crate::refusal::Refusal;
-use crate::turn::Turn;
+use crate::request::Turn;
 
 /// A command's handler, called after the arity check.
 pub(crate) type Run = fn(&mut Turn<'_, '_>) -> Result<Step, Refusal>;

@@ -6,11 +6,11 @@ use resp::Writer;
 
 use crate::args::is_word;
 use crate::command::{Command, Flag, Group};
-use crate::families::{observing, pubsub, tracking, transactions};
+use crate::continuation::silenced;
+use crate::families::{monitoring, pubsub, tracking, transactions};
 use crate::refusal::{BUSY_FUNCTION, BUSY_SCRIPT, Refusal};
-use crate::rounds::silenced;
+use crate::request::Turn;
 use crate::session::Answers;
-use crate::turn::Turn;
 use crate::users::Rights;
 use crate::{ClusterView, Now, Session, Step, atomic, table};
 
@@ -99,7 +99,7 @@ fn take(
         }
     };
     if !session.is_atomic {
-        observing::tell_monitors(session, args, now);
+        monitoring::tell_monitors(session, args, now);
     }
     let mut turn = Turn { session, command: found, args, now, view, writer, rights };
     let is_queued = turn.session.transaction.is_open() && !transactions::is_immediate(found);

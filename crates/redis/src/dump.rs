@@ -8,7 +8,7 @@ use api::Score;
 use api::streams::StreamCopy;
 use codec::Coded;
 
-use crate::content::Content;
+use crate::whole_value::Content;
 
 /// The RDB version of Redis 7.0.
 const VERSION: u16 = 10;

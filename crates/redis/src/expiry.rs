@@ -3,7 +3,7 @@
 use causality::Millis;
 
 use crate::args::is_word;
-use crate::now::Now;
+use crate::clock::Now;
 use crate::refusal::Refusal;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

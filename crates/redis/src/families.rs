@@ -8,13 +8,13 @@ mod bits;
 pub(crate) mod blocking;
 mod client;
 mod cluster;
+mod collection_scans;
+mod command_info;
 mod config;
 mod connection;
 mod copies;
 mod debug;
-mod documents;
 mod dumps;
-mod edits;
 mod field_expiry;
 mod functions;
 mod geo;
@@ -24,23 +24,23 @@ mod keys;
 mod keyspace;
 mod lcs;
 mod lists;
+pub(crate) mod monitoring;
 mod objects;
-pub(crate) mod observing;
-mod places;
 pub(crate) mod pubsub;
-mod running;
+mod scan_positions;
 mod scripts;
 mod server;
 pub(crate) mod set_algebra;
 mod sets;
 mod sort;
-mod spread;
 mod starling;
 mod streams;
+mod string_edits;
 mod strings;
 pub(crate) mod tracking;
+mod transaction_batches;
 pub(crate) mod transactions;
-mod walks;
+mod wait;
 pub(crate) mod zsets;
 
 use crate::command::Command;
@@ -54,10 +54,10 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     dumps::COMMANDS,
     objects::COMMANDS,
     sort::COMMANDS,
-    walks::COMMANDS,
+    collection_scans::COMMANDS,
     sets::COMMANDS,
     set_algebra::COMMANDS,
-    edits::COMMANDS,
+    string_edits::COMMANDS,
     lcs::COMMANDS,
     bits::COMMANDS,
     bitfield::COMMANDS,
@@ -81,15 +81,15 @@ pub(crate) const FAMILIES: &[&[Command]] = &[
     acl::COMMANDS,
     client::COMMANDS,
     pubsub::COMMANDS,
-    documents::COMMANDS,
+    command_info::COMMANDS,
     transactions::COMMANDS,
     server::COMMANDS,
     config::COMMANDS,
-    observing::COMMANDS,
+    monitoring::COMMANDS,
     debug::COMMANDS,
     scripts::COMMANDS,
     functions::COMMANDS,
-    spread::COMMANDS,
+    wait::COMMANDS,
     cluster::COMMANDS,
     starling::COMMANDS,
 ];

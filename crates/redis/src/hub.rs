@@ -6,12 +6,12 @@
 
 mod channels;
 pub(crate) mod client_list;
+pub(crate) mod command_stats;
 mod cursors;
 mod events;
-mod memory;
 mod settings;
-pub(crate) mod timing;
 pub(crate) mod tracking;
+mod usage;
 mod waiters;
 
 use std::cell::{Cell, RefCell};
@@ -22,16 +22,16 @@ use api::KeyspaceConsistency;
 use causality::{Instant, Millis, NodeId};
 
 use crate::atomic::Scripts;
-use crate::facts::Facts;
+use crate::client_info::Facts;
 use crate::session::ClientId;
 use channels::Channels;
 pub use channels::{Kind, Push, Said};
+use command_stats::{Runner, Thresholds, Timing};
 pub(crate) use cursors::{Cursors, cursor_of};
 pub use events::{Classes, KeyEvent, events_of};
-use memory::Room;
-pub use memory::{CpuTime, Eviction, ExpirySample};
 pub(crate) use settings::{SetError, Settings};
-use timing::{Runner, Thresholds, Timing};
+use usage::Room;
+pub use usage::{CpuTime, Eviction, ExpirySample};
 use waiters::Waiters;
 use waiters::Wake;
 pub use waiters::{Awaited, Fed, Wakes, fed_by};

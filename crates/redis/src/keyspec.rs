@@ -3,7 +3,7 @@
 //! A command has up to three, because source and destination keys have different access flags.
 
 use crate::args::is_word;
-use crate::assembly::integer;
+use crate::reply::integer;
 
 /// One key specification. The command name has index 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,45 +16,45 @@
 //! the table, which dispatch, `COMMAND` and the documentation all read.
 
 mod args;
-mod assembly;
 mod atomic;
+mod client_info;
+mod clock;
+mod cluster_view;
 mod command;
-mod content;
+mod command_timer;
+mod continuation;
 mod dispatch;
 mod dump;
 mod expiry;
-mod facts;
 mod families;
 mod glob;
 mod hub;
 mod keyspec;
-mod meter;
-mod now;
 mod point_commands;
 mod refusal;
-mod rounds;
+mod reply;
+mod request;
 mod session;
 mod slot;
 mod step;
 mod table;
-mod turn;
 mod users;
-mod view;
+mod whole_value;
 
 pub use atomic::{Execution, RunningScript, World, script_operation};
+pub use clock::Now;
+pub use cluster_view::{ClusterNode, ClusterView, Liveness, SlotRange};
+pub use command_timer::{Meter, Named, Notes};
+pub use continuation::{Blocked, Pending, SpreadWanted, finish};
 pub use dispatch::begin;
 pub use hub::tracking::Origin;
 pub use hub::{
     Awaited, BusyScript, Classes, ClientAction, ClientHub, CpuTime, Eviction, ExpirySample, Fed,
     KeyEvent, Kind, Push, Said, Unblocking, Wakes, events_of, fed_by,
 };
-pub use meter::{Meter, Named, Notes};
-pub use now::Now;
 pub use point_commands::{PointCommand, item_ahead};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT};
-pub use rounds::{Blocked, Pending, SpreadWanted, finish};
 pub use session::login::finish_login;
 pub use session::{ClientId, Session};
 pub use step::{Question, Secret, Step, UsersChange};
 pub use users::{DEFAULT_USER, Denial, Guard, RuleError, User, Users, Wish};
-pub use view::{ClusterNode, ClusterView, Liveness, SlotRange};

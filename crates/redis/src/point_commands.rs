@@ -11,9 +11,9 @@ use cells::{KeyAddress, Keyspace};
 use resp::Writer;
 
 use crate::command::Command;
-use crate::meter::Named;
+use crate::command_timer::Named;
+use crate::request::Turn;
 use crate::session::{Answers, Session};
-use crate::turn::Turn;
 use crate::{ClusterView, Now, Step, table};
 
 /// A command that is a point operation, and that its user may run.

@@ -13,11 +13,11 @@ use cells::Keyspace;
 use resp::{Protocol, Writer};
 
 use crate::atomic::Begun;
+use crate::client_info::Facts;
 use crate::command::{Command, Flag};
-use crate::facts::Facts;
+use crate::command_timer::Meter;
+use crate::continuation::Blocked;
 use crate::hub::{ClientHub, Push};
-use crate::meter::Meter;
-use crate::rounds::Blocked;
 use crate::session::login::{Login, protocol_number};
 use crate::session::tracking::Caching;
 use crate::session::transaction::Transaction;

@@ -5,7 +5,7 @@ use std::fmt;
 use api::{Call, Token};
 use cells::Keyspace;
 
-use crate::rounds::{Blocked, Pending};
+use crate::continuation::{Blocked, Pending};
 
 /// What the driver must do next for a command.
 #[derive(Debug)]

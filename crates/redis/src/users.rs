@@ -7,7 +7,7 @@
 
 mod checks;
 mod log;
-mod rights;
+mod permissions;
 mod rules;
 mod user;
 
@@ -17,7 +17,7 @@ use std::rc::Rc;
 
 pub use checks::{Denial, Wish};
 pub(crate) use log::{Entry, Log};
-pub(crate) use rights::{Denials, Rights};
+pub(crate) use permissions::{Denials, Rights};
 pub use rules::RuleError;
 pub(crate) use rules::names_of_commands;
 pub use user::User;

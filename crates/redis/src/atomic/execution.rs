@@ -8,12 +8,12 @@ use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
 use super::format::Parcel;
-use super::running::RunningScript;
-use crate::assembly::{bound_reply, write_failure};
+use super::running_script::RunningScript;
 use crate::command::Flag;
 use crate::hub::{BusyScript, Classes, ClientHub};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
+use crate::reply::{bound_reply, write_failure};
 use crate::session::{ClientId, Session};
 use crate::users::Guard;
 use crate::{ClusterView, Now, Origin, Step, begin, finish, table};

@@ -14,9 +14,9 @@ use codec::{Coded, DecodeError, Reader, put_slice};
 use resp::Protocol;
 
 use crate::Origin;
+use crate::request::Turn;
 use crate::session::Database;
 use crate::session::tracking::Caching;
-use crate::turn::Turn;
 
 /// The argument lists of several commands.
 pub(super) type Commands = Vec<Vec<Vec<u8>>>;

@@ -10,8 +10,8 @@ use lua::{Callee, Flags, Interpreter, Library, Sha};
 use resp::Writer;
 
 use super::execution::World;
-use super::records::{FUNCTIONS, Records, SCRIPTS};
-use super::running::RunningScript;
+use super::running_script::RunningScript;
+use super::script_store::{FUNCTIONS, Records, SCRIPTS};
 use crate::refusal::Refusal;
 use crate::session::Session;
 

@@ -4,11 +4,11 @@
 //! This module validates the arguments first.
 
 use crate::args::{is_word, parse_count};
-use crate::assembly::integer;
 use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Category, Command, Group};
-use crate::families::documents::help_row;
+use crate::families::command_info::help_row;
 use crate::refusal::Refusal;
-use crate::turn::Turn;
+use crate::reply::integer;
+use crate::request::Turn;
 use crate::users::{Entry, User, is_name, names_of_commands};
 use crate::{Question, Step, UsersChange, table};
 

@@ -7,9 +7,9 @@ use super::bits::{BITS_COUNT_MAX, row};
 use crate::Step;
 use crate::args::{is_word, parse_integer};
 use crate::command::{Command, GROW, READ_FAST};
+use crate::continuation::{Then, misfit};
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
+use crate::request::Turn;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("bitfield", -2, "3.2.0", "Perform arbitrary bitfield integer operations on strings")

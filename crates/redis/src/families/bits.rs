@@ -3,15 +3,15 @@
 use api::{Bit, BitRange, BitUnit, Lifetime, Operation, Outcome, SetCondition, StringOperation};
 use resp::Writer;
 
-use super::edits::ask;
+use super::string_edits::ask;
 use crate::Step;
 use crate::args::{is_word, parse_integer};
-use crate::assembly::{Assembly, integer};
 use crate::command::{Command, GROW, Group, READ, READ_FAST};
+use crate::continuation::{Next, Then, misfit};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::turn::Turn;
+use crate::reply::{Assembly, integer};
+use crate::request::Turn;
 
 /// The exclusive limit of bit offsets: a string has at most 512 MiB.
 pub(crate) const BITS_COUNT_MAX: u64 = 1 << 32;

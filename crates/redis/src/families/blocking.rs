@@ -14,14 +14,14 @@ use resp::Writer;
 
 use crate::Step;
 use crate::args::{counted_keys, is_word, parse_float, parse_timeout_ms};
-use crate::assembly::write_failure;
 use crate::command::{Category, Command, Flag, Group};
+use crate::continuation::{Next, Then, Wait, misfit};
 use crate::families::lists::moves::{self, parse_end};
 use crate::hub::{Awaited, ClientAction, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, Wait, misfit};
-use crate::turn::Turn;
+use crate::reply::write_failure;
+use crate::request::Turn;
 
 const POP: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking];
 const POP_FAST: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking, Flag::Fast];

@@ -4,16 +4,16 @@ use std::rc::Rc;
 
 use crate::Step;
 use crate::args::{is_word, parse_integer, parse_timeout_ms};
-use crate::assembly::integer;
+use crate::client_info::Facts;
 use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, Group};
-use crate::facts::Facts;
-use crate::families::documents::help_row;
+use crate::families::command_info::help_row;
 use crate::families::tracking;
 use crate::hub::client_list::line_of;
 use crate::hub::{ClientAction, ClientHub, Pause, Unblocking};
 use crate::refusal::Refusal;
+use crate::reply::integer;
+use crate::request::Turn;
 use crate::session::{Answers, ClientId};
-use crate::turn::Turn;
 
 const fn row(
     name: &'static str,

@@ -10,13 +10,13 @@ use causality::NodeId;
 use resp::Writer;
 
 use crate::Step;
+use crate::cluster_view::{ClusterNode, ClusterView, Liveness, NodeName, SlotRange};
 use crate::command::{ANYTIME_FAST, Category, Command, Flag, Group};
-use crate::families::documents::help_row;
+use crate::families::command_info::help_row;
 use crate::families::keyspace::{COUNT_KEYS_IN_SLOT, GET_KEYS_IN_SLOT};
 use crate::refusal::Refusal;
+use crate::request::Turn;
 use crate::slot::{SLOT_COUNT, Slot};
-use crate::turn::Turn;
-use crate::view::{ClusterNode, ClusterView, Liveness, NodeName, SlotRange};
 
 const STALE: &[Flag] = &[Flag::Stale];
 

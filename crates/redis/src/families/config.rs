@@ -4,10 +4,10 @@ use api::KEYSPACE_COUNT;
 
 use crate::args::is_word;
 use crate::command::{ADMIN, Command, Group};
-use crate::families::documents::help_row;
+use crate::families::command_info::help_row;
 use crate::hub::{SetError, Settings};
 use crate::refusal::Refusal;
-use crate::turn::Turn;
+use crate::request::Turn;
 use crate::{Step, glob};
 
 const fn row(

@@ -10,9 +10,9 @@ use crate::args::{is_word, parse_integer};
 use crate::command::{ANYTIME_FAST, Command, Flag, Group};
 use crate::families::client::check_name;
 use crate::refusal::Refusal;
+use crate::request::Turn;
 use crate::session::Database;
 use crate::session::login::{Greeting, Login, WRONG};
-use crate::turn::Turn;
 use crate::users::DEFAULT_USER;
 use crate::{Question, Secret, Step};
 

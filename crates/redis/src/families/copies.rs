@@ -9,15 +9,15 @@ use api::{Batch, KEYSPACE_COUNT, Operation, Outcome};
 use super::keys::row;
 use crate::Step;
 use crate::args::{is_word, parse_integer};
-use crate::assembly::write_failure;
 use crate::command::{Command, GROW, WRITE, WRITE_FAST};
-use crate::content::{Held, Spot};
+use crate::continuation::{Next, Then, misfit};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
+use crate::reply::write_failure;
+use crate::request::Turn;
 use crate::session::Database;
 use crate::slot::shard_of;
-use crate::turn::Turn;
+use crate::whole_value::{Held, Spot};
 
 /// The limit on attempts when concurrent writes change the source.
 const TRIES_MAX: u32 = 8;

@@ -7,15 +7,15 @@ use causality::{Instant, Millis};
 use resp::{Aggregate, Writer};
 
 use crate::args::{is_word, parse_float};
-use crate::assembly::write_failure;
 use crate::command::{ADMIN, Command, Group};
-use crate::content::{Content, Held, Spot};
+use crate::continuation::{Next, Then, Wait, misfit};
 use crate::families::blocking::millis_of;
 use crate::families::objects::encoding_of;
-use crate::hub::timing;
+use crate::hub::command_stats;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, Wait, misfit};
-use crate::turn::Turn;
+use crate::reply::write_failure;
+use crate::request::Turn;
+use crate::whole_value::{Content, Held, Spot};
 use crate::{Step, dump};
 
 const SLEEP_SECONDS_MAX: f64 = 3600.0;
@@ -49,7 +49,7 @@ fn sleep(turn: &Turn<'_, '_>, seconds: &[u8]) -> Result<Step, Refusal> {
     let millis = millis_of(seconds).unwrap_or(0);
     let until = turn.now.instant.plus(millis);
     // Blocked time is not measured, so the slow log entry is added here.
-    let (hub, shown) = (&turn.session.hub, timing::shown(turn.args));
+    let (hub, shown) = (&turn.session.hub, command_stats::shown(turn.args));
     hub.note_slow(&turn.session.facts, millis.saturating_mul(1000), turn.now.date, shown);
     turn.go_on(rest(turn.now.time, until))
 }

@@ -12,14 +12,14 @@ use causality::Millis;
 
 use super::keys::row;
 use crate::args::{is_word, parse_integer};
-use crate::assembly::write_failure;
 use crate::command::{Category, Command, GROW, READ};
-use crate::content::{Content, Held, Spot};
+use crate::continuation::{Then, misfit};
 use crate::expiry::TimeForm;
 use crate::families::copies::first_failure;
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
+use crate::reply::write_failure;
+use crate::request::Turn;
+use crate::whole_value::{Content, Held, Spot};
 use crate::{Step, dump};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -134,7 +134,7 @@ fn write(
             },
             _ => return Err(misfit()),
         }
-        Ok(crate::rounds::Next::Answered)
+        Ok(crate::continuation::Next::Answered)
     });
     turn.ask(vec![(spot.key.clone(), api::Operation::Batch(batch))], then)
 }

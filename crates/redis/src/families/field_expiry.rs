@@ -5,12 +5,12 @@ use causality::Millis;
 
 use crate::Step;
 use crate::args::{is_word, parse_integer};
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW_FAST, Group, READ_FAST, Run, WRITE_FAST};
+use crate::continuation::{Then, misfit};
 use crate::expiry::{TimeForm, Unit};
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 /// The latest expiry of a field that Redis takes.
 const EXPIRY_MAX: Millis = Millis((1 << 46) - 1);

@@ -7,12 +7,12 @@ use resp::Writer;
 
 use super::scripts::{reading_row, running_row};
 use crate::args::is_word;
-use crate::assembly::integer;
 use crate::atomic::{Begun, FUNCTIONS, Manage, Named, Records, Scripts, Way, refused, send_script};
 use crate::command::{Category, Command, Flag, Group};
-use crate::families::documents::help_row;
+use crate::families::command_info::help_row;
 use crate::refusal::Refusal;
-use crate::turn::Turn;
+use crate::reply::integer;
+use crate::request::Turn;
 use crate::{Question, Step, dump, glob};
 
 const fn row(name: &'static str, arity: i32, about: &'static str) -> Command {

@@ -9,11 +9,11 @@ use resp::Writer;
 
 use crate::Step;
 use crate::args::{is_word, parse_float};
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW, Group, READ};
+use crate::continuation::{Then, misfit};
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 use hash::{Cell, LATITUDE_MAX, LONGITUDE_MAX, Place, STEP_MAX};
 
 pub(crate) const fn row(

@@ -7,11 +7,11 @@ use crate::Step;
 use crate::args::{
     check_doubled, distinct, is_word, pairs, parse_amount, parse_float, parse_integer,
 };
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE_FAST};
+use crate::continuation::{Then, misfit};
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 const fn row(
     name: &'static str,

@@ -4,12 +4,12 @@ use api::{Operation, Outcome};
 use cells::types::sketch::Sketch;
 
 use crate::Step;
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW, GROW_FAST, Group, READ};
+use crate::continuation::{Next, Then, misfit};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 const fn row(
     name: &'static str,

@@ -4,12 +4,12 @@ use api::{Comparison, Operation, Presence};
 
 use crate::Step;
 use crate::args::{distinct_slices, is_word, parse_integer};
-use crate::assembly::Assembly;
 use crate::command::{Command, Flag, Group, READ_FAST, WRITE, WRITE_FAST};
 use crate::expiry::TimeForm;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 pub(crate) const fn row(
     name: &'static str,

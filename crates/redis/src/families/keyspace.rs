@@ -9,14 +9,14 @@ use cells::Keyspace;
 use resp::Writer;
 
 use crate::args::{is_word, parse_integer};
-use crate::assembly::integer;
 use crate::command::{Category, Command, Flag, Group, READ, READ_FAST, WRITE};
-use crate::families::places::{Asked, Everything, Place, ROUND_SHARDS_MAX, Shown, page};
+use crate::continuation::{Next, Then, misfit};
+use crate::families::scan_positions::{Asked, Everything, Place, ROUND_SHARDS_MAX, Shown, page};
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
+use crate::reply::integer;
+use crate::request::Turn;
 use crate::session::Database;
 use crate::slot::{SLOT_COUNT, Slot};
-use crate::turn::Turn;
 use crate::{Step, glob};
 
 /// The page size for commands that read all keys.

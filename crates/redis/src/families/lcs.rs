@@ -6,12 +6,12 @@ use resp::{Aggregate, Writer};
 use super::strings::row;
 use crate::Step;
 use crate::args::{is_word, parse_integer};
-use crate::assembly::{integer, write_failure};
 use crate::command::{Command, READ};
+use crate::continuation::{Then, misfit};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
+use crate::reply::{integer, write_failure};
+use crate::request::Turn;
 
 /// The most pairs of bytes that are compared: the table of their lengths is held in memory.
 const PAIRS_COUNT_MAX: usize = 16 * 1024 * 1024;

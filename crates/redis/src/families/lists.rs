@@ -7,11 +7,11 @@ use resp::Writer;
 
 use crate::Step;
 use crate::args::{is_word, parse_count, parse_integer};
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
+use crate::continuation::{Then, misfit};
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 pub(crate) const fn row(
     name: &'static str,

@@ -10,15 +10,15 @@ use api::{Batch, ListOperation, Operation, Outcome, ZsetOperation};
 
 use crate::Step;
 use crate::args::{is_word, parse_integer};
-use crate::assembly::{Assembly, integer, write_failure};
 use crate::command::{Command, Group, READ, READ_FAST};
-use crate::content::{Content, Held, Spot};
-use crate::families::documents::help_row;
+use crate::continuation::{Next, Then, misfit};
+use crate::families::command_info::help_row;
 use crate::hub::ClientHub;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::turn::Turn;
+use crate::reply::{Assembly, integer, write_failure};
+use crate::request::Turn;
+use crate::whole_value::{Content, Held, Spot};
 
 /// Redis's size limit for the `embstr` encoding.
 const EMBEDDED_SIZE_MAX: usize = 44;

@@ -7,13 +7,13 @@ use std::rc::Rc;
 
 use resp::Writer;
 
-use crate::assembly::integer;
 use crate::command::{Category, Command, Flag, Group};
-use crate::families::documents::help_row;
+use crate::continuation::Then;
+use crate::families::command_info::help_row;
 use crate::hub::{ClientAction, Kind, Said};
 use crate::refusal::Refusal;
-use crate::rounds::Then;
-use crate::turn::Turn;
+use crate::reply::integer;
+use crate::request::Turn;
 use crate::{Step, glob};
 
 const LISTENING: &[Flag] = &[Flag::PubSub, Flag::NoScript, Flag::Loading, Flag::Stale];

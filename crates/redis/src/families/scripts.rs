@@ -8,10 +8,10 @@ use resp::Writer;
 use crate::args::is_word;
 use crate::atomic::{Begun, Named, Records, SCRIPTS, Scripts, Way, send_script};
 use crate::command::{Category, Command, Flag, Group};
-use crate::families::documents::help_row;
+use crate::families::command_info::help_row;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::turn::Turn;
+use crate::request::Turn;
 use crate::{Question, Step};
 
 /// There is no write flag: whether a script writes is not known in advance.

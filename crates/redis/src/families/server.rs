@@ -6,13 +6,13 @@ use std::fmt::Write as _;
 
 use crate::Step;
 use crate::args::is_word;
+use crate::cluster_view::NodeName;
 use crate::command::{ANYTIME, ANYTIME_FAST, Category, Command, Flag, Group};
-use crate::hub::timing::Measured;
+use crate::hub::command_stats::Measured;
 use crate::hub::{CpuTime, ExpirySample, Kind};
 use crate::refusal::Refusal;
+use crate::request::Turn;
 use crate::session::login::REDIS_VERSION;
-use crate::turn::Turn;
-use crate::view::NodeName;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command::new(

@@ -7,12 +7,12 @@ use api::{Operation, Outcome};
 use super::sets::row;
 use crate::Step;
 use crate::args::{counted_keys, is_word};
-use crate::assembly::{Assembly, integer};
 use crate::command::{Command, GROW, READ};
+use crate::continuation::{Asked, Next, Then, misfit};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Asked, Next, Then, misfit};
-use crate::turn::Turn;
+use crate::reply::{Assembly, integer};
+use crate::request::Turn;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Algebra {

@@ -5,12 +5,12 @@ use resp::Writer;
 
 use crate::Step;
 use crate::args::{distinct, parse_amount, parse_count};
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE_FAST};
+use crate::continuation::{Next, Then, misfit};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 pub(crate) const fn row(
     name: &'static str,

@@ -10,13 +10,13 @@ use cells::types::AnswerSize;
 
 use crate::Step;
 use crate::args::{is_word, parse_float, parse_float_leniently, parse_integer};
-use crate::assembly::integer;
 use crate::command::{Category, Command, Flag, Group};
-use crate::content::Spot;
+use crate::continuation::{Asked, Next, Then, misfit};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::rounds::{Asked, Next, Then, misfit};
-use crate::turn::Turn;
+use crate::reply::integer;
+use crate::request::Turn;
+use crate::whole_value::Spot;
 
 /// The most keys that one round reads.
 const LOOKUPS_MAX: usize = 1024;
@@ -262,7 +262,7 @@ impl LookUp {
                     Outcome::Optionals(values) => values.first().cloned().flatten(),
                     Outcome::Nothing | Outcome::Failed(CallError::WrongType) => None,
                     Outcome::Failed(error) => {
-                        crate::assembly::write_failure(error, writer);
+                        crate::reply::write_failure(error, writer);
                         return Ok(Next::Answered);
                     }
                     _ => return Err(misfit()),

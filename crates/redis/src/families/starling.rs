@@ -6,12 +6,12 @@ use api::{
 };
 
 use crate::args::{is_word, parse_integer};
-use crate::assembly::Assembly;
 use crate::command::{ANYTIME_FAST, Command, Flag, Group, READ, WRITE};
-use crate::families::documents::help_row;
+use crate::families::command_info::help_row;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 use crate::{Question, Step};
 
 const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {

@@ -1,21 +1,23 @@
 //! Streams: entries are appended, trimmed, deleted and read by ranges.
 
+mod format;
 pub(crate) mod groups;
 pub(crate) mod info;
 pub(crate) mod reading;
-mod words;
 
 use api::Outcome;
 use api::streams::{Keep, NewId, StreamId, StreamOperation, StreamOutcome, Trim};
 
 use crate::Step;
 use crate::args::{is_word, parse_integer};
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
+use crate::continuation::{Then, misfit};
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
-use words::{of_stream, parse_id, parse_ids, parse_range, parse_unsigned, write_entries, write_id};
+use crate::reply::Assembly;
+use crate::request::Turn;
+use format::{
+    of_stream, parse_id, parse_ids, parse_range, parse_unsigned, write_entries, write_id,
+};
 
 /// The default `LIMIT` of an approximate trim, in steps, as in Redis.
 const STEPS_COUNT: u64 = 100;
@@ -211,5 +213,5 @@ fn xsetid(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         ));
     }
     let operation = StreamOperation::SetLastId { last, added_count, max_deleted };
-    turn.call_then(key, operation.into(), Then::write(words::write_plain))
+    turn.call_then(key, operation.into(), Then::write(format::write_plain))
 }

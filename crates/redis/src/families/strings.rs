@@ -4,13 +4,13 @@ use api::{Lifetime, Operation, Outcome, SetCondition, StringOperation};
 
 use crate::Step;
 use crate::args::{Pair, is_word, pairs, parse_integer};
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW, GROW_FAST, Group, READ_FAST, WRITE_FAST};
+use crate::continuation::{Next, Then};
 use crate::expiry::TimeForm;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then};
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 pub(crate) const fn row(
     name: &'static str,

@@ -9,9 +9,9 @@ use crate::command::{Flag, Group};
 use crate::hub::ClientAction;
 use crate::hub::tracking::{Mode, Options, Tracker};
 use crate::refusal::Refusal;
+use crate::request::Turn;
 use crate::session::tracking::Caching;
 use crate::session::{ClientId, Session};
-use crate::turn::Turn;
 
 /// Tracks the keys of a read command before it runs.
 pub(crate) fn note_reads(turn: &mut Turn<'_, '_>) {

@@ -7,13 +7,13 @@
 
 use api::{Check, Operation, Outcome};
 
-use crate::assembly::bound_reply;
 use crate::command::{Category, Command, Flag, Group};
-use crate::families::running::{Planned, Run};
+use crate::continuation::{Next, Then, misfit};
+use crate::families::transaction_batches::{Planned, Run};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::turn::Turn;
+use crate::reply::bound_reply;
+use crate::request::Turn;
 use crate::{Step, atomic};
 
 /// Keys that one connection watches at most.

@@ -11,11 +11,11 @@ use resp::{Protocol, Writer};
 
 use crate::Step;
 use crate::args::{distinct, is_word, parse_float};
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW_FAST, Group, READ_FAST, WRITE_FAST};
+use crate::continuation::{Then, misfit};
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 pub(crate) const fn row(
     name: &'static str,

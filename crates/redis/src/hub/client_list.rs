@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use causality::Instant;
 
+use crate::client_info::Facts;
 use crate::command::Command;
-use crate::facts::Facts;
 use crate::hub::{ClientHub, Kind};
 
 /// Formats one line of `CLIENT LIST`.

@@ -11,7 +11,7 @@ use causality::NodeId;
 use cells::Keyspace;
 
 use super::{ClientAction, ClientHub, Kind, Push};
-use crate::facts::Facts;
+use crate::client_info::Facts;
 use crate::session::ClientId;
 use crate::users::Guard;
 

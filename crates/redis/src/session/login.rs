@@ -2,7 +2,7 @@
 
 use resp::{Protocol, Writer};
 
-use crate::now::Now;
+use crate::clock::Now;
 use crate::refusal::Refusal;
 use crate::session::Session;
 use crate::users::Denials;

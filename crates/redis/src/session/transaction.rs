@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use api::Check;
 
-use crate::assembly::integer;
 use crate::command::{Command, Flag};
+use crate::continuation::misfit;
 use crate::refusal::Refusal;
-use crate::rounds::misfit;
+use crate::reply::integer;
 use crate::session::Session;
 use crate::table;
 

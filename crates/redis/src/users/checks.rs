@@ -3,10 +3,10 @@
 use super::User;
 use super::user::Databases;
 use crate::command::Command;
+use crate::continuation::Blocked;
 use crate::glob;
 use crate::hub::Push;
 use crate::refusal::Refusal;
-use crate::rounds::Blocked;
 
 /// The object of a failed permission check.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,11 +9,11 @@ use super::{parse_place, parse_unit, row, score_of, write_distance, write_place}
 use crate::Step;
 use crate::args::{is_word, parse_float, parse_integer};
 use crate::command::{Command, GROW, READ};
+use crate::continuation::{Next, Then, misfit};
 use crate::families::zsets::ranges::replace;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::turn::Turn;
+use crate::request::Turn;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("geosearch", -7, "6.2.0", "Find the places inside a circle or box")

@@ -6,13 +6,13 @@ use resp::Writer;
 
 use super::row;
 use crate::args::is_word;
-use crate::assembly::write_failure;
 use crate::command::{Command, GROW, WRITE};
+use crate::continuation::{Next, Then, misfit};
 use crate::families::blocking::{Blocking, pop_lists};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::turn::Turn;
+use crate::reply::write_failure;
+use crate::request::Turn;
 use crate::{Step, atomic};
 
 pub(crate) const COMMANDS: &[Command] = &[

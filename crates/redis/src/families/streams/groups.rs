@@ -6,20 +6,20 @@ use api::streams::{
 use causality::Millis;
 use resp::Writer;
 
-use super::row;
-use super::words::{
+use super::format::{
     Missing, of_stream, parse_bound, parse_id, parse_ids, parse_range, write_entries, write_id,
     write_plain,
 };
+use super::row;
 use crate::Step;
 use crate::args::{is_word, parse_integer};
-use crate::assembly::Assembly;
 use crate::command::{Command, Flag, GROW, Group, WRITE, WRITE_FAST};
-use crate::families::documents::help_row;
+use crate::continuation::misfit;
+use crate::families::command_info::help_row;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::misfit;
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 /// The default and maximum `COUNT` of `XAUTOCLAIM`.
 const CLAIMED_COUNT: u64 = 100;

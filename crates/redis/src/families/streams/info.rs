@@ -6,18 +6,18 @@ use api::streams::{
 };
 use resp::Writer;
 
-use super::row;
-use super::words::{
+use super::format::{
     Missing, of_stream, parse_range, write_count, write_entries, write_entry, write_id,
 };
+use super::row;
 use crate::Step;
 use crate::args::{is_word, parse_integer};
 use crate::command::{Command, Group, READ};
-use crate::families::documents::help_row;
+use crate::continuation::{Then, misfit};
+use crate::families::command_info::help_row;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
+use crate::request::Turn;
 
 /// The default `COUNT` of `XINFO STREAM FULL`.
 const LISTED_COUNT: u64 = 10;

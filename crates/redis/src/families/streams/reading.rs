@@ -16,16 +16,16 @@ use api::streams::{
 use api::{Call, CallError, CallOrder, Level, Outcome};
 use resp::{Protocol, Writer};
 
+use super::format::{Missing, of_stream, parse_id, write_entries};
 use super::row;
-use super::words::{Missing, of_stream, parse_id, write_entries};
 use crate::Step;
 use crate::args::{is_word, parse_integer};
 use crate::command::{Category, Command, Flag};
+use crate::continuation::{Asker, Next, Then};
 use crate::families::blocking::Blocking;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::rounds::{Asker, Next, Then};
-use crate::turn::Turn;
+use crate::request::Turn;
 
 /// The limit on entries per stream in one reply, regardless of `COUNT`.
 const LIMIT_MAX: u64 = 100_000;

@@ -9,13 +9,13 @@ use super::ranges::replace;
 use super::{Shown, row, write_members};
 use crate::Step;
 use crate::args::{KeysAndRest, counted_keys, is_word, parse_float};
-use crate::assembly::integer;
 use crate::command::{Command, GROW, READ};
+use crate::continuation::{Asked, Then, misfit};
 use crate::families::set_algebra::parse_limit;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Asked, Then, misfit};
-use crate::turn::Turn;
+use crate::reply::integer;
+use crate::request::Turn;
 
 /// A row of the commands that return their result.
 const fn answering(command: Command) -> Command {

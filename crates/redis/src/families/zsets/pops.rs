@@ -7,11 +7,11 @@ use super::{Shown, ask, row, write_scored};
 use crate::Step;
 use crate::args::{check_doubled, is_word, parse_amount, parse_count};
 use crate::command::{Command, READ, WRITE, WRITE_FAST};
+use crate::continuation::{Then, misfit};
 use crate::families::blocking::pop_zsets;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
-use crate::turn::Turn;
+use crate::request::Turn;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("zpopmin", -2, "5.0.0", "Remove and return members with the lowest scores in a sorted set")

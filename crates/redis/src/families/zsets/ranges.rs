@@ -5,12 +5,12 @@ use api::{Bound, LexBound, Operation, Order, Outcome, Score, ZsetOperation, Zset
 use super::{Shown, ask, row, write_scored};
 use crate::Step;
 use crate::args::{is_word, parse_float_leniently, parse_integer};
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW, READ, READ_FAST, WRITE};
+use crate::continuation::{Next, Then, misfit};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 /// A row of the commands that return a range.
 const fn answering(command: Command) -> Command {

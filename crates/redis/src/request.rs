@@ -5,11 +5,11 @@ use std::rc::Rc;
 use api::{Operation, Outcome};
 use resp::Writer;
 
-use crate::assembly::Assembly;
+use crate::clock::Now;
 use crate::command::Command;
-use crate::now::Now;
+use crate::continuation::{Asked, Asker, Next, Then};
 use crate::refusal::Refusal;
-use crate::rounds::{Asked, Asker, Next, Then};
+use crate::reply::Assembly;
 use crate::users::Rights;
 use crate::{ClusterView, Session, Step};
 
@@ -99,7 +99,7 @@ impl<'t> Turn<'t, '_> {
     /// Starts the command's first round.
     pub(crate) fn go_on(&self, next: Next) -> Result<Step, Refusal> {
         let (asker, protocol) = (self.asker(), self.session.protocol);
-        crate::rounds::go_on(next, asker, self.command, protocol)
+        crate::continuation::go_on(next, asker, self.command, protocol)
     }
 
     pub(crate) fn asker(&self) -> Asker {

@@ -8,8 +8,8 @@ use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
 use super::execution::{World, reply_to};
+use super::script_forwarding::arguments;
 use super::scripts::{Named, Way};
-use super::sending::arguments;
 use crate::args::is_word;
 use crate::command::{Command, Flag};
 use crate::refusal::Refusal;

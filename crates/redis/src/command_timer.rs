@@ -8,10 +8,10 @@ use std::rc::Rc;
 use causality::Millis;
 
 use crate::args::is_word;
+use crate::client_info::Facts;
 use crate::command::Command;
-use crate::facts::Facts;
 use crate::hub::ClientHub;
-use crate::hub::timing::{put_note, read_note, shown};
+use crate::hub::command_stats::{put_note, read_note, shown};
 
 /// A row of the command table.
 #[derive(Clone, Copy, Debug)]

@@ -10,10 +10,10 @@ use cells::Keyspace;
 
 use super::{Denial, Entry, Guard, User};
 use crate::Session;
-use crate::facts::Facts;
+use crate::client_info::Facts;
+use crate::clock::Now;
 use crate::hub::ClientHub;
 use crate::hub::client_list::line_of;
-use crate::now::Now;
 use crate::refusal::Refusal;
 
 /// A user with restrictions.

@@ -14,11 +14,11 @@ use cells::Keyspace;
 use resp::{Protocol, Writer};
 
 use crate::Step;
-use crate::assembly::{Assembly, MISFIT, write_failure};
 use crate::command::{Command, Flag};
+use crate::command_timer::Named;
 use crate::hub::{Awaited, Unblocking};
-use crate::meter::Named;
 use crate::refusal::Refusal;
+use crate::reply::{Assembly, MISFIT, write_failure};
 use crate::users::Rights;
 
 /// Writes the reply from a round's outcomes.

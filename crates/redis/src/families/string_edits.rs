@@ -5,12 +5,12 @@ use api::{Lifetime, Operation, SetCondition, StringOperation};
 use super::strings::row;
 use crate::Step;
 use crate::args::{is_word, pairs, parse_float, parse_integer};
-use crate::assembly::Assembly;
 use crate::command::{Command, GROW, GROW_FAST, READ, WRITE_FAST};
 use crate::expiry::TimeForm;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::turn::Turn;
+use crate::reply::Assembly;
+use crate::request::Turn;
 
 /// The longest string that Redis takes.
 const STRING_SIZE_MAX: i64 = 512 * 1024 * 1024;

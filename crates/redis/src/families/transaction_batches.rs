@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use api::{Batch, Call, CallError, Check, Operation, Outcome, Part};
 use resp::{Protocol, Writer};
 
-use crate::assembly::{bound_reply, write_failure};
+use crate::continuation::{Asker, Next, Then, misfit};
 use crate::refusal::Refusal;
-use crate::rounds::{Asker, Next, Then, misfit};
+use crate::reply::{bound_reply, write_failure};
 use crate::slot::shard_of;
 use crate::{Pending, Step};
 

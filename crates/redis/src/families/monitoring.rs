@@ -1,20 +1,20 @@
 //! `MONITOR`, `SLOWLOG`, `LATENCY`.
 //!
-//! The statistics are in [`crate::hub::timing`], and are not persisted.
+//! The statistics are in [`crate::hub::command_stats`], and are not persisted.
 
 use std::rc::Rc;
 
 use crate::args::is_word;
-use crate::assembly::integer;
+use crate::clock::Now;
 use crate::command::{ADMIN, Command, Group};
-use crate::families::documents::help_row;
+use crate::command_timer::has_secret;
+use crate::continuation::Then;
+use crate::families::command_info::help_row;
 use crate::hub::{ClientAction, Push};
-use crate::meter::has_secret;
-use crate::now::Now;
 use crate::refusal::Refusal;
-use crate::rounds::Then;
+use crate::reply::integer;
+use crate::request::Turn;
 use crate::session::Session;
-use crate::turn::Turn;
 use crate::{Step, table};
 
 /// The default count of `SLOWLOG GET`.

@@ -11,11 +11,11 @@ use resp::Writer;
 
 use crate::Step;
 use crate::args::{parse_integer, parse_timeout_ms};
-use crate::assembly::integer;
 use crate::command::{Category, Command, Flag, Group};
+use crate::continuation::{Next, SpreadWanted, Wait};
 use crate::refusal::Refusal;
-use crate::rounds::{Next, SpreadWanted, Wait};
-use crate::turn::Turn;
+use crate::reply::integer;
+use crate::request::Turn;
 
 const fn row(
     name: &'static str,

@@ -3,11 +3,11 @@
 use resp::{Aggregate, Writer};
 
 use crate::args::is_word;
-use crate::assembly::integer;
 use crate::command::{ANYTIME, Category, Command, Group};
 use crate::keyspec::{Keys, Legacy, Span, legacy};
 use crate::refusal::Refusal;
-use crate::turn::Turn;
+use crate::reply::integer;
+use crate::request::Turn;
 use crate::{Step, glob, table};
 
 const fn row(

@@ -5,8 +5,8 @@ use api::{CallError, Outcome};
 use resp::Writer;
 
 use crate::args::parse_integer;
+use crate::continuation::{Then, misfit};
 use crate::refusal::Refusal;
-use crate::rounds::{Then, misfit};
 
 /// Parses an id; the sequence number is optional.
 pub(super) fn parse_id(text: &[u8]) -> Result<StreamId, Refusal> {

@@ -7,8 +7,8 @@ use api::{ANSWER_SIZE_MAX, CallError, Outcome, SHORT_ANSWER_SIZE_MAX, Sibling, S
 use causality::Millis;
 use resp::Writer;
 
+use crate::clock::Now;
 use crate::expiry::TimeForm;
-use crate::now::Now;
 
 /// How the outcomes of a command's calls become its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,12 +12,12 @@ use resp::{DoubleText, Writer};
 
 use crate::Step;
 use crate::command::{Command, Group, READ};
+use crate::continuation::{Next, Then, misfit};
 use crate::families::keyspace::{ScanOptions, parse_cursor};
 use crate::glob;
 use crate::hub::{ClientHub, cursor_of};
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::turn::Turn;
+use crate::request::Turn;
 
 /// The minimum page size: small collections are returned whole, as in Redis.
 const PAGE_COUNT_MIN: u64 = 128;

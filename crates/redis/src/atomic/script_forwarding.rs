@@ -10,15 +10,15 @@ use lua::Sha;
 use resp::Protocol;
 
 use super::format::Parcel;
-use super::records::{self, FUNCTIONS, SCRIPTS};
+use super::script_store::{self, FUNCTIONS, SCRIPTS};
 use super::scripts::{Begun, NO_SCRIPT, Named, Way};
 use super::{call_of, passed_on, pending, send, spans_all};
 use crate::Step;
+use crate::continuation::{Next, Then};
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then};
+use crate::request::Turn;
 use crate::session::Database;
 use crate::slot::shard_of;
-use crate::turn::Turn;
 use crate::users::DEFAULT_USER;
 
 type KeysAndArguments<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);
@@ -116,15 +116,15 @@ fn send_with_text(turn: &Turn<'_, '_>, way: Way, key: Vec<u8>, mut parcel: Parce
     };
     let field = sha.map_or_else(Vec::new, |sha| sha.as_str().as_bytes().to_vec());
     let asked = match way.by {
-        Named::Function => records::call(FUNCTIONS, Operation::MapAll),
-        _ => records::call(SCRIPTS, Operation::MapGet { fields: vec![field.clone()] }),
+        Named::Function => script_store::call(FUNCTIONS, Operation::MapAll),
+        _ => script_store::call(SCRIPTS, Operation::MapGet { fields: vec![field.clone()] }),
     };
     let then = Then::go(move |outcomes, _| {
         let mut further = None;
         match (way.by, outcomes) {
             (Named::Function, [outcome]) => {
                 let mut scripts = hub.catalog.borrow_mut();
-                scripts.follow(records::texts_of(outcome.clone()));
+                scripts.follow(script_store::texts_of(outcome.clone()));
 
                 let name = String::from_utf8_lossy(&name);
                 let code = scripts.interpreter.library_of(&name).map(|found| found.code.clone());
@@ -138,7 +138,7 @@ fn send_with_text(turn: &Turn<'_, '_>, way: Way, key: Vec<u8>, mut parcel: Parce
             }
             (Named::Text, [Outcome::Optionals(texts)]) if texts == &[None] => {
                 let fields = vec![(field, name)];
-                further = Some(records::call(SCRIPTS, Operation::MapSet { fields }));
+                further = Some(script_store::call(SCRIPTS, Operation::MapSet { fields }));
             }
             (Named::Text, _) => {}
             _ => return Err(NO_SCRIPT),

@@ -98,7 +98,7 @@ impl From<CallError> for Refusal {
     fn from(error: CallError) -> Self {
         let mut text = Vec::new();
         let mut writer = resp::Writer::new(&mut text, resp::Protocol::Resp2);
-        crate::assembly::write_failure(&error, &mut writer);
+        crate::reply::write_failure(&error, &mut writer);
         Self::owned(text.strip_prefix(b"-").unwrap_or(&text).trim_ascii_end().to_vec())
     }
 }
