@@ -62,7 +62,7 @@ pub(crate) fn counted_keys<'a>(
 }
 
 /// Whether an argument equals a keyword, ignoring case.
-pub(crate) fn is_word(text: &[u8], word: &str) -> bool {
+pub(crate) fn is_keyword(text: &[u8], word: &str) -> bool {
     text.eq_ignore_ascii_case(word.as_bytes())
 }
 

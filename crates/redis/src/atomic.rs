@@ -15,54 +15,55 @@ mod scripts;
 use api::{Call, Check, Consistency, Level, Operation, Outcome};
 
 use crate::command::{Flag, Group};
-use crate::continuation::{Asker, Next, Then, misfit};
+use crate::continuation::{Caller, Next, Then, unexpected_outcome};
 use crate::families::blocking::Blocking;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::{Pending, Step, table};
 pub use execution::{Execution, World};
-use format::{Commands, Parcel};
+use format::{Commands, ForwardedCommand};
 pub use running_script::RunningScript;
 pub use script_forwarding::script_operation;
 pub(crate) use script_forwarding::send_script;
-pub(crate) use script_store::{FUNCTIONS, Records, SCRIPTS};
-pub(crate) use scripts::{Begun, Manage, Named, Scripts, Way, refused};
+pub(crate) use script_store::{FUNCTIONS, SCRIPTS, ScriptStore};
+pub(crate) use scripts::{Manage, RunOptions, ScriptCommand, ScriptRef, Scripts, refused};
 
 /// Commands that touch no data and may run on any node as part of a transaction.
 const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];
 
 /// Replaces a multi-key or multi-round step by one call that runs the whole command on the primary.
 /// Returns other steps unchanged.
-pub(crate) fn instead_of(step: Step, turn: &Turn<'_, '_>) -> Step {
+pub(crate) fn forward_if_needed(step: Step, request: &Request<'_, '_>) -> Step {
     let Step::Calls { calls, pending } = &step else { return step };
     // `NOLOOP` needs the writer's client id, which only a forwarded command carries.
-    let is_named = turn.session.caching.is_some_and(|caching| caching.skips_own_writes)
-        && turn.command.flags.contains(&Flag::Write);
+    let is_named = request.session.caching.is_some_and(|caching| caching.skips_own_writes)
+        && request.command.flags.contains(&Flag::Write);
     let is_one = calls.len() == 1 && pending.is_last_round() && !is_named;
     let is_of_shard = |call: &Call| matches!(call.operation, Operation::OnShard { .. });
-    let is_blocking = turn.command.flags.contains(&Flag::Blocking);
-    let is_settling = matches!(turn.command.group, Group::Transactions | Group::Scripting);
-    if is_one || is_blocking || is_settling || calls.iter().any(is_of_shard) || !is_atomic(turn) {
+    let is_blocking = request.command.flags.contains(&Flag::Blocking);
+    let is_settling = matches!(request.command.group, Group::Transactions | Group::Scripting);
+    if is_one || is_blocking || is_settling || calls.iter().any(is_of_shard) || !is_atomic(request)
+    {
         return step;
     }
     let Some(first) = calls.first() else { return step };
-    let is_write = turn.command.flags.contains(&Flag::Write);
-    send(turn, first.key.clone(), &Parcel::of(turn), is_write)
+    let is_write = request.command.flags.contains(&Flag::Write);
+    send(request, first.key.clone(), &ForwardedCommand::of(request), is_write)
 }
 
 /// Forwards each attempt of a blocking move to the primary; `None` if it cannot run atomically.
-pub(crate) fn attempts(turn: &Turn<'_, '_>, key: &[u8], blocking: &Blocking) -> Option<Step> {
-    let call =
-        is_atomic(turn).then(|| call_of(&turn.asker(), key.to_vec(), &Parcel::of(turn), true))?;
+pub(crate) fn attempts(request: &Request<'_, '_>, key: &[u8], blocking: &Blocking) -> Option<Step> {
+    let call = is_atomic(request)
+        .then(|| call_of(&request.caller(), key.to_vec(), &ForwardedCommand::of(request), true))?;
     let then = after_attempt(call.clone(), blocking.clone());
-    Some(Step::Calls { calls: vec![call], pending: pending(turn, then) })
+    Some(Step::Calls { calls: vec![call], pending: pending(request, then) })
 }
 
 fn after_attempt(call: Call, blocking: Blocking) -> Then {
-    Then::go(move |outcomes, writer| {
-        let [Outcome::Value(reply)] = outcomes else { return Err(misfit()) };
+    Then::next(move |outcomes, writer| {
+        let [Outcome::Value(reply)] = outcomes else { return Err(unexpected_outcome()) };
         if !matches!(reply.as_slice(), b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") {
             writer.raw(reply);
-            blocking.pass_on((call.keyspace, call.key));
+            blocking.wake_next((call.keyspace, call.key));
             return Ok(Next::Answered);
         }
         let keys = vec![(call.keyspace, call.key.clone())];
@@ -73,7 +74,7 @@ fn after_attempt(call: Call, blocking: Blocking) -> Then {
 
 /// Forwards a whole transaction to the primary; `None` if it cannot run atomically.
 pub(crate) fn transaction(
-    turn: &Turn<'_, '_>,
+    request: &Request<'_, '_>,
     commands: &Commands,
     checks: &[Check],
 ) -> Option<Step> {
@@ -82,64 +83,76 @@ pub(crate) fn transaction(
         let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
         let found = table::find(&args).ok()?;
         let is_script = found.group == Group::Scripting;
-        if !found.is_about_data() && !is_script && !ANYWHERE.contains(&found.name) {
+        if !found.touches_data() && !is_script && !ANYWHERE.contains(&found.name) {
             return None;
         }
         is_write |= is_script || found.flags.contains(&Flag::Write);
         let first = found.key_specs().flat_map(|keys| keys.of(&args)).next().map(<[u8]>::to_vec);
         key = key.or(first).or_else(|| is_script.then(|| SCRIPTS.to_vec()));
     }
-    let key = key.filter(|key| !key.is_empty() && is_atomic(turn))?;
+    let key = key.filter(|key| !key.is_empty() && is_atomic(request))?;
     let (commands, checks) = (commands.clone(), checks.to_vec());
-    let parcel = Parcel { is_transaction: true, commands, checks, ..Parcel::of(turn) };
-    Some(send(turn, key, &parcel, is_write))
+    let forwarded = ForwardedCommand {
+        is_transaction: true,
+        commands,
+        checks,
+        ..ForwardedCommand::of(request)
+    };
+    Some(send(request, key, &forwarded, is_write))
 }
 
 /// Whether the session's settings allow a command to be forwarded as a unit.
-fn is_atomic(turn: &Turn<'_, '_>) -> bool {
-    let Consistency { read, write, staleness, .. } = turn.session.consistency();
+fn is_atomic(request: &Request<'_, '_>) -> bool {
+    let Consistency { read, write, staleness, .. } = request.session.consistency();
     let is_had = |level| match level {
         Level::One | Level::LocalOne | Level::LocalQuorum => true,
-        Level::Quorum | Level::EachQuorum => turn.view.has_one_datacenter,
+        Level::Quorum | Level::EachQuorum => request.view.has_one_datacenter,
         _ => false,
     };
-    spans_all(turn)
-        && !turn.session.is_atomic
+    spans_all(request)
+        && !request.session.is_atomic
         && staleness.is_none()
-        && !turn.session.reads_near
+        && !request.session.reads_near
         && is_had(read)
         && is_had(write)
 }
 
 /// Whether the session's calls go to one primary for all shards.
-fn spans_all(turn: &Turn<'_, '_>) -> bool {
-    turn.view.has_one_primary && turn.session.consistency().order == api::CallOrder::Primary
+fn spans_all(request: &Request<'_, '_>) -> bool {
+    request.view.has_one_primary && request.session.consistency().order == api::CallOrder::Primary
 }
 
-fn send(turn: &Turn<'_, '_>, key: Vec<u8>, parcel: &Parcel, is_write: bool) -> Step {
-    let call = call_of(&turn.asker(), key, parcel, is_write);
-    Step::Calls { calls: vec![call], pending: pending(turn, passed_on()) }
+fn send(
+    request: &Request<'_, '_>,
+    key: Vec<u8>,
+    forwarded: &ForwardedCommand,
+    is_write: bool,
+) -> Step {
+    let call = call_of(&request.caller(), key, forwarded, is_write);
+    Step::Calls { calls: vec![call], pending: pending(request, relay_reply()) }
 }
 
 /// Builds the call that carries a forwarded command. The receiver checks the user's permissions.
-fn call_of(asker: &Asker, key: Vec<u8>, parcel: &Parcel, is_write: bool) -> Call {
-    let spans_all = parcel.only_shard.is_none();
-    let operation = Operation::Atomic { command: parcel.encode(), is_write, spans_all };
-    asker.make(key, operation)
+fn call_of(caller: &Caller, key: Vec<u8>, forwarded: &ForwardedCommand, is_write: bool) -> Call {
+    let spans_all = forwarded.only_shard.is_none();
+    let operation = Operation::Atomic { command: forwarded.encode(), is_write, spans_all };
+    caller.make(key, operation)
 }
 
 /// A pending command whose calls are internal and skip the permission check.
-fn pending(turn: &Turn<'_, '_>, then: Then) -> Pending {
-    let mut asker = turn.asker();
-    asker.rights = None;
-    let (command, protocol) = (turn.command, turn.session.protocol);
-    Pending { then, asker, command, protocol, is_silent: false }
+fn pending(request: &Request<'_, '_>, then: Then) -> Pending {
+    let mut caller = request.caller();
+    caller.permissions = None;
+    let (command, protocol) = (request.command, request.session.protocol);
+    Pending { then, caller, command, protocol, is_silent: false }
 }
 
 /// Relays the reply that the executing node has encoded.
-fn passed_on() -> Then {
+fn relay_reply() -> Then {
     Then::write(|outcomes, writer| {
-        let Some(Outcome::Value(reply)) = outcomes.first() else { return Err(misfit()) };
+        let Some(Outcome::Value(reply)) = outcomes.first() else {
+            return Err(unexpected_outcome());
+        };
         writer.raw(reply);
         Ok(())
     })

@@ -9,7 +9,7 @@ use crate::session::ClientId;
 
 /// Written only by the connection's own session.
 #[derive(Debug)]
-pub(crate) struct Facts {
+pub(crate) struct ClientInfo {
     pub(crate) id: ClientId,
     /// Address and port of the client.
     pub(crate) peer: String,
@@ -29,7 +29,7 @@ pub(crate) struct Facts {
     pub(crate) active: Cell<Instant>,
 }
 
-impl Facts {
+impl ClientInfo {
     pub(crate) fn new(id: ClientId, peer: String, local: String, since: Instant) -> Self {
         Self {
             id,

@@ -6,10 +6,10 @@
 use crate::Step;
 use crate::keyspec::{Keys, Specs};
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 
 /// A command's handler, called after the arity check.
-pub(crate) type Run = fn(&mut Turn<'_, '_>) -> Result<Step, Refusal>;
+pub(crate) type Run = fn(&mut Request<'_, '_>) -> Result<Step, Refusal>;
 
 /// A command or a subcommand.
 #[derive(Clone, Copy, Debug)]
@@ -207,7 +207,7 @@ impl Command {
     }
 
     /// Returns whether an unauthenticated client may run the command.
-    pub(crate) fn is_for_everyone(&self) -> bool {
+    pub(crate) fn is_allowed_without_auth(&self) -> bool {
         self.flags.contains(&Flag::NoAuth)
     }
 
@@ -217,7 +217,7 @@ impl Command {
     }
 
     /// Returns whether the command reads or changes stored data.
-    pub(crate) fn is_about_data(&self) -> bool {
+    pub(crate) fn touches_data(&self) -> bool {
         self.flags.contains(&Flag::Write) || self.flags.contains(&Flag::Readonly)
     }
 }

@@ -7,11 +7,11 @@ use std::rc::Rc;
 
 use causality::Millis;
 
-use crate::args::is_word;
-use crate::client_info::Facts;
+use crate::args::is_keyword;
+use crate::client_info::ClientInfo;
 use crate::command::Command;
 use crate::hub::ClientHub;
-use crate::hub::command_stats::{put_note, read_note, shown};
+use crate::hub::command_stats::{decode_slow_args, encode_slow_args, shown};
 
 /// A row of the command table.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +20,7 @@ pub struct Named(pub(crate) &'static Command);
 /// Times the commands of one connection.
 #[derive(Clone, Debug)]
 pub struct Meter {
-    pub(crate) facts: Rc<Facts>,
+    pub(crate) info: Rc<ClientInfo>,
     pub(crate) hub: Rc<ClientHub>,
 }
 
@@ -39,7 +39,7 @@ impl Meter {
     /// Returns the most recently started command; `None` if its name was unknown.
     #[must_use]
     pub fn last(&self) -> Option<Named> {
-        self.facts.command.get().map(Named)
+        self.info.command.get().map(Named)
     }
 
     /// Records the duration of a command that was answered immediately.
@@ -63,7 +63,7 @@ impl Meter {
         self.settled(command, (micros, now), reply, || {
             // A command that blocked has no entry any more, so only its name is logged.
             let note = notes.bytes.get(notes.first..notes.first + size).filter(|_| size > 0);
-            note.map_or_else(|| vec![command.0.name.into()], read_note)
+            note.map_or_else(|| vec![command.0.name.into()], decode_slow_args)
         });
         notes.drop_first(size);
     }
@@ -76,12 +76,12 @@ impl Meter {
         args: impl FnOnce() -> Vec<Vec<u8>>,
     ) {
         let is_slow = {
-            let mut timing = self.hub.timing.borrow_mut();
-            timing.answered(command, micros, &now, reply);
-            timing.is_slow(micros)
+            let mut statistics = self.hub.statistics.borrow_mut();
+            statistics.answered(command, micros, &now, reply);
+            statistics.is_slow(micros)
         };
         if is_slow {
-            self.hub.note_slow(&self.facts, micros, now(), args());
+            self.hub.log_if_slow(&self.info, micros, now(), args());
         }
     }
 }
@@ -90,7 +90,7 @@ impl Notes {
     /// Queues a command's truncated arguments; returns the size of the entry.
     pub fn put(&mut self, args: &[&[u8]]) -> usize {
         let before = self.bytes.len();
-        put_note(without_secrets(args), &mut self.bytes);
+        encode_slow_args(without_secrets(args), &mut self.bytes);
         self.bytes.len() - before
     }
 
@@ -112,12 +112,12 @@ impl Notes {
 pub(crate) fn has_secret(args: &[&[u8]]) -> bool {
     const PARAMETERS: &[&str] =
         &["masterauth", "requirepass", "tls-client-key-file-pass", "tls-key-file-pass"];
-    let is_among = |arg: &[u8], words: &[&str]| words.iter().any(|word| is_word(arg, word));
+    let is_among = |arg: &[u8], words: &[&str]| words.iter().any(|word| is_keyword(arg, word));
     match args {
-        [name, rest @ ..] if is_word(name, "config") => {
+        [name, rest @ ..] if is_keyword(name, "config") => {
             rest.iter().any(|arg| is_among(arg, PARAMETERS))
         }
-        [name, _, word, ..] if is_word(name, "starling") => is_word(word, "admit"),
+        [name, _, word, ..] if is_keyword(name, "starling") => is_keyword(word, "admit"),
         [name, ..] => is_among(name, &["auth", "hello", "acl"]),
         [] => false,
     }

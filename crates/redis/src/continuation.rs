@@ -18,40 +18,40 @@ use crate::command::{Command, Flag};
 use crate::command_timer::Named;
 use crate::hub::{Awaited, Unblocking};
 use crate::refusal::Refusal;
-use crate::reply::{Assembly, MISFIT, write_failure};
-use crate::users::Rights;
+use crate::reply::{ReplyShape, UNEXPECTED_OUTCOME, write_failure};
+use crate::users::Permissions;
 
 /// Writes the reply from a round's outcomes.
 type Write = Box<dyn FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal>>;
 
 /// Writes the reply from a round's outcomes, or returns the next round.
-type Go = Box<dyn FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal>>;
+type Continue = Box<dyn FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal>>;
 
 /// Writes a reply that needs no outcomes.
 type Act = Box<dyn FnOnce(&mut Writer<'_>)>;
 
 /// The operations of one round, each with its key.
-pub(crate) type Asked = Vec<(Vec<u8>, Operation)>;
+pub(crate) type Operations = Vec<(Vec<u8>, Operation)>;
 
 /// What a command does with the outcomes of a round.
 pub(crate) enum Then {
     /// Writes a common reply shape.
-    Assemble(Assembly),
+    Reply(ReplyShape),
     /// Writes a custom reply.
-    Write(Sees, Write),
+    Write(Receives, Write),
     /// Writes a reply or starts another round.
-    Go(Sees, Go),
+    Continue(Receives, Continue),
     /// Makes no calls; runs once all earlier commands are answered.
     Act(Act),
 }
 
 /// Which outcomes are passed to a continuation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sees {
+pub(crate) enum Receives {
     /// If a call failed, its error is the reply and the continuation is skipped.
     Successes,
     /// Failures too.
-    Everything,
+    All,
 }
 
 /// What a command does after a round.
@@ -59,7 +59,7 @@ pub(crate) enum Next {
     /// Its reply is written.
     Answered,
     /// It runs these operations with the session's settings.
-    Ask(Asked, Then),
+    Run(Operations, Then),
     /// It makes these prebuilt calls.
     Call(Vec<Call>, Then),
     /// It blocks.
@@ -75,9 +75,9 @@ pub(crate) struct Wait {
     /// The deadline, if any.
     pub(crate) until: Option<Instant>,
     /// Retries the command.
-    pub(crate) again: Box<dyn FnOnce() -> Next>,
+    pub(crate) retry: Box<dyn FnOnce() -> Next>,
     /// Writes the timeout reply.
-    pub(crate) over: Act,
+    pub(crate) on_timeout: Act,
     /// Set by `WAIT` and `WAITAOF`, which the driver completes.
     pub(crate) spread: Option<SpreadWanted>,
 }
@@ -99,7 +99,7 @@ pub struct SpreadWanted {
 #[must_use = "the client waits for its reply"]
 pub struct Blocked {
     pub(crate) wait: Wait,
-    pub(crate) asker: Asker,
+    pub(crate) caller: Caller,
     pub(crate) command: &'static Command,
     pub(crate) protocol: Protocol,
     /// The client wants no reply.
@@ -133,8 +133,8 @@ impl Blocked {
 
     /// Retries the command.
     pub fn retry(self) -> Step {
-        let Self { wait, asker, command, protocol, is_silent } = self;
-        match go_on((wait.again)(), asker, command, protocol) {
+        let Self { wait, caller, command, protocol, is_silent } = self;
+        match into_step((wait.retry)(), caller, command, protocol) {
             Ok(step) if is_silent => silenced(step),
             Ok(step) => step,
             Err(_) => unreachable!("it has asked the same before"),
@@ -145,9 +145,9 @@ impl Blocked {
     pub fn give_up(self, writer: &mut Writer<'_>) {
         writer.set_protocol(self.protocol);
         if self.is_silent {
-            (self.wait.over)(&mut Writer::new(&mut Vec::new(), self.protocol));
+            (self.wait.on_timeout)(&mut Writer::new(&mut Vec::new(), self.protocol));
         } else {
-            (self.wait.over)(writer);
+            (self.wait.on_timeout)(writer);
         }
     }
 
@@ -155,7 +155,7 @@ impl Blocked {
     pub(crate) fn skip_wait(mut self, writer: &mut Writer<'_>) {
         // There these answer as `LMOVE` does.
         if matches!(self.command.name, "blmove" | "brpoplpush") {
-            self.wait.over = Box::new(|writer: &mut Writer<'_>| writer.null());
+            self.wait.on_timeout = Box::new(|writer: &mut Writer<'_>| writer.null());
         }
         self.give_up(writer);
     }
@@ -180,9 +180,9 @@ impl fmt::Debug for Blocked {
 
 /// The session settings that apply to all calls of a command.
 #[derive(Clone, Debug)]
-pub(crate) struct Asker {
+pub(crate) struct Caller {
     /// Its permissions; `None` if unrestricted.
-    pub(crate) rights: Option<Rc<Rights>>,
+    pub(crate) permissions: Option<Rc<Permissions>>,
     pub(crate) keyspace: Keyspace,
     pub(crate) consistency: Consistency,
     pub(crate) reads_near: bool,
@@ -194,14 +194,14 @@ impl Then {
     pub(crate) fn write(
         write: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal> + 'static,
     ) -> Self {
-        Self::Write(Sees::Successes, Box::new(write))
+        Self::Write(Receives::Successes, Box::new(write))
     }
 
     /// Like [`Self::write`], but also receives failures.
     pub(crate) fn write_any(
         write: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal> + 'static,
     ) -> Self {
-        Self::Write(Sees::Everything, Box::new(write))
+        Self::Write(Receives::All, Box::new(write))
     }
 
     pub(crate) fn act(act: impl FnOnce(&mut Writer<'_>) + 'static) -> Self {
@@ -209,64 +209,64 @@ impl Then {
     }
 
     /// Replies or starts another round if all calls succeeded.
-    pub(crate) fn go(
-        go: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
+    pub(crate) fn next(
+        next: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
     ) -> Self {
-        Self::Go(Sees::Successes, Box::new(go))
+        Self::Continue(Receives::Successes, Box::new(next))
     }
 
-    /// Like [`Self::go`], but also receives failures.
-    pub(crate) fn go_any(
-        go: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
+    /// Like [`Self::next`], but also receives failures.
+    pub(crate) fn next_any(
+        next: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
     ) -> Self {
-        Self::Go(Sees::Everything, Box::new(go))
+        Self::Continue(Receives::All, Box::new(next))
     }
 
     /// Returns whether no other round can follow.
     pub(crate) const fn is_last(&self) -> bool {
-        !matches!(self, Self::Go(..))
+        !matches!(self, Self::Continue(..))
     }
 
     /// Runs the continuation on a round's outcomes.
-    pub(crate) fn take(
+    pub(crate) fn run(
         self,
         outcomes: &[Outcome],
         writer: &mut Writer<'_>,
     ) -> Result<Next, Refusal> {
-        let (sees, go): (_, Go) = match self {
-            Self::Assemble(assembly) => {
-                assembly.write(outcomes, writer);
+        let (receives, next): (_, Continue) = match self {
+            Self::Reply(shape) => {
+                shape.write(outcomes, writer);
                 return Ok(Next::Answered);
             }
-            Self::Write(sees, write) => {
-                let go: Go = Box::new(|outcomes, writer| {
+            Self::Write(receives, write) => {
+                let next: Continue = Box::new(|outcomes, writer| {
                     write(outcomes, writer)?;
                     Ok(Next::Answered)
                 });
-                (sees, go)
+                (receives, next)
             }
-            Self::Go(sees, go) => (sees, go),
+            Self::Continue(receives, next) => (receives, next),
             Self::Act(act) => {
                 act(writer);
                 return Ok(Next::Answered);
             }
         };
-        if sees == Sees::Successes
+        if receives == Receives::Successes
             && let Some(error) = outcomes.iter().find_map(failure)
         {
             write_failure(error, writer);
             return Ok(Next::Answered);
         }
         if outcomes.is_empty() {
-            return Err(Refusal::text(MISFIT));
+            return Err(Refusal::text(UNEXPECTED_OUTCOME));
         }
-        go(outcomes, writer)
+        next(outcomes, writer)
     }
 }
 
 /// The error for an outcome of the wrong type.
-pub(crate) const fn misfit() -> Refusal {
-    Refusal::text(MISFIT)
+pub(crate) const fn unexpected_outcome() -> Refusal {
+    Refusal::text(UNEXPECTED_OUTCOME)
 }
 
 const fn failure(outcome: &Outcome) -> Option<&CallError> {
@@ -276,7 +276,7 @@ const fn failure(outcome: &Outcome) -> Option<&CallError> {
     }
 }
 
-impl Asker {
+impl Caller {
     /// Builds a call, rejecting the empty key.
     pub(crate) fn call(&self, key: Vec<u8>, operation: Operation) -> Result<Call, Refusal> {
         if key.is_empty() && !matches!(operation, Operation::OnShard { .. }) {
@@ -298,9 +298,9 @@ impl Asker {
 impl fmt::Debug for Then {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Assemble(assembly) => assembly.fmt(f),
+            Self::Reply(shape) => shape.fmt(f),
             Self::Write(..) => f.write_str("Write"),
-            Self::Go(..) => f.write_str("Go"),
+            Self::Continue(..) => f.write_str("Go"),
             Self::Act(..) => f.write_str("Act"),
         }
     }
@@ -311,7 +311,7 @@ impl fmt::Debug for Then {
 #[must_use = "the client waits for its reply"]
 pub struct Pending {
     pub(crate) then: Then,
-    pub(crate) asker: Asker,
+    pub(crate) caller: Caller,
     pub(crate) command: &'static Command,
     pub(crate) protocol: Protocol,
     /// The client wants no reply.
@@ -341,18 +341,18 @@ impl Pending {
         Named(self.command)
     }
 
-    fn ask(self, asked: Asked) -> Result<Step, Refusal> {
+    fn run_round(self, operations: Operations) -> Result<Step, Refusal> {
         let is_turn_only = matches!(self.then, Then::Act(_));
-        assert!(is_turn_only || !asked.is_empty(), "a command that asks nothing is answered");
-        let calls = asked.into_iter().map(|(key, operation)| self.asker.call(key, operation));
+        assert!(is_turn_only || !operations.is_empty(), "a command that asks nothing is answered");
+        let calls = operations.into_iter().map(|(key, operation)| self.caller.call(key, operation));
         let calls = calls.collect::<Result<Vec<_>, _>>()?;
         self.make(calls)
     }
 
     /// Checks the calls against the user's permissions.
     fn make(self, calls: Vec<Call>) -> Result<Step, Refusal> {
-        if let Some(rights) = &self.asker.rights {
-            rights.admit(&calls)?;
+        if let Some(permissions) = &self.caller.permissions {
+            permissions.admit(&calls)?;
         }
         Ok(Step::Calls { calls, pending: self })
     }
@@ -362,17 +362,17 @@ impl Pending {
 /// the next step.
 pub fn finish(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
     if !pending.is_silent {
-        return settle(pending, outcomes, writer);
+        return run_continuation(pending, outcomes, writer);
     }
     let mut unread = Vec::new();
-    silenced(settle(pending, outcomes, &mut Writer::new(&mut unread, writer.protocol())))
+    silenced(run_continuation(pending, outcomes, &mut Writer::new(&mut unread, writer.protocol())))
 }
 
-fn settle(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
-    let Pending { then, asker, command, protocol, .. } = pending;
+fn run_continuation(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
+    let Pending { then, caller, command, protocol, .. } = pending;
     writer.set_protocol(protocol);
-    let next = then.take(outcomes, writer);
-    let step = next.and_then(|next| go_on(next, asker, command, protocol));
+    let next = then.run(outcomes, writer);
+    let step = next.and_then(|next| into_step(next, caller, command, protocol));
     step.unwrap_or_else(|refusal| {
         refusal.write(&command.full_name(), writer);
         Step::Reply
@@ -380,23 +380,23 @@ fn settle(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> St
 }
 
 /// Converts a handler's result into a step for the driver.
-pub(crate) fn go_on(
+pub(crate) fn into_step(
     next: Next,
-    asker: Asker,
+    caller: Caller,
     command: &'static Command,
     protocol: Protocol,
 ) -> Result<Step, Refusal> {
     match next {
         Next::Answered => Ok(Step::Reply),
-        Next::Ask(asked, then) => {
-            Pending { then, asker, command, protocol, is_silent: false }.ask(asked)
+        Next::Run(operations, then) => {
+            Pending { then, caller, command, protocol, is_silent: false }.run_round(operations)
         }
         Next::Call(calls, then) => {
             assert!(!calls.is_empty(), "a command that asks nothing is answered at once");
-            Pending { then, asker, command, protocol, is_silent: false }.make(calls)
+            Pending { then, caller, command, protocol, is_silent: false }.make(calls)
         }
         Next::Wait(wait) => {
-            Ok(Step::Wait(Blocked { wait, asker, command, protocol, is_silent: false }))
+            Ok(Step::Wait(Blocked { wait, caller, command, protocol, is_silent: false }))
         }
     }
 }

@@ -4,14 +4,14 @@ use std::rc::Rc;
 
 use resp::Writer;
 
-use crate::args::is_word;
+use crate::args::is_keyword;
 use crate::command::{Command, Flag, Group};
 use crate::continuation::silenced;
 use crate::families::{monitoring, pubsub, tracking, transactions};
 use crate::refusal::{BUSY_FUNCTION, BUSY_SCRIPT, Refusal};
-use crate::request::Turn;
-use crate::session::Answers;
-use crate::users::Rights;
+use crate::request::Request;
+use crate::session::ReplyMode;
+use crate::users::Permissions;
 use crate::{ClusterView, Now, Session, Step, atomic, table};
 
 /// Starts a command: writes its reply, or returns the step that it needs.
@@ -31,11 +31,11 @@ pub fn begin(
         // The parser skips empty commands, and clients expect no reply to them.
         return Step::Reply;
     }
-    if session.answers == Answers::On {
+    if session.reply_mode == ReplyMode::On {
         return look_up(session, args, now, view, writer);
     }
-    if session.answers == Answers::SkipNext {
-        session.answers = Answers::Skip;
+    if session.reply_mode == ReplyMode::SkipNext {
+        session.reply_mode = ReplyMode::Skip;
     }
     // With replies turned off, they go to a buffer that is discarded.
     let mut unread = Vec::new();
@@ -43,11 +43,11 @@ pub fn begin(
     let step = look_up(session, args, now, view, &mut nowhere);
     // `CLIENT REPLY ON` is itself answered. Subscription confirmations are pushes, which are always
     // sent.
-    if session.answers == Answers::On || is_subscribing(args) {
+    if session.reply_mode == ReplyMode::On || is_subscribing(args) {
         writer.raw(&unread);
     }
-    if session.answers == Answers::Skip {
-        session.answers = Answers::On;
+    if session.reply_mode == ReplyMode::Skip {
+        session.reply_mode = ReplyMode::On;
     }
     silenced(step)
 }
@@ -63,13 +63,13 @@ fn look_up(
     match table::find(args) {
         Ok(found) => {
             session.note(found, now.instant);
-            take(session, found, (args, now), view, writer)
+            run_or_queue(session, found, (args, now), view, writer)
         }
         // Probably a cross-protocol attack from a web page: do not run the request body.
         Err(_) if is_http(args) => Step::Close,
         Err(refusal) => {
-            session.transaction.spoil();
-            session.facts.command.set(None);
+            session.transaction.mark_failed();
+            session.info.command.set(None);
             refusal.write("", writer);
             Step::Reply
         }
@@ -77,7 +77,7 @@ fn look_up(
 }
 
 /// Checks permissions, then runs or queues a command. A denied command is not sent to monitors.
-fn take(
+fn run_or_queue(
     session: &mut Session,
     found: &'static Command,
     (args, now): (&[&[u8]], Now),
@@ -86,33 +86,33 @@ fn take(
 ) -> Step {
     let is_held_up = !session.is_atomic && !found.flags.contains(&Flag::AllowBusy);
     if is_held_up && let Some((script, _)) = session.hub.busy(now.instant) {
-        session.transaction.spoil();
+        session.transaction.mark_failed();
         writer.error(if script.is_function { BUSY_FUNCTION } else { BUSY_SCRIPT });
         return Step::Reply;
     }
-    let rights = match admit(session, found, args, now) {
-        Ok(rights) => rights,
+    let permissions = match authorize(session, found, args, now) {
+        Ok(permissions) => permissions,
         Err(refusal) => {
-            session.transaction.spoil();
+            session.transaction.mark_failed();
             refusal.write(&found.full_name(), writer);
             return Step::Reply;
         }
     };
     if !session.is_atomic {
-        monitoring::tell_monitors(session, args, now);
+        monitoring::feed_monitors(session, args, now);
     }
-    let mut turn = Turn { session, command: found, args, now, view, writer, rights };
-    let is_queued = turn.session.transaction.is_open() && !transactions::is_immediate(found);
-    let step = match pubsub::check(&turn) {
+    let mut request = Request { session, command: found, args, now, view, writer, permissions };
+    let is_queued = request.session.transaction.is_open() && !transactions::is_immediate(found);
+    let step = match pubsub::check(&request) {
         Err(refusal) => Err(refusal),
-        Ok(()) if is_queued => transactions::queue(&mut turn),
+        Ok(()) if is_queued => transactions::queue(&mut request),
         Ok(()) => {
-            tracking::note_reads(&mut turn);
-            turn.run().map(|step| atomic::instead_of(step, &turn))
+            tracking::track_reads(&mut request);
+            request.run().map(|step| atomic::forward_if_needed(step, &request))
         }
     };
-    turn.session.end_exception();
-    turn.session.note_settled();
+    request.session.end_caching_override();
+    request.session.publish_info();
     match step {
         Ok(step) => step,
         Err(Refusal::Arity) if session.transaction.is_open() && found.name == "exec" => {
@@ -124,7 +124,7 @@ fn take(
         }
         Err(refusal) => {
             if is_queued {
-                session.transaction.spoil();
+                session.transaction.mark_failed();
             }
             refusal.write(&found.full_name(), writer);
             Step::Reply
@@ -134,36 +134,36 @@ fn take(
 
 /// Checks the user's permissions for a command. For a restricted user, returns the permissions
 /// against which its calls must be checked too.
-fn admit(
+fn authorize(
     session: &Session,
     command: &'static Command,
     args: &[&[u8]],
     now: Now,
-) -> Result<Option<Rc<Rights>>, Refusal> {
+) -> Result<Option<Rc<Permissions>>, Refusal> {
     let user = session.user().and_then(|name| session.guard.active(name));
     let Some(user) = user else {
-        let is_free = command.is_for_everyone() || is_proven_otherwise(command, args);
+        let is_free = command.is_allowed_without_auth() || is_node_admission(command, args);
         return if is_free {
             Ok(None)
         } else {
             Err(Refusal::text("NOAUTH Authentication required."))
         };
     };
-    if user.is_unbound() {
+    if user.is_unrestricted() {
         return Ok(None);
     }
-    let rights = Rights::new(session, user, now);
-    match rights.user.check(command, args, session.database.0) {
-        Ok(()) => Ok(Some(Rc::new(rights))),
-        Err(denial) => Err(rights.refuse(&denial)),
+    let permissions = Permissions::new(session, user, now);
+    match permissions.user.check(command, args, session.database.0) {
+        Ok(()) => Ok(Some(Rc::new(permissions))),
+        Err(denial) => Err(permissions.refuse(&denial)),
     }
 }
 
 /// Whether this is `STARLING NODE ADMIT`, which authenticates with the cluster secret.
-fn is_proven_otherwise(command: &Command, args: &[&[u8]]) -> bool {
+fn is_node_admission(command: &Command, args: &[&[u8]]) -> bool {
     command.container == Some("starling")
         && command.name == "node"
-        && args.get(2).is_some_and(|word| is_word(word, "admit"))
+        && args.get(2).is_some_and(|word| is_keyword(word, "admit"))
 }
 
 /// Whether a command subscribes or unsubscribes.
@@ -174,5 +174,5 @@ fn is_subscribing(args: &[&[u8]]) -> bool {
 
 /// Whether the command is really a line of an HTTP request.
 fn is_http(args: &[&[u8]]) -> bool {
-    args.first().is_some_and(|name| is_word(name, "post") || is_word(name, "host:"))
+    args.first().is_some_and(|name| is_keyword(name, "post") || is_keyword(name, "host:"))
 }

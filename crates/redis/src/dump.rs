@@ -1,6 +1,7 @@
 //! The `DUMP` payload format: a value, a version and a checksum.
 //!
-//! Payloads are untrusted. Allocation is bounded by their size, and malformed ones give [`Damage`].
+//! Payloads are untrusted. Allocation is bounded by their size, and malformed ones give
+//! [`DumpError`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,7 @@ use api::Score;
 use api::streams::StreamCopy;
 use codec::Coded;
 
-use crate::whole_value::Content;
+use crate::whole_value::WholeValue;
 
 /// The RDB version of Redis 7.0.
 const VERSION: u16 = 10;
@@ -29,31 +30,31 @@ const LIBRARY: u8 = 245;
 
 /// Why a payload is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Damage {
+pub(crate) enum DumpError {
     /// The version or checksum is wrong.
     Frame,
     /// The body is malformed.
-    Content,
+    Body,
 }
 
-pub(crate) fn encode(content: &Content) -> Vec<u8> {
+pub(crate) fn encode(content: &WholeValue) -> Vec<u8> {
     let mut out = Vec::new();
     match content {
-        Content::String(value) => {
+        WholeValue::String(value) => {
             out.push(STRING);
             put_bytes(&mut out, value);
         }
-        Content::Sketch(registers) => {
+        WholeValue::Sketch(registers) => {
             out.push(SKETCH);
             put_bytes(&mut out, registers);
         }
-        Content::Stream(copy) => {
+        WholeValue::Stream(copy) => {
             out.push(STREAM);
             copy.put(&mut out);
         }
-        Content::List(values) => put_all(&mut out, LIST, values),
-        Content::Set(members) => put_all(&mut out, SET, members),
-        Content::Map(pairs, expiries) => {
+        WholeValue::List(values) => put_all(&mut out, LIST, values),
+        WholeValue::Set(members) => put_all(&mut out, SET, members),
+        WholeValue::Map(pairs, expiries) => {
             out.push(if expiries.is_empty() { MAP } else { EXPIRING_MAP });
             put_size(&mut out, pairs.len());
             for (field, value) in pairs {
@@ -64,7 +65,7 @@ pub(crate) fn encode(content: &Content) -> Vec<u8> {
                 expiries.put(&mut out);
             }
         }
-        Content::Zset(scored) => {
+        WholeValue::Zset(scored) => {
             out.push(ZSET);
             put_size(&mut out, scored.len());
             for (member, score) in scored {
@@ -73,7 +74,7 @@ pub(crate) fn encode(content: &Content) -> Vec<u8> {
             }
         }
     }
-    sealed(out)
+    with_footer(out)
 }
 
 /// Encodes the payload of `FUNCTION DUMP`.
@@ -83,22 +84,22 @@ pub(crate) fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec
         out.push(LIBRARY);
         put_bytes(&mut out, code);
     }
-    sealed(out)
+    with_footer(out)
 }
 
 /// Decodes the payload of `FUNCTION RESTORE` into source texts.
-pub(crate) fn decode_libraries(bytes: &[u8]) -> Result<Vec<Vec<u8>>, Damage> {
-    let (mut rest, mut codes) = (opened(bytes)?, Vec::new());
+pub(crate) fn decode_libraries(bytes: &[u8]) -> Result<Vec<Vec<u8>>, DumpError> {
+    let (mut rest, mut codes) = (without_footer(bytes)?, Vec::new());
     while let Some((&kind, behind)) = rest.split_first() {
         rest = behind;
         let code = (kind == LIBRARY).then(|| take_bytes(&mut rest)).flatten();
-        codes.push(code.ok_or(Damage::Content)?);
+        codes.push(code.ok_or(DumpError::Body)?);
     }
     Ok(codes)
 }
 
 /// Adds version and checksum.
-fn sealed(mut out: Vec<u8>) -> Vec<u8> {
+fn with_footer(mut out: Vec<u8>) -> Vec<u8> {
     out.extend_from_slice(&VERSION.to_le_bytes());
     let sum = crc64(&out);
     out.extend_from_slice(&sum.to_le_bytes());
@@ -106,45 +107,47 @@ fn sealed(mut out: Vec<u8>) -> Vec<u8> {
 }
 
 /// Checks version and checksum, and returns the body.
-fn opened(bytes: &[u8]) -> Result<&[u8], Damage> {
-    let at = bytes.len().checked_sub(FOOTER_SIZE).ok_or(Damage::Frame)?;
+fn without_footer(bytes: &[u8]) -> Result<&[u8], DumpError> {
+    let at = bytes.len().checked_sub(FOOTER_SIZE).ok_or(DumpError::Frame)?;
     let (body, footer) = bytes.split_at(at);
     let (version, sum) = footer.split_at(2);
-    let version = u16::from_le_bytes(version.try_into().map_err(|_| Damage::Frame)?);
-    let sum = u64::from_le_bytes(sum.try_into().map_err(|_| Damage::Frame)?);
+    let version = u16::from_le_bytes(version.try_into().map_err(|_| DumpError::Frame)?);
+    let sum = u64::from_le_bytes(sum.try_into().map_err(|_| DumpError::Frame)?);
     if version > VERSION || crc64(&bytes[..at + 2]) != sum {
-        return Err(Damage::Frame);
+        return Err(DumpError::Frame);
     }
     Ok(body)
 }
 
 /// Decodes a value. Empty collections are rejected.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Content, Damage> {
-    let mut rest = opened(bytes)?;
-    let content = take_content(&mut rest).ok_or(Damage::Content)?;
+pub(crate) fn decode(bytes: &[u8]) -> Result<WholeValue, DumpError> {
+    let mut rest = without_footer(bytes)?;
+    let content = take_content(&mut rest).ok_or(DumpError::Body)?;
     let is_empty = match &content {
-        Content::List(values) | Content::Set(values) => values.is_empty(),
-        Content::Map(pairs, _) => pairs.is_empty(),
-        Content::Zset(scored) => scored.is_empty(),
-        Content::String(_) | Content::Sketch(_) | Content::Stream(_) => false,
+        WholeValue::List(values) | WholeValue::Set(values) => values.is_empty(),
+        WholeValue::Map(pairs, _) => pairs.is_empty(),
+        WholeValue::Zset(scored) => scored.is_empty(),
+        WholeValue::String(_) | WholeValue::Sketch(_) | WholeValue::Stream(_) => false,
     };
-    if is_empty || !rest.is_empty() { Err(Damage::Content) } else { Ok(content) }
+    if is_empty || !rest.is_empty() { Err(DumpError::Body) } else { Ok(content) }
 }
 
-fn take_content(rest: &mut &[u8]) -> Option<Content> {
+fn take_content(rest: &mut &[u8]) -> Option<WholeValue> {
     let (&kind, behind) = rest.split_first()?;
     *rest = behind;
     Some(match kind {
-        STRING => Content::String(take_bytes(rest)?),
-        SKETCH => Content::Sketch(take_bytes(rest)?),
+        STRING => WholeValue::String(take_bytes(rest)?),
+        SKETCH => WholeValue::Sketch(take_bytes(rest)?),
         STREAM => {
             let copy = StreamCopy::from_bytes(std::mem::take(rest)).ok();
-            Content::Stream(copy.filter(StreamCopy::is_valid)?)
+            WholeValue::Stream(copy.filter(StreamCopy::is_valid)?)
         }
-        LIST => Content::List(take_all(rest, take_bytes)?),
+        LIST => WholeValue::List(take_all(rest, take_bytes)?),
         SET => {
             let members = take_all(rest, |rest| Some((take_bytes(rest)?, ())))?;
-            Content::Set(each_once(members)?.into_iter().map(|(member, ())| member).collect())
+            WholeValue::Set(
+                without_duplicates(members)?.into_iter().map(|(member, ())| member).collect(),
+            )
         }
         MAP | EXPIRING_MAP => {
             let pairs = take_all(rest, |rest| Some((take_bytes(rest)?, take_bytes(rest)?)))?;
@@ -152,7 +155,7 @@ fn take_content(rest: &mut &[u8]) -> Option<Content> {
                 MAP => BTreeMap::new(),
                 _ => Coded::from_bytes(std::mem::take(rest)).ok()?,
             };
-            Content::Map(each_once(pairs)?, expiries)
+            WholeValue::Map(without_duplicates(pairs)?, expiries)
         }
         ZSET => {
             let scored = take_all(rest, |rest| {
@@ -161,14 +164,14 @@ fn take_content(rest: &mut &[u8]) -> Option<Content> {
                 *rest = behind;
                 Some((member, Score::new(f64::from_le_bytes(*score))?))
             })?;
-            Content::Zset(each_once(scored)?)
+            WholeValue::Zset(without_duplicates(scored)?)
         }
         _ => return None,
     })
 }
 
 /// Rejects duplicate names.
-fn each_once<T>(elements: Vec<(Vec<u8>, T)>) -> Option<Vec<(Vec<u8>, T)>> {
+fn without_duplicates<T>(elements: Vec<(Vec<u8>, T)>) -> Option<Vec<(Vec<u8>, T)>> {
     let names: BTreeSet<&[u8]> = elements.iter().map(|(name, _)| name.as_slice()).collect();
     (names.len() == elements.len()).then_some(elements)
 }
@@ -292,29 +295,29 @@ mod tests {
         assert_eq!(crc64(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
     }
 
-    fn contents() -> Vec<Content> {
+    fn contents() -> Vec<WholeValue> {
         let long = |size: usize| vec![b'x'; size];
         let score = |value| Score::new(value).expect("a number");
         vec![
-            Content::String(Vec::new()),
-            Content::String(long(63)),
-            Content::String(long(64)),
-            Content::String(long(16_384)),
-            Content::List(vec![long(1), long(1), Vec::new()]),
-            Content::Set((0_u8..100).map(|byte| vec![byte]).collect()),
-            Content::Map(
+            WholeValue::String(Vec::new()),
+            WholeValue::String(long(63)),
+            WholeValue::String(long(64)),
+            WholeValue::String(long(16_384)),
+            WholeValue::List(vec![long(1), long(1), Vec::new()]),
+            WholeValue::Set((0_u8..100).map(|byte| vec![byte]).collect()),
+            WholeValue::Map(
                 vec![(b"f".to_vec(), b"v".to_vec()), (Vec::new(), long(70))],
                 BTreeMap::new(),
             ),
-            Content::Map(
+            WholeValue::Map(
                 vec![(long(1), long(2))],
                 BTreeMap::from([(long(1), causality::Millis(9))]),
             ),
-            Content::Zset(vec![
+            WholeValue::Zset(vec![
                 (b"m".to_vec(), score(-1.5)),
                 (b"n".to_vec(), score(f64::INFINITY)),
             ]),
-            Content::Sketch(long(9)),
+            WholeValue::Sketch(long(9)),
         ]
     }
 
@@ -359,8 +362,8 @@ mod tests {
         let mut bytes = vec![0, 0xc1, 0xe8, 0x03, 10, 0];
         let sum = crc64(&bytes);
         bytes.extend_from_slice(&sum.to_le_bytes());
-        assert_eq!(decode(&bytes), Ok(Content::String(b"1000".to_vec())));
-        let empty = encode(&Content::Set(Vec::new()));
-        assert_eq!(decode(&empty), Err(Damage::Content));
+        assert_eq!(decode(&bytes), Ok(WholeValue::String(b"1000".to_vec())));
+        let empty = encode(&WholeValue::Set(Vec::new()));
+        assert_eq!(decode(&empty), Err(DumpError::Body));
     }
 }

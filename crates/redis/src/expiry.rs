@@ -2,7 +2,7 @@
 
 use causality::Millis;
 
-use crate::args::is_word;
+use crate::args::is_keyword;
 use crate::clock::Now;
 use crate::refusal::Refusal;
 
@@ -22,12 +22,12 @@ pub(crate) enum Basis {
 
 /// The format of a time in an argument or reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TimeForm {
+pub(crate) struct TimeFormat {
     pub(crate) unit: Unit,
     pub(crate) basis: Basis,
 }
 
-impl TimeForm {
+impl TimeFormat {
     /// `EX`, `EXPIRE`, `TTL`.
     pub(crate) const SECONDS: Self = Self { unit: Unit::Seconds, basis: Basis::Now };
     /// `PX`, `PEXPIRE`, `PTTL`.
@@ -45,7 +45,7 @@ impl TimeForm {
             ("exat", Self::UNIX_SECONDS),
             ("pxat", Self::UNIX_MILLIS),
         ];
-        forms.into_iter().find(|(name, _)| is_word(word, name)).map(|(_, form)| form)
+        forms.into_iter().find(|(name, _)| is_keyword(word, name)).map(|(_, form)| form)
     }
 
     /// Returns the origin in cluster time.
@@ -57,7 +57,7 @@ impl TimeForm {
     }
 
     /// Converts an argument to cluster time. Times before the epoch become 0.
-    pub(crate) fn moment(self, amount: i64, now: Now) -> Result<Millis, Refusal> {
+    pub(crate) fn to_cluster_time(self, amount: i64, now: Now) -> Result<Millis, Refusal> {
         let millis = match self.unit {
             Unit::Seconds => amount.checked_mul(1000),
             Unit::Millis => Some(amount),
@@ -68,15 +68,15 @@ impl TimeForm {
     }
 
     /// Like [`Self::moment`], but the argument must be positive, as in `SET`.
-    pub(crate) fn moment_ahead(self, amount: i64, now: Now) -> Result<Millis, Refusal> {
+    pub(crate) fn positive_to_cluster_time(self, amount: i64, now: Now) -> Result<Millis, Refusal> {
         if amount <= 0 {
             return Err(Refusal::InvalidExpire);
         }
-        self.moment(amount, now)
+        self.to_cluster_time(amount, now)
     }
 
     /// Converts cluster time for a reply. Seconds are rounded, and negative results become 0.
-    pub(crate) fn say(self, moment: Millis, now: Now) -> i64 {
+    pub(crate) fn to_reply(self, moment: Millis, now: Now) -> i64 {
         let moment = i64::try_from(moment.0).unwrap_or(i64::MAX);
         let millis = moment.saturating_sub(self.base(now)).max(0);
         match self.unit {
@@ -95,19 +95,22 @@ mod tests {
 
     #[test]
     fn moments_and_words_for_them_agree() {
-        for form in
-            [TimeForm::SECONDS, TimeForm::MILLIS, TimeForm::UNIX_SECONDS, TimeForm::UNIX_MILLIS]
-        {
+        for form in [
+            TimeFormat::SECONDS,
+            TimeFormat::MILLIS,
+            TimeFormat::UNIX_SECONDS,
+            TimeFormat::UNIX_MILLIS,
+        ] {
             for amount in [1, 7, 2_000_000_000] {
-                let moment = form.moment_ahead(amount, NOW).unwrap();
-                let said = form.say(moment, NOW);
+                let moment = form.positive_to_cluster_time(amount, NOW).unwrap();
+                let said = form.to_reply(moment, NOW);
                 assert_eq!(said, amount, "{form:?}");
             }
         }
-        assert_eq!(TimeForm::SECONDS.moment(3, NOW), Ok(TIME.plus(3000)));
-        assert_eq!(TimeForm::SECONDS.say(TIME.plus(1499), NOW), 1);
-        assert_eq!(TimeForm::SECONDS.say(TIME.plus(1500), NOW), 2);
-        assert_eq!(TimeForm::MILLIS.say(TIME.minus(1), NOW), 0);
+        assert_eq!(TimeFormat::SECONDS.to_cluster_time(3, NOW), Ok(TIME.plus(3000)));
+        assert_eq!(TimeFormat::SECONDS.to_reply(TIME.plus(1499), NOW), 1);
+        assert_eq!(TimeFormat::SECONDS.to_reply(TIME.plus(1500), NOW), 2);
+        assert_eq!(TimeFormat::MILLIS.to_reply(TIME.minus(1), NOW), 0);
     }
 
     #[test]
@@ -116,20 +119,23 @@ mod tests {
         let now = Now { date: TIME.plus(ahead_ms), ..NOW };
         let in_ten_seconds = TIME.plus(ahead_ms + 10_000);
         let amount = i64::try_from(in_ten_seconds.0).unwrap();
-        let moment = TimeForm::UNIX_MILLIS.moment(amount, now).unwrap();
+        let moment = TimeFormat::UNIX_MILLIS.to_cluster_time(amount, now).unwrap();
         assert_eq!(moment, TIME.plus(10_000));
-        assert_eq!(TimeForm::UNIX_MILLIS.say(moment, now), amount);
-        assert_eq!(TimeForm::SECONDS.say(moment, now), 10);
+        assert_eq!(TimeFormat::UNIX_MILLIS.to_reply(moment, now), amount);
+        assert_eq!(TimeFormat::SECONDS.to_reply(moment, now), 10);
     }
 
     #[test]
     fn what_no_clock_can_show_is_refused() {
         let refused = Err(Refusal::InvalidExpire);
-        assert_eq!(TimeForm::SECONDS.moment(i64::MAX / 1000 + 1, NOW), refused);
-        assert_eq!(TimeForm::SECONDS.moment(i64::MIN / 1000 - 1, NOW), refused);
-        assert_eq!(TimeForm::MILLIS.moment(i64::MAX, NOW), refused);
-        assert_eq!(TimeForm::UNIX_MILLIS.moment_ahead(0, NOW), refused);
-        assert_eq!(TimeForm::UNIX_MILLIS.moment(i64::MAX, NOW), Ok(Millis(i64::MAX as u64)));
-        assert_eq!(TimeForm::UNIX_SECONDS.moment(-1, NOW), Ok(Millis(0)));
+        assert_eq!(TimeFormat::SECONDS.to_cluster_time(i64::MAX / 1000 + 1, NOW), refused);
+        assert_eq!(TimeFormat::SECONDS.to_cluster_time(i64::MIN / 1000 - 1, NOW), refused);
+        assert_eq!(TimeFormat::MILLIS.to_cluster_time(i64::MAX, NOW), refused);
+        assert_eq!(TimeFormat::UNIX_MILLIS.positive_to_cluster_time(0, NOW), refused);
+        assert_eq!(
+            TimeFormat::UNIX_MILLIS.to_cluster_time(i64::MAX, NOW),
+            Ok(Millis(i64::MAX as u64))
+        );
+        assert_eq!(TimeFormat::UNIX_SECONDS.to_cluster_time(-1, NOW), Ok(Millis(0)));
     }
 }

@@ -9,23 +9,23 @@ const STEPS_COUNT_MAX: usize = 1 << 16;
 
 /// How letters are compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Letters {
+enum Case {
     /// `a` matches `A`.
-    Folded,
-    Exact,
+    Insensitive,
+    Sensitive,
 }
 
 /// Whether all of `text` matches `pattern`, ignoring case.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    matches_as(pattern, text, Letters::Folded)
+    matches_as(pattern, text, Case::Insensitive)
 }
 
 /// Whether all of `text` matches `pattern`, case-sensitively.
 pub(crate) fn matches_exactly(pattern: &[u8], text: &[u8]) -> bool {
-    matches_as(pattern, text, Letters::Exact)
+    matches_as(pattern, text, Case::Sensitive)
 }
 
-fn matches_as(pattern: &[u8], text: &[u8], letters: Letters) -> bool {
+fn matches_as(pattern: &[u8], text: &[u8], case: Case) -> bool {
     let (mut pattern_at, mut text_at) = (0, 0);
     // The backtracking point of the last star.
     let mut retry: Option<(usize, usize)> = None;
@@ -37,7 +37,7 @@ fn matches_as(pattern: &[u8], text: &[u8], letters: Letters) -> bool {
             continue;
         }
         let rest = pattern.get(pattern_at..).unwrap_or_default();
-        let (size, fits) = match_one(rest, byte, letters);
+        let (size, fits) = match_one(rest, byte, case);
         // A set costs as many steps as it is long.
         steps = steps.saturating_sub(size.max(1));
         if steps == 0 {
@@ -56,18 +56,18 @@ fn matches_as(pattern: &[u8], text: &[u8], letters: Letters) -> bool {
 }
 
 /// Returns the size of the next pattern item, and whether it matches `byte`.
-fn match_one(pattern: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
+fn match_one(pattern: &[u8], byte: u8, case: Case) -> (usize, bool) {
     match pattern {
         [] => (0, false),
         [b'?', ..] => (1, true),
-        [b'[', set @ ..] => match_set(set, byte, letters),
-        [b'\\', escaped, ..] => (2, letters.are_same(*escaped, byte)),
-        [plain, ..] => (1, letters.are_same(*plain, byte)),
+        [b'[', set @ ..] => match_set(set, byte, case),
+        [b'\\', escaped, ..] => (2, case.are_same(*escaped, byte)),
+        [plain, ..] => (1, case.are_same(*plain, byte)),
     }
 }
 
 /// Matches a set, given the text after its `[`. An unclosed set ends with the pattern, as in Redis.
-fn match_set(set: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
+fn match_set(set: &[u8], byte: u8, case: Case) -> (usize, bool) {
     let is_inverted = set.first() == Some(&b'^');
     let mut at = usize::from(is_inverted);
     let mut is_found = false;
@@ -82,21 +82,21 @@ fn match_set(set: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
             [first, b'-', last, ..] => (*first.min(last), *first.max(last), 3),
             [one, ..] => (*one, *one, 1),
         };
-        is_found |= (letters.fold(first)..=letters.fold(last)).contains(&letters.fold(byte));
+        is_found |= (case.fold(first)..=case.fold(last)).contains(&case.fold(byte));
         at += size;
     }
     (1 + at, is_found != is_inverted)
 }
 
-impl Letters {
+impl Case {
     const fn are_same(self, one: u8, other: u8) -> bool {
         self.fold(one) == self.fold(other)
     }
 
     const fn fold(self, byte: u8) -> u8 {
         match self {
-            Self::Folded => byte.to_ascii_lowercase(),
-            Self::Exact => byte,
+            Self::Insensitive => byte.to_ascii_lowercase(),
+            Self::Sensitive => byte,
         }
     }
 }

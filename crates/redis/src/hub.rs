@@ -22,15 +22,15 @@ use api::KeyspaceConsistency;
 use causality::{Instant, Millis, NodeId};
 
 use crate::atomic::Scripts;
-use crate::client_info::Facts;
+use crate::client_info::ClientInfo;
 use crate::session::ClientId;
 use channels::Channels;
 pub use channels::{Kind, Push, Said};
-use command_stats::{Runner, Thresholds, Timing};
+use command_stats::{Runner, Statistics, Thresholds};
 pub(crate) use cursors::{Cursors, cursor_of};
 pub use events::{Classes, KeyEvent, events_of};
 pub(crate) use settings::{SetError, Settings};
-use usage::Room;
+use usage::Usage;
 pub use usage::{CpuTime, Eviction, ExpirySample};
 use waiters::Waiters;
 use waiters::Wake;
@@ -87,27 +87,27 @@ const BUSY_MS: u64 = 1_000;
 pub(crate) struct Pause {
     pub(crate) until: Instant,
     /// Only writes are paused.
-    pub(crate) spares_reads: bool,
+    pub(crate) is_write_only: bool,
 }
 
 /// The state shared by a node's connections.
 #[derive(Debug, Default)]
 pub struct ClientHub {
     /// The default consistency of each keyspace.
-    pub(crate) usual_consistency: Rc<KeyspaceConsistency>,
+    pub(crate) default_consistency: Rc<KeyspaceConsistency>,
     pub(crate) settings: RefCell<Settings>,
     pub(crate) cursors: RefCell<Cursors>,
     pub(crate) channels: RefCell<Channels>,
     pub(crate) waiters: RefCell<Waiters>,
     pub(crate) tracking: RefCell<tracking::Tracking>,
-    pub(crate) clients: RefCell<BTreeMap<ClientId, Rc<Facts>>>,
+    pub(crate) clients: RefCell<BTreeMap<ClientId, Rc<ClientInfo>>>,
     pub(crate) monitors: RefCell<BTreeSet<ClientId>>,
     pub(crate) commands_count: Cell<u64>,
     pub(crate) connections_count: Cell<u64>,
-    choices_count: Cell<u64>,
-    pub(crate) timing: RefCell<Timing>,
+    seeds_count: Cell<u64>,
+    pub(crate) statistics: RefCell<Statistics>,
     pause: Cell<Option<Pause>>,
-    pub(crate) room: Room,
+    pub(crate) usage: Usage,
     pub(crate) scripts: RefCell<Scripts>,
     /// Maps functions to libraries. Separate from `scripts`, so it is usable while a script runs.
     pub(crate) catalog: RefCell<Scripts>,
@@ -122,14 +122,14 @@ pub struct ClientHub {
 impl ClientHub {
     /// Creates a hub with the given keyspace defaults.
     #[must_use]
-    pub fn new(usual_consistency: Rc<KeyspaceConsistency>) -> Self {
-        Self { usual_consistency, ..Self::default() }
+    pub fn new(default_consistency: Rc<KeyspaceConsistency>) -> Self {
+        Self { default_consistency, ..Self::default() }
     }
 
     /// Returns a new random seed for a forwarded command.
-    pub(crate) fn next_choice(&self) -> u64 {
-        self.choices_count.set(self.choices_count.get().wrapping_add(1));
-        self.choices_count.get() ^ self.commands_count.get() << 32
+    pub(crate) fn next_seed(&self) -> u64 {
+        self.seeds_count.set(self.seeds_count.get().wrapping_add(1));
+        self.seeds_count.get() ^ self.commands_count.get() << 32
     }
 
     /// Takes the queued actions.
@@ -230,13 +230,13 @@ impl ClientHub {
     pub(crate) fn reset_statistics(&self) {
         self.commands_count.set(0);
         self.connections_count.set(0);
-        self.room.evicted_count.set(0);
-        self.timing.borrow_mut().reset();
+        self.usage.evicted_count.set(0);
+        self.statistics.borrow_mut().reset();
     }
 
     /// Adds a new connection.
-    pub(crate) fn register(&self, facts: Rc<Facts>) {
-        self.clients.borrow_mut().insert(facts.id, facts);
+    pub(crate) fn register(&self, info: Rc<ClientInfo>) {
+        self.clients.borrow_mut().insert(info.id, info);
         self.connections_count.set(self.connections_count.get() + 1);
     }
 
@@ -259,12 +259,12 @@ impl ClientHub {
             SetError::Refused(why) => why,
         })?;
         self.settings.borrow_mut().keep(checked);
-        self.follow_settings();
+        self.refresh_settings();
         Ok(())
     }
 
     /// Refreshes the cached values of the parameters that every command reads.
-    pub(crate) fn follow_settings(&self) {
+    pub(crate) fn refresh_settings(&self) {
         let settings = self.settings.borrow();
         let size = |name| usize::try_from(settings.number(name)).unwrap_or(usize::MAX);
         let thresholds = Thresholds {
@@ -272,7 +272,7 @@ impl ClientHub {
             slow_count_max: size("slowlog-max-len"),
             event_ms: size("latency-monitor-threshold") as u64,
         };
-        self.timing.borrow_mut().set_thresholds(thresholds);
+        self.statistics.borrow_mut().set_thresholds(thresholds);
         let classes = settings.get("notify-keyspace-events").and_then(Classes::parse);
         self.classes.set(classes.unwrap_or_default());
         self.limit_tracking();
@@ -298,17 +298,17 @@ impl ClientHub {
 
     /// Returns whether any keyspace events are enabled.
     pub fn publishes_events(&self) -> bool {
-        self.classes.get().is_anything()
+        self.classes.get().is_enabled()
     }
 
     /// Returns whether expiry events are enabled.
     pub fn publishes_expiries(&self) -> bool {
-        self.classes.get().is_anything() && self.classes.get().has('x')
+        self.classes.get().is_enabled() && self.classes.get().has('x')
     }
 
     /// Publishes a keyspace event to its subscribers.
     pub fn publish_event(&self, event: &KeyEvent) {
-        self.publish_events(self.classes.get().said(event));
+        self.publish_events(self.classes.get().messages_of(event));
     }
 
     /// Publishes the messages of keyspace events, here and at all other nodes.
@@ -320,17 +320,23 @@ impl ClientHub {
     }
 
     /// Puts a command into the slow log, if it took long enough.
-    pub(crate) fn note_slow(&self, facts: &Facts, micros: u64, now: Millis, args: Vec<Vec<u8>>) {
-        let name = facts.name.borrow();
-        let by = Runner { peer: &facts.peer, name: &name };
-        self.timing.borrow_mut().note_slow(micros, now, args, by);
+    pub(crate) fn log_if_slow(
+        &self,
+        info: &ClientInfo,
+        micros: u64,
+        now: Millis,
+        args: Vec<Vec<u8>>,
+    ) {
+        let name = info.name.borrow();
+        let by = Runner { peer: &info.peer, name: &name };
+        self.statistics.borrow_mut().log_if_slow(micros, now, args, by);
     }
 
     /// Starts a pause. If one is active, the later deadline and the stricter mode apply.
     pub(crate) fn pause(&self, mut pause: Pause, now: Instant) {
         if let Some(active) = self.pause.get().filter(|active| active.until > now) {
             pause.until = pause.until.max(active.until);
-            pause.spares_reads &= active.spares_reads;
+            pause.is_write_only &= active.is_write_only;
         }
         self.pause.set(Some(pause));
     }
@@ -353,7 +359,7 @@ impl ClientHub {
             self.pause.set(None);
             return None;
         }
-        (writes || !pause.spares_reads).then_some(pause.until)
+        (writes || !pause.is_write_only).then_some(pause.until)
     }
 
     pub(crate) fn blocked_count(&self) -> usize {

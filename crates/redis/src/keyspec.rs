@@ -2,7 +2,7 @@
 //!
 //! A command has up to three, because source and destination keys have different access flags.
 
-use crate::args::is_word;
+use crate::args::is_keyword;
 use crate::reply::integer;
 
 /// One key specification. The command name has index 0.
@@ -32,7 +32,7 @@ pub(crate) enum Span {
         step: usize,
     },
     /// One key after a keyword.
-    Behind(&'static str),
+    AfterKeyword(&'static str),
     /// The first half of the arguments after `STREAMS`.
     Streams,
 }
@@ -66,7 +66,7 @@ impl Keys {
     /// Returns the distance from one key to the next.
     pub(crate) const fn step(&self) -> usize {
         match self.span {
-            Span::One | Span::AllButLast | Span::Behind(_) | Span::Streams => 1,
+            Span::One | Span::AllButLast | Span::AfterKeyword(_) | Span::Streams => 1,
             Span::Rest { step } | Span::Counted { step } => step,
         }
     }
@@ -88,14 +88,14 @@ impl Keys {
             }
             Span::Streams => {
                 let mut at = 1;
-                while let Some(option) = args.get(at).filter(|word| !is_word(word, "streams")) {
-                    at += 2 + usize::from(is_word(option, "group"))
-                        - usize::from(is_word(option, "noack"));
+                while let Some(option) = args.get(at).filter(|word| !is_keyword(word, "streams")) {
+                    at += 2 + usize::from(is_keyword(option, "group"))
+                        - usize::from(is_keyword(option, "noack"));
                 }
                 (at + 1, args.len().saturating_sub(at + 1) / 2)
             }
-            Span::Behind(word) => {
-                let at = args.iter().skip(self.first).rposition(|arg| is_word(arg, word));
+            Span::AfterKeyword(word) => {
+                let at = args.iter().skip(self.first).rposition(|arg| is_keyword(arg, word));
                 (at.map_or(args.len(), |at| self.first + at + 1), 1)
             }
         };
@@ -147,7 +147,7 @@ mod tests {
         }
         let streams = Keys { first: 4, span: Span::Streams, access: &[] };
         assert_eq!(keys(streams, "xreadgroup noack group streams c streams a b > >"), "a b");
-        let store = Keys { first: 3, span: Span::Behind("store"), access: &[] };
+        let store = Keys { first: 3, span: Span::AfterKeyword("store"), access: &[] };
         assert_eq!(keys(store, "georadius k store 1 2 m STORE d"), "d");
         assert_eq!(keys(store, "georadius k store 1 2 m"), "");
     }

@@ -12,8 +12,8 @@ use resp::Writer;
 
 use crate::command::Command;
 use crate::command_timer::Named;
-use crate::request::Turn;
-use crate::session::{Answers, Session};
+use crate::request::Request;
+use crate::session::{ReplyMode, Session};
 use crate::{ClusterView, Now, Step, table};
 
 /// A command that is a point operation, and that its user may run.
@@ -66,7 +66,7 @@ impl Session {
         let [name, key, ..] = args else { return None };
         let command = table::command(name)?;
         let operation = operation_of(command, args)?;
-        if key.is_empty() || !self.is_alone(operation.is_write()) {
+        if key.is_empty() || !self.allows_fast_path(operation.is_write()) {
             return None;
         }
         let user = self.guard.active(self.user()?)?;
@@ -96,7 +96,8 @@ impl Session {
         let command = point.command;
         self.note(command, now.instant);
         writer.set_protocol(self.protocol);
-        let step = Turn { session: self, command, args, now, view, writer, rights: None }.run();
+        let step =
+            Request { session: self, command, args, now, view, writer, permissions: None }.run();
         step.unwrap_or_else(|refusal| {
             refusal.write(command.name, writer);
             Step::Reply
@@ -104,12 +105,12 @@ impl Session {
     }
 
     /// Whether no session or hub state requires the full dispatch path.
-    fn is_alone(&self, is_write: bool) -> bool {
+    fn allows_fast_path(&self, is_write: bool) -> bool {
         let is_noticed = || self.hub.is_anything_awaited() || self.hub.publishes_events();
-        self.answers == Answers::On
+        self.reply_mode == ReplyMode::On
             && !self.is_caching()
             && !self.transaction.is_open()
-            && !self.is_listening_only()
+            && !self.is_in_subscriber_mode()
             && !self.hub.has_pause()
             && self.hub.monitors.borrow().is_empty()
             && !(is_write && is_noticed())

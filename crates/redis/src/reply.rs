@@ -8,11 +8,11 @@ use causality::Millis;
 use resp::Writer;
 
 use crate::clock::Now;
-use crate::expiry::TimeForm;
+use crate::expiry::TimeFormat;
 
 /// How the outcomes of a command's calls become its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Assembly {
+pub(crate) enum ReplyShape {
     /// `OK` once all are done.
     Ok,
     /// `OK`, ignoring the returned context.
@@ -63,7 +63,7 @@ pub(crate) enum Assembly {
     Values,
     /// An expiry in the command's time format; -1 for no expiry, -2 for no key.
     Expiry {
-        form: TimeForm,
+        form: TimeFormat,
         /// When the command arrived.
         now: Now,
     },
@@ -72,9 +72,10 @@ pub(crate) enum Assembly {
 }
 
 /// The reply to an outcome of the wrong type. It indicates a bug in the server.
-pub(crate) const MISFIT: &str = "ERR internal error: the outcome does not fit the command";
+pub(crate) const UNEXPECTED_OUTCOME: &str =
+    "ERR internal error: the outcome does not fit the command";
 
-impl Assembly {
+impl ReplyShape {
     pub(crate) fn write(self, outcomes: &[Outcome], writer: &mut Writer<'_>) {
         if let Some(error) = outcomes.iter().find_map(|outcome| self.failure(outcome)) {
             return self.write_error(error, writer);
@@ -91,7 +92,7 @@ impl Assembly {
             _ => false,
         };
         if !is_written {
-            writer.error(MISFIT);
+            writer.error(UNEXPECTED_OUTCOME);
         }
     }
 
@@ -141,7 +142,7 @@ impl Assembly {
             (Self::Expiry { .. }, Outcome::Nothing) => writer.integer(-2),
             (Self::Expiry { .. }, Outcome::Expiry(None)) => writer.integer(-1),
             (Self::Expiry { form, now }, Outcome::Expiry(Some(moment))) => {
-                writer.integer(form.say(*moment, now));
+                writer.integer(form.to_reply(*moment, now));
             }
             _ => return self.write_collection(outcome, writer),
         }

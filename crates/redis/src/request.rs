@@ -7,14 +7,14 @@ use resp::Writer;
 
 use crate::clock::Now;
 use crate::command::Command;
-use crate::continuation::{Asked, Asker, Next, Then};
+use crate::continuation::{Caller, Next, Operations, Then};
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::users::Rights;
+use crate::reply::ReplyShape;
+use crate::users::Permissions;
 use crate::{ClusterView, Session, Step};
 
 /// One command with its arguments, session and reply writer.
-pub(crate) struct Turn<'t, 'w> {
+pub(crate) struct Request<'t, 'w> {
     pub(crate) session: &'t mut Session,
     pub(crate) command: &'static Command,
     /// The name, then the arguments.
@@ -23,10 +23,10 @@ pub(crate) struct Turn<'t, 'w> {
     pub(crate) view: &'t ClusterView,
     pub(crate) writer: &'t mut Writer<'w>,
     /// The user's permissions; `None` if unrestricted.
-    pub(crate) rights: Option<Rc<Rights>>,
+    pub(crate) permissions: Option<Rc<Permissions>>,
 }
 
-impl<'t> Turn<'t, '_> {
+impl<'t> Request<'t, '_> {
     /// Checks the arity and calls the handler.
     pub(crate) fn run(&mut self) -> Result<Step, Refusal> {
         let run = self.command.run.filter(|_| self.command.takes(self.args.len()));
@@ -38,10 +38,10 @@ impl<'t> Turn<'t, '_> {
         &self,
         key: &[u8],
         operation: Operation,
-        assembly: Assembly,
+        shape: ReplyShape,
     ) -> Result<Step, Refusal> {
-        let call = self.asker().call(key.to_vec(), operation)?;
-        self.go_on(Next::Call(vec![call], Then::Assemble(assembly)))
+        let call = self.caller().call(key.to_vec(), operation)?;
+        self.start(Next::Call(vec![call], Then::Reply(shape)))
     }
 
     /// Runs one operation and continues with `then`.
@@ -51,7 +51,7 @@ impl<'t> Turn<'t, '_> {
         operation: Operation,
         then: Then,
     ) -> Result<Step, Refusal> {
-        self.ask(vec![(key.to_vec(), operation)], then)
+        self.run_round(vec![(key.to_vec(), operation)], then)
     }
 
     /// Rejects an argument that Redis parses only after finding the key. `probe` must fail for a
@@ -84,27 +84,27 @@ impl<'t> Turn<'t, '_> {
     /// Runs several operations and replies in a common shape.
     pub(crate) fn calls<'k>(
         &self,
-        asked: impl IntoIterator<Item = (&'k [u8], Operation)>,
-        assembly: Assembly,
+        operations: impl IntoIterator<Item = (&'k [u8], Operation)>,
+        shape: ReplyShape,
     ) -> Result<Step, Refusal> {
-        let asked = asked.into_iter().map(|(key, operation)| (key.to_vec(), operation));
-        self.ask(asked.collect(), Then::Assemble(assembly))
+        let operations = operations.into_iter().map(|(key, operation)| (key.to_vec(), operation));
+        self.run_round(operations.collect(), Then::Reply(shape))
     }
 
     /// Runs several operations and continues with `then`.
-    pub(crate) fn ask(&self, asked: Asked, then: Then) -> Result<Step, Refusal> {
-        self.go_on(Next::Ask(asked, then))
+    pub(crate) fn run_round(&self, operations: Operations, then: Then) -> Result<Step, Refusal> {
+        self.start(Next::Run(operations, then))
     }
 
     /// Starts the command's first round.
-    pub(crate) fn go_on(&self, next: Next) -> Result<Step, Refusal> {
-        let (asker, protocol) = (self.asker(), self.session.protocol);
-        crate::continuation::go_on(next, asker, self.command, protocol)
+    pub(crate) fn start(&self, next: Next) -> Result<Step, Refusal> {
+        let (caller, protocol) = (self.caller(), self.session.protocol);
+        crate::continuation::into_step(next, caller, self.command, protocol)
     }
 
-    pub(crate) fn asker(&self) -> Asker {
-        Asker {
-            rights: self.rights.clone(),
+    pub(crate) fn caller(&self) -> Caller {
+        Caller {
+            permissions: self.permissions.clone(),
             keyspace: self.session.database.keyspace(),
             consistency: self.session.consistency(),
             reads_near: self.session.reads_near && !self.session.is_caching(),
@@ -113,7 +113,7 @@ impl<'t> Turn<'t, '_> {
     }
 
     /// Returns the one argument, or the one after a subcommand's name.
-    pub(crate) fn only(&self) -> Result<&'t [u8], Refusal> {
+    pub(crate) fn only_arg(&self) -> Result<&'t [u8], Refusal> {
         match (self.command.container, self.args) {
             (None, [_, only]) | (Some(_), [_, _, only]) => Ok(only),
             _ => Err(Refusal::Arity),

@@ -12,8 +12,8 @@ use causality::Instant;
 use cells::Keyspace;
 use resp::{Protocol, Writer};
 
-use crate::atomic::Begun;
-use crate::client_info::Facts;
+use crate::atomic::ScriptCommand;
+use crate::client_info::ClientInfo;
 use crate::command::{Command, Flag};
 use crate::command_timer::Meter;
 use crate::continuation::Blocked;
@@ -25,7 +25,7 @@ use crate::table;
 use crate::users::Guard;
 
 /// Commands without the write flag that `CLIENT PAUSE WRITE` also pauses.
-const MAY_SPREAD: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
+const MAY_REPLICATE: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
 
 /// Identifies a connection to this node; never reused while the node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,7 +34,7 @@ codec::coded_struct!(ClientId { 0 });
 
 /// The `CLIENT REPLY` mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Answers {
+pub(crate) enum ReplyMode {
     On,
     Off,
     /// Skip the reply of the next command.
@@ -48,7 +48,7 @@ pub(crate) enum Answers {
 pub struct Session {
     pub(crate) id: ClientId,
     /// The part that other connections can see.
-    pub(crate) facts: Rc<Facts>,
+    pub(crate) info: Rc<ClientInfo>,
     pub(crate) protocol: Protocol,
     pub(crate) database: Database,
     /// Overrides the keyspace's default consistency.
@@ -58,13 +58,13 @@ pub struct Session {
     /// The shard to which a forwarded command is confined, if any.
     pub(crate) only_shard: Option<u16>,
     /// The scripting command that the execution must start next.
-    pub(crate) begun: Option<Begun>,
+    pub(crate) script_command: Option<ScriptCommand>,
     /// The keys that a forwarded command has read, if its client tracks them.
     pub(crate) read_keys: Option<BTreeSet<Vec<u8>>>,
     pub(crate) caching: Option<Caching>,
     /// Its reads are answered by the nearest owner.
     pub(crate) reads_near: bool,
-    pub(crate) answers: Answers,
+    pub(crate) reply_mode: ReplyMode,
     pub(crate) transaction: Transaction,
     pub(crate) hub: Rc<ClientHub>,
     /// Replies that involved fallback nodes, since the last `STARLING LAST`.
@@ -93,30 +93,30 @@ impl Session {
     /// Creates a session for a connection accepted at `now`. The addresses include ports.
     #[must_use]
     pub fn new(id: ClientId, peer: String, local: String, now: Instant) -> Self {
-        let mut session = Self::within((Rc::default(), Rc::default()), (id, peer, local), now);
-        session.speak_as(session.guard.nobody());
+        let mut session = Self::with_hub((Rc::default(), Rc::default()), (id, peer, local), now);
+        session.replace_user(session.guard.nobody());
         session
     }
 
     /// Creates a session on an existing hub, unregistered and without a user.
-    pub(crate) fn within(
+    pub(crate) fn with_hub(
         (hub, guard): (Rc<ClientHub>, Rc<Guard>),
         (id, peer, local): (ClientId, String, String),
         now: Instant,
     ) -> Self {
         Self {
             id,
-            facts: Rc::new(Facts::new(id, peer, local, now)),
+            info: Rc::new(ClientInfo::new(id, peer, local, now)),
             protocol: Protocol::Resp2,
             database: Database::default(),
             consistency: None,
             is_atomic: false,
             only_shard: None,
-            begun: None,
+            script_command: None,
             read_keys: None,
             caching: None,
             reads_near: false,
-            answers: Answers::On,
+            reply_mode: ReplyMode::On,
             transaction: Transaction::default(),
             hub,
             sloppy_count: 0,
@@ -129,7 +129,7 @@ impl Session {
 
     /// Registers the session with the node's hub, which replaces its private one.
     pub fn enter(&mut self, hub: Rc<ClientHub>) {
-        hub.register(Rc::clone(&self.facts));
+        hub.register(Rc::clone(&self.info));
         self.hub = hub;
     }
 
@@ -146,11 +146,11 @@ impl Session {
         }
         let is_written =
             command.flags.contains(&Flag::Write) || self.transaction.would_write(command);
-        self.hub.paused(is_written || MAY_SPREAD.contains(&command.name), now)
+        self.hub.paused(is_written || MAY_REPLICATE.contains(&command.name), now)
     }
 
     /// Whether the client is in RESP2 subscriber mode.
-    pub(crate) fn is_listening_only(&self) -> bool {
+    pub(crate) fn is_in_subscriber_mode(&self) -> bool {
         self.protocol == Protocol::Resp2 && self.hub.subscription_count(self.id) > 0
     }
 
@@ -162,7 +162,7 @@ impl Session {
 
     /// Returns the session's consistency, or else the keyspace's default.
     pub(crate) fn consistency(&self) -> Consistency {
-        let usual = || self.hub.usual_consistency.of(self.database.keyspace());
+        let usual = || self.hub.default_consistency.of(self.database.keyspace());
         let chosen = self.consistency.unwrap_or_else(usual);
         match self.caching {
             // Cached values must be read at the primary, which sends the invalidations.
@@ -174,13 +174,13 @@ impl Session {
     /// Returns the meter that times the connection's commands.
     #[must_use]
     pub fn meter(&self) -> Meter {
-        Meter { facts: Rc::clone(&self.facts), hub: Rc::clone(&self.hub) }
+        Meter { info: Rc::clone(&self.info), hub: Rc::clone(&self.hub) }
     }
 
     /// Records the start of a command.
     pub(crate) fn note(&self, command: &'static Command, now: Instant) {
-        self.facts.command.set(Some(command));
-        self.facts.active.set(now);
+        self.info.command.set(Some(command));
+        self.info.active.set(now);
         if self.is_atomic {
             return;
         }
@@ -188,14 +188,14 @@ impl Session {
     }
 
     /// Publishes the session's settings to other connections.
-    pub(crate) fn note_settled(&self) {
-        self.facts.database.set(self.database.0);
-        self.facts.protocol.set(protocol_number(self.protocol));
-        self.facts.multi.set(self.multi_count());
+    pub(crate) fn publish_info(&self) {
+        self.info.database.set(self.database.0);
+        self.info.protocol.set(protocol_number(self.protocol));
+        self.info.multi.set(self.multi_count());
     }
 
     pub(crate) fn set_name(&self, name: &[u8]) {
-        *self.facts.name.borrow_mut() = name.to_vec();
+        *self.info.name.borrow_mut() = name.to_vec();
     }
 
     /// Attaches the node's access control. `certified` is the name in a verified client
@@ -205,16 +205,16 @@ impl Session {
         let certified = certified.filter(|name| guard.active(name).is_some());
         let user = certified.or_else(|| guard.nobody());
         let mut guarded = Self { guard, ..self };
-        guarded.speak_as(user);
+        guarded.replace_user(user);
         guarded
     }
 
     pub(crate) fn set_user(&mut self, name: String) {
-        self.speak_as(Some(name));
+        self.replace_user(Some(name));
     }
 
-    fn speak_as(&mut self, user: Option<String>) {
-        self.facts.user.replace(user.clone());
+    fn replace_user(&mut self, user: Option<String>) {
+        self.info.user.replace(user.clone());
         self.user = user;
     }
 
@@ -245,12 +245,12 @@ impl Session {
         self.consistency = None;
         self.reads_near = false;
         self.set_name(&[]);
-        self.answers = Answers::On;
+        self.reply_mode = ReplyMode::On;
         self.hub.channels.borrow_mut().leave(self.id);
         self.hub.monitors.borrow_mut().remove(&self.id);
         self.transaction.end();
         self.stop_caching();
-        self.speak_as(self.guard.nobody());
+        self.replace_user(self.guard.nobody());
     }
 
     /// Counts a reply that involved fallback nodes.
@@ -266,7 +266,7 @@ impl Session {
         writer.integer(std::mem::take(&mut self.sloppy_count));
     }
 
-    pub(crate) fn choose_anew(&mut self, seed: u64) {
+    pub(crate) fn reseed(&mut self, seed: u64) {
         self.rng.seed(seed);
     }
 

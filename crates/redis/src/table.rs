@@ -13,14 +13,14 @@ static TABLE: LazyLock<Vec<&'static Command>> = LazyLock::new(|| {
     table
 });
 
-/// A hash table over [`place_of`]. Most buckets hold at most one command.
-static PLACES: LazyLock<Vec<Vec<&'static Command>>> = LazyLock::new(|| {
-    let mut places = vec![Vec::new(); PLACES_COUNT];
-    TABLE.iter().for_each(|command| places[place_of(command.name.as_bytes())].push(*command));
-    places
+/// A hash table over [`bucket_of`]. Most buckets hold at most one command.
+static BUCKETS: LazyLock<Vec<Vec<&'static Command>>> = LazyLock::new(|| {
+    let mut buckets = vec![Vec::new(); BUCKETS_COUNT];
+    TABLE.iter().for_each(|command| buckets[bucket_of(command.name.as_bytes())].push(*command));
+    buckets
 });
 
-const PLACES_COUNT: usize = 1 << 10;
+const BUCKETS_COUNT: usize = 1 << 10;
 
 /// Redis 7.2's commands that this release does not have, so that a gap is not mistaken for a typo.
 /// A reason may follow the name.
@@ -36,16 +36,16 @@ pub(crate) fn commands() -> &'static [&'static Command] {
 
 /// Finds a command by its name, ignoring case.
 pub(crate) fn command(name: &[u8]) -> Option<&'static Command> {
-    let mut there = PLACES[place_of(name)].iter().copied();
-    there.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
+    let mut bucket = BUCKETS[bucket_of(name)].iter().copied();
+    bucket.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
 /// A cheap case-insensitive hash of a name's length and three of its letters.
-fn place_of(name: &[u8]) -> usize {
+fn bucket_of(name: &[u8]) -> usize {
     let letter = |at: usize| usize::from(name.get(at).copied().unwrap_or_default() & 0x1f);
     let (first, second) = (letter(0), letter(1));
     let last = letter(name.len().wrapping_sub(1));
-    (name.len() ^ first << 5 ^ second << 2 ^ last << 4) % PLACES_COUNT
+    (name.len() ^ first << 5 ^ second << 2 ^ last << 4) % BUCKETS_COUNT
 }
 
 /// Finds a subcommand by its name, ignoring case.

@@ -17,7 +17,7 @@ use std::rc::Rc;
 
 pub use checks::{Denial, Wish};
 pub(crate) use log::{Entry, Log};
-pub(crate) use permissions::{Denials, Rights};
+pub(crate) use permissions::{Denials, Permissions};
 pub use rules::RuleError;
 pub(crate) use rules::names_of_commands;
 pub use user::User;

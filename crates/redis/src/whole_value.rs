@@ -15,7 +15,7 @@ use cells::Keyspace;
 
 /// The whole value of a key.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Content {
+pub(crate) enum WholeValue {
     String(Vec<u8>),
     List(Vec<Vec<u8>>),
     Set(Vec<Vec<u8>>),
@@ -28,8 +28,8 @@ pub(crate) enum Content {
 
 /// A key's value, expiry and version, read atomically.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Held {
-    pub(crate) content: Content,
+pub(crate) struct StoredValue {
+    pub(crate) content: WholeValue,
     pub(crate) expiry: Option<Millis>,
     /// The version that a [`Check`] compares.
     pub(crate) version: i64,
@@ -37,12 +37,12 @@ pub(crate) struct Held {
 
 /// A key with its keyspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Spot {
+pub(crate) struct KeyRef {
     pub(crate) keyspace: Keyspace,
     pub(crate) key: Vec<u8>,
 }
 
-impl Spot {
+impl KeyRef {
     /// Builds a batch part for this key.
     pub(crate) fn part(&self, operation: Operation) -> Part {
         Part { keyspace: self.keyspace, key: self.key.clone(), operation }
@@ -54,7 +54,7 @@ impl Spot {
     }
 
     /// Builds the batch that reads the whole value.
-    pub(crate) fn look(&self) -> Operation {
+    pub(crate) fn read_all(&self) -> Operation {
         let all = ListOperation::Range { start: 0, stop: -1 };
         let parts = [
             Operation::Version,
@@ -74,28 +74,28 @@ impl Spot {
     }
 
     /// Builds the batch parts that replace the key's value and expiry.
-    pub(crate) fn write(&self, content: Content, expiry: Option<Millis>) -> Vec<Part> {
+    pub(crate) fn write(&self, content: WholeValue, expiry: Option<Millis>) -> Vec<Part> {
         let lifetime = expiry.map_or(Lifetime::Forever, Lifetime::Until);
         let operations = match content {
-            Content::String(value) => {
+            WholeValue::String(value) => {
                 let condition = SetCondition::Always;
                 return vec![self.part(Operation::Set { value, lifetime, condition })];
             }
-            Content::List(values) => vec![Operation::List(ListOperation::Replace { values })],
-            Content::Set(members) => vec![Operation::SetReplace { members }],
-            Content::Map(fields, expiries) => {
+            WholeValue::List(values) => vec![Operation::List(ListOperation::Replace { values })],
+            WholeValue::Set(members) => vec![Operation::SetReplace { members }],
+            WholeValue::Map(fields, expiries) => {
                 let (presence, comparison) = (Presence::Any, Comparison::Any);
                 let expire =
                     |(field, at)| FieldAction::Expire { at, presence, comparison }.on(vec![field]);
                 let written = [Operation::Delete, Operation::MapSet { fields }];
                 written.into_iter().chain(expiries.into_iter().map(expire)).collect()
             }
-            Content::Zset(scored) => {
+            WholeValue::Zset(scored) => {
                 let members = scored.into_iter().map(|(member, score)| (score, member)).collect();
                 vec![Operation::Zset(ZsetOperation::Replace { members })]
             }
-            Content::Stream(copy) => vec![StreamOperation::Replace(copy).into()],
-            Content::Sketch(registers) => {
+            WholeValue::Stream(copy) => vec![StreamOperation::Replace(copy).into()],
+            WholeValue::Sketch(registers) => {
                 vec![Operation::Delete, Operation::SketchMerge { sketches: vec![registers] }]
             }
         };
@@ -104,8 +104,8 @@ impl Spot {
     }
 }
 
-impl Held {
-    /// Decodes the outcome of [`Spot::look`]; `None` if the key does not exist.
+impl StoredValue {
+    /// Decodes the outcome of [`KeyRef::read_all`]; `None` if the key does not exist.
     pub(crate) fn read(outcome: &Outcome) -> Result<Option<Self>, CallError> {
         let odd = || CallError::Elsewhere("the answer is incomplete".to_owned());
         let Outcome::Batch(parts) = outcome else { return Err(odd()) };
@@ -122,23 +122,23 @@ impl Held {
             return Err(odd());
         };
         let content = match (*kind, string, sketch, list, set, map, zset) {
-            ("string", Outcome::Value(value), ..) => Content::String(value.clone()),
-            ("string", _, Outcome::Value(registers), ..) => Content::Sketch(registers.clone()),
-            ("list", _, _, Outcome::Values(values), ..) => Content::List(values.clone()),
-            ("set", _, _, _, Outcome::Values(members), ..) => Content::Set(members.clone()),
+            ("string", Outcome::Value(value), ..) => WholeValue::String(value.clone()),
+            ("string", _, Outcome::Value(registers), ..) => WholeValue::Sketch(registers.clone()),
+            ("list", _, _, Outcome::Values(values), ..) => WholeValue::List(values.clone()),
+            ("set", _, _, _, Outcome::Values(members), ..) => WholeValue::Set(members.clone()),
             ("hash", _, _, _, _, Outcome::Pairs(pairs), _) => {
                 let Outcome::Integers(expiries) = expiries else { return Err(odd()) };
                 let expiring = pairs.iter().zip(expiries).filter_map(|((field, _), at)| {
                     u64::try_from(*at).ok().map(|at| (field.clone(), Millis(at)))
                 });
-                Content::Map(pairs.clone(), expiring.collect())
+                WholeValue::Map(pairs.clone(), expiring.collect())
             }
-            ("zset", .., Outcome::Scored(scored)) => Content::Zset(scored.clone()),
+            ("zset", .., Outcome::Scored(scored)) => WholeValue::Zset(scored.clone()),
             ("stream", ..)
                 if let Outcome::Stream(found) = stream
                     && let StreamOutcome::Copy(copy) = &**found =>
             {
-                Content::Stream(copy.clone())
+                WholeValue::Stream(copy.clone())
             }
             _ => {
                 let failed = contents.iter().find_map(|one| match one {

@@ -7,7 +7,7 @@ use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Check, Consistency, Operation
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
-use super::format::Parcel;
+use super::format::ForwardedCommand;
 use super::running_script::RunningScript;
 use crate::command::Flag;
 use crate::hub::{BusyScript, Classes, ClientHub};
@@ -38,7 +38,7 @@ pub struct Execution {
     event_classes: Classes,
     libraries: Vec<Vec<u8>>,
     checks: Vec<Check>,
-    ahead: VecDeque<Vec<Vec<u8>>>,
+    queued: VecDeque<Vec<Vec<u8>>>,
     script: Option<RunningScript>,
     /// The arguments of the latest script command.
     command: Vec<Vec<u8>>,
@@ -53,32 +53,32 @@ impl Execution {
         (hub, guard): (&Rc<ClientHub>, &Rc<Guard>),
         now: Now,
     ) -> Option<Self> {
-        let parcel = Parcel::decode(bytes).ok()?;
+        let forwarded = ForwardedCommand::decode(bytes).ok()?;
         let shared = (Rc::clone(hub), Rc::clone(guard));
-        let nobody = (ClientId(0), String::new(), String::new());
-        let mut session = Session::within(shared, nobody, now.instant);
-        session.choose_anew(hub.next_choice());
+        let anonymous = (ClientId(0), String::new(), String::new());
+        let mut session = Session::with_hub(shared, anonymous, now.instant);
+        session.reseed(hub.next_seed());
         session.is_atomic = true;
-        session.read_keys = parcel.tracks_reads.then(BTreeSet::new);
-        session.only_shard = parcel.only_shard;
-        session.set_user(parcel.user);
-        session.database = parcel.database;
-        session.protocol = parcel.protocol;
-        let [read, write] = parcel.levels;
+        session.read_keys = forwarded.tracks_reads.then(BTreeSet::new);
+        session.only_shard = forwarded.only_shard;
+        session.set_user(forwarded.user);
+        session.database = forwarded.database;
+        session.protocol = forwarded.protocol;
+        let [read, write] = forwarded.levels;
         session.consistency = Some(Consistency { read, write, ..Consistency::default() });
 
         let mut reply = Vec::new();
-        if parcel.is_transaction {
-            Writer::new(&mut reply, session.protocol).array(parcel.commands.len());
+        if forwarded.is_transaction {
+            Writer::new(&mut reply, session.protocol).array(forwarded.commands.len());
         }
-        let ahead = parcel.commands.into();
+        let queued = forwarded.commands.into();
         Some(Self {
             session,
-            origin: parcel.origin,
-            event_classes: parcel.event_classes.map_or(hub.classes.get(), Classes),
-            libraries: parcel.libraries,
-            checks: parcel.checks,
-            ahead,
+            origin: forwarded.origin,
+            event_classes: forwarded.event_classes.map_or(hub.classes.get(), Classes),
+            libraries: forwarded.libraries,
+            checks: forwarded.checks,
+            queued,
             script: None,
             command: Vec::new(),
             reply,
@@ -104,14 +104,14 @@ impl Execution {
         }
         loop {
             if let Some(script) = &mut self.script {
-                let said = script.go_on(&mut self.session, (now, view), world)?;
+                let reply = script.go_on(&mut self.session, (now, view), world)?;
                 let start = self.reply.len();
-                self.reply.extend_from_slice(&said);
+                self.reply.extend_from_slice(&reply);
                 bound_reply(&mut self.reply, start, start);
                 self.script = None;
                 self.track_declared_keys();
             }
-            let Some(words) = self.ahead.pop_front() else {
+            let Some(words) = self.queued.pop_front() else {
                 return Some(std::mem::take(&mut self.reply));
             };
             let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
@@ -123,9 +123,9 @@ impl Execution {
                 write_failure(&CallError::TooLarge { what: "the answer".into() }, &mut writer);
                 continue;
             }
-            carry_out(&mut self.session, &args, (now, view), world, &mut writer);
-            if let Some(begun) = self.session.begun.take() {
-                self.script = begun.start(&mut self.session, &args, world, &mut writer);
+            execute(&mut self.session, &args, (now, view), world, &mut writer);
+            if let Some(script_command) = self.session.script_command.take() {
+                self.script = script_command.start(&mut self.session, &args, world, &mut writer);
                 self.command = words;
             }
             bound_reply(&mut self.reply, start, start);
@@ -202,7 +202,7 @@ impl Execution {
 }
 
 /// Executes one command with synchronous calls.
-pub(super) fn carry_out(
+pub(super) fn execute(
     session: &mut Session,
     args: &[&[u8]],
     (now, view): (Now, &ClusterView),
@@ -244,8 +244,8 @@ pub(super) fn reply_to(
     world: &mut dyn World,
 ) -> Vec<u8> {
     let mut reply = Vec::new();
-    let spoken = std::mem::replace(&mut session.protocol, protocol);
-    carry_out(session, words, surroundings, world, &mut Writer::new(&mut reply, protocol));
-    session.protocol = spoken;
+    let previous = std::mem::replace(&mut session.protocol, protocol);
+    execute(session, words, surroundings, world, &mut Writer::new(&mut reply, protocol));
+    session.protocol = previous;
     reply
 }

@@ -14,7 +14,7 @@ use codec::{Coded, DecodeError, Reader, put_slice};
 use resp::Protocol;
 
 use crate::Origin;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::session::Database;
 use crate::session::tracking::Caching;
 
@@ -23,7 +23,7 @@ pub(super) type Commands = Vec<Vec<Vec<u8>>>;
 
 /// A forwarded command or transaction, with its session's settings.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Parcel {
+pub(super) struct ForwardedCommand {
     pub(super) user: String,
     pub(super) database: Database,
     pub(super) protocol: Protocol,
@@ -41,23 +41,23 @@ pub(super) struct Parcel {
     pub(super) commands: Commands,
 }
 
-impl Parcel {
+impl ForwardedCommand {
     /// Captures the current command and its session's settings.
-    pub(super) fn of(turn: &Turn<'_, '_>) -> Self {
-        let Consistency { read, write, .. } = turn.session.consistency();
+    pub(super) fn of(request: &Request<'_, '_>) -> Self {
+        let Consistency { read, write, .. } = request.session.consistency();
         Self {
-            user: turn.session.user().unwrap_or_default().to_owned(),
-            database: turn.session.database,
-            protocol: turn.session.protocol,
+            user: request.session.user().unwrap_or_default().to_owned(),
+            database: request.session.database,
+            protocol: request.session.protocol,
             levels: [read, write],
             only_shard: None,
             is_transaction: false,
-            origin: turn.session.is_caching().then_some((turn.view.me, turn.session.id)),
-            tracks_reads: turn.session.caching.is_some_and(Caching::tracks_reads),
-            event_classes: Some(turn.session.hub.classes.get().0),
+            origin: request.session.is_caching().then_some((request.view.me, request.session.id)),
+            tracks_reads: request.session.caching.is_some_and(Caching::tracks_reads),
+            event_classes: Some(request.session.hub.classes.get().0),
             libraries: Vec::new(),
             checks: Vec::new(),
-            commands: vec![turn.args.iter().map(|arg| arg.to_vec()).collect()],
+            commands: vec![request.args.iter().map(|arg| arg.to_vec()).collect()],
         }
     }
 
@@ -90,7 +90,7 @@ impl Parcel {
             found.ok_or(DecodeError::Unknown("level"))
         };
         let levels = [level()?, level()?];
-        let parcel = Self {
+        let forwarded = Self {
             protocol: if flags & 1 > 0 { Protocol::Resp3 } else { Protocol::Resp2 },
             is_transaction: flags & 2 > 0,
             tracks_reads: flags & 4 > 0,
@@ -104,7 +104,7 @@ impl Parcel {
             checks: Coded::read(&mut reader)?,
             commands: Coded::read(&mut reader)?,
         };
-        reader.finish().map(|()| parcel)
+        reader.finish().map(|()| forwarded)
     }
 }
 
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn commands_come_as_they_were_sent() {
         let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        let mut parcel = Parcel {
+        let mut forwarded = ForwardedCommand {
             user: "ann".into(),
             database: Database(3),
             protocol: Protocol::Resp3,
@@ -130,13 +130,13 @@ mod tests {
             commands: vec![words("get k"), words("set k v")],
         };
         for _ in 0..2 {
-            let bytes = parcel.encode();
+            let bytes = forwarded.encode();
             for size in 0..bytes.len() {
-                assert!(Parcel::decode(&bytes[..size]).is_err());
+                assert!(ForwardedCommand::decode(&bytes[..size]).is_err());
             }
-            assert_eq!(Parcel::decode(&bytes), Ok(parcel));
-            parcel = Parcel::decode(&bytes).unwrap();
-            parcel.only_shard = None;
+            assert_eq!(ForwardedCommand::decode(&bytes), Ok(forwarded));
+            forwarded = ForwardedCommand::decode(&bytes).unwrap();
+            forwarded.only_shard = None;
         }
     }
 }

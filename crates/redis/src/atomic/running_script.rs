@@ -9,28 +9,28 @@ use smallvec::SmallVec;
 
 use super::execution::{World, reply_to};
 use super::script_forwarding::arguments;
-use super::scripts::{Named, Way};
-use crate::args::is_word;
+use super::scripts::{RunOptions, ScriptRef};
+use crate::args::is_keyword;
 use crate::command::{Command, Flag};
 use crate::refusal::Refusal;
 use crate::session::{Database, Session};
 use crate::slot::shard_of;
-use crate::users::{Denial, Rights};
+use crate::users::{Denial, Permissions};
 use crate::{ClusterView, Now, table};
 
 /// A script checks whether to yield once per this many commands.
 const CALLS_COUNT: u32 = 4;
 
 /// Commands without the write flag that Redis also forbids in read-only scripts.
-const MAY_SPREAD: [&str; 3] = ["publish", "spublish", "pfcount"];
+const MAY_REPLICATE: [&str; 3] = ["publish", "spublish", "pfcount"];
 
 const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 
 /// What a script does when it is resumed.
 #[derive(Debug)]
-enum Ahead {
+enum Resume {
     Begin(Run),
-    GoOn,
+    Continue,
     /// It waits for the reply to a command.
     Command(Vec<Vec<u8>>, Protocol),
     End(&'static str),
@@ -39,7 +39,7 @@ enum Ahead {
 /// A script or function in progress.
 #[derive(Debug)]
 pub struct RunningScript {
-    ahead: Ahead,
+    resume: Resume,
     /// The function, or the hash of the script.
     pub(super) name: String,
     is_readonly: bool,
@@ -53,7 +53,7 @@ pub struct RunningScript {
 impl RunningScript {
     pub(super) fn new(
         session: &mut Session,
-        Way { is_readonly, by }: Way,
+        RunOptions { is_readonly, by }: RunOptions,
         (callee, flags): (Callee, Option<Flags>),
         words: &[&[u8]],
     ) -> Result<Self, Refusal> {
@@ -81,10 +81,10 @@ impl RunningScript {
             seed: session.seed(),
         };
         Ok(Self {
-            ahead: Ahead::Begin(run),
+            resume: Resume::Begin(run),
             name,
             is_readonly: is_readonly || flags.is_some_and(|flags| flags.no_writes),
-            is_function: by == Named::Function,
+            is_function: by == ScriptRef::Function,
             has_written: false,
             calls_count: 0,
             database: session.database,
@@ -100,18 +100,18 @@ impl RunningScript {
     ) -> Option<Vec<u8>> {
         let hub = Rc::clone(&session.hub);
         let interpreter = || RefMut::map(hub.scripts.borrow_mut(), |all| &mut all.interpreter);
-        let mut step = match std::mem::replace(&mut self.ahead, Ahead::GoOn) {
-            Ahead::Begin(run) => interpreter().begin(run),
-            Ahead::GoOn => interpreter().go_on(),
-            Ahead::Command(words, protocol) => Step::Called { words, protocol },
-            Ahead::End(why) => interpreter().kill(why),
+        let mut step = match std::mem::replace(&mut self.resume, Resume::Continue) {
+            Resume::Begin(run) => interpreter().begin(run),
+            Resume::Continue => interpreter().go_on(),
+            Resume::Command(words, protocol) => Step::Called { words, protocol },
+            Resume::End(why) => interpreter().kill(why),
         };
         loop {
             step = match step {
                 Step::Called { words, protocol } => {
                     self.calls_count = self.calls_count.wrapping_add(1);
                     if self.calls_count.is_multiple_of(CALLS_COUNT) && world.is_late() {
-                        self.ahead = Ahead::Command(words, protocol);
+                        self.resume = Resume::Command(words, protocol);
                         return None;
                     }
                     let reply = self.reply_to(session, &words, protocol, surroundings, world);
@@ -181,14 +181,16 @@ impl RunningScript {
         if has(Flag::NoScript) {
             return Err(Refusal::text(NOT_ALLOWED));
         }
-        let mut options = args.iter().take_while(|word| !is_word(word, "streams"));
-        if command.name.starts_with("xread") && options.any(|word| is_word(word, "block")) {
+        let mut options = args.iter().take_while(|word| !is_keyword(word, "streams"));
+        if command.name.starts_with("xread") && options.any(|word| is_keyword(word, "block")) {
             let after = " command is not allowed with BLOCK option from scripts";
             return Err(Refusal::quoting("ERR ", args[0], after));
         }
         if let Some(denial) = denial(session, command, args) {
-            let rights = session.user().and_then(|name| session.guard.active(name));
-            rights.inspect(|user| _ = Rights::new(session, Rc::clone(user), now).refuse(&denial));
+            let permissions = session.user().and_then(|name| session.guard.active(name));
+            permissions.inspect(|user| {
+                _ = Permissions::new(session, Rc::clone(user), now).refuse(&denial);
+            });
             let what = match denial {
                 Denial::Command(_) | Denial::Database(_) => "run this command or subcommand",
                 Denial::Key(_) => {
@@ -198,7 +200,7 @@ impl RunningScript {
             };
             return Err(Refusal::owned(format!("ERR The user executing the script can't {what}")));
         }
-        let is_write = has(Flag::Write) || MAY_SPREAD.contains(&command.name);
+        let is_write = has(Flag::Write) || MAY_REPLICATE.contains(&command.name);
         if self.is_readonly && is_write {
             let text = "ERR Write commands are not allowed from read-only scripts.";
             return Err(Refusal::text(text));
@@ -227,7 +229,7 @@ impl RunningScript {
     }
 
     pub(super) fn kill(&mut self, why: &'static str) {
-        self.ahead = Ahead::End(why);
+        self.resume = Resume::End(why);
     }
 }
 

@@ -9,14 +9,14 @@ use api::{Level, Operation, Outcome};
 use lua::Sha;
 use resp::Protocol;
 
-use super::format::Parcel;
+use super::format::ForwardedCommand;
 use super::script_store::{self, FUNCTIONS, SCRIPTS};
-use super::scripts::{Begun, NO_SCRIPT, Named, Way};
-use super::{call_of, passed_on, pending, send, spans_all};
+use super::scripts::{NO_SCRIPT, RunOptions, ScriptCommand, ScriptRef};
+use super::{call_of, pending, relay_reply, send, spans_all};
 use crate::Step;
 use crate::continuation::{Next, Then};
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::session::Database;
 use crate::slot::shard_of;
 use crate::users::DEFAULT_USER;
@@ -26,11 +26,11 @@ type KeysAndArguments<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);
 /// Splits a script's arguments into `KEYS` and `ARGV` by `numkeys`.
 pub(super) fn arguments<'a>(
     words: &'a [&'a [u8]],
-    by: Named,
+    by: ScriptRef,
 ) -> Result<KeysAndArguments<'a>, Refusal> {
     let [_, _, count, rest @ ..] = words else { return Err(Refusal::Arity) };
     let count = resp::parse_integer(count).ok_or(match by {
-        Named::Function => Refusal::text("ERR Bad number of keys provided"),
+        ScriptRef::Function => Refusal::text("ERR Bad number of keys provided"),
         _ => Refusal::NotAnInteger,
     })?;
     let count = usize::try_from(count)
@@ -40,39 +40,42 @@ pub(super) fn arguments<'a>(
 }
 
 /// Forwards a scripting command. On the executing node, stores it in the session to be run.
-pub(crate) fn send_script(turn: &mut Turn<'_, '_>, begun: Begun) -> Result<Step, Refusal> {
-    if turn.session.is_atomic {
-        turn.session.begun = Some(begun);
+pub(crate) fn send_script(
+    request: &mut Request<'_, '_>,
+    script_command: ScriptCommand,
+) -> Result<Step, Refusal> {
+    if request.session.is_atomic {
+        request.session.script_command = Some(script_command);
         return Ok(Step::Reply);
     }
-    let mut parcel = Parcel::of(turn);
-    let shard = |key: &[u8]| shard_of(key, turn.view.shard_count);
-    match begun {
-        Begun::Manage(key, _) => {
-            parcel.only_shard = (!spans_all(turn)).then(|| shard(key));
-            Ok(send(turn, key.to_vec(), &parcel, true))
+    let mut forwarded = ForwardedCommand::of(request);
+    let shard = |key: &[u8]| shard_of(key, request.view.shard_count);
+    match script_command {
+        ScriptCommand::Manage(key, _) => {
+            forwarded.only_shard = (!spans_all(request)).then(|| shard(key));
+            Ok(send(request, key.to_vec(), &forwarded, true))
         }
-        Begun::Run(way) => {
-            let keys = match arguments(turn.args, way.by) {
+        ScriptCommand::Run(options) => {
+            let keys = match arguments(request.args, options.by) {
                 Ok((keys, _)) => keys,
                 // As in Redis, an unknown function is reported before a bad `numkeys`.
-                Err(_) if way.by == Named::Function => &[],
+                Err(_) if options.by == ScriptRef::Function => &[],
                 Err(refusal) => return Err(refusal),
             };
             let first = keys.first().copied().unwrap_or(SCRIPTS);
             if first.is_empty() {
                 return Err(Refusal::EmptyKey);
             }
-            if spans_all(turn) {
-                return Ok(send(turn, first.to_vec(), &parcel, !way.is_readonly));
+            if spans_all(request) {
+                return Ok(send(request, first.to_vec(), &forwarded, !options.is_readonly));
             }
             if let Some(other) = keys.iter().find(|key| shard(key) != shard(first)) {
                 let before = [b"CROSSSLOT Keys in request don't hash to the same slot: '", first];
                 let before = [before.concat(), b"' and '".to_vec()].concat();
                 return Err(Refusal::owned([&before[..], other, b"'"].concat()));
             }
-            parcel.only_shard = Some(shard(first));
-            Ok(send_with_text(turn, way, first.to_vec(), parcel))
+            forwarded.only_shard = Some(shard(first));
+            Ok(send_with_text(request, options, first.to_vec(), forwarded))
         }
     }
 }
@@ -87,7 +90,7 @@ pub fn script_operation(
     (key, shard_count): (&[u8], Option<u16>),
 ) -> Operation {
     let only_shard = shard_count.map(|count| shard_of(key, count));
-    let parcel = Parcel {
+    let forwarded = ForwardedCommand {
         user: DEFAULT_USER.into(),
         database: Database(database),
         protocol: Protocol::Resp2,
@@ -102,49 +105,54 @@ pub fn script_operation(
         commands: vec![words],
     };
     let spans_all = only_shard.is_none();
-    Operation::Atomic { command: parcel.encode(), is_write: true, spans_all }
+    Operation::Atomic { command: forwarded.encode(), is_write: true, spans_all }
 }
 
 /// Looks up the source of a script or function, then forwards it with the command.
-fn send_with_text(turn: &Turn<'_, '_>, way: Way, key: Vec<u8>, mut parcel: Parcel) -> Step {
-    let (hub, name) = (Rc::clone(&turn.session.hub), turn.args[1].to_vec());
-    let mut asker = turn.asker();
-    asker.rights = None;
-    let sha = match way.by {
-        Named::Text => Some(Sha::of(&name)),
-        Named::Sha | Named::Function => Sha::parse(&name),
+fn send_with_text(
+    request: &Request<'_, '_>,
+    options: RunOptions,
+    key: Vec<u8>,
+    mut forwarded: ForwardedCommand,
+) -> Step {
+    let (hub, name) = (Rc::clone(&request.session.hub), request.args[1].to_vec());
+    let mut caller = request.caller();
+    caller.permissions = None;
+    let sha = match options.by {
+        ScriptRef::Text => Some(Sha::of(&name)),
+        ScriptRef::Sha | ScriptRef::Function => Sha::parse(&name),
     };
     let field = sha.map_or_else(Vec::new, |sha| sha.as_str().as_bytes().to_vec());
-    let asked = match way.by {
-        Named::Function => script_store::call(FUNCTIONS, Operation::MapAll),
+    let asked = match options.by {
+        ScriptRef::Function => script_store::call(FUNCTIONS, Operation::MapAll),
         _ => script_store::call(SCRIPTS, Operation::MapGet { fields: vec![field.clone()] }),
     };
-    let then = Then::go(move |outcomes, _| {
+    let then = Then::next(move |outcomes, _| {
         let mut further = None;
-        match (way.by, outcomes) {
-            (Named::Function, [outcome]) => {
+        match (options.by, outcomes) {
+            (ScriptRef::Function, [outcome]) => {
                 let mut scripts = hub.catalog.borrow_mut();
-                scripts.follow(script_store::texts_of(outcome.clone()));
+                scripts.sync_libraries(script_store::texts_of(outcome.clone()));
 
                 let name = String::from_utf8_lossy(&name);
                 let code = scripts.interpreter.library_of(&name).map(|found| found.code.clone());
-                parcel.libraries.push(code.ok_or(Refusal::text("ERR Function not found"))?);
+                forwarded.libraries.push(code.ok_or(Refusal::text("ERR Function not found"))?);
             }
-            (Named::Sha, [Outcome::Optionals(texts)]) => {
+            (ScriptRef::Sha, [Outcome::Optionals(texts)]) => {
                 let text = texts.first().cloned().flatten().ok_or(NO_SCRIPT)?;
-                let words = &mut parcel.commands[0];
-                words[0] = if way.is_readonly { b"eval_ro".to_vec() } else { b"eval".to_vec() };
+                let words = &mut forwarded.commands[0];
+                words[0] = if options.is_readonly { b"eval_ro".to_vec() } else { b"eval".to_vec() };
                 words[1] = text;
             }
-            (Named::Text, [Outcome::Optionals(texts)]) if texts == &[None] => {
+            (ScriptRef::Text, [Outcome::Optionals(texts)]) if texts == &[None] => {
                 let fields = vec![(field, name)];
                 further = Some(script_store::call(SCRIPTS, Operation::MapSet { fields }));
             }
-            (Named::Text, _) => {}
+            (ScriptRef::Text, _) => {}
             _ => return Err(NO_SCRIPT),
         }
-        let whole = call_of(&asker, key, &parcel, !way.is_readonly);
-        Ok(Next::Call([whole].into_iter().chain(further).collect(), passed_on()))
+        let whole = call_of(&caller, key, &forwarded, !options.is_readonly);
+        Ok(Next::Call([whole].into_iter().chain(further).collect(), relay_reply()))
     });
-    Step::Calls { calls: vec![asked], pending: pending(turn, then) }
+    Step::Calls { calls: vec![asked], pending: pending(request, then) }
 }

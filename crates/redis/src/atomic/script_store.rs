@@ -15,7 +15,7 @@ pub(crate) const SCRIPTS: &[u8] = b"scripts";
 pub(crate) const FUNCTIONS: &[u8] = b"functions";
 
 /// Synchronous access to one of the two maps, on the executing node.
-pub(crate) struct Records<'a> {
+pub(crate) struct ScriptStore<'a> {
     key: &'static [u8],
     world: &'a mut dyn World,
 }
@@ -23,7 +23,7 @@ pub(crate) struct Records<'a> {
 /// Pairs of name and source code.
 type Texts = Vec<(Vec<u8>, Vec<u8>)>;
 
-impl<'a> Records<'a> {
+impl<'a> ScriptStore<'a> {
     pub(super) fn new(key: &'static [u8], world: &'a mut dyn World) -> Self {
         Self { key, world }
     }

@@ -11,7 +11,7 @@ use resp::Writer;
 
 use super::execution::World;
 use super::running_script::RunningScript;
-use super::script_store::{FUNCTIONS, Records, SCRIPTS};
+use super::script_store::{FUNCTIONS, SCRIPTS, ScriptStore};
 use crate::refusal::Refusal;
 use crate::session::Session;
 
@@ -57,7 +57,7 @@ impl Scripts {
     }
 
     /// Loads and unloads libraries to match `texts`.
-    pub(super) fn follow(&mut self, texts: Vec<(Vec<u8>, Vec<u8>)>) {
+    pub(super) fn sync_libraries(&mut self, texts: Vec<(Vec<u8>, Vec<u8>)>) {
         let texts: BTreeMap<String, Vec<u8>> = texts
             .into_iter()
             .map(|(name, text)| (String::from_utf8_lossy(&name).into_owned(), text))
@@ -79,36 +79,36 @@ impl Scripts {
     /// Returns the interpreter, after reloading the libraries if they have changed.
     pub(crate) fn with_libraries(
         &mut self,
-        records: &mut Records<'_>,
+        store: &mut ScriptStore<'_>,
     ) -> Result<&mut Interpreter, Refusal> {
-        let version = records.version()?;
+        let version = store.version()?;
         if self.version != Some(version) {
-            self.follow(records.all()?);
+            self.sync_libraries(store.all()?);
             self.version = Some(version);
         }
         Ok(&mut self.interpreter)
     }
 
     /// Forces a reload of the stored libraries before their next use.
-    pub(crate) fn forget_libraries(&mut self) {
+    pub(crate) fn invalidate_libraries(&mut self) {
         self.version = None;
     }
 }
 
 /// The handler of a `SCRIPT` or `FUNCTION` subcommand, run on the executing node.
 pub(crate) type Manage =
-    fn(&mut Scripts, &mut Records<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), Refusal>;
+    fn(&mut Scripts, &mut ScriptStore<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), Refusal>;
 
 /// How a script or a function is run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Way {
+pub(crate) struct RunOptions {
     pub(crate) is_readonly: bool,
     /// Whether the first argument is source code, a hash or a function name.
-    pub(crate) by: Named,
+    pub(crate) by: ScriptRef,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Named {
+pub(crate) enum ScriptRef {
     Text,
     Sha,
     Function,
@@ -116,14 +116,14 @@ pub(crate) enum Named {
 
 /// A scripting command that has passed its checks and is ready to run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Begun {
+pub(crate) enum ScriptCommand {
     /// `EVAL`, `FCALL` and their variants.
-    Run(Way),
+    Run(RunOptions),
     /// `SCRIPT LOAD`, `FUNCTION LIST` and so on, with the key of their map.
     Manage(&'static [u8], Manage),
 }
 
-impl Begun {
+impl ScriptCommand {
     /// Runs the subcommand, or starts the script.
     pub(super) fn start(
         self,
@@ -136,11 +136,12 @@ impl Begun {
         let mut scripts = hub.scripts.borrow_mut();
         let started = match self {
             Self::Manage(key, manage) => {
-                manage(&mut scripts, &mut Records::new(key, world), words, writer).map(|()| None)
+                manage(&mut scripts, &mut ScriptStore::new(key, world), words, writer)
+                    .map(|()| None)
             }
-            Self::Run(way) => {
-                let found = scripts.find(way.by, words[1], session.only_shard.is_none(), world);
-                found.and_then(|found| RunningScript::new(session, way, found, words).map(Some))
+            Self::Run(options) => {
+                let found = scripts.find(options.by, words[1], session.only_shard.is_none(), world);
+                found.and_then(|found| RunningScript::new(session, options, found, words).map(Some))
             }
         };
         started.unwrap_or_else(|refusal| {
@@ -151,36 +152,36 @@ impl Begun {
 }
 
 impl Scripts {
-    /// Resolves a script or function. `is_kept` is true if the stored scripts can be read here.
+    /// Resolves a script or function. `has_store` is true if the stored scripts can be read here.
     fn find(
         &mut self,
-        by: Named,
+        by: ScriptRef,
         name: &[u8],
-        is_kept: bool,
+        has_store: bool,
         world: &mut dyn World,
     ) -> Result<(Callee, Option<Flags>), Refusal> {
         let sha = match by {
-            Named::Function => {
-                if is_kept {
-                    self.with_libraries(&mut Records::new(FUNCTIONS, world))?;
+            ScriptRef::Function => {
+                if has_store {
+                    self.with_libraries(&mut ScriptStore::new(FUNCTIONS, world))?;
                 }
                 let found = self.interpreter.function(&String::from_utf8_lossy(name));
                 let found = found.ok_or(Refusal::text("ERR Function not found"))?;
                 return Ok((Callee::Function(found.name.clone()), Some(found.flags)));
             }
-            Named::Sha => Sha::parse(name).ok_or(NO_SCRIPT)?,
-            Named::Text => Sha::of(name),
+            ScriptRef::Sha => Sha::parse(name).ok_or(NO_SCRIPT)?,
+            ScriptRef::Text => Sha::of(name),
         };
-        let mut records = Records::new(SCRIPTS, world);
+        let mut store = ScriptStore::new(SCRIPTS, world);
         let field = sha.as_str().as_bytes().to_vec();
-        let kept = if is_kept { records.get(vec![field.clone()])?.pop().flatten() } else { None };
-        if by == Named::Sha {
+        let kept = if has_store { store.get(vec![field.clone()])?.pop().flatten() } else { None };
+        if by == ScriptRef::Sha {
             self.compile(&sha, &kept.ok_or(NO_SCRIPT)?)?;
         } else {
             self.compile(&sha, name)?;
-            if is_kept && kept.is_none() && records.count()? < KEPT_COUNT_MAX {
+            if has_store && kept.is_none() && store.count()? < KEPT_COUNT_MAX {
                 // On failure the script still runs; clients resend it after `NOSCRIPT`.
-                let _ = records.set(&field, name);
+                let _ = store.set(&field, name);
             }
         }
         let flags = self.interpreter.script(&sha).flatten();

@@ -3,12 +3,12 @@
 //! Users belong to the cluster, not to a node: the driver keeps them, and hashes their passwords.
 //! This module validates the arguments first.
 
-use crate::args::{is_word, parse_count};
+use crate::args::{is_keyword, parse_count};
 use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Category, Command, Group};
 use crate::families::command_info::help_row;
 use crate::refusal::Refusal;
 use crate::reply::integer;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::users::{Entry, User, is_name, names_of_commands};
 use crate::{Question, Step, UsersChange, table};
 
@@ -43,32 +43,32 @@ pub(crate) const COMMANDS: &[Command] =
             help_row(Group::Server, "acl"),
         ])];
 
-fn whoami(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let name = turn.session.user().unwrap_or_default().to_owned();
-    turn.writer.bulk(name.as_bytes());
+fn whoami(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let name = request.session.user().unwrap_or_default().to_owned();
+    request.writer.bulk(name.as_bytes());
     Ok(Step::Reply)
 }
 
-fn users(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let users = turn.session.guard.users();
-    turn.writer.array(users.iter().count());
-    users.iter().for_each(|(name, _)| turn.writer.bulk(name.as_bytes()));
+fn users(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let users = request.session.guard.users();
+    request.writer.array(users.iter().count());
+    users.iter().for_each(|(name, _)| request.writer.bulk(name.as_bytes()));
     Ok(Step::Reply)
 }
 
-fn list(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let users = turn.session.guard.users();
-    turn.writer.array(users.iter().count());
+fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let users = request.session.guard.users();
+    request.writer.array(users.iter().count());
     for (name, user) in users.iter() {
-        turn.writer.bulk(format!("user {name} {}", user.rules()).as_bytes());
+        request.writer.bulk(format!("user {name} {}", user.rules()).as_bytes());
     }
     Ok(Step::Reply)
 }
 
-fn getuser(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let name = text(turn.only()?)?;
-    let users = turn.session.guard.users();
-    let writer = &mut *turn.writer;
+fn getuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let name = text(request.only_arg()?)?;
+    let users = request.session.guard.users();
+    let writer = &mut *request.writer;
     let Some(user) = users.get(name) else {
         writer.null();
         return Ok(Step::Reply);
@@ -99,13 +99,13 @@ fn getuser(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-fn setuser(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, name, words @ ..] = turn.args else { return Err(Refusal::Arity) };
+fn setuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, name, words @ ..] = request.args else { return Err(Refusal::Arity) };
     let name = text(name)?;
     if !is_name(name) {
         return Err(Refusal::text("ERR Usernames can't contain spaces or null characters"));
     }
-    let known = turn.session.guard.users().get(name).map(|user| User::clone(user));
+    let known = request.session.guard.users().get(name).map(|user| User::clone(user));
     let mut user = known.unwrap_or_default();
     let words = words.iter().map(|word| text(word)).collect::<Result<Vec<_>, _>>()?;
     for word in &words {
@@ -120,8 +120,8 @@ fn setuser(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Ask(Question::ChangeUsers(UsersChange::Set { name: name.into(), words })))
 }
 
-fn deluser(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let names = turn.args.get(2..).unwrap_or_default();
+fn deluser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let names = request.args.get(2..).unwrap_or_default();
     let names = names.iter().map(|name| text(name).map(str::to_owned));
     let names = names.collect::<Result<Vec<_>, _>>()?;
     if names.iter().any(|name| name == crate::DEFAULT_USER) {
@@ -130,8 +130,8 @@ fn deluser(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Ask(Question::ChangeUsers(UsersChange::Remove(names))))
 }
 
-fn cat(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let names: Vec<String> = match turn.args.get(2..).unwrap_or_default() {
+fn cat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let names: Vec<String> = match request.args.get(2..).unwrap_or_default() {
         [] => Category::ALL.into_iter().map(|category| category.name().to_owned()).collect(),
         [name] => {
             let found = Category::find(&String::from_utf8_lossy(name).to_ascii_lowercase());
@@ -140,17 +140,17 @@ fn cat(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         }
         _ => return Err(Refusal::Arity),
     };
-    turn.writer.array(names.len());
-    names.iter().for_each(|name| turn.writer.bulk(name.as_bytes()));
+    request.writer.array(names.len());
+    names.iter().for_each(|name| request.writer.bulk(name.as_bytes()));
     Ok(Step::Reply)
 }
 
-fn genpass(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn genpass(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let range = Refusal::text(
         "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
          number up to 4096",
     );
-    let bits = match turn.args.get(2..).unwrap_or_default() {
+    let bits = match request.args.get(2..).unwrap_or_default() {
         [] => BITS,
         [bits] => parse_count(bits).map_err(|_| range.clone())?,
         _ => return Err(Refusal::Arity),
@@ -162,9 +162,9 @@ fn genpass(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Ask(Question::Password { digits }))
 }
 
-fn dryrun(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, name, args @ ..] = turn.args else { return Err(Refusal::Arity) };
-    let users = turn.session.guard.users();
+fn dryrun(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, name, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let users = request.session.guard.users();
     let name = text(name)?;
     let user = users.get(name);
     let user =
@@ -175,33 +175,33 @@ fn dryrun(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         let text = format!("ERR wrong number of arguments for '{}' command", command.full_name());
         return Err(Refusal::owned(text));
     }
-    match user.check(command, args, turn.session.database.0) {
-        Ok(()) => turn.writer.ok(),
-        Err(denial) => turn.writer.bulk(denial.text(name).as_bytes()),
+    match user.check(command, args, request.session.database.0) {
+        Ok(()) => request.writer.ok(),
+        Err(denial) => request.writer.bulk(denial.text(name).as_bytes()),
     }
     Ok(Step::Reply)
 }
 
-fn log(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let count = match turn.args.get(2..).unwrap_or_default() {
+fn log(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let count = match request.args.get(2..).unwrap_or_default() {
         [] => ENTRIES_COUNT,
-        [word] if is_word(word, "reset") => {
-            turn.session.guard.log.borrow_mut().clear();
-            return turn.ok();
+        [word] if is_keyword(word, "reset") => {
+            request.session.guard.log.borrow_mut().clear();
+            return request.ok();
         }
         [count] => parse_count(count)?,
         _ => return Err(Refusal::Arity),
     };
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    let entries = turn.session.guard.log.borrow().newest(count);
-    turn.writer.array(entries.len());
-    entries.iter().for_each(|entry| write_entry(turn, entry));
+    let entries = request.session.guard.log.borrow().newest(count);
+    request.writer.array(entries.len());
+    entries.iter().for_each(|entry| write_entry(request, entry));
     Ok(Step::Reply)
 }
 
-fn write_entry(turn: &mut Turn<'_, '_>, entry: &Entry) {
-    let now = turn.now.date.0;
-    let writer = &mut *turn.writer;
+fn write_entry(request: &mut Request<'_, '_>, entry: &Entry) {
+    let now = request.now.date.0;
+    let writer = &mut *request.writer;
     writer.map(10);
     writer.bulk(b"count");
     writer.integer(integer(entry.count));

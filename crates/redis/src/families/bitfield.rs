@@ -5,11 +5,11 @@ use resp::Writer;
 
 use super::bits::{BITS_COUNT_MAX, row};
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, GROW, READ_FAST};
-use crate::continuation::{Then, misfit};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("bitfield", -2, "3.2.0", "Perform arbitrary bitfield integer operations on strings")
@@ -27,28 +27,28 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(bitfield_ro),
 ];
 
-fn bitfield(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    ask(turn, parse_steps(turn.args.get(2..).unwrap_or_default())?)
+fn bitfield(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    call(request, parse_steps(request.args.get(2..).unwrap_or_default())?)
 }
 
-fn bitfield_ro(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let steps = parse_steps(turn.args.get(2..).unwrap_or_default())?;
+fn bitfield_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let steps = parse_steps(request.args.get(2..).unwrap_or_default())?;
     if !steps.iter().all(|step| matches!(step, FieldStep::Get(_))) {
         return Err(Refusal::text("ERR BITFIELD_RO only supports the GET subcommand"));
     }
-    ask(turn, steps)
+    call(request, steps)
 }
 
-fn ask(turn: &mut Turn<'_, '_>, steps: Vec<FieldStep>) -> Result<Step, Refusal> {
-    let [_, key, ..] = turn.args else {
+fn call(request: &mut Request<'_, '_>, steps: Vec<FieldStep>) -> Result<Step, Refusal> {
+    let [_, key, ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let operation = Operation::String(StringOperation::BitFields { steps });
-    turn.call_then(key, operation, Then::write(write_fields))
+    request.call_then(key, operation, Then::write(write_fields))
 }
 
 fn write_fields(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    let [Outcome::Fields(values)] = outcomes else { return Err(misfit()) };
+    let [Outcome::Fields(values)] = outcomes else { return Err(unexpected_outcome()) };
     writer.array(values.len());
     for value in values {
         match value {
@@ -59,29 +59,29 @@ fn write_fields(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
     Ok(())
 }
 
-fn parse_steps(mut words: &[&[u8]]) -> Result<Vec<FieldStep>, Refusal> {
+fn parse_steps(mut args: &[&[u8]]) -> Result<Vec<FieldStep>, Refusal> {
     let mut steps = Vec::new();
     let mut overflow = BitOverflow::Wrap;
     loop {
-        match words {
+        match args {
             [] => return Ok(steps),
-            [word, kind, rest @ ..] if is_word(word, "overflow") => {
+            [word, kind, rest @ ..] if is_keyword(word, "overflow") => {
                 overflow = parse_overflow(kind)?;
-                words = rest;
+                args = rest;
             }
-            [word, kind, offset, rest @ ..] if is_word(word, "get") => {
+            [word, kind, offset, rest @ ..] if is_keyword(word, "get") => {
                 steps.push(FieldStep::Get(parse_field(kind, offset)?));
-                words = rest;
+                args = rest;
             }
-            [word, kind, offset, value, rest @ ..] if is_word(word, "set") => {
+            [word, kind, offset, value, rest @ ..] if is_keyword(word, "set") => {
                 let field = parse_field(kind, offset)?;
                 steps.push(FieldStep::Set(field, parse_integer(value)?, overflow));
-                words = rest;
+                args = rest;
             }
-            [word, kind, offset, value, rest @ ..] if is_word(word, "incrby") => {
+            [word, kind, offset, value, rest @ ..] if is_keyword(word, "incrby") => {
                 let field = parse_field(kind, offset)?;
                 steps.push(FieldStep::Add(field, parse_integer(value)?, overflow));
-                words = rest;
+                args = rest;
             }
             _ => return Err(Refusal::Syntax),
         }
@@ -90,9 +90,9 @@ fn parse_steps(mut words: &[&[u8]]) -> Result<Vec<FieldStep>, Refusal> {
 
 fn parse_overflow(word: &[u8]) -> Result<BitOverflow, Refusal> {
     match () {
-        () if is_word(word, "wrap") => Ok(BitOverflow::Wrap),
-        () if is_word(word, "sat") => Ok(BitOverflow::Saturate),
-        () if is_word(word, "fail") => Ok(BitOverflow::Fail),
+        () if is_keyword(word, "wrap") => Ok(BitOverflow::Wrap),
+        () if is_keyword(word, "sat") => Ok(BitOverflow::Saturate),
+        () if is_keyword(word, "fail") => Ok(BitOverflow::Fail),
         () => Err(Refusal::text("ERR Invalid OVERFLOW type specified")),
     }
 }

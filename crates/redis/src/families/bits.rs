@@ -3,15 +3,15 @@
 use api::{Bit, BitRange, BitUnit, Lifetime, Operation, Outcome, SetCondition, StringOperation};
 use resp::Writer;
 
-use super::string_edits::ask;
+use super::string_edits::call;
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, GROW, Group, READ, READ_FAST};
-use crate::continuation::{Next, Then, misfit};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{Assembly, integer};
-use crate::request::Turn;
+use crate::reply::{ReplyShape, integer};
+use crate::request::Request;
 
 /// The exclusive limit of bit offsets: a string has at most 512 MiB.
 pub(crate) const BITS_COUNT_MAX: u64 = 1 << 32;
@@ -65,31 +65,31 @@ fn parse_bit(text: &[u8], refusal: Refusal) -> Result<Bit, Refusal> {
 
 fn parse_unit(word: &[u8]) -> Result<BitUnit, Refusal> {
     match () {
-        () if is_word(word, "byte") => Ok(BitUnit::Byte),
-        () if is_word(word, "bit") => Ok(BitUnit::Bit),
+        () if is_keyword(word, "byte") => Ok(BitUnit::Byte),
+        () if is_keyword(word, "bit") => Ok(BitUnit::Bit),
         () => Err(Refusal::Syntax),
     }
 }
 
-fn setbit(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, offset, bit] = turn.args else {
+fn setbit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, offset, bit] = request.args else {
         return Err(Refusal::Arity);
     };
     let offset = parse_offset(offset)?;
     let bit = parse_bit(bit, Refusal::text("ERR bit is not an integer or out of range"))?;
-    ask(turn, key, StringOperation::SetBit { offset, bit }, Assembly::Integer)
+    call(request, key, StringOperation::SetBit { offset, bit }, ReplyShape::Integer)
 }
 
-fn getbit(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, offset] = turn.args else {
+fn getbit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, offset] = request.args else {
         return Err(Refusal::Arity);
     };
     let offset = parse_offset(offset)?;
-    ask(turn, key, StringOperation::GetBit { offset }, Assembly::Integer)
+    call(request, key, StringOperation::GetBit { offset }, ReplyShape::Integer)
 }
 
-fn bitcount(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (key, range) = match turn.args {
+fn bitcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (key, range) = match request.args {
         [_, key] => (key, None),
         [_, key, start, end] => (key, Some((start, end, BitUnit::Byte))),
         [_, key, start, end, unit] => (key, Some((start, end, parse_unit(unit)?))),
@@ -101,11 +101,11 @@ fn bitcount(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
             Some(BitRange { start: parse_integer(start)?, end: parse_integer(end)?, unit })
         }
     };
-    ask(turn, key, StringOperation::CountBits { range }, Assembly::Integer)
+    call(request, key, StringOperation::CountBits { range }, ReplyShape::Integer)
 }
 
-fn bitpos(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, bit, places @ ..] = turn.args else {
+fn bitpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, bit, places @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     if resp::parse_integer(bit).is_none() {
@@ -121,7 +121,7 @@ fn bitpos(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     };
     let start = start.map(|start| parse_integer(start)).transpose()?;
     let end = end.map(|end| parse_integer(end)).transpose()?;
-    ask(turn, key, StringOperation::FindBit { bit, start, end, unit }, Assembly::Integer)
+    call(request, key, StringOperation::FindBit { bit, start, end, unit }, ReplyShape::Integer)
 }
 
 /// The operator of `BITOP`.
@@ -133,23 +133,26 @@ enum Join {
     Not,
 }
 
-fn bitop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, word, target, sources @ ..] = turn.args else {
+fn bitop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, word, target, sources @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let join = match () {
-        () if is_word(word, "and") => Join::And,
-        () if is_word(word, "or") => Join::Or,
-        () if is_word(word, "xor") => Join::Xor,
-        () if is_word(word, "not") => Join::Not,
+        () if is_keyword(word, "and") => Join::And,
+        () if is_keyword(word, "or") => Join::Or,
+        () if is_keyword(word, "xor") => Join::Xor,
+        () if is_keyword(word, "not") => Join::Not,
         () => return Err(Refusal::Syntax),
     };
     if join == Join::Not && sources.len() != 1 {
         return Err(Refusal::text("ERR BITOP NOT must be called with a single source key."));
     }
-    let asked = sources.iter().map(|key| (key.to_vec(), Operation::Get)).collect();
+    let operations = sources.iter().map(|key| (key.to_vec(), Operation::Get)).collect();
     let target = target.to_vec();
-    turn.ask(asked, Then::go(move |outcomes, _| store(target, &combine(join, outcomes)?)))
+    request.run_round(
+        operations,
+        Then::next(move |outcomes, _| store(target, &combine(join, outcomes)?)),
+    )
 }
 
 fn combine(join: Join, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
@@ -158,11 +161,11 @@ fn combine(join: Join, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
         strings.push(match outcome {
             Outcome::Value(value) => value,
             Outcome::Nothing => &[],
-            _ => return Err(misfit()),
+            _ => return Err(unexpected_outcome()),
         });
     }
     let size = strings.iter().map(|string| string.len()).max().unwrap_or(0);
-    let (first, rest) = strings.split_first().ok_or_else(misfit)?;
+    let (first, rest) = strings.split_first().ok_or_else(unexpected_outcome)?;
     let mut result = first.to_vec();
     result.resize(size, 0);
     if join == Join::Not {
@@ -199,5 +202,5 @@ fn store(target: Vec<u8>, result: &[u8]) -> Result<Next, Refusal> {
         writer.integer(size);
         Ok(())
     };
-    Ok(Next::Ask(vec![(target, operation)], Then::write(answer)))
+    Ok(Next::Run(vec![(target, operation)], Then::write(answer)))
 }

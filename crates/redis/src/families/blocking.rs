@@ -13,21 +13,21 @@ use causality::{Instant, Millis};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{counted_keys, is_word, parse_float, parse_timeout_ms};
+use crate::args::{counted_keys, is_keyword, parse_float, parse_timeout_ms};
 use crate::command::{Category, Command, Flag, Group};
-use crate::continuation::{Next, Then, Wait, misfit};
+use crate::continuation::{Next, Then, Wait, unexpected_outcome};
 use crate::families::lists::moves::{self, parse_end};
 use crate::hub::{Awaited, ClientAction, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::write_failure;
-use crate::request::Turn;
+use crate::request::Request;
 
 const POP: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking];
 const POP_FAST: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking, Flag::Fast];
 const POP_SOME: &[Flag] = &[Flag::Write, Flag::Blocking];
 const MOVE: &[Flag] = &[Flag::Write, Flag::DenyOom, Flag::NoScript, Flag::Blocking];
-const TAKING: &[&str] = &["RW", "access", "delete"];
+const POP_ACCESS: &[&str] = &["RW", "access", "delete"];
 
 const fn row(
     group: Group,
@@ -41,7 +41,7 @@ const fn row(
 
 /// A row of the commands that take keys and then a timeout.
 const fn of_keys(command: Command, flags: &'static [Flag]) -> Command {
-    command.flags(flags).keys(Keys { first: 1, span: Span::AllButLast, access: TAKING })
+    command.flags(flags).keys(Keys { first: 1, span: Span::AllButLast, access: POP_ACCESS })
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -79,15 +79,15 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(bzpopmax),
     row(Group::List, "blmpop", -5, "7.0.0", "Take elements of a list, or wait for some")
         .flags(POP_SOME)
-        .keys(Keys::counted(2, TAKING))
+        .keys(Keys::counted(2, POP_ACCESS))
         .run(pop_lists),
     row(Group::SortedSet, "bzmpop", -5, "7.0.0", "Take members of a sorted set, or wait for some")
         .flags(POP_SOME)
-        .keys(Keys::counted(2, TAKING))
+        .keys(Keys::counted(2, POP_ACCESS))
         .run(pop_zsets),
     row(Group::List, "blmove", 6, "6.2.0", "Move an element between lists, or wait for one")
         .flags(MOVE)
-        .key(TAKING)
+        .key(POP_ACCESS)
         .keys(Keys::one(2, &["RW", "insert"]))
         .run(blmove),
     row(
@@ -98,14 +98,14 @@ pub(crate) const COMMANDS: &[Command] = &[
         "Move the last element to another list, or wait for one",
     )
     .flags(MOVE)
-    .key(TAKING)
+    .key(POP_ACCESS)
     .keys(Keys::one(2, &["RW", "insert"]))
     .run(brpoplpush),
 ];
 
 /// The kind of pop, which determines the reply.
 #[derive(Clone, Copy, Debug)]
-enum Taking {
+enum PopKind {
     /// One element: key and element.
     Element(ListEnd),
     /// Several: key and elements.
@@ -116,7 +116,7 @@ enum Taking {
     Members(Order, u64),
 }
 
-impl Taking {
+impl PopKind {
     const fn operation(self) -> Operation {
         match self {
             Self::Element(end) => Operation::List(ListOperation::Pop { end, limit: 1 }),
@@ -166,31 +166,31 @@ pub(crate) struct Blocking {
 }
 
 impl Blocking {
-    fn parse(turn: &Turn<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
+    fn parse(request: &Request<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
         let seconds =
             parse_float(text).ok_or(Refusal::text("ERR timeout is not a float or out of range"))?;
-        Self::of(turn, millis_of(seconds))
+        Self::of(request, millis_of(seconds))
     }
 
-    pub(crate) fn parse_millis(turn: &Turn<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
-        Self::of(turn, Some(parse_timeout_ms(text)?))
+    pub(crate) fn parse_millis(request: &Request<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
+        Self::of(request, Some(parse_timeout_ms(text)?))
     }
 
-    fn of(turn: &Turn<'_, '_>, millis: Option<u64>) -> Result<Self, Refusal> {
+    fn of(request: &Request<'_, '_>, millis: Option<u64>) -> Result<Self, Refusal> {
         let millis = millis.ok_or(Refusal::text("ERR timeout is negative"))?;
-        let until = (millis > 0).then(|| turn.now.instant.plus(millis));
-        Ok(Self { since: turn.now.time, until, hub: Rc::clone(&turn.session.hub) })
+        let until = (millis > 0).then(|| request.now.instant.plus(millis));
+        Ok(Self { since: request.now.time, until, hub: Rc::clone(&request.session.hub) })
     }
 
-    /// Blocks on `keys`; `again` builds the retry.
-    pub(crate) fn wait(&self, keys: Vec<Awaited>, again: impl FnOnce() -> Next + 'static) -> Next {
-        let over = Box::new(|writer: &mut Writer<'_>| writer.null_array());
+    /// Blocks on `keys`; `retry` builds the retry.
+    pub(crate) fn wait(&self, keys: Vec<Awaited>, retry: impl FnOnce() -> Next + 'static) -> Next {
+        let on_timeout = Box::new(|writer: &mut Writer<'_>| writer.null_array());
         let (since, until) = (self.since, self.until);
-        Next::Wait(Wait { keys, since, until, again: Box::new(again), over, spread: None })
+        Next::Wait(Wait { keys, since, until, retry: Box::new(retry), on_timeout, spread: None })
     }
 
     /// Wakes the next waiter after a pop, because the key may have more elements.
-    pub(crate) fn pass_on(&self, key: Awaited) {
+    pub(crate) fn wake_next(&self, key: Awaited) {
         self.hub.add_action(ClientAction::Feed((key, Wakes::First)));
     }
 }
@@ -205,109 +205,109 @@ pub(crate) fn millis_of(seconds: f64) -> Option<u64> {
 /// A pop from the first non-empty key.
 struct Pop {
     keys: Vec<Awaited>,
-    taking: Taking,
+    kind: PopKind,
     blocking: Option<Blocking>,
 }
 
 /// Whether this is the first attempt or a retry after blocking.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Look {
+enum Attempt {
     First,
-    Again,
+    Retry,
 }
 
 impl Pop {
     fn start(
-        turn: &Turn<'_, '_>,
+        request: &Request<'_, '_>,
         keys: &[&[u8]],
-        taking: Taking,
+        kind: PopKind,
         blocking: Option<Blocking>,
     ) -> Result<Step, Refusal> {
-        let keyspace = turn.session.database.keyspace();
+        let keyspace = request.session.database.keyspace();
         let keys = keys.iter().map(|key| (keyspace, key.to_vec())).collect();
-        let pop = Rc::new(Self { keys, taking, blocking });
-        turn.go_on(pop.attempt(0, Look::First))
+        let pop = Rc::new(Self { keys, kind, blocking });
+        request.start(pop.attempt(0, Attempt::First))
     }
 
-    fn attempt(self: Rc<Self>, at: usize, look: Look) -> Next {
+    fn attempt(self: Rc<Self>, at: usize, attempt: Attempt) -> Next {
         let (_, key) = self.keys.get(at).expect("a pop has a key at every index that it tries");
-        let asked = vec![(key.clone(), self.taking.operation())];
-        let then = Then::go_any(move |outcomes, writer| {
+        let operations = vec![(key.clone(), self.kind.operation())];
+        let then = Then::next_any(move |outcomes, writer| {
             let ([outcome], Some(key)) = (outcomes, self.keys.get(at)) else {
-                return Err(misfit());
+                return Err(unexpected_outcome());
             };
             match outcome {
-                Outcome::Failed(CallError::WrongType) if look == Look::Again => {}
+                Outcome::Failed(CallError::WrongType) if attempt == Attempt::Retry => {}
                 Outcome::Failed(error) => {
                     write_failure(error, writer);
                     return Ok(Next::Answered);
                 }
-                taken if self.taking.write(&key.1, taken, writer) => {
+                taken if self.kind.write(&key.1, taken, writer) => {
                     if let Some(blocking) = &self.blocking {
-                        blocking.pass_on(key.clone());
+                        blocking.wake_next(key.clone());
                     }
                     return Ok(Next::Answered);
                 }
                 _ => {}
             }
             if at + 1 < self.keys.len() {
-                return Ok(self.attempt(at + 1, look));
+                return Ok(self.attempt(at + 1, attempt));
             }
             let Some(blocking) = &self.blocking else {
                 writer.null_array();
                 return Ok(Next::Answered);
             };
             let pop = Rc::clone(&self);
-            Ok(blocking.wait(self.keys.clone(), move || pop.attempt(0, Look::Again)))
+            Ok(blocking.wait(self.keys.clone(), move || pop.attempt(0, Attempt::Retry)))
         });
-        Next::Ask(asked, then)
+        Next::Run(operations, then)
     }
 }
 
-fn pop_of_keys(turn: &Turn<'_, '_>, taking: Taking) -> Result<Step, Refusal> {
-    let [_, keys @ .., seconds] = turn.args else {
+fn pop_of_keys(request: &Request<'_, '_>, kind: PopKind) -> Result<Step, Refusal> {
+    let [_, keys @ .., seconds] = request.args else {
         return Err(Refusal::Arity);
     };
-    Pop::start(turn, keys, taking, Some(Blocking::parse(turn, seconds)?))
+    Pop::start(request, keys, kind, Some(Blocking::parse(request, seconds)?))
 }
 
-fn blpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(turn, Taking::Element(ListEnd::Front))
+fn blpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    pop_of_keys(request, PopKind::Element(ListEnd::Front))
 }
 
-fn brpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(turn, Taking::Element(ListEnd::Back))
+fn brpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    pop_of_keys(request, PopKind::Element(ListEnd::Back))
 }
 
-fn bzpopmin(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(turn, Taking::Member(Order::Rising))
+fn bzpopmin(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    pop_of_keys(request, PopKind::Member(Order::Rising))
 }
 
-fn bzpopmax(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(turn, Taking::Member(Order::Falling))
+fn bzpopmax(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    pop_of_keys(request, PopKind::Member(Order::Falling))
 }
 
 /// `LMPOP` and `BLMPOP`.
-pub(super) fn pop_lists(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    pop_counted(turn, |word, limit| Ok(Taking::Elements(parse_end(word)?, limit)))
+pub(super) fn pop_lists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    pop_counted(request, |word, limit| Ok(PopKind::Elements(parse_end(word)?, limit)))
 }
 
 /// `ZMPOP` and `BZMPOP`.
-pub(super) fn pop_zsets(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    pop_counted(turn, |word, limit| match () {
-        () if is_word(word, "min") => Ok(Taking::Members(Order::Rising, limit)),
-        () if is_word(word, "max") => Ok(Taking::Members(Order::Falling, limit)),
+pub(super) fn pop_zsets(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    pop_counted(request, |word, limit| match () {
+        () if is_keyword(word, "min") => Ok(PopKind::Members(Order::Rising, limit)),
+        () if is_keyword(word, "max") => Ok(PopKind::Members(Order::Falling, limit)),
         () => Err(Refusal::Syntax),
     })
 }
 
 fn pop_counted(
-    turn: &Turn<'_, '_>,
-    parse: impl FnOnce(&[u8], u64) -> Result<Taking, Refusal>,
+    request: &Request<'_, '_>,
+    parse: impl FnOnce(&[u8], u64) -> Result<PopKind, Refusal>,
 ) -> Result<Step, Refusal> {
-    let (blocking, args) = match turn.args {
-        [_, seconds, args @ ..] if turn.command.flags.contains(&Flag::Blocking) => {
-            (Some(Blocking::parse(turn, seconds)?), args)
+    let (blocking, args) = match request.args {
+        [_, seconds, args @ ..] if request.command.flags.contains(&Flag::Blocking) => {
+            (Some(Blocking::parse(request, seconds)?), args)
         }
         [_, args @ ..] => (None, args),
         [] => return Err(Refusal::Arity),
@@ -317,33 +317,33 @@ fn pop_counted(
     let [word, words @ ..] = words else { return Err(Refusal::Syntax) };
     // As in Redis, the direction is validated before the count.
     let one = parse(word, 1)?;
-    let taking = match words {
+    let kind = match words {
         [] => one,
-        [option, count] if is_word(option, "count") => match one {
-            Taking::Elements(end, _) => Taking::Elements(end, parse_positive(count)?),
-            Taking::Members(order, _) => Taking::Members(order, parse_positive(count)?),
+        [option, count] if is_keyword(option, "count") => match one {
+            PopKind::Elements(end, _) => PopKind::Elements(end, parse_positive(count)?),
+            PopKind::Members(order, _) => PopKind::Members(order, parse_positive(count)?),
             other => other,
         },
         _ => return Err(Refusal::Syntax),
     };
-    Pop::start(turn, keys, taking, blocking)
+    Pop::start(request, keys, kind, blocking)
 }
 
-fn blmove(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, from, to, seconds] = turn.args else {
+fn blmove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, source, target, from, to, seconds] = request.args else {
         return Err(Refusal::Arity);
     };
     let (from, to) = (parse_end(from)?, parse_end(to)?);
-    let blocking = Blocking::parse(turn, seconds)?;
-    moves::start(turn, (source, from), (target, to), Some(blocking))
+    let blocking = Blocking::parse(request, seconds)?;
+    moves::start(request, (source, from), (target, to), Some(blocking))
 }
 
-fn brpoplpush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, seconds] = turn.args else {
+fn brpoplpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, source, target, seconds] = request.args else {
         return Err(Refusal::Arity);
     };
-    let blocking = Blocking::parse(turn, seconds)?;
-    moves::start(turn, (source, ListEnd::Back), (target, ListEnd::Front), Some(blocking))
+    let blocking = Blocking::parse(request, seconds)?;
+    moves::start(request, (source, ListEnd::Back), (target, ListEnd::Front), Some(blocking))
 }
 
 /// Parses the count of a pop.

@@ -3,17 +3,17 @@
 use std::rc::Rc;
 
 use crate::Step;
-use crate::args::{is_word, parse_integer, parse_timeout_ms};
-use crate::client_info::Facts;
+use crate::args::{is_keyword, parse_integer, parse_timeout_ms};
+use crate::client_info::ClientInfo;
 use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, Group};
 use crate::families::command_info::help_row;
 use crate::families::tracking;
-use crate::hub::client_list::line_of;
+use crate::hub::client_list::client_line;
 use crate::hub::{ClientAction, ClientHub, Pause, Unblocking};
 use crate::refusal::Refusal;
 use crate::reply::integer;
-use crate::request::Turn;
-use crate::session::{Answers, ClientId};
+use crate::request::Request;
+use crate::session::{ClientId, ReplyMode};
 
 const fn row(
     name: &'static str,
@@ -50,9 +50,9 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
         .run(list),
     row("no-evict", 3, "7.0.0", "Set client eviction mode for the current connection")
         .flags(ADMIN)
-        .run(either_way),
+        .run(accept_on_or_off),
     row("no-touch", 3, "7.2.0", "Control whether commands alter the access times of keys")
-        .run(either_way),
+        .run(accept_on_or_off),
     row("pause", -3, "3.0.0", "Stop processing commands from clients for some time")
         .flags(ADMIN)
         .run(pause),
@@ -72,24 +72,24 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
     help_row(Group::Connection, "client"),
 ])];
 
-fn get_name(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    match turn.session.facts.name.borrow().as_slice() {
-        [] => turn.writer.null(),
-        name => turn.writer.bulk(name),
+fn get_name(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    match request.session.info.name.borrow().as_slice() {
+        [] => request.writer.null(),
+        name => request.writer.bulk(name),
     }
     Ok(Step::Reply)
 }
 
-fn id(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.integer(i64::try_from(turn.session.id.0).unwrap_or(i64::MAX));
+fn id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.writer.integer(i64::try_from(request.session.id.0).unwrap_or(i64::MAX));
     Ok(Step::Reply)
 }
 
-fn set_name(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let name = turn.only()?;
+fn set_name(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let name = request.only_arg()?;
     check_name(name)?;
-    turn.session.set_name(name);
-    turn.ok()
+    request.session.set_name(name);
+    request.ok()
 }
 
 /// Refuses a name that would break the lines of `CLIENT INFO`.
@@ -100,13 +100,13 @@ pub(crate) fn check_name(name: &[u8]) -> Result<(), Refusal> {
     Err(Refusal::text("ERR Client names cannot contain spaces, newlines or special characters."))
 }
 
-fn set_info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, attribute, value] = turn.args else {
+fn set_info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, attribute, value] = request.args else {
         return Err(Refusal::Arity);
     };
     let place = match () {
-        () if is_word(attribute, "lib-name") => &turn.session.facts.library_name,
-        () if is_word(attribute, "lib-ver") => &turn.session.facts.library_version,
+        () if is_keyword(attribute, "lib-name") => &request.session.info.library_name,
+        () if is_keyword(attribute, "lib-ver") => &request.session.info.library_version,
         () => return Err(Refusal::quoting("ERR Unrecognized option '", attribute, "'")),
     };
     if !is_printable(value) {
@@ -114,7 +114,7 @@ fn set_info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::quoting("ERR ", attribute, after));
     }
     *place.borrow_mut() = value.to_vec();
-    turn.ok()
+    request.ok()
 }
 
 fn is_printable(text: &[u8]) -> bool {
@@ -122,28 +122,28 @@ fn is_printable(text: &[u8]) -> bool {
 }
 
 /// `NO-EVICT` and `NO-TOUCH` have no effect: clients are not evicted and access times not tracked.
-fn either_way(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let wish = turn.only()?;
-    if !is_word(wish, "on") && !is_word(wish, "off") {
+fn accept_on_or_off(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let mode = request.only_arg()?;
+    if !is_keyword(mode, "on") && !is_keyword(mode, "off") {
         return Err(Refusal::Syntax);
     }
-    turn.ok()
+    request.ok()
 }
 
-fn reply(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let wish = turn.only()?;
+fn reply(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let mode = request.only_arg()?;
     match () {
-        () if is_word(wish, "on") => {
-            turn.session.answers = Answers::On;
-            turn.ok()
+        () if is_keyword(mode, "on") => {
+            request.session.reply_mode = ReplyMode::On;
+            request.ok()
         }
-        () if is_word(wish, "off") => {
-            turn.session.answers = Answers::Off;
+        () if is_keyword(mode, "off") => {
+            request.session.reply_mode = ReplyMode::Off;
             Ok(Step::Reply)
         }
-        () if is_word(wish, "skip") => {
-            if turn.session.answers != Answers::Off {
-                turn.session.answers = Answers::SkipNext;
+        () if is_keyword(mode, "skip") => {
+            if request.session.reply_mode != ReplyMode::Off {
+                request.session.reply_mode = ReplyMode::SkipNext;
             }
             Ok(Step::Reply)
         }
@@ -151,44 +151,45 @@ fn reply(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     }
 }
 
-fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.note_settled();
-    let line = line_of(&turn.session.facts, &turn.session.hub, turn.now.instant);
-    turn.writer.verbatim(*b"txt", line.as_bytes());
+fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.publish_info();
+    let line = client_line(&request.session.info, &request.session.hub, request.now.instant);
+    request.writer.verbatim(*b"txt", line.as_bytes());
     Ok(Step::Reply)
 }
 
 /// Whether a client matches a `TYPE` filter.
-fn is_of_type(facts: &Facts, hub: &ClientHub, kind: &[u8]) -> Result<bool, Refusal> {
+fn is_of_type(info: &ClientInfo, hub: &ClientHub, kind: &[u8]) -> Result<bool, Refusal> {
     match () {
-        () if is_word(kind, "normal") => Ok(hub.subscription_count(facts.id) == 0),
-        () if is_word(kind, "pubsub") => Ok(hub.subscription_count(facts.id) > 0),
-        () if ["master", "replica", "slave"].iter().any(|one| is_word(kind, one)) => Ok(false),
+        () if is_keyword(kind, "normal") => Ok(hub.subscription_count(info.id) == 0),
+        () if is_keyword(kind, "pubsub") => Ok(hub.subscription_count(info.id) > 0),
+        () if ["master", "replica", "slave"].iter().any(|one| is_keyword(kind, one)) => Ok(false),
         () => Err(Refusal::quoting("ERR Unknown client type '", kind, "'")),
     }
 }
 
-fn list(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.note_settled();
-    let hub = Rc::clone(&turn.session.hub);
-    let mut wanted: Vec<Rc<Facts>> = hub.clients.borrow().values().cloned().collect();
-    match turn.args.get(2..).unwrap_or_default() {
+fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.publish_info();
+    let hub = Rc::clone(&request.session.hub);
+    let mut wanted: Vec<Rc<ClientInfo>> = hub.clients.borrow().values().cloned().collect();
+    match request.args.get(2..).unwrap_or_default() {
         [] => {}
-        [word, kind] if is_word(word, "type") => {
-            is_of_type(&turn.session.facts, &hub, kind)?;
-            wanted.retain(|facts| is_of_type(facts, &hub, kind) == Ok(true));
+        [word, kind] if is_keyword(word, "type") => {
+            is_of_type(&request.session.info, &hub, kind)?;
+            wanted.retain(|info| is_of_type(info, &hub, kind) == Ok(true));
         }
-        [word, ids @ ..] if is_word(word, "id") && !ids.is_empty() => {
-            let mut asked = Vec::with_capacity(ids.len());
+        [word, ids @ ..] if is_keyword(word, "id") && !ids.is_empty() => {
+            let mut named_ids = Vec::with_capacity(ids.len());
             for id in ids {
-                asked.push(parse_id(id).ok_or(Refusal::text("ERR Invalid client ID"))?);
+                named_ids.push(parse_id(id).ok_or(Refusal::text("ERR Invalid client ID"))?);
             }
-            wanted.retain(|facts| asked.contains(&facts.id));
+            wanted.retain(|info| named_ids.contains(&info.id));
         }
         _ => return Err(Refusal::Syntax),
     }
-    let text: String = wanted.iter().map(|facts| line_of(facts, &hub, turn.now.instant)).collect();
-    turn.writer.verbatim(*b"txt", text.as_bytes());
+    let text: String =
+        wanted.iter().map(|info| client_line(info, &hub, request.now.instant)).collect();
+    request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
@@ -199,115 +200,115 @@ fn parse_id(text: &[u8]) -> Option<ClientId> {
 
 /// The filters of `CLIENT KILL`.
 #[derive(Default)]
-struct Killed<'a> {
+struct KillFilter<'a> {
     id: Option<ClientId>,
     peer: Option<&'a [u8]>,
     local: Option<&'a [u8]>,
     kind: Option<&'a [u8]>,
     user: Option<&'a [u8]>,
-    spares_me: bool,
+    skips_me: bool,
 }
 
-impl<'a> Killed<'a> {
-    fn parse(mut words: &[&'a [u8]]) -> Result<Self, Refusal> {
-        let mut killed = Self { spares_me: true, ..Self::default() };
-        while let [word, value, rest @ ..] = words {
+impl<'a> KillFilter<'a> {
+    fn parse(mut args: &[&'a [u8]]) -> Result<Self, Refusal> {
+        let mut filter = Self { skips_me: true, ..Self::default() };
+        while let [word, value, rest @ ..] = args {
             match () {
-                () if is_word(word, "id") => {
+                () if is_keyword(word, "id") => {
                     let refusal = Refusal::text("ERR client-id should be greater than 0");
-                    killed.id = Some(parse_id(value).ok_or(refusal)?);
+                    filter.id = Some(parse_id(value).ok_or(refusal)?);
                 }
-                () if is_word(word, "addr") => killed.peer = Some(value),
-                () if is_word(word, "laddr") => killed.local = Some(value),
-                () if is_word(word, "type") => killed.kind = Some(value),
-                () if is_word(word, "user") => killed.user = Some(value),
-                () if is_word(word, "skipme") => {
-                    let is_yes = is_word(value, "yes");
-                    if !is_yes && !is_word(value, "no") {
+                () if is_keyword(word, "addr") => filter.peer = Some(value),
+                () if is_keyword(word, "laddr") => filter.local = Some(value),
+                () if is_keyword(word, "type") => filter.kind = Some(value),
+                () if is_keyword(word, "user") => filter.user = Some(value),
+                () if is_keyword(word, "skipme") => {
+                    let is_yes = is_keyword(value, "yes");
+                    if !is_yes && !is_keyword(value, "no") {
                         return Err(Refusal::Syntax);
                     }
-                    killed.spares_me = is_yes;
+                    filter.skips_me = is_yes;
                 }
                 () => return Err(Refusal::Syntax),
             }
-            words = rest;
+            args = rest;
         }
-        if words.is_empty() { Ok(killed) } else { Err(Refusal::Syntax) }
+        if args.is_empty() { Ok(filter) } else { Err(Refusal::Syntax) }
     }
 
-    fn is_meant(&self, facts: &Facts, hub: &ClientHub) -> Result<bool, Refusal> {
-        let is_type = self.kind.map_or(Ok(true), |kind| is_of_type(facts, hub, kind))?;
+    fn matches(&self, info: &ClientInfo, hub: &ClientHub) -> Result<bool, Refusal> {
+        let is_type = self.kind.map_or(Ok(true), |kind| is_of_type(info, hub, kind))?;
         Ok(is_type
-            && self.id.is_none_or(|id| id == facts.id)
-            && self.peer.is_none_or(|peer| peer == facts.peer.as_bytes())
-            && self.local.is_none_or(|local| local == facts.local.as_bytes())
-            && self.user.is_none_or(|user| facts.is_user(user)))
+            && self.id.is_none_or(|id| id == info.id)
+            && self.peer.is_none_or(|peer| peer == info.peer.as_bytes())
+            && self.local.is_none_or(|local| local == info.local.as_bytes())
+            && self.user.is_none_or(|user| info.is_user(user)))
     }
 }
 
-fn kill(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let words = turn.args.get(2..).unwrap_or_default();
+fn kill(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let args = request.args.get(2..).unwrap_or_default();
     // The old form names an address and may match the caller.
-    let (killed, is_old) = match words {
-        [address] => (Killed { peer: Some(address), ..Killed::default() }, true),
-        words => (Killed::parse(words)?, false),
+    let (filter, is_old) = match args {
+        [address] => (KillFilter { peer: Some(address), ..KillFilter::default() }, true),
+        args => (KillFilter::parse(args)?, false),
     };
-    if let Some(user) = killed.user.filter(|user| !turn.session.guard.knows(user)) {
+    if let Some(user) = filter.user.filter(|user| !request.session.guard.knows(user)) {
         return Err(Refusal::quoting("ERR No such user '", user, "'"));
     }
-    let hub = Rc::clone(&turn.session.hub);
-    if let Some(kind) = killed.kind {
-        is_of_type(&turn.session.facts, &hub, kind)?;
+    let hub = Rc::clone(&request.session.hub);
+    if let Some(kind) = filter.kind {
+        is_of_type(&request.session.info, &hub, kind)?;
     }
-    let mut meant = Vec::new();
-    for facts in hub.clients.borrow().values() {
-        let is_me = facts.id == turn.session.id;
-        if killed.is_meant(facts, &hub)? && !(is_me && killed.spares_me) {
-            meant.push(facts.id);
+    let mut matched = Vec::new();
+    for info in hub.clients.borrow().values() {
+        let is_me = info.id == request.session.id;
+        if filter.matches(info, &hub)? && !(is_me && filter.skips_me) {
+            matched.push(info.id);
         }
     }
-    if is_old && meant.is_empty() {
+    if is_old && matched.is_empty() {
         return Err(Refusal::text("ERR No such client"));
     }
-    for id in &meant {
+    for id in &matched {
         hub.add_action(ClientAction::Close(*id));
     }
     if is_old {
-        return turn.ok();
+        return request.ok();
     }
-    turn.writer.integer(integer(meant.len()));
+    request.writer.integer(integer(matched.len()));
     Ok(Step::Reply)
 }
 
-fn unblock(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, id, words @ ..] = turn.args else {
+fn unblock(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, id, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let how = match words {
+    let how = match args {
         [] => Unblocking::Timeout,
-        [word] if is_word(word, "timeout") => Unblocking::Timeout,
-        [word] if is_word(word, "error") => Unblocking::Error,
+        [word] if is_keyword(word, "timeout") => Unblocking::Timeout,
+        [word] if is_keyword(word, "error") => Unblocking::Error,
         _ => {
             return Err(Refusal::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
         }
     };
     let id = ClientId(u64::try_from(parse_integer(id)?).unwrap_or(0));
-    let is_blocked = turn.session.hub.waiters.borrow().is_waiting(id);
+    let is_blocked = request.session.hub.waiters.borrow().is_waiting(id);
     if is_blocked {
-        turn.session.hub.add_action(ClientAction::Unblock(id, how));
+        request.session.hub.add_action(ClientAction::Unblock(id, how));
     }
-    turn.writer.integer(i64::from(is_blocked));
+    request.writer.integer(i64::from(is_blocked));
     Ok(Step::Reply)
 }
 
-fn pause(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, timeout, words @ ..] = turn.args else {
+fn pause(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, timeout, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let spares_reads = match words {
+    let is_write_only = match args {
         [] => false,
-        [word] if is_word(word, "write") => true,
-        [word] if is_word(word, "all") => false,
+        [word] if is_keyword(word, "write") => true,
+        [word] if is_keyword(word, "all") => false,
         [_] => return Err(Refusal::text("ERR CLIENT PAUSE mode must be WRITE or ALL")),
         _ => {
             let text = "ERR unknown subcommand or wrong number of arguments for 'PAUSE'. \
@@ -316,12 +317,12 @@ fn pause(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         }
     };
     let timeout = parse_timeout_ms(timeout)?;
-    let now = turn.now.instant;
-    turn.session.hub.pause(Pause { until: now.plus(timeout), spares_reads }, now);
-    turn.ok()
+    let now = request.now.instant;
+    request.session.hub.pause(Pause { until: now.plus(timeout), is_write_only }, now);
+    request.ok()
 }
 
-fn unpause(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.hub.unpause();
-    turn.ok()
+fn unpause(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.hub.unpause();
+    request.ok()
 }

@@ -15,7 +15,7 @@ use crate::command::{ANYTIME_FAST, Category, Command, Flag, Group};
 use crate::families::command_info::help_row;
 use crate::families::keyspace::{COUNT_KEYS_IN_SLOT, GET_KEYS_IN_SLOT};
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::slot::{SLOT_COUNT, Slot};
 
 const STALE: &[Flag] = &[Flag::Stale];
@@ -78,34 +78,34 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 /// `READONLY`: reads go to the nearest owner instead of the primary.
-fn read_near(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.reads_near = true;
-    turn.ok()
+fn read_near(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.reads_near = true;
+    request.ok()
 }
 
-fn read_at_primary(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.reads_near = false;
-    turn.ok()
+fn read_at_primary(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.reads_near = false;
+    request.ok()
 }
 
 /// `ASKING` has no effect: every node accepts every key.
-fn accept(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.ok()
+fn accept(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.ok()
 }
 
-fn key_slot(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let slot = Slot::of(turn.only()?);
-    turn.writer.integer(i64::from(slot.0));
+fn key_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let slot = Slot::of(request.only_arg()?);
+    request.writer.integer(i64::from(slot.0));
     Ok(Step::Reply)
 }
 
-fn my_id(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.bulk(NodeName(turn.view.me).to_string().as_bytes());
+fn my_id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.writer.bulk(NodeName(request.view.me).to_string().as_bytes());
     Ok(Step::Reply)
 }
 
-fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let view = turn.view;
+fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let view = request.view;
     let assigned: u32 = view.ranges.iter().map(SlotRange::count).sum();
     let is_reachable = |range: &&SlotRange| {
         let mut owners = owners(view, range);
@@ -130,16 +130,16 @@ fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     for (name, value) in lines {
         write!(text, "{name}:{value}\r\n").expect("writing to memory cannot fail");
     }
-    turn.writer.verbatim(*b"txt", text.as_bytes());
+    request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
-fn nodes(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn nodes(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let mut text = String::new();
-    for node in &turn.view.nodes {
-        write_node_line(turn.view, node, &mut text).expect("writing to memory cannot fail");
+    for node in &request.view.nodes {
+        write_node_line(request.view, node, &mut text).expect("writing to memory cannot fail");
     }
-    turn.writer.verbatim(*b"txt", text.as_bytes());
+    request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
@@ -175,11 +175,11 @@ fn write_node_line(
     Ok(())
 }
 
-fn slots(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let writer = &mut *turn.writer;
-    writer.array(turn.view.ranges.len());
-    for range in &turn.view.ranges {
-        let owners: Vec<_> = owners(turn.view, range).collect();
+fn slots(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let writer = &mut *request.writer;
+    writer.array(request.view.ranges.len());
+    for range in &request.view.ranges {
+        let owners: Vec<_> = owners(request.view, range).collect();
         writer.array(2 + owners.len());
         writer.integer(i64::from(range.first));
         writer.integer(i64::from(range.last));
@@ -195,29 +195,30 @@ fn slots(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// Ranges with the same owners in the same order make one entry, as Redis groups by master.
-fn shards(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn shards(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let mut groups: Vec<(&[NodeId], Vec<&SlotRange>)> = Vec::new();
-    for range in &turn.view.ranges {
+    for range in &request.view.ranges {
         match groups.iter_mut().find(|(owners, _)| *owners == range.owners) {
             Some((_, ranges)) => ranges.push(range),
             None => groups.push((&range.owners, vec![range])),
         }
     }
-    turn.writer.array(groups.len());
+    request.writer.array(groups.len());
     for (_, ranges) in groups {
-        turn.writer.map(2);
-        turn.writer.bulk(b"slots");
-        turn.writer.array(2 * ranges.len());
+        request.writer.map(2);
+        request.writer.bulk(b"slots");
+        request.writer.array(2 * ranges.len());
         for range in &ranges {
-            turn.writer.integer(i64::from(range.first));
-            turn.writer.integer(i64::from(range.last));
+            request.writer.integer(i64::from(range.first));
+            request.writer.integer(i64::from(range.last));
         }
-        turn.writer.bulk(b"nodes");
-        let owners: Vec<_> = ranges.iter().take(1).flat_map(|one| owners(turn.view, one)).collect();
-        turn.writer.array(owners.len());
+        request.writer.bulk(b"nodes");
+        let owners: Vec<_> =
+            ranges.iter().take(1).flat_map(|one| owners(request.view, one)).collect();
+        request.writer.array(owners.len());
         for (index, node) in owners.into_iter().enumerate() {
             let role = if index == 0 { "master" } else { "replica" };
-            write_shard_node(node, role, turn.writer);
+            write_shard_node(node, role, request.writer);
         }
     }
     Ok(Step::Reply)

@@ -12,12 +12,12 @@ use resp::{DoubleText, Writer};
 
 use crate::Step;
 use crate::command::{Command, Group, READ};
-use crate::continuation::{Next, Then, misfit};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::keyspace::{ScanOptions, parse_cursor};
 use crate::glob;
 use crate::hub::{ClientHub, cursor_of};
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 
 /// The minimum page size: small collections are returned whole, as in Redis.
 const PAGE_COUNT_MIN: u64 = 128;
@@ -42,20 +42,20 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(zscan),
 ];
 
-fn sscan(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    walk(turn, Paged::Set)
+fn sscan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    scan(request, Paged::Set)
 }
 
-fn hscan(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    walk(turn, Paged::Map)
+fn hscan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    scan(request, Paged::Map)
 }
 
-fn zscan(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    walk(turn, Paged::Zset)
+fn zscan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    scan(request, Paged::Zset)
 }
 
 /// A scan of one collection.
-struct Walk {
+struct Scan {
     key: Vec<u8>,
     of: Paged,
     pattern: Option<Vec<u8>>,
@@ -63,61 +63,61 @@ struct Walk {
     hub: Rc<ClientHub>,
 }
 
-fn walk(turn: &Turn<'_, '_>, of: Paged) -> Result<Step, Refusal> {
-    let [_, key, cursor, words @ ..] = turn.args else {
+fn scan(request: &Request<'_, '_>, of: Paged) -> Result<Step, Refusal> {
+    let [_, key, cursor, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let cursor = parse_cursor(cursor)?;
-    let options = ScanOptions::parse(words)?;
+    let options = ScanOptions::parse(args)?;
     if options.kind.is_some() {
         return Err(Refusal::Syntax);
     }
     let count = u64::try_from(options.count).unwrap_or(u64::MAX);
-    let walk = Walk {
+    let scan = Scan {
         key: key.to_vec(),
         of,
         pattern: options.pattern.map(<[u8]>::to_vec),
         limit: count.clamp(PAGE_COUNT_MIN, PAGE_COUNT_MAX),
-        hub: Rc::clone(&turn.session.hub),
+        hub: Rc::clone(&request.session.hub),
     };
-    let remembered = walk.hub.cursors.borrow().find(key, cursor);
-    turn.go_on(match (cursor, remembered) {
-        (0, _) => walk.page(None),
-        (_, Some(name)) => walk.page(Some(name)),
-        (cursor, None) => walk.look_for(cursor, None),
+    let remembered = scan.hub.cursors.borrow().find(key, cursor);
+    request.start(match (cursor, remembered) {
+        (0, _) => scan.page(None),
+        (_, Some(name)) => scan.page(Some(name)),
+        (cursor, None) => scan.look_for(cursor, None),
     })
 }
 
-impl Walk {
+impl Scan {
     fn ask(&self, after: Option<Vec<u8>>, limit: u64) -> Vec<(Vec<u8>, Operation)> {
         vec![(self.key.clone(), Operation::Page { of: self.of, after, limit })]
     }
 
     /// Replies with the page after an element.
     fn page(self, after: Option<Vec<u8>>) -> Next {
-        let asked = self.ask(after, self.limit);
+        let operations = self.ask(after, self.limit);
         let then = Then::write(move |outcomes, writer| {
-            let [page] = outcomes else { return Err(misfit()) };
-            let (count, last) = extent(page).ok_or_else(misfit)?;
+            let [page] = outcomes else { return Err(unexpected_outcome()) };
+            let (count, last) = extent(page).ok_or_else(unexpected_outcome)?;
             let goes_on = last.filter(|_| count as u64 >= self.limit);
             let cursor =
-                goes_on.map_or(0, |name| self.hub.cursors.borrow_mut().give(&self.key, name));
+                goes_on.map_or(0, |name| self.hub.cursors.borrow_mut().issue(&self.key, name));
             writer.array(2);
             writer.bulk(cursor.to_string().as_bytes());
             self.write(page, writer);
             Ok(())
         });
-        Next::Ask(asked, then)
+        Next::Run(operations, then)
     }
 
     /// Searches for the element of a cursor that is not cached.
     fn look_for(self, cursor: u64, after: Option<Vec<u8>>) -> Next {
-        let asked = self.ask(after, PAGE_COUNT_MAX);
-        let then = Then::go(move |outcomes, _| {
-            let [page] = outcomes else { return Err(misfit()) };
+        let operations = self.ask(after, PAGE_COUNT_MAX);
+        let then = Then::next(move |outcomes, _| {
+            let [page] = outcomes else { return Err(unexpected_outcome()) };
             let found = names(page).find(|name| cursor_of(&self.key, name) == cursor);
             let found = found.map(<[u8]>::to_vec);
-            let (count, last) = extent(page).ok_or_else(misfit)?;
+            let (count, last) = extent(page).ok_or_else(unexpected_outcome)?;
             let last = last.map(<[u8]>::to_vec);
             Ok(match (found, last) {
                 (Some(name), _) => self.page(Some(name)),
@@ -127,7 +127,7 @@ impl Walk {
                 _ => self.page(None),
             })
         });
-        Next::Ask(asked, then)
+        Next::Run(operations, then)
     }
 
     fn fits(&self, name: &[u8]) -> bool {

@@ -2,12 +2,12 @@
 
 use resp::{Aggregate, Writer};
 
-use crate::args::is_word;
+use crate::args::is_keyword;
 use crate::command::{ANYTIME, Category, Command, Group};
 use crate::keyspec::{Keys, Legacy, Span, legacy};
 use crate::refusal::Refusal;
 use crate::reply::integer;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::{Step, glob, table};
 
 const fn row(
@@ -63,22 +63,22 @@ pub(crate) const COMMANDS: &[Command] =
             help_row(Group::Server, "command").categories(&[Category::Connection]),
         ])];
 
-fn info_all(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.array(table::commands().len());
-    table::commands().iter().for_each(|command| write_details(command, turn.writer));
+fn info_all(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.writer.array(table::commands().len());
+    table::commands().iter().for_each(|command| write_details(command, request.writer));
     Ok(Step::Reply)
 }
 
-fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let names = turn.command_names()?;
+fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let names = request.command_names()?;
     if names.is_empty() {
-        return info_all(turn);
+        return info_all(request);
     }
-    turn.writer.array(names.len());
+    request.writer.array(names.len());
     for name in names {
         match table::by_full_name(name) {
-            Some(command) => write_details(command, turn.writer),
-            None => turn.writer.null(),
+            Some(command) => write_details(command, request.writer),
+            None => request.writer.null(),
         }
     }
     Ok(Step::Reply)
@@ -125,7 +125,7 @@ fn write_key_specification(keys: &Keys, writer: &mut Writer<'_>) {
     writer.bulk(b"begin_search");
     if keys.span == Span::Streams {
         write_search_for_word("streams", integer(keys.first), writer);
-    } else if let Span::Behind(word) = keys.span {
+    } else if let Span::AfterKeyword(word) = keys.span {
         write_search_for_word(word, integer(keys.first) - 1, writer);
     } else {
         write_search("index", &[("index", integer(keys.first))], writer);
@@ -134,7 +134,7 @@ fn write_key_specification(keys: &Keys, writer: &mut Writer<'_>) {
     // Redis counts the last key of a specification from the first one, not from the name.
     let range = |last| [("lastkey", last), ("keystep", integer(keys.step())), ("limit", 0)];
     match keys.span {
-        Span::One | Span::Behind(_) => write_search("range", &range(0), writer),
+        Span::One | Span::AfterKeyword(_) => write_search("range", &range(0), writer),
         Span::Rest { .. } => write_search("range", &range(-1), writer),
         Span::AllButLast => write_search("range", &range(-2), writer),
         Span::Streams => {
@@ -171,19 +171,19 @@ fn write_search(kind: &str, fields: &[(&str, i64)], writer: &mut Writer<'_>) {
     }
 }
 
-fn count(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.integer(integer(table::commands().len()));
+fn count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.writer.integer(integer(table::commands().len()));
     Ok(Step::Reply)
 }
 
-fn docs(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let names = turn.command_names()?;
-    let asked: Vec<_> = match names {
+fn docs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let names = request.command_names()?;
+    let commands: Vec<_> = match names {
         [] => table::commands().to_vec(),
         names => names.iter().filter_map(|name| table::by_full_name(name)).collect(),
     };
-    turn.writer.map(asked.len());
-    asked.iter().for_each(|command| write_document(command, turn.writer));
+    request.writer.map(commands.len());
+    commands.iter().for_each(|command| write_document(command, request.writer));
     Ok(Step::Reply)
 }
 
@@ -209,19 +209,19 @@ fn write_document_alone(command: &Command, count: usize, writer: &mut Writer<'_>
     }
 }
 
-fn list(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, words @ ..] = turn.args else {
+fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, words @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let filter = Filter::parse(words)?;
-    let deferred = turn.writer.defer(Aggregate::Array);
+    let deferred = request.writer.defer(Aggregate::Array);
     let mut count = 0;
     let all = table::commands().iter().flat_map(|one| std::iter::once(*one).chain(one.subcommands));
     for command in all.filter(|command| filter.takes(command)) {
-        turn.writer.bulk(command.full_name().as_bytes());
+        request.writer.bulk(command.full_name().as_bytes());
         count += 1;
     }
-    turn.writer.finish(deferred, count);
+    request.writer.finish(deferred, count);
     Ok(Step::Reply)
 }
 
@@ -239,13 +239,13 @@ impl<'a> Filter<'a> {
         let [filter_by, kind, value] = words else {
             return if words.is_empty() { Ok(Self::All) } else { Err(Refusal::Syntax) };
         };
-        if !is_word(filter_by, "filterby") {
+        if !is_keyword(filter_by, "filterby") {
             return Err(Refusal::Syntax);
         }
         match () {
-            () if is_word(kind, "module") => Ok(Self::Module),
-            () if is_word(kind, "aclcat") => Ok(Self::Category(value)),
-            () if is_word(kind, "pattern") => Ok(Self::Pattern(value)),
+            () if is_keyword(kind, "module") => Ok(Self::Module),
+            () if is_keyword(kind, "aclcat") => Ok(Self::Category(value)),
+            () if is_keyword(kind, "pattern") => Ok(Self::Pattern(value)),
             () => Err(Refusal::Syntax),
         }
     }
@@ -255,28 +255,28 @@ impl<'a> Filter<'a> {
             Self::All => true,
             Self::Module => false,
             Self::Category(wanted) => {
-                command.all_categories().iter().any(|category| is_word(wanted, category.name()))
+                command.all_categories().iter().any(|category| is_keyword(wanted, category.name()))
             }
             Self::Pattern(pattern) => glob::matches(pattern, command.full_name().as_bytes()),
         }
     }
 }
 
-fn get_keys(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let keys = keys_asked(turn)?;
-    turn.writer.array(keys.len());
-    keys.iter().for_each(|(key, _)| turn.writer.bulk(key));
+fn get_keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let keys = keys_asked(request)?;
+    request.writer.array(keys.len());
+    keys.iter().for_each(|(key, _)| request.writer.bulk(key));
     Ok(Step::Reply)
 }
 
-fn get_keys_and_flags(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let keys = keys_asked(turn)?;
-    turn.writer.array(keys.len());
+fn get_keys_and_flags(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let keys = keys_asked(request)?;
+    request.writer.array(keys.len());
     for (key, flags) in keys {
-        turn.writer.array(2);
-        turn.writer.bulk(key);
-        turn.writer.set(flags.len());
-        flags.iter().for_each(|flag| turn.writer.simple(flag));
+        request.writer.array(2);
+        request.writer.bulk(key);
+        request.writer.set(flags.len());
+        flags.iter().for_each(|flag| request.writer.simple(flag));
     }
     Ok(Step::Reply)
 }
@@ -285,8 +285,8 @@ fn get_keys_and_flags(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 type Access<'t> = (&'t [u8], &'static [&'static str]);
 
 /// The keys of the command given to `COMMAND GETKEYS`.
-fn keys_asked<'t>(turn: &Turn<'t, '_>) -> Result<Vec<Access<'t>>, Refusal> {
-    let args = turn.args.get(2..).unwrap_or_default();
+fn keys_asked<'t>(request: &Request<'t, '_>) -> Result<Vec<Access<'t>>, Refusal> {
+    let args = request.args.get(2..).unwrap_or_default();
     let command = table::find(args).map_err(|_| Refusal::text("ERR Invalid command specified"))?;
     if command.key_specs().next().is_none() {
         return Err(Refusal::text("ERR The command has no key arguments"));
@@ -302,15 +302,15 @@ fn keys_asked<'t>(turn: &Turn<'t, '_>) -> Result<Vec<Access<'t>>, Refusal> {
     Ok(keys)
 }
 
-fn help(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let container = turn.command.container.expect("the row of HELP lies within a container");
+fn help(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let container = request.command.container.expect("the row of HELP lies within a container");
     let subcommands = table::command(container.as_bytes()).map_or(&[][..], |all| all.subcommands);
     let name = container.to_ascii_uppercase();
-    turn.writer.array(1 + 2 * subcommands.len());
-    turn.writer.simple(format!("{name} <subcommand> [<arg> ...]. Subcommands are:"));
+    request.writer.array(1 + 2 * subcommands.len());
+    request.writer.simple(format!("{name} <subcommand> [<arg> ...]. Subcommands are:"));
     for subcommand in subcommands {
-        turn.writer.simple(subcommand.name.to_ascii_uppercase());
-        turn.writer.simple(format!("    {}", subcommand.summary));
+        request.writer.simple(subcommand.name.to_ascii_uppercase());
+        request.writer.simple(format!("    {}", subcommand.summary));
     }
     Ok(Step::Reply)
 }

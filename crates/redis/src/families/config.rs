@@ -2,12 +2,12 @@
 
 use api::KEYSPACE_COUNT;
 
-use crate::args::is_word;
+use crate::args::is_keyword;
 use crate::command::{ADMIN, Command, Group};
 use crate::families::command_info::help_row;
 use crate::hub::{SetError, Settings};
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::{Step, glob};
 
 const fn row(
@@ -37,13 +37,13 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
     help_row(Group::Server, "config"),
 ])];
 
-fn get(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, patterns @ ..] = turn.args else {
+fn get(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, patterns @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let port = turn.view.node(turn.view.me).map_or(0, |node| node.port);
+    let port = request.view.node(request.view.me).map_or(0, |node| node.port);
     let shown = |name: &'static str| patterns.iter().find_map(|pattern| show(name, pattern));
-    let settings = turn.session.hub.settings.borrow();
+    let settings = request.session.hub.settings.borrow();
     let value = |name: &'static str| match name {
         "databases" => KEYSPACE_COUNT.to_string(),
         "port" => port.to_string(),
@@ -51,28 +51,28 @@ fn get(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     };
     let found: Vec<_> =
         Settings::names().filter_map(|name| Some((shown(name)?, value(name)))).collect();
-    turn.writer.map(found.len());
+    request.writer.map(found.len());
     for (name, value) in found {
-        turn.writer.bulk(name);
-        turn.writer.bulk(value.as_bytes());
+        request.writer.bulk(name);
+        request.writer.bulk(value.as_bytes());
     }
     Ok(Step::Reply)
 }
 
 /// Matches a parameter against a name or pattern. An exact name is returned as the client typed it.
-fn show<'a>(name: &'static str, asked: &'a [u8]) -> Option<&'a [u8]> {
-    if !asked.iter().any(|byte| b"*?[".contains(byte)) {
-        return is_word(asked, name).then_some(asked);
+fn show<'a>(name: &'static str, pattern: &'a [u8]) -> Option<&'a [u8]> {
+    if !pattern.iter().any(|byte| b"*?[".contains(byte)) {
+        return is_keyword(pattern, name).then_some(pattern);
     }
-    glob::matches(asked, name.as_bytes()).then_some(name.as_bytes())
+    glob::matches(pattern, name.as_bytes()).then_some(name.as_bytes())
 }
 
 /// Sets all or nothing.
-fn set(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, words @ ..] = turn.args else {
+fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let (pairs, []) = words.as_chunks::<2>() else {
+    let (pairs, []) = args.as_chunks::<2>() else {
         return Err(Refusal::Arity);
     };
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -99,19 +99,19 @@ fn set(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if let Some(refusal) = refused {
         return Err(refusal);
     }
-    let mut settings = turn.session.hub.settings.borrow_mut();
+    let mut settings = request.session.hub.settings.borrow_mut();
     checked.into_iter().for_each(|one| settings.keep(one));
     drop(settings);
-    turn.session.hub.follow_settings();
-    turn.ok()
+    request.session.hub.refresh_settings();
+    request.ok()
 }
 
-fn reset_statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.hub.reset_statistics();
-    turn.ok()
+fn reset_statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.hub.reset_statistics();
+    request.ok()
 }
 
 /// There is no file in Redis's format; Starling's own configuration is not written by clients.
-fn rewrite(_: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn rewrite(_: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     Err(Refusal::text("ERR The server is running without a config file"))
 }

@@ -6,11 +6,11 @@
 use api::KEYSPACE_COUNT;
 use resp::Protocol;
 
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{ANYTIME_FAST, Command, Flag, Group};
 use crate::families::client::check_name;
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::session::Database;
 use crate::session::login::{Greeting, Login, WRONG};
 use crate::users::DEFAULT_USER;
@@ -43,44 +43,44 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("reset", 1, "6.2.0", "Reset the connection").flags(HANDSHAKE).run(reset),
 ];
 
-fn ping(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn ping(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     // In RESP2, a subscribed client gets the reply in the shape of a message.
-    if turn.session.is_listening_only() {
-        let [_, text @ ..] = turn.args else { return Err(Refusal::Arity) };
-        turn.writer.array(2);
-        turn.writer.bulk(b"pong");
-        turn.writer.bulk(text.first().copied().unwrap_or_default());
+    if request.session.is_in_subscriber_mode() {
+        let [_, text @ ..] = request.args else { return Err(Refusal::Arity) };
+        request.writer.array(2);
+        request.writer.bulk(b"pong");
+        request.writer.bulk(text.first().copied().unwrap_or_default());
         return Ok(Step::Reply);
     }
-    match turn.args {
-        [_] => turn.writer.simple("PONG"),
-        [_, text] => turn.writer.bulk(text),
+    match request.args {
+        [_] => request.writer.simple("PONG"),
+        [_, text] => request.writer.bulk(text),
         _ => return Err(Refusal::Arity),
     }
     Ok(Step::Reply)
 }
 
-fn echo(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let text = turn.only()?;
-    turn.writer.bulk(text);
+fn echo(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let text = request.only_arg()?;
+    request.writer.bulk(text);
     Ok(Step::Reply)
 }
 
-fn hello(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let wish = Hello::parse(turn.args.get(1..).unwrap_or_default())?;
-    if let Some(name) = wish.name {
+fn hello(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let hello = Hello::parse(request.args.get(1..).unwrap_or_default())?;
+    if let Some(name) = hello.name {
         check_name(name)?;
     }
-    let rest = Greeting { protocol: wish.protocol, name: wish.name.map(<[u8]>::to_vec) };
-    match wish.credentials {
-        Some((user, password)) => log_in(turn, user, password, Some(rest)),
-        None if turn.session.user().is_none() => Err(Refusal::text(
+    let rest = Greeting { protocol: hello.protocol, name: hello.name.map(<[u8]>::to_vec) };
+    match hello.credentials {
+        Some((user, password)) => log_in(request, user, password, Some(rest)),
+        None if request.session.user().is_none() => Err(Refusal::text(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
              HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and \
              select the RESP protocol version at the same time",
         )),
         None => {
-            rest.carry_out(turn.session, turn.writer);
+            rest.execute(request.session, request.writer);
             Ok(Step::Reply)
         }
     }
@@ -88,7 +88,7 @@ fn hello(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 
 /// Starts a login; the driver verifies the password if one is needed.
 fn log_in(
-    turn: &mut Turn<'_, '_>,
+    request: &mut Request<'_, '_>,
     user: &[u8],
     password: &[u8],
     greeting: Option<Greeting>,
@@ -96,16 +96,16 @@ fn log_in(
     // A name that is not UTF-8 matches no user.
     let user = String::from_utf8_lossy(user).into_owned();
     let login = Login { user: user.clone(), greeting };
-    let users = turn.session.guard.users();
+    let users = request.session.guard.users();
     if users.get(&user).is_some_and(|user| user.needs_no_password()) {
-        login.accept(turn.session, turn.writer);
+        login.accept(request.session, request.writer);
         return Ok(Step::Reply);
     }
     if users.iter().all(|(_, user)| user.passwords().is_empty()) {
         return Err(WRONG);
     }
     // Unknown names take as long as known ones, so timing reveals nothing.
-    turn.session.login = Some(login);
+    request.session.login = Some(login);
     Ok(Step::Ask(Question::Login { user, password: Secret::new(password) }))
 }
 
@@ -126,11 +126,11 @@ impl<'a> Hello<'a> {
         hello.protocol = Some(parse_protocol(version)?);
         while let [word, rest @ ..] = words {
             words = match rest {
-                [user, password, rest @ ..] if is_word(word, "auth") => {
+                [user, password, rest @ ..] if is_keyword(word, "auth") => {
                     hello.credentials = Some((user, password));
                     rest
                 }
-                [name, rest @ ..] if is_word(word, "setname") => {
+                [name, rest @ ..] if is_keyword(word, "setname") => {
                     hello.name = Some(name);
                     rest
                 }
@@ -150,41 +150,41 @@ fn parse_protocol(text: &[u8]) -> Result<Protocol, Refusal> {
     }
 }
 
-fn auth(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    match turn.args {
+fn auth(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    match request.args {
         [_, password] => {
-            let users = turn.session.guard.users();
+            let users = request.session.guard.users();
             if users.get(DEFAULT_USER).is_some_and(|user| user.needs_no_password()) {
                 return Err(Refusal::text(
                     "ERR AUTH <password> called without any password configured for the default \
                      user. Are you sure your configuration is correct?",
                 ));
             }
-            log_in(turn, DEFAULT_USER.as_bytes(), password, None)
+            log_in(request, DEFAULT_USER.as_bytes(), password, None)
         }
-        [_, user, password] => log_in(turn, user, password, None),
+        [_, user, password] => log_in(request, user, password, None),
         _ => Err(Refusal::Syntax),
     }
 }
 
-fn select(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let number = i32::try_from(parse_integer(turn.only()?)?).map_err(|_| {
+fn select(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let number = i32::try_from(parse_integer(request.only_arg()?)?).map_err(|_| {
         Refusal::text("ERR value is out of range, value must between -2147483648 and 2147483647")
     })?;
     let index = u32::try_from(number).ok().filter(|index| *index < KEYSPACE_COUNT);
     let index = index.ok_or(Refusal::text("ERR DB index is out of range"))?;
-    turn.session.database = Database(index);
-    turn.ok()
+    request.session.database = Database(index);
+    request.ok()
 }
 
-fn quit(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.ok();
+fn quit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.writer.ok();
     Ok(Step::Close)
 }
 
-fn reset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.reset();
-    turn.writer.set_protocol(turn.session.protocol);
-    turn.writer.simple("RESET");
+fn reset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.reset();
+    request.writer.set_protocol(request.session.protocol);
+    request.writer.simple("RESET");
     Ok(Step::Reply)
 }

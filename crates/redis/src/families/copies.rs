@@ -8,16 +8,16 @@ use api::{Batch, KEYSPACE_COUNT, Operation, Outcome};
 
 use super::keys::row;
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, GROW, WRITE, WRITE_FAST};
-use crate::continuation::{Next, Then, misfit};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::write_failure;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::session::Database;
 use crate::slot::shard_of;
-use crate::whole_value::{Held, Spot};
+use crate::whole_value::{KeyRef, StoredValue};
 
 /// The limit on attempts when concurrent writes change the source.
 const TRIES_MAX: u32 = 8;
@@ -46,7 +46,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 /// The reply of the command.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Told {
+enum ReplyKind {
     /// `OK`, or an error if the source is missing.
     Ok,
     /// 1 or 0.
@@ -58,8 +58,8 @@ enum Told {
 /// Whether the source is deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
-    Stays,
-    Goes,
+    Kept,
+    Deleted,
 }
 
 /// Whether an existing target is overwritten.
@@ -70,66 +70,66 @@ enum Target {
 }
 
 /// A copy or rename in progress.
-struct Way {
-    from: Spot,
-    to: Spot,
+struct Transfer {
+    from: KeyRef,
+    to: KeyRef,
     source: Source,
     target: Target,
-    told: Told,
+    reply_kind: ReplyKind,
     shard_count: u16,
     tries: u32,
 }
 
-fn copy(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, from, to, words @ ..] = turn.args else {
+fn copy(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, from, to, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let mut words = words;
-    let (mut database, mut target) = (turn.session.database, Target::Kept);
-    while let [word, rest @ ..] = words {
-        words = match rest {
-            [number, rest @ ..] if is_word(word, "db") => {
+    let mut args = args;
+    let (mut database, mut target) = (request.session.database, Target::Kept);
+    while let [word, rest @ ..] = args {
+        args = match rest {
+            [number, rest @ ..] if is_keyword(word, "db") => {
                 database = parse_database(number)?;
                 rest
             }
-            rest if is_word(word, "replace") => {
+            rest if is_keyword(word, "replace") => {
                 target = Target::Replaced;
                 rest
             }
             _ => return Err(Refusal::Syntax),
         };
     }
-    if from == to && database == turn.session.database {
+    if from == to && database == request.session.database {
         return Err(Refusal::text("ERR source and destination objects are the same"));
     }
-    start(turn, from, (database, to), (Source::Stays, target, Told::Count))
+    start(request, from, (database, to), (Source::Kept, target, ReplyKind::Count))
 }
 
-fn rename(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, from, to] = turn.args else {
+fn rename(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, from, to] = request.args else {
         return Err(Refusal::Arity);
     };
-    let to = (turn.session.database, *to);
-    start(turn, from, to, (Source::Goes, Target::Replaced, Told::Ok))
+    let to = (request.session.database, *to);
+    start(request, from, to, (Source::Deleted, Target::Replaced, ReplyKind::Ok))
 }
 
-fn renamenx(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, from, to] = turn.args else {
+fn renamenx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, from, to] = request.args else {
         return Err(Refusal::Arity);
     };
-    let to = (turn.session.database, *to);
-    start(turn, from, to, (Source::Goes, Target::Kept, Told::CountOfKey))
+    let to = (request.session.database, *to);
+    start(request, from, to, (Source::Deleted, Target::Kept, ReplyKind::CountOfKey))
 }
 
-fn move_key(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, number] = turn.args else {
+fn move_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, number] = request.args else {
         return Err(Refusal::Arity);
     };
     let database = parse_database(number)?;
-    if database == turn.session.database {
+    if database == request.session.database {
         return Err(Refusal::text("ERR source and destination objects are the same"));
     }
-    start(turn, key, (database, key), (Source::Goes, Target::Kept, Told::Count))
+    start(request, key, (database, key), (Source::Deleted, Target::Kept, ReplyKind::Count))
 }
 
 fn parse_database(number: &[u8]) -> Result<Database, Refusal> {
@@ -139,37 +139,39 @@ fn parse_database(number: &[u8]) -> Result<Database, Refusal> {
 }
 
 fn start(
-    turn: &Turn<'_, '_>,
+    request: &Request<'_, '_>,
     from: &[u8],
     (database, to): (Database, &[u8]),
-    (source, target, told): (Source, Target, Told),
+    (source, target, reply_kind): (Source, Target, ReplyKind),
 ) -> Result<Step, Refusal> {
-    let from = Spot { keyspace: turn.session.database.keyspace(), key: from.to_vec() };
-    let to = Spot { keyspace: database.keyspace(), key: to.to_vec() };
-    let shard_count = turn.view.shard_count;
-    turn.go_on(Way { from, to, source, target, told, shard_count, tries: 0 }.look()?)
+    let from = KeyRef { keyspace: request.session.database.keyspace(), key: from.to_vec() };
+    let to = KeyRef { keyspace: database.keyspace(), key: to.to_vec() };
+    let shard_count = request.view.shard_count;
+    request.start(
+        Transfer { from, to, source, target, reply_kind, shard_count, tries: 0 }.read_source()?,
+    )
 }
 
-impl Way {
+impl Transfer {
     /// Reads the source.
-    fn look(mut self) -> Result<Next, Refusal> {
+    fn read_source(mut self) -> Result<Next, Refusal> {
         self.tries += 1;
         if self.tries > TRIES_MAX {
             return Err(Refusal::text("BUSY others keep writing to the key; try again"));
         }
-        let asked = vec![(self.from.key.clone(), self.from.look())];
-        let then = Then::go(move |outcomes, writer| {
-            let [outcome] = outcomes else { return Err(misfit()) };
-            match Held::read(outcome) {
+        let operations = vec![(self.from.key.clone(), self.from.read_all())];
+        let then = Then::next(move |outcomes, writer| {
+            let [outcome] = outcomes else { return Err(unexpected_outcome()) };
+            match StoredValue::read(outcome) {
                 Ok(None) => {
-                    if self.told != Told::Count {
+                    if self.reply_kind != ReplyKind::Count {
                         return Err(Refusal::text("ERR no such key"));
                     }
                     writer.integer(0);
                     Ok(Next::Answered)
                 }
                 Ok(Some(_)) if self.from == self.to => {
-                    self.tell(false, writer);
+                    self.write_reply(false, writer);
                     Ok(Next::Answered)
                 }
                 Ok(Some(held)) => Ok(self.write(held)),
@@ -179,87 +181,90 @@ impl Way {
                 }
             }
         });
-        Ok(Next::Ask(asked, then))
+        Ok(Next::Run(operations, then))
     }
 
     /// Writes the target, and removes the source with it where one batch can do both.
-    fn write(self, held: Held) -> Next {
+    fn write(self, held: StoredValue) -> Next {
         let is_kept = self.target == Target::Kept;
         let mut checks: Vec<_> = is_kept.then(|| self.to.check(0)).into_iter().collect();
         let mut parts = self.to.write(held.content, held.expiry);
-        let goes = self.source == Source::Goes;
+        let deletes_source = self.source == Source::Deleted;
         // A batch continues after a failed part, and a write to a long key may fail.
         let is_short = self.to.key.len() <= api::SHORT_KEY_SIZE_MAX;
-        let is_together = goes && is_short && self.shard(&self.from) == self.shard(&self.to);
+        let is_together =
+            deletes_source && is_short && self.shard(&self.from) == self.shard(&self.to);
         if is_together {
             checks.push(self.from.check(held.version));
             parts.push(self.from.part(Operation::Delete));
         }
-        let asked =
+        let operations =
             (self.to.key.clone(), Operation::Batch(Batch { checks, parts, idempotency_key: None }));
-        let then = Then::go(move |outcomes, writer| match outcomes {
-            [Outcome::Nothing] if is_kept && is_together => self.look_at_target(),
+        let then = Then::next(move |outcomes, writer| match outcomes {
+            [Outcome::Nothing] if is_kept && is_together => self.read_target(),
             [Outcome::Nothing] if is_kept => {
-                self.tell(false, writer);
+                self.write_reply(false, writer);
                 Ok(Next::Answered)
             }
-            [Outcome::Nothing] => self.look(),
+            [Outcome::Nothing] => self.read_source(),
             [Outcome::Batch(done)] => {
                 if let Some(error) = first_failure(done) {
                     write_failure(error, writer);
-                } else if goes && !is_together {
+                } else if deletes_source && !is_together {
                     return Ok(self.remove(held.version));
                 } else {
-                    self.tell(true, writer);
+                    self.write_reply(true, writer);
                 }
                 Ok(Next::Answered)
             }
-            _ => Err(misfit()),
+            _ => Err(unexpected_outcome()),
         });
-        Next::Ask(vec![asked], then)
+        Next::Run(vec![operations], then)
     }
 
     /// Finds out whether the check on the source or on the target failed.
-    fn look_at_target(self) -> Result<Next, Refusal> {
-        let asked = Batch::of(vec![self.to.part(Operation::Exists)]);
-        let asked = vec![(self.to.key.clone(), Operation::Batch(asked))];
-        let then = Then::go(move |outcomes, writer| match outcomes {
-            [Outcome::Batch(found)] if found.as_slice() == [Outcome::Integer(0)] => self.look(),
+    fn read_target(self) -> Result<Next, Refusal> {
+        let operations = Batch::of(vec![self.to.part(Operation::Exists)]);
+        let operations = vec![(self.to.key.clone(), Operation::Batch(operations))];
+        let then = Then::next(move |outcomes, writer| match outcomes {
+            [Outcome::Batch(found)] if found.as_slice() == [Outcome::Integer(0)] => {
+                self.read_source()
+            }
             _ => {
-                self.tell(false, writer);
+                self.write_reply(false, writer);
                 Ok(Next::Answered)
             }
         });
-        Ok(Next::Ask(asked, then))
+        Ok(Next::Run(operations, then))
     }
 
     /// Deletes the source in a separate batch, if it is unchanged.
     fn remove(self, version: i64) -> Next {
         let (checks, parts) =
             (vec![self.from.check(version)], vec![self.from.part(Operation::Delete)]);
-        let asked = (
+        let operations = (
             self.from.key.clone(),
             Operation::Batch(Batch { checks, parts, idempotency_key: None }),
         );
-        let then = Then::go(move |outcomes, writer| match outcomes {
+        let then = Then::next(move |outcomes, writer| match outcomes {
             // This command wrote the target, so the retry may overwrite it.
-            [Outcome::Nothing] => Self { target: Target::Replaced, ..self }.look(),
+            [Outcome::Nothing] => Self { target: Target::Replaced, ..self }.read_source(),
             _ => {
-                self.tell(true, writer);
+                self.write_reply(true, writer);
                 Ok(Next::Answered)
             }
         });
-        Next::Ask(vec![asked], then)
+        Next::Run(vec![operations], then)
     }
 
-    fn shard(&self, spot: &Spot) -> u16 {
-        shard_of(&spot.key, self.shard_count)
+    fn shard(&self, key_ref: &KeyRef) -> u16 {
+        shard_of(&key_ref.key, self.shard_count)
     }
 
-    fn tell(&self, is_done: bool, writer: &mut resp::Writer<'_>) {
-        match self.told {
-            Told::Ok => writer.ok(),
-            Told::Count | Told::CountOfKey => writer.integer(i64::from(is_done)),
+    fn write_reply(&self, is_done: bool, writer: &mut resp::Writer<'_>) {
+        match self.reply_kind {
+            ReplyKind::Ok => writer.ok(),
+            ReplyKind::Count | ReplyKind::CountOfKey => writer.integer(i64::from(is_done)),
         }
     }
 }

@@ -6,16 +6,16 @@
 use causality::{Instant, Millis};
 use resp::{Aggregate, Writer};
 
-use crate::args::{is_word, parse_float};
+use crate::args::{is_keyword, parse_float};
 use crate::command::{ADMIN, Command, Group};
-use crate::continuation::{Next, Then, Wait, misfit};
+use crate::continuation::{Next, Then, Wait, unexpected_outcome};
 use crate::families::blocking::millis_of;
 use crate::families::objects::encoding_of;
 use crate::hub::command_stats;
 use crate::refusal::Refusal;
 use crate::reply::write_failure;
-use crate::request::Turn;
-use crate::whole_value::{Content, Held, Spot};
+use crate::request::Request;
+use crate::whole_value::{KeyRef, StoredValue, WholeValue};
 use crate::{Step, dump};
 
 const SLEEP_SECONDS_MAX: f64 = 3600.0;
@@ -29,43 +29,50 @@ pub(crate) const COMMANDS: &[Command] =
 const WITHOUT_EFFECT: [&str; 6] =
     ["set-active-expire", "quicklist-packed-threshold", "jmap", "pause-cron", "reload", "loadaof"];
 
-fn debug(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, word, rest @ ..] = turn.args else {
+fn debug(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, word, rest @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     match rest {
-        _ if WITHOUT_EFFECT.iter().any(|one| is_word(word, one)) => turn.ok(),
-        [key] if is_word(word, "object") => object(turn, key),
-        [seconds] if is_word(word, "sleep") => sleep(turn, seconds),
-        keys @ [_, ..] if is_word(word, "digest-value") => digests(turn, keys),
-        [kind] if is_word(word, "protocol") => protocol(turn, kind),
-        _ => Err(turn.subcommand_syntax()),
+        _ if WITHOUT_EFFECT.iter().any(|one| is_keyword(word, one)) => request.ok(),
+        [key] if is_keyword(word, "object") => object(request, key),
+        [seconds] if is_keyword(word, "sleep") => sleep(request, seconds),
+        keys @ [_, ..] if is_keyword(word, "digest-value") => digests(request, keys),
+        [kind] if is_keyword(word, "protocol") => protocol(request, kind),
+        _ => Err(request.subcommand_syntax()),
     }
 }
 
 /// Blocks only this connection, whereas Redis blocks the whole server.
-fn sleep(turn: &Turn<'_, '_>, seconds: &[u8]) -> Result<Step, Refusal> {
+fn sleep(request: &Request<'_, '_>, seconds: &[u8]) -> Result<Step, Refusal> {
     let seconds = parse_float(seconds).unwrap_or(0.0).clamp(0.0, SLEEP_SECONDS_MAX);
     let millis = millis_of(seconds).unwrap_or(0);
-    let until = turn.now.instant.plus(millis);
+    let until = request.now.instant.plus(millis);
     // Blocked time is not measured, so the slow log entry is added here.
-    let (hub, shown) = (&turn.session.hub, command_stats::shown(turn.args));
-    hub.note_slow(&turn.session.facts, millis.saturating_mul(1000), turn.now.date, shown);
-    turn.go_on(rest(turn.now.time, until))
+    let (hub, shown) = (&request.session.hub, command_stats::shown(request.args));
+    hub.log_if_slow(&request.session.info, millis.saturating_mul(1000), request.now.date, shown);
+    request.start(rest(request.now.time, until))
 }
 
 fn rest(since: Millis, until: Instant) -> Next {
-    let over = Box::new(|writer: &mut Writer<'_>| writer.ok());
-    let again = Box::new(move || rest(since, until));
-    Next::Wait(Wait { keys: Vec::new(), since, until: Some(until), again, over, spread: None })
+    let on_timeout = Box::new(|writer: &mut Writer<'_>| writer.ok());
+    let retry = Box::new(move || rest(since, until));
+    Next::Wait(Wait {
+        keys: Vec::new(),
+        since,
+        until: Some(until),
+        retry,
+        on_timeout,
+        spread: None,
+    })
 }
 
-fn object(turn: &Turn<'_, '_>, key: &[u8]) -> Result<Step, Refusal> {
-    let spot = Spot { keyspace: turn.session.database.keyspace(), key: key.to_vec() };
-    let hub = std::rc::Rc::clone(&turn.session.hub);
+fn object(request: &Request<'_, '_>, key: &[u8]) -> Result<Step, Refusal> {
+    let key_ref = KeyRef { keyspace: request.session.database.keyspace(), key: key.to_vec() };
+    let hub = std::rc::Rc::clone(&request.session.hub);
     let then = Then::write(move |outcomes, writer| {
-        let [outcome] = outcomes else { return Err(misfit()) };
-        match Held::read(outcome) {
+        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
+        match StoredValue::read(outcome) {
             Ok(None) => return Err(Refusal::text("ERR no such key")),
             Ok(Some(held)) => {
                 let (size, encoding) =
@@ -80,16 +87,16 @@ fn object(turn: &Turn<'_, '_>, key: &[u8]) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    turn.ask(vec![(spot.key.clone(), spot.look())], then)
+    request.run_round(vec![(key_ref.key.clone(), key_ref.read_all())], then)
 }
 
 /// Replies with a digest of each key's value; zeros for a missing key.
-fn digests(turn: &Turn<'_, '_>, keys: &[&[u8]]) -> Result<Step, Refusal> {
-    let keyspace = turn.session.database.keyspace();
-    let spots = keys.iter().map(|key| Spot { keyspace, key: key.to_vec() });
-    let asked = spots.map(|spot| (spot.key.clone(), spot.look())).collect();
+fn digests(request: &Request<'_, '_>, keys: &[&[u8]]) -> Result<Step, Refusal> {
+    let keyspace = request.session.database.keyspace();
+    let key_refs = keys.iter().map(|key| KeyRef { keyspace, key: key.to_vec() });
+    let operations = key_refs.map(|key_ref| (key_ref.key.clone(), key_ref.read_all())).collect();
     let then = Then::write(|outcomes, writer| {
-        let held: Result<Vec<_>, _> = outcomes.iter().map(Held::read).collect();
+        let held: Result<Vec<_>, _> = outcomes.iter().map(StoredValue::read).collect();
         match held {
             Ok(all) => {
                 writer.array(all.len());
@@ -101,18 +108,18 @@ fn digests(turn: &Turn<'_, '_>, keys: &[&[u8]]) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    turn.ask(asked, then)
+    request.run_round(operations, then)
 }
 
-fn digest(mut content: Content) -> String {
+fn digest(mut content: WholeValue) -> String {
     match &mut content {
-        Content::Set(members) => members.sort_unstable(),
-        Content::Map(pairs, _) => pairs.sort_unstable(),
-        Content::String(_)
-        | Content::List(_)
-        | Content::Zset(_)
-        | Content::Sketch(_)
-        | Content::Stream(_) => {}
+        WholeValue::Set(members) => members.sort_unstable(),
+        WholeValue::Map(pairs, _) => pairs.sort_unstable(),
+        WholeValue::String(_)
+        | WholeValue::List(_)
+        | WholeValue::Zset(_)
+        | WholeValue::Sketch(_)
+        | WholeValue::Stream(_) => {}
     }
     let bytes = dump::encode(&content);
     let sum = bytes.iter().rev().take(8).map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -124,8 +131,8 @@ type Write = fn(&mut Writer<'_>);
 
 /// One reply of each kind that the protocol has.
 #[expect(clippy::approx_constant, reason = "test suites compare with just this number")]
-fn protocol(turn: &mut Turn<'_, '_>, kind: &[u8]) -> Result<Step, Refusal> {
-    let writer = &mut *turn.writer;
+fn protocol(request: &mut Request<'_, '_>, kind: &[u8]) -> Result<Step, Refusal> {
+    let writer = &mut *request.writer;
     let kinds: [(&str, Write); 13] = [
         ("string", |writer| writer.bulk(b"Hello World")),
         ("integer", |writer| writer.integer(12345)),
@@ -159,7 +166,7 @@ fn protocol(turn: &mut Turn<'_, '_>, kind: &[u8]) -> Result<Step, Refusal> {
         ("false", |writer| writer.boolean(false)),
         ("bignum", |writer| writer.big_number("1234567999999999999999999999999999999")),
     ];
-    let Some((_, write)) = kinds.iter().find(|(name, _)| is_word(kind, name)) else {
+    let Some((_, write)) = kinds.iter().find(|(name, _)| is_keyword(kind, name)) else {
         return Err(Refusal::text(
             "ERR Wrong protocol type name. Please use one of the following: \
              string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false",

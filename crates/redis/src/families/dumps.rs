@@ -11,15 +11,15 @@ use api::{Batch, Outcome};
 use causality::Millis;
 
 use super::keys::row;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Category, Command, GROW, READ};
-use crate::continuation::{Then, misfit};
-use crate::expiry::TimeForm;
+use crate::continuation::{Then, unexpected_outcome};
+use crate::expiry::TimeFormat;
 use crate::families::copies::first_failure;
 use crate::refusal::Refusal;
 use crate::reply::write_failure;
-use crate::request::Turn;
-use crate::whole_value::{Content, Held, Spot};
+use crate::request::Request;
+use crate::whole_value::{KeyRef, StoredValue, WholeValue};
 use crate::{Step, dump};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -45,47 +45,47 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(restore),
 ];
 
-fn dump_key(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let spot = spot(turn, turn.only()?);
+fn dump_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let key_ref = key_ref(request, request.only_arg()?);
     let then = Then::write(|outcomes, writer| {
-        let [outcome] = outcomes else { return Err(misfit()) };
-        match Held::read(outcome) {
+        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
+        match StoredValue::read(outcome) {
             Ok(None) => writer.null(),
             Ok(Some(held)) => writer.bulk(&dump::encode(&held.content)),
             Err(error) => write_failure(&error, writer),
         }
         Ok(())
     });
-    turn.ask(vec![(spot.key.clone(), spot.look())], then)
+    request.run_round(vec![(key_ref.key.clone(), key_ref.read_all())], then)
 }
 
 /// The options of `RESTORE`.
 #[derive(Default)]
-struct Wish {
+struct RestoreOptions {
     replaces: bool,
-    is_moment: bool,
+    is_absolute: bool,
 }
 
-impl Wish {
-    fn parse(mut words: &[&[u8]]) -> Result<Self, Refusal> {
-        let mut wish = Self::default();
-        while let [word, rest @ ..] = words {
-            words = match rest {
-                rest if is_word(word, "replace") => {
-                    wish.replaces = true;
+impl RestoreOptions {
+    fn parse(mut args: &[&[u8]]) -> Result<Self, Refusal> {
+        let mut options = Self::default();
+        while let [word, rest @ ..] = args {
+            args = match rest {
+                rest if is_keyword(word, "replace") => {
+                    options.replaces = true;
                     rest
                 }
-                rest if is_word(word, "absttl") => {
-                    wish.is_moment = true;
+                rest if is_keyword(word, "absttl") => {
+                    options.is_absolute = true;
                     rest
                 }
-                [seconds, rest @ ..] if is_word(word, "idletime") => {
+                [seconds, rest @ ..] if is_keyword(word, "idletime") => {
                     if parse_integer(seconds)? < 0 {
                         return Err(Refusal::text("ERR Invalid IDLETIME value, must be >= 0"));
                     }
                     rest
                 }
-                [uses, rest @ ..] if is_word(word, "freq") => {
+                [uses, rest @ ..] if is_keyword(word, "freq") => {
                     if !(0..=255).contains(&parse_integer(uses)?) {
                         let text = "ERR Invalid FREQ value, must be >= 0 and <= 255";
                         return Err(Refusal::text(text));
@@ -95,50 +95,50 @@ impl Wish {
                 _ => return Err(Refusal::Syntax),
             };
         }
-        Ok(wish)
+        Ok(options)
     }
 }
 
-fn restore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, ttl, payload, words @ ..] = turn.args else {
+fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, ttl, payload, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let wish = Wish::parse(words)?;
+    let options = RestoreOptions::parse(args)?;
     let ttl = parse_integer(ttl)?;
     if ttl < 0 {
         return Err(Refusal::text("ERR Invalid TTL value, must be >= 0"));
     }
-    let form = if wish.is_moment { TimeForm::UNIX_MILLIS } else { TimeForm::MILLIS };
-    let expiry = (ttl > 0).then(|| form.moment(ttl, turn.now)).transpose()?;
+    let form = if options.is_absolute { TimeFormat::UNIX_MILLIS } else { TimeFormat::MILLIS };
+    let expiry = (ttl > 0).then(|| form.to_cluster_time(ttl, request.now)).transpose()?;
     let content = dump::decode(payload).map_err(|error| match error {
-        dump::Damage::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
-        dump::Damage::Content => Refusal::text("ERR Bad data format"),
+        dump::DumpError::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
+        dump::DumpError::Body => Refusal::text("ERR Bad data format"),
     })?;
-    write(turn, &spot(turn, key), (content, expiry), wish.replaces)
+    write(request, &key_ref(request, key), (content, expiry), options.replaces)
 }
 
 fn write(
-    turn: &Turn<'_, '_>,
-    spot: &Spot,
-    (content, expiry): (Content, Option<Millis>),
+    request: &Request<'_, '_>,
+    key_ref: &KeyRef,
+    (content, expiry): (WholeValue, Option<Millis>),
     replaces: bool,
 ) -> Result<Step, Refusal> {
-    let checks = if replaces { Vec::new() } else { vec![spot.check(0)] };
-    let batch = Batch { checks, parts: spot.write(content, expiry), idempotency_key: None };
-    let then = Then::go(|outcomes, writer| {
+    let checks = if replaces { Vec::new() } else { vec![key_ref.check(0)] };
+    let batch = Batch { checks, parts: key_ref.write(content, expiry), idempotency_key: None };
+    let then = Then::next(|outcomes, writer| {
         match outcomes {
             [Outcome::Nothing] => writer.error("BUSYKEY Target key name already exists."),
             [Outcome::Batch(done)] => match first_failure(done) {
                 Some(error) => write_failure(error, writer),
                 None => writer.ok(),
             },
-            _ => return Err(misfit()),
+            _ => return Err(unexpected_outcome()),
         }
         Ok(crate::continuation::Next::Answered)
     });
-    turn.ask(vec![(spot.key.clone(), api::Operation::Batch(batch))], then)
+    request.run_round(vec![(key_ref.key.clone(), api::Operation::Batch(batch))], then)
 }
 
-fn spot(turn: &Turn<'_, '_>, key: &[u8]) -> Spot {
-    Spot { keyspace: turn.session.database.keyspace(), key: key.to_vec() }
+fn key_ref(request: &Request<'_, '_>, key: &[u8]) -> KeyRef {
+    KeyRef { keyspace: request.session.database.keyspace(), key: key.to_vec() }
 }

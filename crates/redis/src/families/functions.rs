@@ -6,13 +6,16 @@ use lua::Library;
 use resp::Writer;
 
 use super::scripts::{reading_row, running_row};
-use crate::args::is_word;
-use crate::atomic::{Begun, FUNCTIONS, Manage, Named, Records, Scripts, Way, refused, send_script};
+use crate::args::is_keyword;
+use crate::atomic::{
+    FUNCTIONS, Manage, RunOptions, ScriptCommand, ScriptRef, ScriptStore, Scripts, refused,
+    send_script,
+};
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::command_info::help_row;
 use crate::refusal::Refusal;
 use crate::reply::integer;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::{Question, Step, dump, glob};
 
 const fn row(name: &'static str, arity: i32, about: &'static str) -> Command {
@@ -30,13 +33,14 @@ const fn writing_row(name: &'static str, arity: i32, about: &'static str) -> Com
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    running_row("fcall", "7.0.0", "Invoke a function").run(|turn| call(turn, false)),
-    reading_row("fcall_ro", "Invoke a read-only function").run(|turn| call(turn, true)),
+    running_row("fcall", "7.0.0", "Invoke a function").run(|request| call(request, false)),
+    reading_row("fcall_ro", "Invoke a read-only function").run(|request| call(request, true)),
     Command::new(Group::Scripting, "function", -2, "7.0.0", "A container for function commands")
         .subcommands(&[
-            writing_row("delete", 3, "Delete a function by name").run(|turn| manage(turn, delete)),
+            writing_row("delete", 3, "Delete a function by name")
+                .run(|request| manage(request, delete)),
             row("dump", 2, "Dump all functions into a serialized binary payload")
-                .run(|turn| manage(turn, dump)),
+                .run(|request| manage(request, dump)),
             writing_row("flush", -2, "Deleting all functions").run(flush),
             help_row(Group::Scripting, "function"),
             row("kill", 2, "Kill the function currently in execution.")
@@ -44,7 +48,7 @@ pub(crate) const COMMANDS: &[Command] = &[
                 .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
                 .run(|_| Ok(Step::Ask(Question::EndScript { is_function: true }))),
             row("list", -2, "List information about all the functions")
-                .run(|turn| manage(turn, list)),
+                .run(|request| manage(request, list)),
             writing_row(
                 "load",
                 -3,
@@ -52,50 +56,50 @@ pub(crate) const COMMANDS: &[Command] = &[
                         description)",
             )
             .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
-            .run(|turn| manage(turn, load)),
+            .run(|request| manage(request, load)),
             writing_row("restore", -3, "Restore all the functions on the given payload")
                 .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
-                .run(|turn| manage(turn, restore)),
+                .run(|request| manage(request, restore)),
             row("stats", 2, "Return information about the function currently running")
                 .flags(&[Flag::NoScript, Flag::AllowBusy])
                 .run(statistics),
         ]),
 ];
 
-fn call(turn: &mut Turn<'_, '_>, is_readonly: bool) -> Result<Step, Refusal> {
-    send_script(turn, Begun::Run(Way { is_readonly, by: Named::Function }))
+fn call(request: &mut Request<'_, '_>, is_readonly: bool) -> Result<Step, Refusal> {
+    send_script(request, ScriptCommand::Run(RunOptions { is_readonly, by: ScriptRef::Function }))
 }
 
-fn manage(turn: &mut Turn<'_, '_>, manage: Manage) -> Result<Step, Refusal> {
-    send_script(turn, Begun::Manage(FUNCTIONS, manage))
+fn manage(request: &mut Request<'_, '_>, manage: Manage) -> Result<Step, Refusal> {
+    send_script(request, ScriptCommand::Manage(FUNCTIONS, manage))
 }
 
 fn delete(
     scripts: &mut Scripts,
-    records: &mut Records<'_>,
-    words: &[&[u8]],
+    store: &mut ScriptStore<'_>,
+    args: &[&[u8]],
     writer: &mut Writer<'_>,
 ) -> Result<(), Refusal> {
-    let name = String::from_utf8_lossy(words[2]);
-    if !scripts.with_libraries(records)?.libraries().contains_key(&*name) {
+    let name = String::from_utf8_lossy(args[2]);
+    if !scripts.with_libraries(store)?.libraries().contains_key(&*name) {
         return Err(Refusal::text("ERR Library not found"));
     }
-    records.remove(words[2])?;
+    store.remove(args[2])?;
     writer.ok();
     Ok(())
 }
 
-fn flush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    match turn.args {
+fn flush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    match request.args {
         [_, _] => {}
-        [_, _, word] if is_word(word, "async") || is_word(word, "sync") => {}
+        [_, _, word] if is_keyword(word, "async") || is_keyword(word, "sync") => {}
         [_, _, _] => {
             return Err(Refusal::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
         }
-        _ => return Err(turn.subcommand_syntax()),
+        _ => return Err(request.subcommand_syntax()),
     }
-    manage(turn, |_, records, _, writer| {
-        records.clear()?;
+    manage(request, |_, store, _, writer| {
+        store.clear()?;
         writer.ok();
         Ok(())
     })
@@ -110,43 +114,43 @@ fn unknown(name: &str) -> Refusal {
 
 fn load(
     scripts: &mut Scripts,
-    records: &mut Records<'_>,
-    words: &[&[u8]],
+    store: &mut ScriptStore<'_>,
+    args: &[&[u8]],
     writer: &mut Writer<'_>,
 ) -> Result<(), Refusal> {
-    let [_, _, options @ .., code] = words else { return Err(Refusal::Arity) };
-    if let Some(odd) = options.iter().find(|word| !is_word(word, "replace")) {
+    let [_, _, options @ .., code] = args else { return Err(Refusal::Arity) };
+    if let Some(odd) = options.iter().find(|word| !is_keyword(word, "replace")) {
         return Err(Refusal::quoting("ERR Unknown option given: ", odd, ""));
     }
-    let interpreter = scripts.with_libraries(records)?;
-    let name = interpreter.load(code, !options.is_empty(), || records.is_late());
+    let interpreter = scripts.with_libraries(store)?;
+    let name = interpreter.load(code, !options.is_empty(), || store.is_late());
     let name = name.map_err(|problem| refused(&problem))?;
     // Forces a reload, which also drops the library if the write below fails.
-    scripts.forget_libraries();
-    records.set(name.as_bytes(), code)?;
+    scripts.invalidate_libraries();
+    store.set(name.as_bytes(), code)?;
     writer.bulk(name.as_bytes());
     Ok(())
 }
 
 fn list(
     scripts: &mut Scripts,
-    records: &mut Records<'_>,
-    words: &[&[u8]],
+    store: &mut ScriptStore<'_>,
+    args: &[&[u8]],
     writer: &mut Writer<'_>,
 ) -> Result<(), Refusal> {
     let (mut has_code, mut pattern) = (false, None);
-    let mut options = words[2..].iter();
+    let mut options = args[2..].iter();
     while let Some(option) = options.next() {
-        if !has_code && is_word(option, "withcode") {
+        if !has_code && is_keyword(option, "withcode") {
             has_code = true;
-        } else if pattern.is_none() && is_word(option, "libraryname") {
+        } else if pattern.is_none() && is_keyword(option, "libraryname") {
             let given = options.next();
             pattern = Some(given.ok_or(Refusal::text("ERR library name argument was not given"))?);
         } else {
             return Err(Refusal::quoting("ERR Unknown argument ", option, ""));
         }
     }
-    let libraries = scripts.with_libraries(records)?.libraries();
+    let libraries = scripts.with_libraries(store)?.libraries();
     let is_wanted =
         |name: &str| pattern.is_none_or(|pattern| glob::matches(pattern, name.as_bytes()));
     let found: Vec<_> = libraries.iter().filter(|(name, _)| is_wanted(name)).collect();
@@ -186,26 +190,26 @@ fn write_library(name: &str, library: &Library, has_code: bool, writer: &mut Wri
 
 fn dump(
     scripts: &mut Scripts,
-    records: &mut Records<'_>,
+    store: &mut ScriptStore<'_>,
     _: &[&[u8]],
     writer: &mut Writer<'_>,
 ) -> Result<(), Refusal> {
-    let libraries = scripts.with_libraries(records)?.libraries().values();
+    let libraries = scripts.with_libraries(store)?.libraries().values();
     writer.bulk(&dump::encode_libraries(libraries.map(|library| &library.code[..])));
     Ok(())
 }
 
 fn restore(
     scripts: &mut Scripts,
-    records: &mut Records<'_>,
-    words: &[&[u8]],
+    store: &mut ScriptStore<'_>,
+    args: &[&[u8]],
     writer: &mut Writer<'_>,
 ) -> Result<(), Refusal> {
-    let (is_replaced, is_flushed) = match &words[3..] {
+    let (is_replaced, is_flushed) = match &args[3..] {
         [] => (false, false),
-        [policy] if is_word(policy, "append") => (false, false),
-        [policy] if is_word(policy, "replace") => (true, false),
-        [policy] if is_word(policy, "flush") => (false, true),
+        [policy] if is_keyword(policy, "append") => (false, false),
+        [policy] if is_keyword(policy, "replace") => (true, false),
+        [policy] if is_keyword(policy, "flush") => (false, true),
         [_] => {
             let text =
                 "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.";
@@ -213,36 +217,36 @@ fn restore(
         }
         _ => return Err(unknown("restore")),
     };
-    let codes = dump::decode_libraries(words[2]).map_err(|damage| match damage {
-        dump::Damage::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
-        dump::Damage::Content => Refusal::text("ERR given type is not a function"),
+    let codes = dump::decode_libraries(args[2]).map_err(|damage| match damage {
+        dump::DumpError::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
+        dump::DumpError::Body => Refusal::text("ERR given type is not a function"),
     })?;
-    let interpreter = scripts.with_libraries(records)?;
+    let interpreter = scripts.with_libraries(store)?;
     if is_flushed {
         let all: Vec<String> = interpreter.libraries().keys().cloned().collect();
         all.iter().for_each(|name| _ = interpreter.unload(name));
     }
-    let loaded = codes.iter().map(|code| interpreter.load(code, is_replaced, || records.is_late()));
+    let loaded = codes.iter().map(|code| interpreter.load(code, is_replaced, || store.is_late()));
     let loaded: Result<Vec<String>, _> = loaded.collect();
     // Forces a reload, which drops all of them if one failed to load.
-    scripts.forget_libraries();
+    scripts.invalidate_libraries();
     // Redis quotes the library name in this error for `LOAD`, but not for `RESTORE`.
     let names = loaded.map_err(|problem| refused(&problem.replace('\'', "").into()))?;
     if is_flushed {
-        records.clear()?;
+        store.clear()?;
     }
     for (name, code) in names.iter().zip(&codes) {
-        records.set(name.as_bytes(), code)?;
+        store.set(name.as_bytes(), code)?;
     }
     writer.ok();
     Ok(())
 }
 
 /// While a function blocks all clients, this node answers from its own state.
-fn statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let Some((script, since)) = turn.session.hub.busy(turn.now.instant) else {
-        return manage(turn, |scripts, records, _, writer| {
-            let libraries = scripts.with_libraries(records)?.libraries();
+fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let Some((script, since)) = request.session.hub.busy(request.now.instant) else {
+        return manage(request, |scripts, store, _, writer| {
+            let libraries = scripts.with_libraries(store)?.libraries();
             writer.map(2);
             writer.bulk(b"running_script");
             writer.null();
@@ -253,20 +257,20 @@ fn statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if !script.is_function {
         return Err(Refusal::text(crate::BUSY_SCRIPT));
     }
-    let writer = &mut *turn.writer;
+    let writer = &mut *request.writer;
     writer.map(2);
     writer.bulk(b"running_script");
     writer.map(3);
     writer.bulk(b"name");
     writer.bulk(&script.name);
     writer.bulk(b"command");
-    let words: Vec<&[u8]> = script.command.split(|byte| *byte == b' ').collect();
-    writer.array(words.len());
-    words.iter().for_each(|word| writer.bulk(word));
+    let args: Vec<&[u8]> = script.command.split(|byte| *byte == b' ').collect();
+    writer.array(args.len());
+    args.iter().for_each(|word| writer.bulk(word));
     writer.bulk(b"duration_ms");
-    let took_ms = turn.now.instant.0.saturating_sub(since.0);
+    let took_ms = request.now.instant.0.saturating_sub(since.0);
     writer.integer(i64::try_from(took_ms).unwrap_or(i64::MAX));
-    write_engines(turn.session.hub.scripts.borrow().libraries(), writer);
+    write_engines(request.session.hub.scripts.borrow().libraries(), writer);
     Ok(Step::Reply)
 }
 

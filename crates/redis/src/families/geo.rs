@@ -8,13 +8,13 @@ use api::{Comparison, Counted, Operation, Outcome, Presence, Score, ScoreRule, Z
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_word, parse_float};
+use crate::args::{is_keyword, parse_float};
 use crate::command::{Command, GROW, Group, READ};
-use crate::continuation::{Then, misfit};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
-use hash::{Cell, LATITUDE_MAX, LONGITUDE_MAX, Place, STEP_MAX};
+use crate::reply::ReplyShape;
+use crate::request::Request;
+use hash::{Cell, LATITUDE_MAX, LONGITUDE_MAX, Point, STEP_MAX};
 
 pub(crate) const fn row(
     name: &'static str,
@@ -55,7 +55,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 /// Parses and validates coordinates.
-fn parse_place(longitude: &[u8], latitude: &[u8]) -> Result<Place, Refusal> {
+fn parse_point(longitude: &[u8], latitude: &[u8]) -> Result<Point, Refusal> {
     let number =
         |text: &[u8]| parse_float(text).ok_or(Refusal::text("ERR value is not a valid float"));
     let (longitude, latitude) = (number(longitude)?, number(latitude)?);
@@ -63,16 +63,16 @@ fn parse_place(longitude: &[u8], latitude: &[u8]) -> Result<Place, Refusal> {
         let text = format!("ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}");
         return Err(Refusal::owned(text));
     }
-    Ok(Place { longitude, latitude })
+    Ok(Point { longitude, latitude })
 }
 
 /// Parses a unit into its length in meters.
 fn parse_unit(text: &[u8]) -> Result<f64, Refusal> {
     match () {
-        () if is_word(text, "m") => Ok(1.0),
-        () if is_word(text, "km") => Ok(1000.0),
-        () if is_word(text, "ft") => Ok(0.3048),
-        () if is_word(text, "mi") => Ok(1609.34),
+        () if is_keyword(text, "m") => Ok(1.0),
+        () if is_keyword(text, "km") => Ok(1000.0),
+        () if is_keyword(text, "ft") => Ok(0.3048),
+        () if is_keyword(text, "mi") => Ok(1609.34),
         () => Err(Refusal::text("ERR unsupported unit provided. please use M, KM, FT, MI")),
     }
 }
@@ -80,25 +80,25 @@ fn parse_unit(text: &[u8]) -> Result<f64, Refusal> {
 /// Converts a 52-bit geohash to a score, without loss.
 fn score_of(bits: u64) -> Result<Score, Refusal> {
     #[expect(clippy::cast_precision_loss, reason = "52 bits fit")]
-    Score::new(bits as f64).ok_or_else(misfit)
+    Score::new(bits as f64).ok_or_else(unexpected_outcome)
 }
 
-fn geoadd(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, words @ ..] = turn.args else {
+fn geoadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let (mut words, mut counted) = (words, Counted::New);
+    let (mut args, mut counted) = (args, Counted::New);
     let (mut has_nx, mut has_xx) = (false, false);
-    while let [word, rest @ ..] = words {
+    while let [word, rest @ ..] = args {
         match () {
-            () if is_word(word, "nx") => has_nx = true,
-            () if is_word(word, "xx") => has_xx = true,
-            () if is_word(word, "ch") => counted = Counted::Changed,
+            () if is_keyword(word, "nx") => has_nx = true,
+            () if is_keyword(word, "xx") => has_xx = true,
+            () if is_keyword(word, "ch") => counted = Counted::Changed,
             () => break,
         }
-        words = rest;
+        args = rest;
     }
-    let (places, []) = words.as_chunks::<3>() else {
+    let (points, []) = args.as_chunks::<3>() else {
         return Err(Refusal::Syntax);
     };
     if has_nx && has_xx {
@@ -110,53 +110,58 @@ fn geoadd(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         _ => Presence::Any,
     };
     let member = |[longitude, latitude, member]: &[&[u8]; 3]| {
-        let cell = Cell::of(parse_place(longitude, latitude)?, STEP_MAX);
+        let cell = Cell::of(parse_point(longitude, latitude)?, STEP_MAX);
         Ok((score_of(cell.bits())?, member.to_vec()))
     };
-    let members = places.iter().map(member).collect::<Result<Vec<_>, Refusal>>()?;
+    let members = points.iter().map(member).collect::<Result<Vec<_>, Refusal>>()?;
     let rule = ScoreRule { presence, comparison: Comparison::Any };
     let operation = Operation::Zset(ZsetOperation::Add { members, rule, counted });
-    turn.call(key, operation, Assembly::Integer)
+    request.call(key, operation, ReplyShape::Integer)
 }
 
 /// Reads the scores of members.
-fn ask(turn: &Turn<'_, '_>, key: &[u8], members: &[&[u8]], then: Then) -> Result<Step, Refusal> {
+fn call(
+    request: &Request<'_, '_>,
+    key: &[u8],
+    members: &[&[u8]],
+    then: Then,
+) -> Result<Step, Refusal> {
     let members = members.iter().map(|member| member.to_vec()).collect();
-    turn.call_then(key, Operation::Zset(ZsetOperation::Scores { members }), then)
+    request.call_then(key, Operation::Zset(ZsetOperation::Scores { members }), then)
 }
 
-fn places(outcomes: &[Outcome]) -> Result<Vec<Option<Place>>, Refusal> {
-    let [Outcome::Scores(scores)] = outcomes else { return Err(misfit()) };
-    let place = |score: &Option<Score>| score.map(|score| Cell::of_score(score.get()).place());
-    Ok(scores.iter().map(place).collect())
+fn points(outcomes: &[Outcome]) -> Result<Vec<Option<Point>>, Refusal> {
+    let [Outcome::Scores(scores)] = outcomes else { return Err(unexpected_outcome()) };
+    let point = |score: &Option<Score>| score.map(|score| Cell::of_score(score.get()).point());
+    Ok(scores.iter().map(point).collect())
 }
 
-fn geopos(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = turn.args else {
+fn geopos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, members @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let write = |outcomes: &[Outcome], writer: &mut Writer<'_>| {
-        let places = places(outcomes)?;
-        writer.array(places.len());
-        for place in places {
-            match place {
-                Some(place) => write_place(place, writer),
+        let points = points(outcomes)?;
+        writer.array(points.len());
+        for point in points {
+            match point {
+                Some(point) => write_point(point, writer),
                 None => writer.null_array(),
             }
         }
         Ok(())
     };
     if members.is_empty() {
-        turn.writer.array(0);
+        request.writer.array(0);
         return Ok(Step::Reply);
     }
-    ask(turn, key, members, Then::write(write))
+    call(request, key, members, Then::write(write))
 }
 
 /// Writes coordinates with up to 17 decimals, as Redis does.
-fn write_place(place: Place, writer: &mut Writer<'_>) {
+fn write_point(point: Point, writer: &mut Writer<'_>) {
     writer.array(2);
-    for value in [place.longitude, place.latitude] {
+    for value in [point.longitude, point.latitude] {
         let text = format!("{value:.17}");
         let text = text.trim_end_matches('0').trim_end_matches('.');
         match writer.protocol() {
@@ -170,14 +175,14 @@ fn write_distance(meters: f64, unit: f64, writer: &mut Writer<'_>) {
     writer.bulk(format!("{:.4}", meters / unit).as_bytes());
 }
 
-fn geodist(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (key, members, unit) = match turn.args {
+fn geodist(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (key, members, unit) = match request.args {
         [_, key, left, right] => (key, [*left, *right], 1.0),
         [_, key, left, right, unit] => (key, [*left, *right], parse_unit(unit)?),
         _ => return Err(Refusal::Syntax),
     };
     let write = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
-        match places(outcomes)?[..] {
+        match points(outcomes)?[..] {
             [Some(left), Some(right)] => {
                 write_distance(hash::distance(left, right), unit, writer);
             }
@@ -185,27 +190,27 @@ fn geodist(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     };
-    ask(turn, key, &members, Then::write(write))
+    call(request, key, &members, Then::write(write))
 }
 
-fn geohash(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = turn.args else {
+fn geohash(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, members @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let write = |outcomes: &[Outcome], writer: &mut Writer<'_>| {
-        let places = places(outcomes)?;
-        writer.array(places.len());
-        for place in places {
-            match place {
-                Some(place) => writer.bulk(&hash::text(place)),
+        let points = points(outcomes)?;
+        writer.array(points.len());
+        for point in points {
+            match point {
+                Some(point) => writer.bulk(&hash::text(point)),
                 None => writer.null(),
             }
         }
         Ok(())
     };
     if members.is_empty() {
-        turn.writer.array(0);
+        request.writer.array(0);
         return Ok(Step::Reply);
     }
-    ask(turn, key, members, Then::write(write))
+    call(request, key, members, Then::write(write))
 }

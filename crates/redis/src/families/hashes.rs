@@ -5,13 +5,13 @@ use resp::{Protocol, Writer};
 
 use crate::Step;
 use crate::args::{
-    check_doubled, distinct, is_word, pairs, parse_amount, parse_float, parse_integer,
+    check_doubled, distinct, is_keyword, pairs, parse_amount, parse_float, parse_integer,
 };
 use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE_FAST};
-use crate::continuation::{Then, misfit};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
 const fn row(
     name: &'static str,
@@ -87,88 +87,88 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(hrandfield),
 ];
 
-fn hset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    write_fields(turn, Assembly::Integer)
+fn hset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    write_fields(request, ReplyShape::Integer)
 }
 
-fn hmset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    write_fields(turn, Assembly::OkCounted)
+fn hmset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    write_fields(request, ReplyShape::OkCounted)
 }
 
-fn write_fields(turn: &Turn<'_, '_>, assembly: Assembly) -> Result<Step, Refusal> {
-    let [_, key, words @ ..] = turn.args else {
+fn write_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
+    let [_, key, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let fields = pairs(words)?.into_iter();
+    let fields = pairs(args)?.into_iter();
     let fields = fields.map(|(field, value)| (field.to_vec(), value.to_vec())).collect();
-    turn.call(key, Operation::MapSet { fields }, assembly)
+    request.call(key, Operation::MapSet { fields }, shape)
 }
 
-fn hget(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(turn, Assembly::FirstOptional)
+fn hget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    get_fields(request, ReplyShape::FirstOptional)
 }
 
-fn hmget(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(turn, Assembly::Optionals)
+fn hmget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    get_fields(request, ReplyShape::Optionals)
 }
 
-fn hexists(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(turn, Assembly::Presence)
+fn hexists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    get_fields(request, ReplyShape::Presence)
 }
 
-fn get_fields(turn: &Turn<'_, '_>, assembly: Assembly) -> Result<Step, Refusal> {
-    let [_, key, fields @ ..] = turn.args else {
+fn get_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
+    let [_, key, fields @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let fields = fields.iter().map(|field| field.to_vec()).collect();
-    turn.call(key, Operation::MapGet { fields }, assembly)
+    request.call(key, Operation::MapGet { fields }, shape)
 }
 
-fn hgetall(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::MapAll, Assembly::Pairs)
+fn hgetall(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::MapAll, ReplyShape::Pairs)
 }
 
-fn hkeys(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::MapAll, Assembly::Names)
+fn hkeys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::MapAll, ReplyShape::Names)
 }
 
-fn hvals(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::MapAll, Assembly::Values)
+fn hvals(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::MapAll, ReplyShape::Values)
 }
 
-fn hdel(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, fields @ ..] = turn.args else {
+fn hdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, fields @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    turn.call(key, Operation::MapRemove { fields: distinct(fields) }, Assembly::Integer)
+    request.call(key, Operation::MapRemove { fields: distinct(fields) }, ReplyShape::Integer)
 }
 
-fn hlen(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::MapCount, Assembly::Integer)
+fn hlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::MapCount, ReplyShape::Integer)
 }
 
-fn hincrby(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, field, by] = turn.args else {
+fn hincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, field, by] = request.args else {
         return Err(Refusal::Arity);
     };
     let operation = Operation::MapIncrement { field: field.to_vec(), by: parse_integer(by)? };
-    turn.call(key, operation, Assembly::FieldInteger)
+    request.call(key, operation, ReplyShape::FieldInteger)
 }
 
-fn hsetnx(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, field, value] = turn.args else {
+fn hsetnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, field, value] = request.args else {
         return Err(Refusal::Arity);
     };
     let operation = Operation::MapSetAbsent { field: field.to_vec(), value: value.to_vec() };
-    turn.call(key, operation, Assembly::Integer)
+    request.call(key, operation, ReplyShape::Integer)
 }
 
-fn hstrlen(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(turn, Assembly::FieldSize)
+fn hstrlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    get_fields(request, ReplyShape::FieldSize)
 }
 
-fn hincrbyfloat(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, field, by] = turn.args else {
+fn hincrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, field, by] = request.args else {
         return Err(Refusal::Arity);
     };
     let value = parse_float(by).ok_or(Refusal::text("ERR value is not a valid float"))?;
@@ -176,20 +176,20 @@ fn hincrbyfloat(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::text("ERR value is NaN or Infinity"));
     }
     let operation = Operation::MapIncrementDecimal { field: field.to_vec(), by: by.to_vec() };
-    turn.call(key, operation, Assembly::FieldValue)
+    request.call(key, operation, ReplyShape::FieldValue)
 }
 
-fn hrandfield(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let seed = turn.session.seed();
-    let (key, amount, then) = match turn.args {
+fn hrandfield(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let seed = request.session.seed();
+    let (key, amount, then) = match request.args {
         [_, key] => {
             let pick = Pick { amount: Amount::Distinct(1), seed };
-            return turn.call_then(key, Operation::MapPick { pick }, Then::write(write_field));
+            return request.call_then(key, Operation::MapPick { pick }, Then::write(write_field));
         }
         [_, key, amount] => {
-            (key, parse_amount(amount, i64::MIN + 1)?, Then::Assemble(Assembly::Names))
+            (key, parse_amount(amount, i64::MIN + 1)?, Then::Reply(ReplyShape::Names))
         }
-        [_, key, amount, word] if is_word(word, "withvalues") => {
+        [_, key, amount, word] if is_keyword(word, "withvalues") => {
             let amount = parse_amount(amount, i64::MIN + 1)?;
             check_doubled(amount)?;
             (key, amount, Then::write(write_pairs))
@@ -197,11 +197,11 @@ fn hrandfield(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         _ => return Err(Refusal::Syntax),
     };
     let pick = Pick { amount, seed };
-    turn.call_then(key, Operation::MapPick { pick }, then)
+    request.call_then(key, Operation::MapPick { pick }, then)
 }
 
 fn write_field(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    let [Outcome::Pairs(pairs)] = outcomes else { return Err(misfit()) };
+    let [Outcome::Pairs(pairs)] = outcomes else { return Err(unexpected_outcome()) };
     match pairs.first() {
         Some((field, _)) => writer.bulk(field),
         None => writer.null(),
@@ -211,7 +211,7 @@ fn write_field(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refu
 
 /// Fields may repeat, so the reply is an array: of pairs in RESP3, flat in RESP2.
 fn write_pairs(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    let [Outcome::Pairs(pairs)] = outcomes else { return Err(misfit()) };
+    let [Outcome::Pairs(pairs)] = outcomes else { return Err(unexpected_outcome()) };
     let is_flat = writer.protocol() == Protocol::Resp2;
     writer.array(if is_flat { 2 * pairs.len() } else { pairs.len() });
     for (field, value) in pairs {

@@ -5,11 +5,11 @@ use cells::types::sketch::Sketch;
 
 use crate::Step;
 use crate::command::{Command, GROW, GROW_FAST, Group, READ};
-use crate::continuation::{Next, Then, misfit};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
 const fn row(
     name: &'static str,
@@ -41,22 +41,23 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(pfmerge),
 ];
 
-fn pfadd(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, elements @ ..] = turn.args else {
+fn pfadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, elements @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let elements = elements.iter().map(|element| element.to_vec()).collect();
-    turn.call(key, Operation::SketchAdd { elements }, Assembly::Integer)
+    request.call(key, Operation::SketchAdd { elements }, ReplyShape::Integer)
 }
 
-fn pfcount(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let asked = turn.args.iter().skip(1).map(|key| (key.to_vec(), Operation::SketchGet)).collect();
-    turn.ask(
-        asked,
+fn pfcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let operations =
+        request.args.iter().skip(1).map(|key| (key.to_vec(), Operation::SketchGet)).collect();
+    request.run_round(
+        operations,
         Then::write(|outcomes, writer| {
             let mut joined = Sketch::default();
             for bytes in sketches(outcomes)? {
-                joined.join(&Sketch::decode(bytes).map_err(|_| misfit())?);
+                joined.join(&Sketch::decode(bytes).map_err(|_| unexpected_outcome())?);
             }
             writer.integer(i64::try_from(joined.count()).unwrap_or(i64::MAX));
             Ok(())
@@ -64,19 +65,20 @@ fn pfcount(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     )
 }
 
-fn pfmerge(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, target, ..] = turn.args else {
+fn pfmerge(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, target, ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let target = target.to_vec();
     // The target is read too, to check its type before anything is written.
-    let asked = turn.args.iter().skip(1).map(|key| (key.to_vec(), Operation::SketchGet)).collect();
-    turn.ask(
-        asked,
-        Then::go(|outcomes, _| {
+    let operations =
+        request.args.iter().skip(1).map(|key| (key.to_vec(), Operation::SketchGet)).collect();
+    request.run_round(
+        operations,
+        Then::next(|outcomes, _| {
             let sketches = sketches(outcomes)?.into_iter().map(<[u8]>::to_vec).collect();
             let merge = Operation::SketchMerge { sketches };
-            Ok(Next::Ask(vec![(target, merge)], Then::Assemble(Assembly::Ok)))
+            Ok(Next::Run(vec![(target, merge)], Then::Reply(ReplyShape::Ok)))
         }),
     )
 }
@@ -87,7 +89,7 @@ fn sketches(outcomes: &[Outcome]) -> Result<Vec<&[u8]>, Refusal> {
         match outcome {
             Outcome::Value(sketch) => found.push(sketch.as_slice()),
             Outcome::Nothing => {}
-            _ => return Err(misfit()),
+            _ => return Err(unexpected_outcome()),
         }
     }
     Ok(found)

@@ -3,13 +3,13 @@
 use api::{Comparison, Operation, Presence};
 
 use crate::Step;
-use crate::args::{distinct_slices, is_word, parse_integer};
+use crate::args::{distinct_slices, is_keyword, parse_integer};
 use crate::command::{Command, Flag, Group, READ_FAST, WRITE, WRITE_FAST};
-use crate::expiry::TimeForm;
+use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
 pub(crate) const fn row(
     name: &'static str,
@@ -34,7 +34,7 @@ const fn expiring(command: Command) -> Command {
 }
 
 /// A row of the commands that return an expiry.
-const fn telling(command: Command) -> Command {
+const fn reading(command: Command) -> Command {
     command.flags(READ_FAST).key(&["RO", "access"])
 }
 
@@ -58,15 +58,15 @@ pub(crate) const COMMANDS: &[Command] = &[
         "Set the expiration for a key as a UNIX timestamp specified in milliseconds",
     ))
     .run(pexpireat),
-    telling(row("ttl", 2, "1.0.0", "Get the time to live for a key in seconds"))
+    reading(row("ttl", 2, "1.0.0", "Get the time to live for a key in seconds"))
         .tips(&["nondeterministic_output"])
         .run(ttl),
-    telling(row("pttl", 2, "2.6.0", "Get the time to live for a key in milliseconds"))
+    reading(row("pttl", 2, "2.6.0", "Get the time to live for a key in milliseconds"))
         .tips(&["nondeterministic_output"])
         .run(pttl),
-    telling(row("expiretime", 2, "7.0.0", "Get the expiration Unix timestamp for a key"))
+    reading(row("expiretime", 2, "7.0.0", "Get the expiration Unix timestamp for a key"))
         .run(expiretime),
-    telling(row(
+    reading(row(
         "pexpiretime",
         2,
         "7.0.0",
@@ -76,56 +76,56 @@ pub(crate) const COMMANDS: &[Command] = &[
     expiring(row("persist", 2, "2.2.0", "Remove the expiration from a key")).run(persist),
 ];
 
-fn del(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let keys = distinct_slices(turn.args.get(1..).unwrap_or_default());
-    turn.calls(keys.map(|key| (key, Operation::Delete)), Assembly::Sum)
+fn del(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let keys = distinct_slices(request.args.get(1..).unwrap_or_default());
+    request.calls(keys.map(|key| (key, Operation::Delete)), ReplyShape::Sum)
 }
 
 /// Counts a key as often as it is named, as Redis does.
-fn exists(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let keys = turn.args.iter().skip(1);
-    turn.calls(keys.map(|key| (*key, Operation::Exists)), Assembly::Sum)
+fn exists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let keys = request.args.iter().skip(1);
+    request.calls(keys.map(|key| (*key, Operation::Exists)), ReplyShape::Sum)
 }
 
-fn type_of(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::Type, Assembly::Word)
+fn type_of(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::Type, ReplyShape::Word)
 }
 
-fn expire(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(turn, TimeForm::SECONDS)
+fn expire(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    expire_at(request, TimeFormat::SECONDS)
 }
 
-fn pexpire(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(turn, TimeForm::MILLIS)
+fn pexpire(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    expire_at(request, TimeFormat::MILLIS)
 }
 
-fn expireat(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(turn, TimeForm::UNIX_SECONDS)
+fn expireat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    expire_at(request, TimeFormat::UNIX_SECONDS)
 }
 
-fn pexpireat(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(turn, TimeForm::UNIX_MILLIS)
+fn pexpireat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    expire_at(request, TimeFormat::UNIX_MILLIS)
 }
 
-fn expire_at(turn: &Turn<'_, '_>, form: TimeForm) -> Result<Step, Refusal> {
-    let [_, key, amount, words @ ..] = turn.args else {
+fn expire_at(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
+    let [_, key, amount, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let (presence, comparison) = parse_conditions(words)?;
-    let at = form.moment(parse_integer(amount)?, turn.now)?;
-    if words.is_empty() {
-        return turn.call(key, Operation::ExpireAt { at }, Assembly::Integer);
+    let (presence, comparison) = parse_conditions(args)?;
+    let at = form.to_cluster_time(parse_integer(amount)?, request.now)?;
+    if args.is_empty() {
+        return request.call(key, Operation::ExpireAt { at }, ReplyShape::Integer);
     }
-    turn.call(key, Operation::ExpireIf { at, presence, comparison }, Assembly::Integer)
+    request.call(key, Operation::ExpireIf { at, presence, comparison }, ReplyShape::Integer)
 }
 
 /// Parses the `NX`, `XX`, `GT` and `LT` options.
-fn parse_conditions(words: &[&[u8]]) -> Result<(Presence, Comparison), Refusal> {
+fn parse_conditions(args: &[&[u8]]) -> Result<(Presence, Comparison), Refusal> {
     let known = ["nx", "xx", "gt", "lt"];
-    if let Some(odd) = words.iter().find(|word| !known.iter().any(|one| is_word(word, one))) {
+    if let Some(odd) = args.iter().find(|word| !known.iter().any(|one| is_keyword(word, one))) {
         return Err(Refusal::quoting("ERR Unsupported option ", odd, ""));
     }
-    let [nx, xx, gt, lt] = known.map(|one| words.iter().any(|word| is_word(word, one)));
+    let [nx, xx, gt, lt] = known.map(|one| args.iter().any(|word| is_keyword(word, one)));
     if nx && (xx || gt || lt) {
         return Err(Refusal::text(
             "ERR NX and XX, GT or LT options at the same time are not compatible",
@@ -147,27 +147,27 @@ fn parse_conditions(words: &[&[u8]]) -> Result<(Presence, Comparison), Refusal> 
     Ok((presence, comparison))
 }
 
-fn ttl(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    tell_expiry(turn, TimeForm::SECONDS)
+fn ttl(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    read_expiry(request, TimeFormat::SECONDS)
 }
 
-fn pttl(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    tell_expiry(turn, TimeForm::MILLIS)
+fn pttl(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    read_expiry(request, TimeFormat::MILLIS)
 }
 
-fn expiretime(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    tell_expiry(turn, TimeForm::UNIX_SECONDS)
+fn expiretime(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    read_expiry(request, TimeFormat::UNIX_SECONDS)
 }
 
-fn pexpiretime(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    tell_expiry(turn, TimeForm::UNIX_MILLIS)
+fn pexpiretime(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    read_expiry(request, TimeFormat::UNIX_MILLIS)
 }
 
-fn tell_expiry(turn: &Turn<'_, '_>, form: TimeForm) -> Result<Step, Refusal> {
-    let assembly = Assembly::Expiry { form, now: turn.now };
-    turn.call(turn.only()?, Operation::ExpiryOf, assembly)
+fn read_expiry(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
+    let shape = ReplyShape::Expiry { form, now: request.now };
+    request.call(request.only_arg()?, Operation::ExpiryOf, shape)
 }
 
-fn persist(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::Persist, Assembly::Integer)
+fn persist(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::Persist, ReplyShape::Integer)
 }

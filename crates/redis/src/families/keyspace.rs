@@ -8,13 +8,15 @@ use api::{KEYSPACE_COUNT, Operation, Outcome, Position, ShardOperation};
 use cells::Keyspace;
 use resp::Writer;
 
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Category, Command, Flag, Group, READ, READ_FAST, WRITE};
-use crate::continuation::{Next, Then, misfit};
-use crate::families::scan_positions::{Asked, Everything, Place, ROUND_SHARDS_MAX, Shown, page};
+use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::families::scan_positions::{
+    FullScan, ROUND_SHARDS_MAX, ScanPosition, ShardRequest, TypedKey, page,
+};
 use crate::refusal::Refusal;
 use crate::reply::integer;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::session::Database;
 use crate::slot::{SLOT_COUNT, Slot};
 use crate::{Step, glob};
@@ -91,7 +93,7 @@ pub(crate) const GET_KEYS_IN_SLOT: Command = row(
 .run(get_keys_in_slot);
 
 /// A key filter.
-type Fits = Box<dyn Fn(&[u8]) -> bool>;
+type KeyFilter = Box<dyn Fn(&[u8]) -> bool>;
 
 /// One `SCAN` command, which visits about `wanted` keys.
 struct Scan {
@@ -100,38 +102,38 @@ struct Scan {
     wanted: usize,
     shard_count: u16,
     /// Where the next round starts; `None` at the end.
-    at: Option<Place>,
+    at: Option<ScanPosition>,
     /// How many shards the next round reads.
     width: u16,
     /// How many pages were consumed so far.
-    asked: u16,
+    pages_count: u16,
     seen: usize,
     found: Vec<Vec<u8>>,
 }
 
-fn scan(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, cursor, words @ ..] = turn.args else {
+fn scan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, cursor, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let at = Place::of_cursor(parse_cursor(cursor)?);
-    let options = ScanOptions::parse(words)?;
+    let at = ScanPosition::of_cursor(parse_cursor(cursor)?);
+    let options = ScanOptions::parse(args)?;
     let scan = Scan {
         pattern: options.pattern.map(<[u8]>::to_vec),
         kind: options.kind.map(<[u8]>::to_ascii_lowercase),
         wanted: options.count,
-        shard_count: turn.view.shard_count,
-        at: (at.shard < turn.view.shard_count).then_some(at),
+        shard_count: request.view.shard_count,
+        at: (at.shard < request.view.shard_count).then_some(at),
         width: 1,
-        asked: 0,
+        pages_count: 0,
         seen: 0,
         found: Vec::new(),
     };
     match scan.next()? {
         Next::Answered => {
-            write_page(0, &[], turn.writer);
+            write_page(0, &[], request.writer);
             Ok(Step::Reply)
         }
-        next => turn.go_on(next),
+        next => request.start(next),
     }
 }
 
@@ -141,9 +143,9 @@ impl Scan {
         let Some(at) = self.at else { return Ok(Next::Answered) };
         let count = u32::try_from(self.wanted - self.seen).unwrap_or(u32::MAX);
         let end = at.shard.saturating_add(self.width).min(self.shard_count);
-        let rest = (at.shard + 1..end).map(|shard| Place::start_of(shard).keys(count));
-        let asked = std::iter::once(at.keys(count)).chain(rest).collect();
-        Ok(Next::Ask(asked, Then::go(|outcomes, writer| self.take(outcomes, writer))))
+        let rest = (at.shard + 1..end).map(|shard| ScanPosition::start_of(shard).keys(count));
+        let operations = std::iter::once(at.keys(count)).chain(rest).collect();
+        Ok(Next::Run(operations, Then::next(|outcomes, writer| self.take(outcomes, writer))))
     }
 
     /// Consumes pages until the count is reached. The rest are dropped and read again later.
@@ -156,24 +158,24 @@ impl Scan {
             self.found.extend(matching);
             let shard = self.at.map_or(0, |at| at.shard);
             self.at = match next {
-                Some(position) => Some(Place { shard, position }),
-                None => (shard + 1 < self.shard_count).then(|| Place::start_of(shard + 1)),
+                Some(position) => Some(ScanPosition { shard, position }),
+                None => (shard + 1 < self.shard_count).then(|| ScanPosition::start_of(shard + 1)),
             };
-            self.asked = self.asked.saturating_add(1);
+            self.pages_count = self.pages_count.saturating_add(1);
             if self.seen >= self.wanted || next.is_some() {
                 break;
             }
         }
-        let is_enough = self.seen >= self.wanted || self.asked >= ROUND_SHARDS_MAX;
+        let is_enough = self.seen >= self.wanted || self.pages_count >= ROUND_SHARDS_MAX;
         if self.at.is_some() && !is_enough {
             self.width = (self.width * 4).min(ROUND_SHARDS_MAX);
             return self.next();
         }
-        write_page(self.at.map_or(0, Place::cursor), &self.found, writer);
+        write_page(self.at.map_or(0, ScanPosition::cursor), &self.found, writer);
         Ok(Next::Answered)
     }
 
-    fn fits(&self, (key, kind): &Shown) -> bool {
+    fn fits(&self, (key, kind): &TypedKey) -> bool {
         self.kind.as_ref().is_none_or(|wanted| wanted == kind.as_bytes())
             && self.pattern.as_ref().is_none_or(|pattern| glob::matches_exactly(pattern, key))
     }
@@ -210,58 +212,58 @@ pub(super) struct ScanOptions<'a> {
 }
 
 impl<'a> ScanOptions<'a> {
-    pub(super) fn parse(mut words: &[&'a [u8]]) -> Result<Self, Refusal> {
+    pub(super) fn parse(mut args: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut options = Self { pattern: None, count: 10, kind: None };
-        while let [word, value, rest @ ..] = words {
-            if is_word(word, "count") {
+        while let [word, value, rest @ ..] = args {
+            if is_keyword(word, "count") {
                 let count = parse_integer(value)?;
                 let count = usize::try_from(count).ok().filter(|count| *count > 0);
                 options.count = count.ok_or(Refusal::Syntax)?;
-            } else if is_word(word, "match") {
+            } else if is_keyword(word, "match") {
                 options.pattern = Some(value).filter(|pattern| **pattern != b"*").copied();
-            } else if is_word(word, "type") {
+            } else if is_keyword(word, "type") {
                 options.kind = Some(value);
             } else {
                 return Err(Refusal::Syntax);
             }
-            words = rest;
+            args = rest;
         }
-        words.is_empty().then_some(options).ok_or(Refusal::Syntax)
+        args.is_empty().then_some(options).ok_or(Refusal::Syntax)
     }
 }
 
 /// A full scan that collects the matching keys.
-struct Gathering {
-    places: Everything,
+struct KeyCollector {
+    places: FullScan,
     found: Vec<Vec<u8>>,
     count_max: usize,
-    fits: Fits,
+    fits: KeyFilter,
     write: fn(&[Vec<u8>], &mut Writer<'_>),
 }
 
-impl Gathering {
-    fn next(mut self) -> (Vec<Asked>, Then) {
+impl KeyCollector {
+    fn next(mut self) -> (Vec<ShardRequest>, Then) {
         let round = self.places.round();
-        let asked = round.iter().map(|place| place.keys(PAGE_COUNT_MAX)).collect();
+        let operations = round.iter().map(|place| place.keys(PAGE_COUNT_MAX)).collect();
         let go = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
             for (place, outcome) in round.into_iter().zip(outcomes) {
                 let (keys, next) = page(outcome)?;
                 let fitting = keys.iter().map(|(key, _)| key).filter(|key| (self.fits)(key));
                 self.found.extend(fitting.cloned());
-                self.places.go_on(place, next);
+                self.places.requeue(place, next);
             }
             if self.found.len() > REPLY_KEYS_MAX {
                 return Err(Refusal::text("ERR too many keys for one reply; use SCAN"));
             }
-            if self.places.ahead.is_empty() || self.found.len() >= self.count_max {
+            if self.places.remaining.is_empty() || self.found.len() >= self.count_max {
                 self.found.truncate(self.count_max);
                 (self.write)(&self.found, writer);
                 return Ok(Next::Answered);
             }
-            let (asked, then) = self.next();
-            Ok(Next::Ask(asked, then))
+            let (operations, then) = self.next();
+            Ok(Next::Run(operations, then))
         };
-        (asked, Then::go(go))
+        (operations, Then::next(go))
     }
 }
 
@@ -274,99 +276,99 @@ fn write_count(found: &[Vec<u8>], writer: &mut Writer<'_>) {
     writer.integer(integer(found.len()));
 }
 
-fn keys(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let pattern = turn.only()?.to_vec();
-    let gathering = Gathering {
-        places: Everything::of(0..turn.view.shard_count),
+fn keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let pattern = request.only_arg()?.to_vec();
+    let collector = KeyCollector {
+        places: FullScan::of(0..request.view.shard_count),
         found: Vec::new(),
         count_max: usize::MAX,
         fits: Box::new(move |key| glob::matches_exactly(&pattern, key)),
         write: write_keys,
     };
-    let (asked, then) = gathering.next();
-    turn.ask(asked, then)
+    let (operations, then) = collector.next();
+    request.run_round(operations, then)
 }
 
-fn count_keys_in_slot(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, slot] = turn.args else {
+fn count_keys_in_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, slot] = request.args else {
         return Err(Refusal::Arity);
     };
-    in_slot(turn, slot, usize::MAX, write_count)
+    in_slot(request, slot, usize::MAX, write_count)
 }
 
-fn get_keys_in_slot(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, slot, count] = turn.args else {
+fn get_keys_in_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, slot, count] = request.args else {
         return Err(Refusal::Arity);
     };
     let count = parse_integer(count)?;
     match usize::try_from(count) {
-        Ok(count) => in_slot(turn, slot, count, write_keys),
+        Ok(count) => in_slot(request, slot, count, write_keys),
         Err(_) => Err(Refusal::text("ERR Invalid number of keys")),
     }
 }
 
 fn in_slot(
-    turn: &Turn<'_, '_>,
+    request: &Request<'_, '_>,
     slot: &[u8],
     count_max: usize,
     write: fn(&[Vec<u8>], &mut Writer<'_>),
 ) -> Result<Step, Refusal> {
     let slot = u16::try_from(parse_integer(slot)?).ok().filter(|slot| *slot < SLOT_COUNT);
     let slot = slot.ok_or(Refusal::text("ERR Invalid slot"))?;
-    let shard = slot / (SLOT_COUNT / turn.view.shard_count.max(1));
-    let gathering = Gathering {
-        places: Everything::of([shard]),
+    let shard = slot / (SLOT_COUNT / request.view.shard_count.max(1));
+    let collector = KeyCollector {
+        places: FullScan::of([shard]),
         found: Vec::new(),
         count_max,
         fits: Box::new(move |key| Slot::of(key).0 == slot),
         write,
     };
-    let (asked, then) = gathering.next();
-    turn.ask(asked, then)
+    let (operations, then) = collector.next();
+    request.run_round(operations, then)
 }
 
-fn database_size(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (asked, then) = count_from(0, turn.view.shard_count, 0);
-    turn.ask(asked, then)
+fn database_size(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (operations, then) = count_from(0, request.view.shard_count, 0);
+    request.run_round(operations, then)
 }
 
 /// Adds the key counts of all shards from `shard` on to `sum`.
-fn count_from(shard: u16, shard_count: u16, sum: i64) -> (Vec<Asked>, Then) {
+fn count_from(shard: u16, shard_count: u16, sum: i64) -> (Vec<ShardRequest>, Then) {
     let end = shard.saturating_add(ROUND_SHARDS_MAX).min(shard_count);
     let count =
         |shard| (Vec::new(), Operation::OnShard { shard, operation: ShardOperation::Count });
     let go = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
         let mut sum = sum;
         for outcome in outcomes {
-            let Outcome::Integer(count) = outcome else { return Err(misfit()) };
+            let Outcome::Integer(count) = outcome else { return Err(unexpected_outcome()) };
             sum = sum.saturating_add(*count);
         }
         if end == shard_count {
             writer.integer(sum);
             return Ok(Next::Answered);
         }
-        let (asked, then) = count_from(end, shard_count, sum);
-        Ok(Next::Ask(asked, then))
+        let (operations, then) = count_from(end, shard_count, sum);
+        Ok(Next::Run(operations, then))
     };
-    ((shard..end).map(count).collect(), Then::go(go))
+    ((shard..end).map(count).collect(), Then::next(go))
 }
 
 /// Returns the first key after a random position, wrapping around.
-fn random_key(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let seed = turn.session.seed();
-    let shard_count = turn.view.shard_count.max(1);
+fn random_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let seed = request.session.seed();
+    let shard_count = request.view.shard_count.max(1);
     let shard = u16::try_from((seed >> 48) % u64::from(shard_count)).unwrap_or(0);
-    let first = Place { shard, position: Position::of_hash(seed << 16) };
-    let others = (shard + 1..shard_count).chain(0..=shard).map(Place::start_of);
-    let ahead = std::iter::once(first).chain(others).collect();
-    let (asked, then) = first_key(Everything { ahead }, 1);
-    turn.ask(asked, then)
+    let first = ScanPosition { shard, position: Position::of_hash(seed << 16) };
+    let others = (shard + 1..shard_count).chain(0..=shard).map(ScanPosition::start_of);
+    let remaining = std::iter::once(first).chain(others).collect();
+    let (operations, then) = first_key(FullScan { remaining }, 1);
+    request.run_round(operations, then)
 }
 
-fn first_key(mut places: Everything, width: usize) -> (Vec<Asked>, Then) {
-    let count = width.min(places.ahead.len()).min(usize::from(ROUND_SHARDS_MAX));
-    let round: Vec<Place> = places.ahead.drain(..count).collect();
-    let asked = round.iter().map(|place| place.keys(1)).collect();
+fn first_key(mut places: FullScan, width: usize) -> (Vec<ShardRequest>, Then) {
+    let count = width.min(places.remaining.len()).min(usize::from(ROUND_SHARDS_MAX));
+    let round: Vec<ScanPosition> = places.remaining.drain(..count).collect();
+    let operations = round.iter().map(|place| place.keys(1)).collect();
     let go = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
         let mut left = Vec::new();
         for (place, outcome) in round.into_iter().zip(outcomes) {
@@ -376,56 +378,56 @@ fn first_key(mut places: Everything, width: usize) -> (Vec<Asked>, Then) {
                 return Ok(Next::Answered);
             }
             // The page held only expired keys; continue after it.
-            left.extend(next.map(|position| Place { position, ..place }));
+            left.extend(next.map(|position| ScanPosition { position, ..place }));
         }
         for place in left.into_iter().rev() {
-            places.ahead.push_front(place);
+            places.remaining.push_front(place);
         }
-        if places.ahead.is_empty() {
+        if places.remaining.is_empty() {
             writer.null();
             return Ok(Next::Answered);
         }
-        let (asked, then) = first_key(places, width * 4);
-        Ok(Next::Ask(asked, then))
+        let (operations, then) = first_key(places, width * 4);
+        Ok(Next::Run(operations, then))
     };
-    (asked, Then::go(go))
+    (operations, Then::next(go))
 }
 
-fn flush_database(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let keyspace = turn.session.database.keyspace();
-    flush(turn, vec![keyspace])
+fn flush_database(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let keyspace = request.session.database.keyspace();
+    flush(request, vec![keyspace])
 }
 
-fn flush_all(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn flush_all(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let all = (0..KEYSPACE_COUNT).map(|number| Database(number).keyspace()).collect();
-    flush(turn, all)
+    flush(request, all)
 }
 
-fn flush(turn: &Turn<'_, '_>, keyspaces: Vec<Keyspace>) -> Result<Step, Refusal> {
-    match turn.args {
+fn flush(request: &Request<'_, '_>, keyspaces: Vec<Keyspace>) -> Result<Step, Refusal> {
+    match request.args {
         [_] => {}
-        [_, word] if is_word(word, "async") || is_word(word, "sync") => {}
+        [_, word] if is_keyword(word, "async") || is_keyword(word, "sync") => {}
         _ => return Err(Refusal::Syntax),
     }
     // Clearing an empty shard reports no change, but clients still expect an invalidation.
-    turn.session.hub.invalidate_all();
-    let (asked, then) = clear(Everything::of(0..turn.view.shard_count), keyspaces);
-    turn.ask(asked, then)
+    request.session.hub.invalidate_all();
+    let (operations, then) = clear(FullScan::of(0..request.view.shard_count), keyspaces);
+    request.run_round(operations, then)
 }
 
-fn clear(mut places: Everything, keyspaces: Vec<Keyspace>) -> (Vec<Asked>, Then) {
-    let clear_one = |place: Place| {
+fn clear(mut places: FullScan, keyspaces: Vec<Keyspace>) -> (Vec<ShardRequest>, Then) {
+    let clear_one = |place: ScanPosition| {
         let operation = ShardOperation::Clear { keyspaces: keyspaces.clone() };
         (Vec::new(), Operation::OnShard { shard: place.shard, operation })
     };
-    let asked = places.round().into_iter().map(clear_one).collect();
+    let operations = places.round().into_iter().map(clear_one).collect();
     let go = move |_: &[Outcome], writer: &mut Writer<'_>| {
-        if places.ahead.is_empty() {
+        if places.remaining.is_empty() {
             writer.ok();
             return Ok(Next::Answered);
         }
-        let (asked, then) = clear(places, keyspaces);
-        Ok(Next::Ask(asked, then))
+        let (operations, then) = clear(places, keyspaces);
+        Ok(Next::Run(operations, then))
     };
-    (asked, Then::go(go))
+    (operations, Then::next(go))
 }

@@ -5,13 +5,13 @@ use resp::{Aggregate, Writer};
 
 use super::strings::row;
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, READ};
-use crate::continuation::{Then, misfit};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{integer, write_failure};
-use crate::request::Turn;
+use crate::request::Request;
 
 /// The most pairs of bytes that are compared: the table of their lengths is held in memory.
 const PAIRS_COUNT_MAX: usize = 16 * 1024 * 1024;
@@ -31,18 +31,18 @@ struct Options {
 }
 
 impl Options {
-    fn parse(mut words: &[&[u8]]) -> Result<Self, Refusal> {
+    fn parse(mut args: &[&[u8]]) -> Result<Self, Refusal> {
         let mut options = Self::default();
-        while let [word, rest @ ..] = words {
-            words = rest;
+        while let [word, rest @ ..] = args {
+            args = rest;
             match () {
-                () if is_word(word, "idx") => options.matches = true,
-                () if is_word(word, "len") => options.length = true,
-                () if is_word(word, "withmatchlen") => options.match_sizes = true,
-                () if is_word(word, "minmatchlen") => {
-                    let [size, rest @ ..] = words else { return Err(Refusal::Syntax) };
+                () if is_keyword(word, "idx") => options.matches = true,
+                () if is_keyword(word, "len") => options.length = true,
+                () if is_keyword(word, "withmatchlen") => options.match_sizes = true,
+                () if is_keyword(word, "minmatchlen") => {
+                    let [size, rest @ ..] = args else { return Err(Refusal::Syntax) };
                     options.match_size_min = parse_integer(size)?.max(0);
-                    words = rest;
+                    args = rest;
                 }
                 () => return Err(Refusal::Syntax),
             }
@@ -55,13 +55,16 @@ impl Options {
     }
 }
 
-fn lcs(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, left, right, words @ ..] = turn.args else {
+fn lcs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, left, right, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let options = Options::parse(words)?;
-    let asked = [left, right].map(|key| (key.to_vec(), Operation::Get)).to_vec();
-    turn.ask(asked, Then::write_any(move |outcomes, writer| answer(outcomes, options, writer)))
+    let options = Options::parse(args)?;
+    let operations = [left, right].map(|key| (key.to_vec(), Operation::Get)).to_vec();
+    request.run_round(
+        operations,
+        Then::write_any(move |outcomes, writer| answer(outcomes, options, writer)),
+    )
 }
 
 fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Result<(), Refusal> {
@@ -77,10 +80,10 @@ fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Re
                 write_failure(error, writer);
                 return Ok(());
             }
-            _ => return Err(misfit()),
+            _ => return Err(unexpected_outcome()),
         });
     }
-    let [left, right] = strings[..] else { return Err(misfit()) };
+    let [left, right] = strings[..] else { return Err(unexpected_outcome()) };
     if (left.len() + 1).saturating_mul(right.len() + 1) > PAIRS_COUNT_MAX {
         return Err(Refusal::text(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",

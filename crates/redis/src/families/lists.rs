@@ -6,12 +6,12 @@ use api::{ListEnd, ListOperation, ListSide, Operation, Outcome, PushRule};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_word, parse_count, parse_integer};
+use crate::args::{is_keyword, parse_count, parse_integer};
 use crate::command::{Command, GROW, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
-use crate::continuation::{Then, misfit};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
 pub(crate) const fn row(
     name: &'static str,
@@ -78,62 +78,62 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(lpos),
 ];
 
-fn ask(
-    turn: &Turn<'_, '_>,
+fn call(
+    request: &Request<'_, '_>,
     key: &[u8],
     operation: ListOperation,
-    assembly: Assembly,
+    shape: ReplyShape,
 ) -> Result<Step, Refusal> {
-    turn.call(key, Operation::List(operation), assembly)
+    request.call(key, Operation::List(operation), shape)
 }
 
-fn lpush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    push(turn, ListEnd::Front, PushRule::Always)
+fn lpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    push(request, ListEnd::Front, PushRule::Always)
 }
 
-fn rpush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    push(turn, ListEnd::Back, PushRule::Always)
+fn rpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    push(request, ListEnd::Back, PushRule::Always)
 }
 
-fn lpushx(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    push(turn, ListEnd::Front, PushRule::IfPresent)
+fn lpushx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    push(request, ListEnd::Front, PushRule::IfPresent)
 }
 
-fn rpushx(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    push(turn, ListEnd::Back, PushRule::IfPresent)
+fn rpushx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    push(request, ListEnd::Back, PushRule::IfPresent)
 }
 
-fn push(turn: &Turn<'_, '_>, end: ListEnd, rule: PushRule) -> Result<Step, Refusal> {
-    let [_, key, values @ ..] = turn.args else {
+fn push(request: &Request<'_, '_>, end: ListEnd, rule: PushRule) -> Result<Step, Refusal> {
+    let [_, key, values @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let values = values.iter().map(|value| value.to_vec()).collect();
-    ask(turn, key, ListOperation::Push { end, values, rule }, Assembly::Integer)
+    call(request, key, ListOperation::Push { end, values, rule }, ReplyShape::Integer)
 }
 
-fn lpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    pop(turn, ListEnd::Front)
+fn lpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    pop(request, ListEnd::Front)
 }
 
-fn rpop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    pop(turn, ListEnd::Back)
+fn rpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    pop(request, ListEnd::Back)
 }
 
-fn pop(turn: &Turn<'_, '_>, end: ListEnd) -> Result<Step, Refusal> {
-    let (key, limit, write): (_, _, fn(&[Outcome], &mut Writer<'_>) -> _) = match turn.args {
+fn pop(request: &Request<'_, '_>, end: ListEnd) -> Result<Step, Refusal> {
+    let (key, limit, write): (_, _, fn(&[Outcome], &mut Writer<'_>) -> _) = match request.args {
         [_, key] => (key, 1, write_first),
         [_, key, limit] => (key, parse_count(limit)?, write_popped),
         _ => return Err(Refusal::Arity),
     };
     let operation = Operation::List(ListOperation::Pop { end, limit });
-    turn.call_then(key, operation, Then::write(write))
+    request.call_then(key, operation, Then::write(write))
 }
 
 fn write_first(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     match outcomes {
         [Outcome::Nothing] => writer.null(),
-        [Outcome::Values(values)] => writer.bulk(values.first().ok_or_else(misfit)?),
-        _ => return Err(misfit()),
+        [Outcome::Values(values)] => writer.bulk(values.first().ok_or_else(unexpected_outcome)?),
+        _ => return Err(unexpected_outcome()),
     }
     Ok(())
 }
@@ -145,93 +145,98 @@ fn write_popped(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
             writer.array(values.len());
             values.iter().for_each(|value| writer.bulk(value));
         }
-        _ => return Err(misfit()),
+        _ => return Err(unexpected_outcome()),
     }
     Ok(())
 }
 
-fn llen(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    ask(turn, turn.only()?, ListOperation::Count, Assembly::Integer)
+fn llen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    call(request, request.only_arg()?, ListOperation::Count, ReplyShape::Integer)
 }
 
-fn lrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, start, stop] = turn.args else {
+fn lrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, start, stop] = request.args else {
         return Err(Refusal::Arity);
     };
     let (start, stop) = (parse_integer(start)?, parse_integer(stop)?);
-    ask(turn, key, ListOperation::Range { start, stop }, Assembly::List)
+    call(request, key, ListOperation::Range { start, stop }, ReplyShape::List)
 }
 
 /// Probes whether a list exists.
 const FIRST: Operation = Operation::List(ListOperation::Get { index: 0 });
 
-fn lindex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, index] = turn.args else {
+fn lindex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, index] = request.args else {
         return Err(Refusal::Arity);
     };
     let Ok(index) = parse_integer(index) else {
-        return turn.refuse_if_present((key, FIRST), Refusal::NotAnInteger, None);
+        return request.refuse_if_present((key, FIRST), Refusal::NotAnInteger, None);
     };
-    ask(turn, key, ListOperation::Get { index }, Assembly::Value)
+    call(request, key, ListOperation::Get { index }, ReplyShape::Value)
 }
 
-fn lset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, index, value] = turn.args else {
+fn lset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, index, value] = request.args else {
         return Err(Refusal::Arity);
     };
     let Ok(index) = parse_integer(index) else {
         let absent = Some(Refusal::text("ERR no such key"));
-        return turn.refuse_if_present((key, FIRST), Refusal::NotAnInteger, absent);
+        return request.refuse_if_present((key, FIRST), Refusal::NotAnInteger, absent);
     };
-    ask(turn, key, ListOperation::Set { index, value: value.to_vec() }, Assembly::Ok)
+    call(request, key, ListOperation::Set { index, value: value.to_vec() }, ReplyShape::Ok)
 }
 
-fn lrem(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, count, value] = turn.args else {
+fn lrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, count, value] = request.args else {
         return Err(Refusal::Arity);
     };
     let count = parse_integer(count)?;
     let end = if count < 0 { ListEnd::Back } else { ListEnd::Front };
     let limit = if count == 0 { u64::MAX } else { count.unsigned_abs() };
-    ask(turn, key, ListOperation::Remove { end, limit, value: value.to_vec() }, Assembly::Integer)
+    call(
+        request,
+        key,
+        ListOperation::Remove { end, limit, value: value.to_vec() },
+        ReplyShape::Integer,
+    )
 }
 
-fn linsert(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, word, pivot, value] = turn.args else {
+fn linsert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, word, pivot, value] = request.args else {
         return Err(Refusal::Arity);
     };
     let side = match () {
-        () if is_word(word, "before") => ListSide::Before,
-        () if is_word(word, "after") => ListSide::Behind,
+        () if is_keyword(word, "before") => ListSide::Before,
+        () if is_keyword(word, "after") => ListSide::Behind,
         () => return Err(Refusal::Syntax),
     };
     let (pivot, value) = (pivot.to_vec(), value.to_vec());
-    ask(turn, key, ListOperation::Insert { side, pivot, value }, Assembly::Integer)
+    call(request, key, ListOperation::Insert { side, pivot, value }, ReplyShape::Integer)
 }
 
-fn ltrim(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, start, stop] = turn.args else {
+fn ltrim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, start, stop] = request.args else {
         return Err(Refusal::Arity);
     };
     let (start, stop) = (parse_integer(start)?, parse_integer(stop)?);
-    ask(turn, key, ListOperation::Trim { start, stop }, Assembly::Ok)
+    call(request, key, ListOperation::Trim { start, stop }, ReplyShape::Ok)
 }
 
-fn lpos(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value, words @ ..] = turn.args else {
+fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, value, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let (options, []) = words.as_chunks::<2>() else {
+    let (options, []) = args.as_chunks::<2>() else {
         return Err(Refusal::Syntax);
     };
     let (mut rank, mut count, mut looked_at_max) = (1, None, u64::MAX);
     for [word, number] in options {
-        if is_word(word, "rank") {
+        if is_keyword(word, "rank") {
             rank = parse_rank(number)?;
-        } else if is_word(word, "count") {
+        } else if is_keyword(word, "count") {
             let wanted = parse_natural(number, "ERR COUNT can't be negative")?;
             count = Some(if wanted == 0 { u64::MAX } else { wanted });
-        } else if is_word(word, "maxlen") {
+        } else if is_keyword(word, "maxlen") {
             let most = parse_natural(number, "ERR MAXLEN can't be negative")?;
             looked_at_max = if most == 0 { u64::MAX } else { most };
         } else {
@@ -242,13 +247,13 @@ fn lpos(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let (skip, limit) = (rank.unsigned_abs() - 1, count.unwrap_or(1));
     let operation = ListOperation::Find { value: value.to_vec(), end, skip, limit, looked_at_max };
     if count.is_some() {
-        return ask(turn, key, operation, Assembly::Integers);
+        return call(request, key, operation, ReplyShape::Integers);
     }
-    turn.call_then(
+    request.call_then(
         key,
         Operation::List(operation),
         Then::write(|outcomes, writer| {
-            let [Outcome::Integers(found)] = outcomes else { return Err(misfit()) };
+            let [Outcome::Integers(found)] = outcomes else { return Err(unexpected_outcome()) };
             match found.first() {
                 Some(index) => writer.integer(*index),
                 None => writer.null(),

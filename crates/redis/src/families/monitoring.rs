@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use crate::args::is_word;
+use crate::args::is_keyword;
 use crate::clock::Now;
 use crate::command::{ADMIN, Command, Group};
 use crate::command_timer::has_secret;
@@ -13,7 +13,7 @@ use crate::families::command_info::help_row;
 use crate::hub::{ClientAction, Push};
 use crate::refusal::Refusal;
 use crate::reply::integer;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::session::Session;
 use crate::{Step, table};
 
@@ -56,27 +56,27 @@ pub(crate) const COMMANDS: &[Command] = &[
         ]),
 ];
 
-fn monitor(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if turn.session.transaction.is_open() {
+fn monitor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR MONITOR isn't allowed in a transaction"));
     }
-    let (hub, id) = (Rc::clone(&turn.session.hub), turn.session.id);
+    let (hub, id) = (Rc::clone(&request.session.hub), request.session.id);
     let act = move |writer: &mut resp::Writer<'_>| {
         hub.monitors.borrow_mut().insert(id);
         writer.ok();
     };
-    turn.ask(Vec::new(), Then::act(act))
+    request.run_round(Vec::new(), Then::act(act))
 }
 
 /// Reports a command to `MONITOR` clients, unless it holds passwords.
-pub(crate) fn tell_monitors(session: &Session, args: &[&[u8]], now: Now) {
+pub(crate) fn feed_monitors(session: &Session, args: &[&[u8]], now: Now) {
     let monitors = session.hub.monitors.borrow();
-    let is_monitor = || args.first().is_some_and(|name| is_word(name, "monitor"));
+    let is_monitor = || args.first().is_some_and(|name| is_keyword(name, "monitor"));
     if monitors.is_empty() || has_secret(args) || is_monitor() {
         return;
     }
     let (seconds, micros) = (now.date.0 / 1000, now.date.0 % 1000 * 1000);
-    let (database, peer) = (session.database.0, &session.facts.peer);
+    let (database, peer) = (session.database.0, &session.info.peer);
     let mut line = format!("{seconds}.{micros:06} [{database} {peer}]").into_bytes();
     for arg in args {
         line.extend_from_slice(b" \"");
@@ -96,8 +96,8 @@ pub(crate) fn tell_monitors(session: &Session, args: &[&[u8]], now: Now) {
     }
 }
 
-fn slow_entries(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let wanted = match turn.args {
+fn slow_entries(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let wanted = match request.args {
         [_, _] => Some(SLOW_COUNT_USUAL),
         [_, _, count] => {
             let count = resp::parse_integer(count).filter(|count| *count >= -1);
@@ -110,11 +110,11 @@ fn slow_entries(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
             return Err(Refusal::text(text));
         }
     };
-    let timing = turn.session.hub.timing.borrow();
-    let wanted = wanted.unwrap_or(usize::MAX).min(timing.slow.len());
-    let writer = &mut *turn.writer;
+    let statistics = request.session.hub.statistics.borrow();
+    let wanted = wanted.unwrap_or(usize::MAX).min(statistics.slow.len());
+    let writer = &mut *request.writer;
     writer.array(wanted);
-    for entry in timing.slow.iter().take(wanted) {
+    for entry in statistics.slow.iter().take(wanted) {
         writer.array(6);
         writer.integer(entry.id);
         writer.integer(integer(entry.at.0 / 1000));
@@ -127,23 +127,23 @@ fn slow_entries(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-fn slow_count(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let count = turn.session.hub.timing.borrow().slow.len();
-    turn.writer.integer(integer(count));
+fn slow_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let count = request.session.hub.statistics.borrow().slow.len();
+    request.writer.integer(integer(count));
     Ok(Step::Reply)
 }
 
-fn slow_reset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.hub.timing.borrow_mut().slow.clear();
-    turn.ok()
+fn slow_reset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.hub.statistics.borrow_mut().slow.clear();
+    request.ok()
 }
 
 /// Replies with the latest and the maximum latency of each event.
-fn latest(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let timing = turn.session.hub.timing.borrow();
-    let writer = &mut *turn.writer;
-    writer.array(timing.events.len());
-    for (event, samples) in &timing.events {
+fn latest(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let statistics = request.session.hub.statistics.borrow();
+    let writer = &mut *request.writer;
+    writer.array(statistics.events.len());
+    for (event, samples) in &statistics.events {
         let (at, took_ms) = samples.all.back().copied().unwrap_or_default();
         writer.array(4);
         writer.bulk(event.as_bytes());
@@ -154,11 +154,11 @@ fn latest(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-fn history(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let event = turn.only()?;
-    let timing = turn.session.hub.timing.borrow();
-    let found = timing.events.iter().find(|(name, _)| is_word(event, name));
-    let writer = &mut *turn.writer;
+fn history(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let event = request.only_arg()?;
+    let statistics = request.session.hub.statistics.borrow();
+    let found = statistics.events.iter().find(|(name, _)| is_keyword(event, name));
+    let writer = &mut *request.writer;
     writer.array(found.map_or(0, |(_, samples)| samples.all.len()));
     for (at, took_ms) in found.into_iter().flat_map(|(_, samples)| &samples.all) {
         writer.array(2);
@@ -168,55 +168,55 @@ fn history(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-fn reset_events(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let names = turn.args.get(2..).unwrap_or_default();
-    let mut timing = turn.session.hub.timing.borrow_mut();
-    let before = timing.events.len();
-    timing
+fn reset_events(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let names = request.args.get(2..).unwrap_or_default();
+    let mut statistics = request.session.hub.statistics.borrow_mut();
+    let before = statistics.events.len();
+    statistics
         .events
-        .retain(|event, _| !names.is_empty() && !names.iter().any(|name| is_word(name, event)));
-    turn.writer.integer(integer(before - timing.events.len()));
+        .retain(|event, _| !names.is_empty() && !names.iter().any(|name| is_keyword(name, event)));
+    request.writer.integer(integer(before - statistics.events.len()));
     Ok(Step::Reply)
 }
 
-fn doctor(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let timing = turn.session.hub.timing.borrow();
+fn doctor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let statistics = request.session.hub.statistics.borrow();
     let mut text = String::new();
-    let threshold_ms = timing.thresholds.event_ms;
+    let threshold_ms = statistics.thresholds.event_ms;
     if threshold_ms == 0 {
         text.push_str(
             "Nothing is watched: set latency-monitor-threshold to a number of milliseconds, from \
              which on a command is noted.\n",
         );
-    } else if timing.events.is_empty() {
+    } else if statistics.events.is_empty() {
         text = format!("No command has taken {threshold_ms} ms or longer since it was asked.\n");
     }
-    for (event, samples) in &timing.events {
+    for (event, samples) in &statistics.events {
         let (count, greatest) = (samples.all.len(), samples.greatest);
         text += &format!(
             "{event}: in {count} second(s) some took {threshold_ms} ms or longer; the longest took \
              {greatest} ms. SLOWLOG GET shows which.\n"
         );
     }
-    turn.writer.verbatim(*b"txt", text.as_bytes());
+    request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
 /// Replies with a cumulative latency histogram for each command.
-fn histogram(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let names = turn.command_names()?;
-    let timing = turn.session.hub.timing.borrow();
-    let mut asked = timing.measured();
+fn histogram(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let names = request.command_names()?;
+    let statistics = request.session.hub.statistics.borrow();
+    let mut commands = statistics.measured();
     if !names.is_empty() {
         let found = names.iter().filter_map(|name| table::by_full_name(name));
         // A container's name includes its subcommands.
         let found = found.flat_map(|command| std::iter::once(command).chain(command.subcommands));
-        let measured = |command| Some((command, timing.measured_of(command)?));
-        asked = found.filter_map(measured).collect();
+        let measured = |command| Some((command, statistics.measured_of(command)?));
+        commands = found.filter_map(measured).collect();
     }
-    let writer = &mut *turn.writer;
-    writer.map(asked.len());
-    for (command, measured) in asked {
+    let writer = &mut *request.writer;
+    writer.map(commands.len());
+    for (command, measured) in commands {
         writer.bulk(command.full_name().as_bytes());
         writer.map(2);
         writer.bulk(b"calls");

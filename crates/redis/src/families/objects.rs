@@ -9,16 +9,16 @@ use std::rc::Rc;
 use api::{Batch, ListOperation, Operation, Outcome, ZsetOperation};
 
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, Group, READ, READ_FAST};
-use crate::continuation::{Next, Then, misfit};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::command_info::help_row;
 use crate::hub::ClientHub;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::{Assembly, integer, write_failure};
-use crate::request::Turn;
-use crate::whole_value::{Content, Held, Spot};
+use crate::reply::{ReplyShape, integer, write_failure};
+use crate::request::Request;
+use crate::whole_value::{KeyRef, StoredValue, WholeValue};
 
 /// Redis's size limit for the `embstr` encoding.
 const EMBEDDED_SIZE_MAX: usize = 44;
@@ -77,20 +77,20 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 /// Only counts the keys: access times are not tracked.
-fn touch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let keys = turn.args.iter().skip(1);
-    turn.calls(keys.map(|key| (*key, Operation::Exists)), Assembly::Sum)
+fn touch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let keys = request.args.iter().skip(1);
+    request.calls(keys.map(|key| (*key, Operation::Exists)), ReplyShape::Sum)
 }
 
 /// A key's type and size.
-struct Sketchy {
+struct KeySummary {
     kind: &'static str,
     /// The string, if it is one.
     string: Option<Vec<u8>>,
     count: i64,
 }
 
-impl Sketchy {
+impl KeySummary {
     fn read(outcome: &Outcome) -> Option<Self> {
         let Outcome::Batch(parts) = outcome else { return None };
         let [Outcome::Text(kind), string, counts @ ..] = parts.as_slice() else { return None };
@@ -106,16 +106,16 @@ impl Sketchy {
     }
 }
 
-fn spot(turn: &Turn<'_, '_>, key: &[u8]) -> Spot {
-    Spot { keyspace: turn.session.database.keyspace(), key: key.to_vec() }
+fn key_ref(request: &Request<'_, '_>, key: &[u8]) -> KeyRef {
+    KeyRef { keyspace: request.session.database.keyspace(), key: key.to_vec() }
 }
 
 /// Reads a key's type and size, and passes them to `go`.
-fn look(
-    turn: &Turn<'_, '_>,
-    go: impl FnOnce(Sketchy, &mut resp::Writer<'_>) -> Result<Next, Refusal> + 'static,
+fn read_summary(
+    request: &Request<'_, '_>,
+    go: impl FnOnce(KeySummary, &mut resp::Writer<'_>) -> Result<Next, Refusal> + 'static,
 ) -> Result<Step, Refusal> {
-    let spot = spot(turn, turn.only()?);
+    let key_ref = key_ref(request, request.only_arg()?);
     let parts = [
         Operation::Type,
         Operation::Get,
@@ -124,31 +124,31 @@ fn look(
         Operation::MapCount,
         Operation::Zset(ZsetOperation::Count),
     ];
-    let parts = parts.into_iter().map(|operation| spot.part(operation)).collect();
+    let parts = parts.into_iter().map(|operation| key_ref.part(operation)).collect();
     let batch = Batch::of(parts);
-    let then = Then::go(move |outcomes, writer| {
-        let [outcome] = outcomes else { return Err(misfit()) };
-        let found = Sketchy::read(outcome).ok_or_else(misfit)?;
+    let then = Then::next(move |outcomes, writer| {
+        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
+        let found = KeySummary::read(outcome).ok_or_else(unexpected_outcome)?;
         if found.kind == "none" {
             writer.null();
             return Ok(Next::Answered);
         }
         go(found, writer)
     });
-    turn.ask(vec![(spot.key.clone(), Operation::Batch(batch))], then)
+    request.run_round(vec![(key_ref.key.clone(), Operation::Batch(batch))], then)
 }
 
-fn encoding(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let spot = spot(turn, turn.only()?);
-    let hub = Rc::clone(&turn.session.hub);
-    look(turn, move |found, writer| {
+fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let key_ref = key_ref(request, request.only_arg()?);
+    let hub = Rc::clone(&request.session.hub);
+    read_summary(request, move |found, writer| {
         let name = match (found.kind, &found.string) {
             ("string", value) => encoding_of_string(value.as_deref()),
             ("list", _) => "quicklist",
             ("stream", _) => "stream",
             _ => match encoding_of_size(found.kind, found.count, &hub) {
                 Some(name) => name,
-                None => return Ok(look_whole(&spot, hub)),
+                None => return Ok(read_encoding(&key_ref, hub)),
             },
         };
         writer.bulk(name.as_bytes());
@@ -157,18 +157,18 @@ fn encoding(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// Reads a small collection, whose encoding depends on its elements.
-fn look_whole(spot: &Spot, hub: Rc<ClientHub>) -> Next {
-    let asked = vec![(spot.key.clone(), spot.look())];
+fn read_encoding(key_ref: &KeyRef, hub: Rc<ClientHub>) -> Next {
+    let operations = vec![(key_ref.key.clone(), key_ref.read_all())];
     let then = Then::write(move |outcomes, writer| {
-        let [outcome] = outcomes else { return Err(misfit()) };
-        match Held::read(outcome) {
+        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
+        match StoredValue::read(outcome) {
             Ok(Some(held)) => writer.bulk(encoding_of(&held.content, &hub).as_bytes()),
             Ok(None) => writer.null(),
             Err(error) => write_failure(&error, writer),
         }
         Ok(())
     });
-    Next::Ask(asked, then)
+    Next::Run(operations, then)
 }
 
 fn encoding_of_string(value: Option<&[u8]>) -> &'static str {
@@ -193,7 +193,7 @@ fn encoding_of_size(kind: &str, count: i64, hub: &ClientHub) -> Option<&'static 
 }
 
 /// Names the encoding that Redis would choose.
-pub(crate) fn encoding_of(content: &Content, hub: &ClientHub) -> &'static str {
+pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str {
     let settings = hub.settings.borrow();
     let number = |name| usize::try_from(settings.number(name)).unwrap_or(usize::MAX);
     let fits = |kind: &str, count: usize, mut sizes: &mut dyn Iterator<Item = usize>| {
@@ -204,30 +204,30 @@ pub(crate) fn encoding_of(content: &Content, hub: &ClientHub) -> &'static str {
         count <= number(entries) && (&mut sizes).all(|size| size <= number(value))
     };
     match content {
-        Content::String(value) => encoding_of_string(Some(value)),
-        Content::Sketch(_) => "raw",
-        Content::List(_) => "quicklist",
-        Content::Stream(_) => "stream",
-        Content::Set(members) => {
+        WholeValue::String(value) => encoding_of_string(Some(value)),
+        WholeValue::Sketch(_) => "raw",
+        WholeValue::List(_) => "quicklist",
+        WholeValue::Stream(_) => "stream",
+        WholeValue::Set(members) => {
             let is_small = members.len() <= number("set-max-intset-entries");
             let all = members.iter().all(|member| resp::parse_integer(member).is_some());
             if is_small && all { "intset" } else { "hashtable" }
         }
-        Content::Map(pairs, _) => {
+        WholeValue::Map(pairs, _) => {
             let mut sizes = pairs.iter().flat_map(|(field, value)| [field.len(), value.len()]);
             if fits("hash", pairs.len(), &mut sizes) { "listpack" } else { "hashtable" }
         }
-        Content::Zset(scored) => {
+        WholeValue::Zset(scored) => {
             let mut sizes = scored.iter().map(|(member, _)| member.len());
             if fits("zset", scored.len(), &mut sizes) { "listpack" } else { "skiplist" }
         }
     }
 }
 
-fn freq(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let settings = turn.session.hub.settings.borrow();
+fn freq(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let settings = request.session.hub.settings.borrow();
     let is_lfu = settings.get("maxmemory-policy").is_some_and(|policy| policy.ends_with("lfu"));
-    look(turn, move |_, _| {
+    read_summary(request, move |_, _| {
         if is_lfu {
             return Err(Refusal::text("ERR access frequency is not tracked: reads leave no trace"));
         }
@@ -239,15 +239,15 @@ fn freq(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     })
 }
 
-fn idle_time(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    look(turn, |_, writer| {
+fn idle_time(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    read_summary(request, |_, writer| {
         writer.integer(0);
         Ok(Next::Answered)
     })
 }
 
-fn reference_count(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    look(turn, |found, writer| {
+fn reference_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    read_summary(request, |found, writer| {
         let number = found.string.as_deref().and_then(resp::parse_integer);
         let is_shared = number.is_some_and(|number| (0..SHARED_BELOW).contains(&number));
         writer.integer(if is_shared { SHARED_COUNT } else { 1 });
@@ -256,65 +256,65 @@ fn reference_count(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// Answers as Redis does with any allocator but jemalloc.
-fn allocator_statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.bulk(b"Stats not supported for the current allocator");
+fn allocator_statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.writer.bulk(b"Stats not supported for the current allocator");
     Ok(Step::Reply)
 }
 
 /// Reports the fields of `MEMORY STATS` that apply here.
-fn statistics(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let room = &turn.session.hub.room;
+fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let usage = &request.session.hub.usage;
     let (count, bytes) =
-        (room.key_counts.iter().map(std::cell::Cell::get).sum::<u64>(), room.bytes.get());
+        (usage.key_counts.iter().map(std::cell::Cell::get).sum::<u64>(), usage.bytes.get());
     let facts = [
         ("keys.count", count),
         ("keys.bytes-per-key", bytes / count.max(1)),
         ("dataset.bytes", bytes),
     ];
-    turn.writer.map(facts.len());
+    request.writer.map(facts.len());
     for (name, fact) in facts {
-        turn.writer.bulk(name.as_bytes());
-        turn.writer.integer(i64::try_from(fact).unwrap_or(i64::MAX));
+        request.writer.bulk(name.as_bytes());
+        request.writer.integer(i64::try_from(fact).unwrap_or(i64::MAX));
     }
     Ok(Step::Reply)
 }
 
 /// Reports the size of the key and its elements, without storage overhead.
-fn usage(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, key, words @ ..] = turn.args else {
+fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, key, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    match words {
+    match args {
         [] => {}
-        [word, count] if is_word(word, "samples") => {
+        [word, count] if is_keyword(word, "samples") => {
             if parse_integer(count)? < 0 {
                 return Err(Refusal::Syntax);
             }
         }
         _ => return Err(Refusal::Syntax),
     }
-    let spot = spot(turn, key);
+    let key_ref = key_ref(request, key);
     let size = key.len();
     let then = Then::write(move |outcomes, writer| {
-        let [outcome] = outcomes else { return Err(misfit()) };
-        match Held::read(outcome) {
+        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
+        match StoredValue::read(outcome) {
             Ok(None) => writer.null(),
             Ok(Some(held)) => writer.integer(integer(size_of(&held.content) + size)),
             Err(error) => write_failure(&error, writer),
         }
         Ok(())
     });
-    turn.ask(vec![(spot.key.clone(), spot.look())], then)
+    request.run_round(vec![(key_ref.key.clone(), key_ref.read_all())], then)
 }
 
-fn size_of(content: &Content) -> usize {
+fn size_of(content: &WholeValue) -> usize {
     match content {
-        Content::String(value) | Content::Sketch(value) => value.len(),
-        Content::List(values) | Content::Set(values) => values.iter().map(Vec::len).sum(),
-        Content::Map(pairs, _) => {
+        WholeValue::String(value) | WholeValue::Sketch(value) => value.len(),
+        WholeValue::List(values) | WholeValue::Set(values) => values.iter().map(Vec::len).sum(),
+        WholeValue::Map(pairs, _) => {
             pairs.iter().map(|(field, value)| field.len() + value.len()).sum()
         }
-        Content::Stream(copy) => copy.entries().flat_map(|one| &one.fields).map(Vec::len).sum(),
-        Content::Zset(scored) => scored.iter().map(|(member, _)| member.len() + 8).sum(),
+        WholeValue::Stream(copy) => copy.entries().flat_map(|one| &one.fields).map(Vec::len).sum(),
+        WholeValue::Zset(scored) => scored.iter().map(|(member, _)| member.len() + 8).sum(),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use api::{Operation, Outcome, Position, ShardOperation};
 
-use crate::continuation::misfit;
+use crate::continuation::unexpected_outcome;
 use crate::refusal::Refusal;
 
 /// The most shards that one round reads.
@@ -12,12 +12,12 @@ pub(super) const ROUND_SHARDS_MAX: u16 = 256;
 
 /// A shard and a position in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ScanPosition {
     pub(super) shard: u16,
     pub(super) position: Position,
 }
 
-impl Place {
+impl ScanPosition {
     const POSITION_BITS: u32 = 48;
 
     pub(super) const fn start_of(shard: u16) -> Self {
@@ -35,45 +35,45 @@ impl Place {
         (u64::from(self.shard) << Self::POSITION_BITS) | self.position.number()
     }
 
-    pub(super) fn keys(self, count_max: u32) -> Asked {
+    pub(super) fn keys(self, count_max: u32) -> ShardRequest {
         let operation = ShardOperation::Keys { from: self.position, count_max };
         (Vec::new(), Operation::OnShard { shard: self.shard, operation })
     }
 }
 
 /// A shard operation, paired with the empty key.
-pub(super) type Asked = (Vec<u8>, Operation);
+pub(super) type ShardRequest = (Vec<u8>, Operation);
 
 /// A key and its type name.
-pub(super) type Shown = (Vec<u8>, &'static str);
+pub(super) type TypedKey = (Vec<u8>, &'static str);
 
 /// Keys of a shard, and the position of the next page.
-pub(super) type Page<'o> = (&'o [Shown], Option<Position>);
+pub(super) type Page<'o> = (&'o [TypedKey], Option<Position>);
 
 pub(super) fn page(outcome: &Outcome) -> Result<Page<'_>, Refusal> {
     match outcome {
         Outcome::Keys { keys, next } => Ok((keys, *next)),
-        _ => Err(misfit()),
+        _ => Err(unexpected_outcome()),
     }
 }
 
 /// The remaining positions of a full scan.
-pub(super) struct Everything {
-    pub(super) ahead: VecDeque<Place>,
+pub(super) struct FullScan {
+    pub(super) remaining: VecDeque<ScanPosition>,
 }
 
-impl Everything {
+impl FullScan {
     pub(super) fn of(shards: impl IntoIterator<Item = u16>) -> Self {
-        Self { ahead: shards.into_iter().map(Place::start_of).collect() }
+        Self { remaining: shards.into_iter().map(ScanPosition::start_of).collect() }
     }
 
     /// Takes the positions for one round.
-    pub(super) fn round(&mut self) -> Vec<Place> {
-        let count = self.ahead.len().min(usize::from(ROUND_SHARDS_MAX));
-        self.ahead.drain(..count).collect()
+    pub(super) fn round(&mut self) -> Vec<ScanPosition> {
+        let count = self.remaining.len().min(usize::from(ROUND_SHARDS_MAX));
+        self.remaining.drain(..count).collect()
     }
 
-    pub(super) fn go_on(&mut self, place: Place, next: Option<Position>) {
-        self.ahead.extend(next.map(|position| Place { position, ..place }));
+    pub(super) fn requeue(&mut self, place: ScanPosition, next: Option<Position>) {
+        self.remaining.extend(next.map(|position| ScanPosition { position, ..place }));
     }
 }

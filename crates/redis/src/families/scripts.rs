@@ -5,13 +5,15 @@
 use lua::Sha;
 use resp::Writer;
 
-use crate::args::is_word;
-use crate::atomic::{Begun, Named, Records, SCRIPTS, Scripts, Way, send_script};
+use crate::args::is_keyword;
+use crate::atomic::{
+    RunOptions, SCRIPTS, ScriptCommand, ScriptRef, ScriptStore, Scripts, send_script,
+};
 use crate::command::{Category, Command, Flag, Group};
 use crate::families::command_info::help_row;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::{Question, Step};
 
 /// There is no write flag: whether a script writes is not known in advance.
@@ -43,13 +45,13 @@ const fn row(name: &'static str, arity: i32, since: &'static str, about: &'stati
 
 pub(crate) const COMMANDS: &[Command] = &[
     running_row("eval", "2.6.0", "Execute a Lua script server side")
-        .run(|turn| run(turn, Named::Text, false)),
+        .run(|request| run(request, ScriptRef::Text, false)),
     reading_row("eval_ro", "Execute a read-only Lua script server side")
-        .run(|turn| run(turn, Named::Text, true)),
+        .run(|request| run(request, ScriptRef::Text, true)),
     running_row("evalsha", "2.6.0", "Execute a Lua script server side")
-        .run(|turn| run(turn, Named::Sha, false)),
+        .run(|request| run(request, ScriptRef::Sha, false)),
     reading_row("evalsha_ro", "Execute a read-only Lua script server side")
-        .run(|turn| run(turn, Named::Sha, true)),
+        .run(|request| run(request, ScriptRef::Sha, true)),
     Command::new(
         Group::Scripting,
         "script",
@@ -61,7 +63,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         row("debug", 3, "3.2.0", "Set the debug mode for executed scripts.").run(debug),
         row("exists", -3, "2.6.0", "Check existence of scripts in the script cache.")
             .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
-            .run(|turn| manage(turn, exists)),
+            .run(|request| manage(request, exists)),
         row("flush", -2, "2.6.0", "Remove all the scripts from the script cache.")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .run(flush),
@@ -72,52 +74,52 @@ pub(crate) const COMMANDS: &[Command] = &[
             .run(|_| Ok(Step::Ask(Question::EndScript { is_function: false }))),
         row("load", 3, "2.6.0", "Load the specified Lua script into the script cache.")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-            .run(|turn| manage(turn, load)),
+            .run(|request| manage(request, load)),
     ]),
 ];
 
-fn run(turn: &mut Turn<'_, '_>, by: Named, is_readonly: bool) -> Result<Step, Refusal> {
-    send_script(turn, Begun::Run(Way { is_readonly, by }))
+fn run(request: &mut Request<'_, '_>, by: ScriptRef, is_readonly: bool) -> Result<Step, Refusal> {
+    send_script(request, ScriptCommand::Run(RunOptions { is_readonly, by }))
 }
 
-fn manage(turn: &mut Turn<'_, '_>, manage: crate::atomic::Manage) -> Result<Step, Refusal> {
-    send_script(turn, Begun::Manage(SCRIPTS, manage))
+fn manage(request: &mut Request<'_, '_>, manage: crate::atomic::Manage) -> Result<Step, Refusal> {
+    send_script(request, ScriptCommand::Manage(SCRIPTS, manage))
 }
 
 fn load(
     scripts: &mut Scripts,
-    records: &mut Records<'_>,
-    words: &[&[u8]],
+    store: &mut ScriptStore<'_>,
+    args: &[&[u8]],
     writer: &mut Writer<'_>,
 ) -> Result<(), Refusal> {
-    let sha = Sha::of(words[2]);
-    scripts.compile(&sha, words[2])?;
-    records.set(sha.as_str().as_bytes(), words[2])?;
+    let sha = Sha::of(args[2]);
+    scripts.compile(&sha, args[2])?;
+    store.set(sha.as_str().as_bytes(), args[2])?;
     writer.bulk(sha.as_str().as_bytes());
     Ok(())
 }
 
 fn exists(
     _: &mut Scripts,
-    records: &mut Records<'_>,
-    words: &[&[u8]],
+    store: &mut ScriptStore<'_>,
+    args: &[&[u8]],
     writer: &mut Writer<'_>,
 ) -> Result<(), Refusal> {
-    let names = words[2..].iter().map(|name| name.to_ascii_lowercase()).collect();
-    let texts = records.get(names)?;
+    let names = args[2..].iter().map(|name| name.to_ascii_lowercase()).collect();
+    let texts = store.get(names)?;
     writer.array(texts.len());
     texts.iter().for_each(|text| writer.integer(i64::from(text.is_some())));
     Ok(())
 }
 
-fn flush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    match turn.args {
+fn flush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    match request.args {
         [_, _] => {}
-        [_, _, word] if is_word(word, "async") || is_word(word, "sync") => {}
+        [_, _, word] if is_keyword(word, "async") || is_keyword(word, "sync") => {}
         _ => return Err(Refusal::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
-    manage(turn, |scripts, records, _, writer| {
-        records.clear()?;
+    manage(request, |scripts, store, _, writer| {
+        store.clear()?;
         scripts.forget_scripts();
         writer.ok();
         Ok(())
@@ -125,9 +127,9 @@ fn flush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// A debugger would block all writes.
-fn debug(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if is_word(turn.args[2], "no") {
-        return turn.ok();
+fn debug(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if is_keyword(request.args[2], "no") {
+        return request.ok();
     }
     Err(Refusal::text("ERR this server has no debugger for scripts: try them on one Redis"))
 }

@@ -5,13 +5,13 @@
 use std::fmt::Write as _;
 
 use crate::Step;
-use crate::args::is_word;
+use crate::args::is_keyword;
 use crate::cluster_view::NodeName;
 use crate::command::{ANYTIME, ANYTIME_FAST, Category, Command, Flag, Group};
-use crate::hub::command_stats::Measured;
+use crate::hub::command_stats::CommandStats;
 use crate::hub::{CpuTime, ExpirySample, Kind};
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::session::login::REDIS_VERSION;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -49,35 +49,36 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(time),
 ];
 
-fn version(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn version(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let text = format!("Starling {}, as Redis ver. {REDIS_VERSION}\n", env!("CARGO_PKG_VERSION"));
-    turn.writer.verbatim(*b"txt", text.as_bytes());
+    request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
 /// Every node reports itself as a master without replicas.
-fn role(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.array(3);
-    turn.writer.bulk(b"master");
-    turn.writer.integer(0);
-    turn.writer.array(0);
+fn role(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.writer.array(3);
+    request.writer.bulk(b"master");
+    request.writer.integer(0);
+    request.writer.array(0);
     Ok(Step::Reply)
 }
 
-fn save(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.ok()
+fn save(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.ok()
 }
 
-fn save_later(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if turn.args.len() > 1 && !turn.only().is_ok_and(|word| is_word(word, "schedule")) {
+fn save_later(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if request.args.len() > 1 && !request.only_arg().is_ok_and(|word| is_keyword(word, "schedule"))
+    {
         return Err(Refusal::Syntax);
     }
-    turn.writer.simple("Background saving started");
+    request.writer.simple("Background saving started");
     Ok(Step::Reply)
 }
 
-fn last_save(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.integer(i64::try_from(turn.now.date.0 / 1000).unwrap_or(i64::MAX));
+fn last_save(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.writer.integer(i64::try_from(request.now.date.0 / 1000).unwrap_or(i64::MAX));
     Ok(Step::Reply)
 }
 
@@ -128,28 +129,28 @@ impl Section {
         }
     }
 
-    fn lines(self, turn: &Turn<'_, '_>) -> Vec<(String, String)> {
+    fn lines(self, request: &Request<'_, '_>) -> Vec<(String, String)> {
         if let Self::Commandstats | Self::Errorstats = self {
-            return self.counts(turn);
+            return self.counts(request);
         }
         if let Self::Keyspace = self {
-            return keyspace_lines(turn);
+            return keyspace_lines(request);
         }
         let own = |(name, value): (&str, String)| (name.to_owned(), value);
-        self.facts(turn).into_iter().map(own).collect()
+        self.fields(request).into_iter().map(own).collect()
     }
 
-    fn counts(self, turn: &Turn<'_, '_>) -> Vec<(String, String)> {
-        let timing = turn.session.hub.timing.borrow();
+    fn counts(self, request: &Request<'_, '_>) -> Vec<(String, String)> {
+        let statistics = request.session.hub.statistics.borrow();
         if let Self::Errorstats = self {
             let line = |(word, count): (&String, &u64)| {
                 (format!("errorstat_{word}"), format!("count={count}"))
             };
-            return timing.errors.iter().map(line).collect();
+            return statistics.errors.iter().map(line).collect();
         }
-        let all = timing.measured().into_iter();
-        let line = |(command, measured): (&Command, Measured)| {
-            let Measured { count, micros, failed_count, .. } = measured;
+        let all = statistics.measured().into_iter();
+        let line = |(command, measured): (&Command, CommandStats)| {
+            let CommandStats { count, micros, failed_count, .. } = measured;
             let each = micros * 100 / count.max(1);
             let (whole, part) = (each / 100, each % 100);
             let text = format!(
@@ -161,24 +162,24 @@ impl Section {
         all.map(line).collect()
     }
 
-    fn facts(self, turn: &Turn<'_, '_>) -> Vec<(&'static str, String)> {
-        let port = turn.view.node(turn.view.me).map_or(0, |node| node.port);
-        let uptime_seconds = turn.now.instant.since(turn.view.started) / 1000;
+    fn fields(self, request: &Request<'_, '_>) -> Vec<(&'static str, String)> {
+        let port = request.view.node(request.view.me).map_or(0, |node| node.port);
+        let uptime_seconds = request.now.instant.since(request.view.started) / 1000;
         match self {
             Self::Server => vec![
                 ("redis_version", REDIS_VERSION.to_owned()),
                 ("redis_mode", "cluster".to_owned()),
                 ("starling_version", env!("CARGO_PKG_VERSION").to_owned()),
                 ("arch_bits", usize::BITS.to_string()),
-                ("process_id", turn.view.process.to_string()),
-                ("run_id", NodeName(turn.view.me).to_string()),
+                ("process_id", request.view.process.to_string()),
+                ("run_id", NodeName(request.view.me).to_string()),
                 ("tcp_port", port.to_string()),
-                ("server_time_usec", (u128::from(turn.now.date.0) * 1000).to_string()),
+                ("server_time_usec", (u128::from(request.now.date.0) * 1000).to_string()),
                 ("uptime_in_seconds", uptime_seconds.to_string()),
                 ("uptime_in_days", (uptime_seconds / 86_400).to_string()),
             ],
             Self::Clients => {
-                let hub = &turn.session.hub;
+                let hub = &request.session.hub;
                 let (clients, blocked) = (hub.clients.borrow().len(), hub.blocked_count());
                 let maximum = hub.settings.borrow().number("maxclients");
                 vec![
@@ -189,11 +190,11 @@ impl Section {
                 ]
             }
             Self::Memory => {
-                let settings = turn.session.hub.settings.borrow();
+                let settings = request.session.hub.settings.borrow();
                 let setting = |name| settings.get(name).unwrap_or_default().to_owned();
-                let scripts = turn.session.hub.scripts.borrow();
+                let scripts = request.session.hub.scripts.borrow();
                 vec![
-                    ("used_memory", turn.session.hub.room.bytes.get().to_string()),
+                    ("used_memory", request.session.hub.usage.bytes.get().to_string()),
                     ("number_of_cached_scripts", scripts.scripts_count().to_string()),
                     ("number_of_libraries", scripts.libraries().len().to_string()),
                     ("maxmemory", setting("maxmemory")),
@@ -201,43 +202,43 @@ impl Section {
                 ]
             }
             Self::Stats => {
-                let hub = &turn.session.hub;
+                let hub = &request.session.hub;
                 let count = |kind| hub.channels.borrow().active(kind).count().to_string();
-                let errors_count: u64 = hub.timing.borrow().errors.values().sum();
-                let mut facts = vec![
+                let errors_count: u64 = hub.statistics.borrow().errors.values().sum();
+                let mut fields = vec![
                     ("total_connections_received", hub.connections_count.get().to_string()),
                     ("total_commands_processed", hub.commands_count.get().to_string()),
-                    ("evicted_keys", hub.room.evicted_count.get().to_string()),
+                    ("evicted_keys", hub.usage.evicted_count.get().to_string()),
                     ("pubsub_channels", count(Kind::Channel)),
                     ("pubsub_patterns", count(Kind::Pattern)),
                     ("pubsubshard_channels", count(Kind::Shard)),
                     ("total_error_replies", errors_count.to_string()),
                 ];
-                facts.extend(
+                fields.extend(
                     hub.tracking.borrow().counts().map(|(name, count)| (name, count.to_string())),
                 );
-                facts
+                fields
             }
             // A node accepts clients only after recovery.
             Self::Persistence => vec![("loading", "0".to_owned())],
             Self::Replication => {
                 vec![("role", "master".to_owned()), ("connected_slaves", "0".to_owned())]
             }
-            Self::Cpu => turn.session.hub.room.cpu.get().map_or_else(Vec::new, cpu_facts),
+            Self::Cpu => request.session.hub.usage.cpu.get().map_or_else(Vec::new, cpu_fields),
             Self::Commandstats | Self::Errorstats | Self::Keyspace => Vec::new(),
             Self::Cluster => vec![("cluster_enabled", "1".to_owned())],
         }
     }
 }
 
-fn cpu_facts(time: CpuTime) -> Vec<(&'static str, String)> {
+fn cpu_fields(time: CpuTime) -> Vec<(&'static str, String)> {
     let seconds = |millis: u64| format!("{}.{:03}000", millis / 1000, millis % 1000);
     vec![("used_cpu_sys", seconds(time.system_ms)), ("used_cpu_user", seconds(time.user_ms))]
 }
 
-fn keyspace_lines(turn: &Turn<'_, '_>) -> Vec<(String, String)> {
-    let room = &turn.session.hub.room;
-    let all = api::keyspaces().zip(&room.key_counts).zip(room.expiries.get());
+fn keyspace_lines(request: &Request<'_, '_>) -> Vec<(String, String)> {
+    let usage = &request.session.hub.usage;
+    let all = api::keyspaces().zip(&usage.key_counts).zip(usage.expiries.get());
     let lines = all.filter_map(|(((_, name), keys), sample)| {
         let (keys, ExpirySample { key_count, expiring_count, ttl_sum_ms }) = (keys.get(), sample);
         let expires = keys * expiring_count / key_count.max(1);
@@ -247,32 +248,32 @@ fn keyspace_lines(turn: &Turn<'_, '_>) -> Vec<(String, String)> {
     lines.collect()
 }
 
-fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let names = turn.args.get(1..).unwrap_or_default();
+fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let names = request.args.get(1..).unwrap_or_default();
     let is_asked = |section: &Section| {
         // Command statistics are included only on request.
         let is_usual = !matches!(section, Section::Commandstats);
         let all = [section.name(), "all", "everything", if is_usual { "default" } else { "all" }];
         names.is_empty() && is_usual
-            || names.iter().any(|name| all.iter().any(|one| is_word(name, one)))
+            || names.iter().any(|name| all.iter().any(|one| is_keyword(name, one)))
     };
     let mut text = String::new();
     for section in SECTIONS.into_iter().filter(is_asked) {
         let gap = if text.is_empty() { "" } else { "\r\n" };
         write!(text, "{gap}# {}\r\n", section.name()).expect("writing to memory cannot fail");
-        for (name, value) in section.lines(turn) {
+        for (name, value) in section.lines(request) {
             write!(text, "{name}:{value}\r\n").expect("writing to memory cannot fail");
         }
     }
-    turn.writer.verbatim(*b"txt", text.as_bytes());
+    request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
 /// Replies with seconds and microseconds, at millisecond resolution.
-fn time(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let millis = turn.now.date.0;
-    turn.writer.array(2);
-    turn.writer.bulk((millis / 1000).to_string().as_bytes());
-    turn.writer.bulk((millis % 1000 * 1000).to_string().as_bytes());
+fn time(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let millis = request.now.date.0;
+    request.writer.array(2);
+    request.writer.bulk((millis / 1000).to_string().as_bytes());
+    request.writer.bulk((millis % 1000 * 1000).to_string().as_bytes());
     Ok(Step::Reply)
 }

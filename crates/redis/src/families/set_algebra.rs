@@ -6,13 +6,13 @@ use api::{Operation, Outcome};
 
 use super::sets::row;
 use crate::Step;
-use crate::args::{counted_keys, is_word};
+use crate::args::{counted_keys, is_keyword};
 use crate::command::{Command, GROW, READ};
-use crate::continuation::{Asked, Next, Then, misfit};
+use crate::continuation::{Next, Operations, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{Assembly, integer};
-use crate::request::Turn;
+use crate::reply::{ReplyShape, integer};
+use crate::request::Request;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Algebra {
@@ -74,9 +74,9 @@ impl Algebra {
     fn combine(self, outcomes: &[Outcome]) -> Result<BTreeSet<&[u8]>, Refusal> {
         let mut sets = outcomes.iter().map(|outcome| match outcome {
             Outcome::Values(members) => Ok(members),
-            _ => Err(misfit()),
+            _ => Err(unexpected_outcome()),
         });
-        let first = sets.next().ok_or_else(misfit)??;
+        let first = sets.next().ok_or_else(unexpected_outcome)??;
         let mut result: BTreeSet<&[u8]> = first.iter().map(Vec::as_slice).collect();
         for set in sets {
             let set = set?.iter().map(Vec::as_slice);
@@ -93,37 +93,37 @@ impl Algebra {
     }
 }
 
-fn sinter(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Intersection)
+fn sinter(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Intersection)
 }
 
-fn sunion(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Union)
+fn sunion(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Union)
 }
 
-fn sdiff(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Difference)
+fn sdiff(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Difference)
 }
 
-fn sinterstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Intersection)
+fn sinterstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Intersection)
 }
 
-fn sunionstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Union)
+fn sunionstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Union)
 }
 
-fn sdiffstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Difference)
+fn sdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Difference)
 }
 
-fn gather(keys: &[&[u8]]) -> Asked {
+fn gather(keys: &[&[u8]]) -> Operations {
     keys.iter().map(|key| (key.to_vec(), Operation::SetMembers)).collect()
 }
 
-fn answer(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let keys = turn.args.get(1..).unwrap_or_default();
-    turn.ask(
+fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
+    let keys = request.args.get(1..).unwrap_or_default();
+    request.run_round(
         gather(keys),
         Then::write(move |outcomes, writer| {
             let result = algebra.combine(outcomes)?;
@@ -134,29 +134,29 @@ fn answer(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     )
 }
 
-fn store(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let [_, target, keys @ ..] = turn.args else {
+fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
+    let [_, target, keys @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let target = target.to_vec();
-    turn.ask(
+    request.run_round(
         gather(keys),
-        Then::go(move |outcomes, _| {
+        Then::next(move |outcomes, _| {
             let result = algebra.combine(outcomes)?;
             let members = result.into_iter().map(<[u8]>::to_vec).collect();
             let replace = Operation::SetReplace { members };
-            Ok(Next::Ask(vec![(target, replace)], Then::Assemble(Assembly::Integer)))
+            Ok(Next::Run(vec![(target, replace)], Then::Reply(ReplyShape::Integer)))
         }),
     )
 }
 
-fn sintercard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let least = Refusal::text("ERR numkeys should be greater than 0");
     let most = Refusal::text("ERR Number of keys can't be greater than number of args");
-    let args = turn.args.get(1..).unwrap_or_default();
+    let args = request.args.get(1..).unwrap_or_default();
     let (keys, words) = counted_keys(args, [least.clone(), least, most])?;
     let limit = parse_limit(words)?;
-    turn.ask(
+    request.run_round(
         gather(keys),
         Then::write(move |outcomes, writer| {
             let count = Algebra::Intersection.combine(outcomes)?.len();
@@ -173,7 +173,7 @@ pub(crate) fn parse_limit(words: &[&[u8]]) -> Result<usize, Refusal> {
     };
     let mut limit = 0;
     for [word, value] in pairs {
-        if !is_word(word, "limit") {
+        if !is_keyword(word, "limit") {
             return Err(Refusal::Syntax);
         }
         let value = resp::parse_integer(value).and_then(|value| usize::try_from(value).ok());

@@ -6,11 +6,11 @@ use resp::Writer;
 use crate::Step;
 use crate::args::{distinct, parse_amount, parse_count};
 use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE_FAST};
-use crate::continuation::{Next, Then, misfit};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
 pub(crate) const fn row(
     name: &'static str,
@@ -69,68 +69,68 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(smove),
 ];
 
-fn sadd(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = turn.args else {
+fn sadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, members @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    turn.call(key, Operation::SetAdd { members: distinct(members) }, Assembly::Integer)
+    request.call(key, Operation::SetAdd { members: distinct(members) }, ReplyShape::Integer)
 }
 
-fn srem(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = turn.args else {
+fn srem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, members @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    turn.call(key, Operation::SetRemove { members: distinct(members) }, Assembly::Integer)
+    request.call(key, Operation::SetRemove { members: distinct(members) }, ReplyShape::Integer)
 }
 
-fn smembers(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::SetMembers, Assembly::Set)
+fn smembers(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::SetMembers, ReplyShape::Set)
 }
 
-fn sismember(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    contains(turn, Assembly::FirstInteger)
+fn sismember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    contains(request, ReplyShape::FirstInteger)
 }
 
-fn smismember(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    contains(turn, Assembly::Integers)
+fn smismember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    contains(request, ReplyShape::Integers)
 }
 
-fn contains(turn: &Turn<'_, '_>, assembly: Assembly) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = turn.args else {
+fn contains(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
+    let [_, key, members @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let members = members.iter().map(|member| member.to_vec()).collect();
-    turn.call(key, Operation::SetContains { members }, assembly)
+    request.call(key, Operation::SetContains { members }, shape)
 }
 
-fn scard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::SetCount, Assembly::Integer)
+fn scard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::SetCount, ReplyShape::Integer)
 }
 
-fn spop(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let seed = turn.session.seed();
-    match turn.args {
+fn spop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let seed = request.session.seed();
+    match request.args {
         [_, key] => {
-            turn.call_then(key, Operation::SetPop { limit: 1, seed }, Then::write(write_first))
+            request.call_then(key, Operation::SetPop { limit: 1, seed }, Then::write(write_first))
         }
         [_, key, limit] => {
             let limit = parse_count(limit)?;
-            turn.call(key, Operation::SetPop { limit, seed }, Assembly::Set)
+            request.call(key, Operation::SetPop { limit, seed }, ReplyShape::Set)
         }
         _ => Err(Refusal::Syntax),
     }
 }
 
-fn srandmember(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let seed = turn.session.seed();
-    match turn.args {
+fn srandmember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let seed = request.session.seed();
+    match request.args {
         [_, key] => {
             let pick = Pick { amount: Amount::Distinct(1), seed };
-            turn.call_then(key, Operation::SetPick { pick }, Then::write(write_first))
+            request.call_then(key, Operation::SetPick { pick }, Then::write(write_first))
         }
         [_, key, amount] => {
             let pick = Pick { amount: parse_amount(amount, i64::MIN + 1)?, seed };
-            turn.call(key, Operation::SetPick { pick }, Assembly::List)
+            request.call(key, Operation::SetPick { pick }, ReplyShape::List)
         }
         _ => Err(Refusal::Syntax),
     }
@@ -142,31 +142,31 @@ fn write_first(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refu
             [] => writer.null(),
             [member, ..] => writer.bulk(member),
         },
-        _ => return Err(misfit()),
+        _ => return Err(unexpected_outcome()),
     }
     Ok(())
 }
 
 /// Adds before it removes: another client may see the member in both sets, but never in neither.
-fn smove(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, member] = turn.args else {
+fn smove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, source, target, member] = request.args else {
         return Err(Refusal::Arity);
     };
     let (source, target, member) = (source.to_vec(), target.to_vec(), member.to_vec());
     let contains = Operation::SetContains { members: vec![member.clone()] };
-    let asked = vec![(source.clone(), Operation::Exists), (source.clone(), contains.clone())];
-    turn.ask(
-        asked,
-        Then::go(move |outcomes, writer| match outcomes {
-            [Outcome::Integer(0), _] => Ok(say(0, writer)),
+    let operations = vec![(source.clone(), Operation::Exists), (source.clone(), contains.clone())];
+    request.run_round(
+        operations,
+        Then::next(move |outcomes, writer| match outcomes {
+            [Outcome::Integer(0), _] => Ok(reply_with(0, writer)),
             [_, Outcome::Integers(found)] if source == target => {
-                Ok(say(found.iter().sum(), writer))
+                Ok(reply_with(found.iter().sum(), writer))
             }
             [_, Outcome::Integers(found)] => {
                 let is_member = found == &[1];
-                let asked = target.clone();
-                let then = Then::go(move |outcomes, writer| match (is_member, outcomes) {
-                    (false, _) => Ok(say(0, writer)),
+                let operations = target.clone();
+                let then = Then::next(move |outcomes, writer| match (is_member, outcomes) {
+                    (false, _) => Ok(reply_with(0, writer)),
                     // An existing member is not rewritten, so watches are not triggered.
                     (true, [Outcome::Integers(found)]) if found == &[1] => {
                         Ok(remove_from(source, vec![member]))
@@ -174,9 +174,9 @@ fn smove(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
                     (true, _) => Ok(add_to(target, source, member)),
                 });
                 // The target's type is checked even when there is nothing to move.
-                Ok(Next::Ask(vec![(asked, contains)], then))
+                Ok(Next::Run(vec![(operations, contains)], then))
             }
-            _ => Err(misfit()),
+            _ => Err(unexpected_outcome()),
         }),
     )
 }
@@ -184,16 +184,16 @@ fn smove(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 fn add_to(target: Vec<u8>, source: Vec<u8>, member: Vec<u8>) -> Next {
     let members = vec![member];
     let add = Operation::SetAdd { members: members.clone() };
-    let then = Then::go(move |_, _| Ok(remove_from(source, members)));
-    Next::Ask(vec![(target, add)], then)
+    let then = Then::next(move |_, _| Ok(remove_from(source, members)));
+    Next::Run(vec![(target, add)], then)
 }
 
 fn remove_from(source: Vec<u8>, members: Vec<Vec<u8>>) -> Next {
     let remove = Operation::SetRemove { members };
-    Next::Ask(vec![(source, remove)], Then::Assemble(Assembly::Integer))
+    Next::Run(vec![(source, remove)], Then::Reply(ReplyShape::Integer))
 }
 
-fn say(number: i64, writer: &mut Writer<'_>) -> Next {
+fn reply_with(number: i64, writer: &mut Writer<'_>) -> Next {
     writer.integer(number);
     Next::Answered
 }

@@ -9,14 +9,14 @@ use api::{Batch, CallError, ListOperation, Operation, Outcome, ZsetOperation};
 use cells::types::AnswerSize;
 
 use crate::Step;
-use crate::args::{is_word, parse_float, parse_float_leniently, parse_integer};
+use crate::args::{is_keyword, parse_float, parse_float_leniently, parse_integer};
 use crate::command::{Category, Command, Flag, Group};
-use crate::continuation::{Asked, Next, Then, misfit};
+use crate::continuation::{Next, Operations, Then, unexpected_outcome};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::integer;
-use crate::request::Turn;
-use crate::whole_value::Spot;
+use crate::request::Request;
+use crate::whole_value::KeyRef;
 
 /// The most keys that one round reads.
 const LOOKUPS_MAX: usize = 1024;
@@ -36,7 +36,7 @@ const fn row(name: &'static str, since: &'static str, summary: &'static str) -> 
 pub(crate) const COMMANDS: &[Command] = &[
     row("sort", "1.0.0", "Sort the elements in a list, set or sorted set")
         .flags(&[Flag::Write, Flag::DenyOom])
-        .keys(Keys { first: 2, span: Span::Behind("store"), access: &["OW", "update"] })
+        .keys(Keys { first: 2, span: Span::AfterKeyword("store"), access: &["OW", "update"] })
         .run(sort),
     row("sort_ro", "7.0.0", "Sort the elements in a list, set or sorted set. Read-only.")
         .flags(&[Flag::Readonly])
@@ -56,13 +56,13 @@ enum Pattern {
 
 /// The options of `SORT`.
 #[derive(Debug)]
-struct Wish {
+struct SortOptions {
     by: Option<Pattern>,
     is_sorted: bool,
     gets: Vec<Pattern>,
     skip: i64,
     limit: i64,
-    falls: bool,
+    is_descending: bool,
     is_alpha: bool,
     store: Option<Vec<u8>>,
 }
@@ -102,70 +102,70 @@ impl Pattern {
     }
 }
 
-impl Wish {
-    fn parse(mut words: &[&[u8]], may_store: bool) -> Result<Self, Refusal> {
-        let mut wish = Self {
+impl SortOptions {
+    fn parse(mut args: &[&[u8]], may_store: bool) -> Result<Self, Refusal> {
+        let mut options = Self {
             by: None,
             is_sorted: true,
             gets: Vec::new(),
             skip: 0,
             limit: -1,
-            falls: false,
+            is_descending: false,
             is_alpha: false,
             store: None,
         };
-        while let [word, rest @ ..] = words {
-            words = match rest {
-                rest if is_word(word, "asc") => {
-                    wish.falls = false;
+        while let [word, rest @ ..] = args {
+            args = match rest {
+                rest if is_keyword(word, "asc") => {
+                    options.is_descending = false;
                     rest
                 }
-                rest if is_word(word, "desc") => {
-                    wish.falls = true;
+                rest if is_keyword(word, "desc") => {
+                    options.is_descending = true;
                     rest
                 }
-                rest if is_word(word, "alpha") => {
-                    wish.is_alpha = true;
+                rest if is_keyword(word, "alpha") => {
+                    options.is_alpha = true;
                     rest
                 }
-                [skip, limit, rest @ ..] if is_word(word, "limit") => {
-                    (wish.skip, wish.limit) = (parse_integer(skip)?, parse_integer(limit)?);
+                [skip, limit, rest @ ..] if is_keyword(word, "limit") => {
+                    (options.skip, options.limit) = (parse_integer(skip)?, parse_integer(limit)?);
                     rest
                 }
-                [key, rest @ ..] if may_store && is_word(word, "store") => {
-                    wish.store = Some(key.to_vec());
+                [key, rest @ ..] if may_store && is_keyword(word, "store") => {
+                    options.store = Some(key.to_vec());
                     rest
                 }
-                [pattern, rest @ ..] if is_word(word, "by") => {
-                    wish.is_sorted = pattern.contains(&b'*');
-                    wish.by = wish.is_sorted.then(|| Pattern::parse(pattern));
+                [pattern, rest @ ..] if is_keyword(word, "by") => {
+                    options.is_sorted = pattern.contains(&b'*');
+                    options.by = options.is_sorted.then(|| Pattern::parse(pattern));
                     rest
                 }
-                [pattern, rest @ ..] if is_word(word, "get") => {
-                    wish.gets.push(Pattern::parse(pattern));
+                [pattern, rest @ ..] if is_keyword(word, "get") => {
+                    options.gets.push(Pattern::parse(pattern));
                     rest
                 }
                 _ => return Err(Refusal::Syntax),
             };
         }
-        Ok(wish)
+        Ok(options)
     }
 }
 
-fn sort(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    start(turn, true)
+fn sort(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    start(request, true)
 }
 
-fn sort_ro(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    start(turn, false)
+fn sort_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    start(request, false)
 }
 
-fn start(turn: &Turn<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
-    let [_, key, words @ ..] = turn.args else {
+fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
+    let [_, key, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let wish = Wish::parse(words, may_store)?;
-    let spot = Spot { keyspace: turn.session.database.keyspace(), key: key.to_vec() };
+    let options = SortOptions::parse(args, may_store)?;
+    let key_ref = KeyRef { keyspace: request.session.database.keyspace(), key: key.to_vec() };
     let all = ListOperation::Range { start: 0, stop: -1 };
     let parts = [
         Operation::Type,
@@ -173,27 +173,29 @@ fn start(turn: &Turn<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
         Operation::SetMembers,
         Operation::Zset(ZsetOperation::All),
     ];
-    let parts = parts.into_iter().map(|operation| spot.part(operation)).collect();
+    let parts = parts.into_iter().map(|operation| key_ref.part(operation)).collect();
     let batch = Operation::Batch(Batch::of(parts));
-    let then = Then::go(move |outcomes, writer| {
+    let then = Then::next(move |outcomes, writer| {
         let elements = elements(outcomes)?;
-        match wish.by.clone() {
+        match options.by.clone() {
             Some(by) => {
                 look_up(vec![by], elements, Vec::new(), move |elements, weights, writer| {
-                    finish(wish, elements, Some(weights), writer)
+                    finish(options, elements, Some(weights), writer)
                 })
                 .go(writer)
             }
-            None => finish(wish, elements, None, writer),
+            None => finish(options, elements, None, writer),
         }
     });
-    turn.ask(vec![(spot.key.clone(), batch)], then)
+    request.run_round(vec![(key_ref.key.clone(), batch)], then)
 }
 
 /// Extracts the elements in their stored order.
 fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
-    let [Outcome::Batch(parts)] = outcomes else { return Err(misfit()) };
-    let [Outcome::Text(kind), list, set, zset] = parts.as_slice() else { return Err(misfit()) };
+    let [Outcome::Batch(parts)] = outcomes else { return Err(unexpected_outcome()) };
+    let [Outcome::Text(kind), list, set, zset] = parts.as_slice() else {
+        return Err(unexpected_outcome());
+    };
     match (*kind, list, set, zset) {
         ("none", ..) => Ok(Vec::new()),
         ("list", Outcome::Values(values), ..) | ("set", _, Outcome::Values(values), _) => {
@@ -236,8 +238,8 @@ fn look_up(
 impl LookUp {
     fn go(mut self, writer: &mut resp::Writer<'_>) -> Result<Next, Refusal> {
         let total = self.elements.len() * self.patterns.len();
-        let (mut asked, mut places): (Asked, Vec<usize>) = (Vec::new(), Vec::new());
-        while self.found.len() < total && asked.len() < LOOKUPS_MAX {
+        let (mut operations, mut places): (Operations, Vec<usize>) = (Vec::new(), Vec::new());
+        while self.found.len() < total && operations.len() < LOOKUPS_MAX {
             let at = self.found.len();
             let element = &self.elements[at / self.patterns.len()];
             let pattern = &self.patterns[at % self.patterns.len()];
@@ -247,14 +249,14 @@ impl LookUp {
                 _ => None,
             });
             if let Some(one) = pattern.ask(element) {
-                asked.push(one);
+                operations.push(one);
                 places.push(at);
             }
         }
-        if asked.is_empty() {
+        if operations.is_empty() {
             return (self.go)(self.elements, self.found, writer);
         }
-        let then = Then::go_any(move |outcomes, writer| {
+        let then = Then::next_any(move |outcomes, writer| {
             for (place, outcome) in places.into_iter().zip(outcomes) {
                 self.size.add(outcome.size()).map_err(too_large)?;
                 self.found[place] = match outcome {
@@ -265,12 +267,12 @@ impl LookUp {
                         crate::reply::write_failure(error, writer);
                         return Ok(Next::Answered);
                     }
-                    _ => return Err(misfit()),
+                    _ => return Err(unexpected_outcome()),
                 };
             }
             self.go(writer)
         });
-        Ok(Next::Ask(asked, then))
+        Ok(Next::Run(operations, then))
     }
 }
 
@@ -280,33 +282,33 @@ fn too_large(error: impl std::fmt::Display) -> Refusal {
 
 /// Sorts, applies `LIMIT` and `GET`, and returns or stores the result.
 fn finish(
-    wish: Wish,
+    options: SortOptions,
     elements: Vec<Vec<u8>>,
     weights: Option<Found>,
     writer: &mut resp::Writer<'_>,
 ) -> Result<Next, Refusal> {
     let mut elements = elements;
-    if wish.is_sorted {
-        elements = order(&wish, elements, weights)?;
-    } else if wish.falls {
+    if options.is_sorted {
+        elements = order(&options, elements, weights)?;
+    } else if options.is_descending {
         elements.reverse();
     }
     let size = integer(elements.len());
-    let start = wish.skip.max(0).min(size);
-    let end = if wish.limit < 0 { size } else { start.saturating_add(wish.limit).min(size) };
+    let start = options.skip.max(0).min(size);
+    let end = if options.limit < 0 { size } else { start.saturating_add(options.limit).min(size) };
     let at = |index: i64| usize::try_from(index).unwrap_or(0);
     let elements = elements.drain(at(start)..at(end)).collect();
-    if wish.gets.is_empty() {
+    if options.gets.is_empty() {
         let found = |elements: Vec<Vec<u8>>| elements.into_iter().map(Some).collect();
-        return answer(wish.store, found(elements), writer);
+        return answer(options.store, found(elements), writer);
     }
-    let store = wish.store;
-    look_up(wish.gets, elements, Vec::new(), |_, found, writer| answer(store, found, writer))
+    let store = options.store;
+    look_up(options.gets, elements, Vec::new(), |_, found, writer| answer(store, found, writer))
         .go(writer)
 }
 
 fn order(
-    wish: &Wish,
+    options: &SortOptions,
     elements: Vec<Vec<u8>>,
     weights: Option<Found>,
 ) -> Result<Vec<Vec<u8>>, Refusal> {
@@ -314,8 +316,9 @@ fn order(
         Some(weights) => weights,
         None => elements.iter().cloned().map(Some).collect(),
     };
-    let direct = |ordering: Ordering| if wish.falls { ordering.reverse() } else { ordering };
-    if wish.is_alpha {
+    let direct =
+        |ordering: Ordering| if options.is_descending { ordering.reverse() } else { ordering };
+    if options.is_alpha {
         let mut both: Vec<_> = weights.into_iter().zip(elements).collect();
         // The sort is stable.
         both.sort_by(|(one, _), (other, _)| direct(one.cmp(other)));
@@ -350,13 +353,13 @@ fn answer(
         return Ok(Next::Answered);
     };
     let values = found.into_iter().map(Option::unwrap_or_default).collect();
-    let asked = vec![(key, Operation::List(ListOperation::Replace { values }))];
+    let operations = vec![(key, Operation::List(ListOperation::Replace { values }))];
     let then = Then::write(|outcomes, writer| match outcomes {
         [Outcome::Integer(count)] => {
             writer.integer(*count);
             Ok(())
         }
-        _ => Err(misfit()),
+        _ => Err(unexpected_outcome()),
     });
-    Ok(Next::Ask(asked, then))
+    Ok(Next::Run(operations, then))
 }

@@ -5,13 +5,13 @@ use api::{
     keyspaces, parse_keyspace,
 };
 
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{ANYTIME_FAST, Command, Flag, Group, READ, WRITE};
 use crate::families::command_info::help_row;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 use crate::{Question, Step};
 
 const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
@@ -75,37 +75,37 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
     help_row(Group::Starling, "starling"),
 ])];
 
-fn level(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let words = turn.args.get(2..).unwrap_or_default();
-    let mut consistency = turn.session.consistency();
-    if words.is_empty() {
+fn level(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let args = request.args.get(2..).unwrap_or_default();
+    let mut consistency = request.session.consistency();
+    if args.is_empty() {
         let [read, write, ..] = consistency.describe();
-        write_map(turn, &[read, write]);
+        write_map(request, &[read, write]);
         return Ok(Step::Reply);
     }
-    for (what, value) in pairs(words)? {
+    for (what, value) in pairs(args)? {
         if !["read", "write"].contains(&what.as_str()) {
             return Err(Refusal::Syntax);
         }
         set(&mut consistency, &what, &value)?;
     }
-    turn.session.consistency = Some(consistency);
-    turn.ok()
+    request.session.consistency = Some(consistency);
+    request.ok()
 }
 
 /// Gets or sets the consistency option that has the subcommand's name.
-fn setting(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (mut consistency, name) = (turn.session.consistency(), turn.command.name);
-    match turn.args.get(2..).unwrap_or_default() {
+fn setting(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (mut consistency, name) = (request.session.consistency(), request.command.name);
+    match request.args.get(2..).unwrap_or_default() {
         [] => {
             let found = consistency.describe().into_iter().find(|(what, _)| *what == name);
-            turn.writer.bulk(found.ok_or(Refusal::Syntax)?.1.as_bytes());
+            request.writer.bulk(found.ok_or(Refusal::Syntax)?.1.as_bytes());
             Ok(Step::Reply)
         }
         [value] => {
             set(&mut consistency, name, &String::from_utf8_lossy(value))?;
-            turn.session.consistency = Some(consistency);
-            turn.ok()
+            request.session.consistency = Some(consistency);
+            request.ok()
         }
         _ => Err(Refusal::Syntax),
     }
@@ -114,9 +114,9 @@ fn setting(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 /// The longest that a client may wait, in milliseconds.
 const AWAIT_MS_MAX: u64 = 60_000;
 
-fn wait(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, what, ms] = turn.args else { return Err(Refusal::Arity) };
-    if !is_word(what, "converged") {
+fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, what, ms] = request.args else { return Err(Refusal::Arity) };
+    if !is_keyword(what, "converged") {
         return Err(Refusal::Syntax);
     }
     let ms = u64::try_from(parse_integer(ms)?).ok().filter(|ms| *ms <= AWAIT_MS_MAX);
@@ -125,35 +125,35 @@ fn wait(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// Lists, gets or sets the default consistency of keyspaces.
-fn keyspace(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, words @ ..] = turn.args else { return Err(Refusal::Arity) };
-    let usual_consistency = &turn.session.hub.usual_consistency;
-    let [name, words @ ..] = words else {
+fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let default_consistency = &request.session.hub.default_consistency;
+    let [name, args @ ..] = args else {
         let all: Vec<_> =
-            keyspaces().map(|(one, name)| (name, usual_consistency.of(one))).collect();
-        turn.writer.map(all.len());
+            keyspaces().map(|(one, name)| (name, default_consistency.of(one))).collect();
+        request.writer.map(all.len());
         for (name, consistency) in all {
-            turn.writer.bulk(name.as_bytes());
-            write_map(turn, &consistency.describe());
+            request.writer.bulk(name.as_bytes());
+            write_map(request, &consistency.describe());
         }
         return Ok(Step::Reply);
     };
     let unknown = || Refusal::text("ERR no such keyspace: there are db0 to db15");
     let keyspace = parse_keyspace(name).ok_or_else(unknown)?;
-    let mut consistency = usual_consistency.of(keyspace);
-    if words.is_empty() {
-        write_map(turn, &consistency.describe());
+    let mut consistency = default_consistency.of(keyspace);
+    if args.is_empty() {
+        write_map(request, &consistency.describe());
         return Ok(Step::Reply);
     }
-    let changes = pairs(words)?;
+    let changes = pairs(args)?;
     changes.iter().try_for_each(|(what, value)| set(&mut consistency, what, value))?;
     Ok(Step::Ask(Question::ChangeConsistency { keyspace, changes }))
 }
 
 /// Parses alternating names and values.
-fn pairs(words: &[&[u8]]) -> Result<Vec<(String, String)>, Refusal> {
+fn pairs(args: &[&[u8]]) -> Result<Vec<(String, String)>, Refusal> {
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
-    let (pairs, rest) = words.as_chunks::<2>();
+    let (pairs, rest) = args.as_chunks::<2>();
     if !rest.is_empty() {
         return Err(Refusal::Syntax);
     }
@@ -167,42 +167,42 @@ fn set(consistency: &mut Consistency, what: &str, value: &str) -> Result<(), Ref
     })
 }
 
-fn write_map(turn: &mut Turn<'_, '_>, pairs: &[(&str, String)]) {
-    turn.writer.map(pairs.len());
+fn write_map(request: &mut Request<'_, '_>, pairs: &[(&str, String)]) {
+    request.writer.map(pairs.len());
     for (what, value) in pairs {
-        turn.writer.bulk(what.as_bytes());
-        turn.writer.bulk(value.as_bytes());
+        request.writer.bulk(what.as_bytes());
+        request.writer.bulk(value.as_bytes());
     }
 }
 
-fn node(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let words = turn.args.get(2..).unwrap_or_default();
-    let words = words.iter().map(|word| String::from_utf8_lossy(word).into_owned());
-    Ok(Step::Ask(Question::Members(words.collect())))
+fn node(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let args = request.args.get(2..).unwrap_or_default();
+    let args = args.iter().map(|word| String::from_utf8_lossy(word).into_owned());
+    Ok(Step::Ask(Question::Members(args.collect())))
 }
 
-fn last(_: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn last(_: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Ask(Question::Last))
 }
 
-fn status(_: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn status(_: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Ask(Question::Status))
 }
 
-fn trace(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, key] = turn.args else { return Err(Refusal::Arity) };
+fn trace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, key] = request.args else { return Err(Refusal::Arity) };
     if key.is_empty() {
         return Err(Refusal::EmptyKey);
     }
-    let (keyspace, key) = (turn.session.database.keyspace(), key.to_vec());
+    let (keyspace, key) = (request.session.database.keyspace(), key.to_vec());
     Ok(Step::Ask(Question::Trace { keyspace, key }))
 }
 
-fn token(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    match turn.args.get(2..).unwrap_or_default() {
+fn token(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    match request.args.get(2..).unwrap_or_default() {
         [] => Ok(Step::Ask(Question::Token)),
-        [word] if is_word(word, "get") => Ok(Step::Ask(Question::Token)),
-        [word, token] if is_word(word, "set") => {
+        [word] if is_keyword(word, "get") => Ok(Step::Ask(Question::Token)),
+        [word, token] if is_keyword(word, "set") => {
             let token: Result<Token, _> = String::from_utf8_lossy(token).parse();
             let token = token.map_err(|error| Refusal::owned(format!("ERR {error}")))?;
             Ok(Step::Ask(Question::AdoptToken(token)))
@@ -211,12 +211,12 @@ fn token(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     }
 }
 
-fn siblings(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::Siblings, Assembly::Siblings)
+fn siblings(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::Siblings, ReplyShape::Siblings)
 }
 
-fn resolve(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (key, context, value) = match turn.args.get(2..).unwrap_or_default() {
+fn resolve(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (key, context, value) = match request.args.get(2..).unwrap_or_default() {
         [key, context] => (*key, context, None),
         [key, context, value] => (*key, context, Some(value.to_vec())),
         _ => return Err(Refusal::Syntax),
@@ -225,5 +225,5 @@ fn resolve(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     let context = context.map_err(|error| Refusal::owned(format!("ERR {error}")))?;
     let lifetime = Lifetime::Forever;
     let resolve = StringOperation::Resolve { value, lifetime, context };
-    turn.call(key, Operation::String(resolve), Assembly::Resolved)
+    request.call(key, Operation::String(resolve), ReplyShape::Resolved)
 }

@@ -9,12 +9,12 @@ use api::Outcome;
 use api::streams::{Keep, NewId, StreamId, StreamOperation, StreamOutcome, Trim};
 
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
-use crate::continuation::{Then, misfit};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 use format::{
     of_stream, parse_id, parse_ids, parse_range, parse_unsigned, write_entries, write_id,
 };
@@ -38,10 +38,9 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
         .run(xdel),
-    row("xlen", 2, "Count the entries of a stream")
-        .flags(READ_FAST)
-        .key(&["RO"])
-        .run(|turn| turn.call(turn.only()?, StreamOperation::Length.into(), Assembly::Sum)),
+    row("xlen", 2, "Count the entries of a stream").flags(READ_FAST).key(&["RO"]).run(|request| {
+        request.call(request.only_arg()?, StreamOperation::Length.into(), ReplyShape::Sum)
+    }),
     row("xrange", -4, "Get the entries of a stream between two ids")
         .flags(READ)
         .key(&["RO", "access"])
@@ -71,14 +70,14 @@ struct Trimming {
 
 impl Trimming {
     /// Consumes one trimming option; returns false if the next argument is not one.
-    fn take(&mut self, words: &mut &[&[u8]]) -> Result<bool, Refusal> {
-        let [option, value, rest @ ..] = *words else { return Ok(false) };
-        if is_word(option, "limit") {
+    fn take(&mut self, args: &mut &[&[u8]]) -> Result<bool, Refusal> {
+        let [option, value, rest @ ..] = *args else { return Ok(false) };
+        if is_keyword(option, "limit") {
             self.limit = Some(parse_unsigned(value, "ERR The LIMIT argument must be >= 0.")?);
-            *words = rest;
+            *args = rest;
             return Ok(true);
         }
-        if !is_word(option, "maxlen") && !is_word(option, "minid") {
+        if !is_keyword(option, "maxlen") && !is_keyword(option, "minid") {
             return Ok(false);
         }
         if self.keep.is_some() {
@@ -91,15 +90,15 @@ impl Trimming {
             (b"~" | b"=", [value, rest @ ..]) => (value, rest),
             _ => (value, rest),
         };
-        self.keep = Some(match is_word(option, "maxlen") {
+        self.keep = Some(match is_keyword(option, "maxlen") {
             true => Keep::Last(parse_unsigned(value, "ERR The MAXLEN argument must be >= 0.")?),
             false => Keep::From(parse_id(value)?),
         });
-        *words = rest;
+        *args = rest;
         Ok(true)
     }
 
-    fn finish(self, turn: &Turn<'_, '_>) -> Result<Option<Trim>, Refusal> {
+    fn finish(self, request: &Request<'_, '_>) -> Result<Option<Trim>, Refusal> {
         if self.keep.is_none() && self.limit.is_some_and(|limit| limit > 0) {
             return Err(Refusal::text(
                 "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
@@ -112,7 +111,7 @@ impl Trimming {
                 return Err(Refusal::text(text));
             }
             (true, limit) => {
-                let set = turn.session.hub.settings.borrow().number("stream-node-max-entries");
+                let set = request.session.hub.settings.borrow().number("stream-node-max-entries");
                 let step = u64::try_from(set).ok().filter(|step| *step > 0).unwrap_or(STEP);
                 (step, limit.unwrap_or(step.saturating_mul(STEPS_COUNT)))
             }
@@ -122,22 +121,22 @@ impl Trimming {
     }
 }
 
-fn xadd(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (mut words, mut trimming, mut creates) = (&turn.args[2..], Trimming::default(), true);
-    while let [word, rest @ ..] = words {
-        if is_word(word, "nomkstream") {
-            (words, creates) = (rest, false);
-        } else if !trimming.take(&mut words)? {
+fn xadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (mut args, mut trimming, mut creates) = (&request.args[2..], Trimming::default(), true);
+    while let [word, rest @ ..] = args {
+        if is_keyword(word, "nomkstream") {
+            (args, creates) = (rest, false);
+        } else if !trimming.take(&mut args)? {
             break;
         }
     }
-    let [id, fields @ ..] = words else { return Err(Refusal::Arity) };
+    let [id, fields @ ..] = args else { return Err(Refusal::Arity) };
     let id = match id.strip_suffix(b"-*") {
         Some(millis) if !millis.contains(&b'-') => NewId::Within(parse_id(millis)?.millis),
         _ if *id == b"*" => NewId::Any,
         _ => NewId::Exactly(parse_id(id)?),
     };
-    let trim = trimming.finish(turn)?;
+    let trim = trimming.finish(request)?;
     if fields.is_empty() || !fields.len().is_multiple_of(2) {
         return Err(Refusal::Arity);
     }
@@ -152,32 +151,38 @@ fn xadd(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    turn.call_then(turn.args[1], StreamOperation::Add { id, fields, trim, creates }.into(), then)
+    request.call_then(
+        request.args[1],
+        StreamOperation::Add { id, fields, trim, creates }.into(),
+        then,
+    )
 }
 
-fn xtrim(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (mut words, mut trimming) = (&turn.args[2..], Trimming::default());
-    while trimming.take(&mut words)? {}
-    if !words.is_empty() {
+fn xtrim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (mut args, mut trimming) = (&request.args[2..], Trimming::default());
+    while trimming.take(&mut args)? {}
+    if !args.is_empty() {
         return Err(Refusal::Syntax);
     }
-    let trim = trimming.finish(turn)?.ok_or(Refusal::Syntax)?;
-    turn.call(turn.args[1], StreamOperation::Trim(trim).into(), Assembly::Sum)
+    let trim = trimming.finish(request)?.ok_or(Refusal::Syntax)?;
+    request.call(request.args[1], StreamOperation::Trim(trim).into(), ReplyShape::Sum)
 }
 
-fn xdel(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let ids = parse_ids(&turn.args[2..])?;
-    turn.call(turn.args[1], StreamOperation::Delete(ids).into(), Assembly::Sum)
+fn xdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let ids = parse_ids(&request.args[2..])?;
+    request.call(request.args[1], StreamOperation::Delete(ids).into(), ReplyShape::Sum)
 }
 
-fn xrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, from, to, options @ ..] = turn.args else { return Err(Refusal::Arity) };
-    let is_reversed = turn.command.name == "xrevrange";
+fn xrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, from, to, options @ ..] = request.args else { return Err(Refusal::Arity) };
+    let is_reversed = request.command.name == "xrevrange";
     let range = if is_reversed { parse_range(to, from) } else { parse_range(from, to) }?;
     let mut limit = u64::MAX;
     for option in options.chunks(2) {
         limit = match option {
-            [word, count] if is_word(word, "count") => parse_integer(count)?.max(0).unsigned_abs(),
+            [word, count] if is_keyword(word, "count") => {
+                parse_integer(count)?.max(0).unsigned_abs()
+            }
             _ => return Err(Refusal::Syntax),
         };
     }
@@ -186,22 +191,22 @@ fn xrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
             Some(_) if limit == 0 => writer.null_array(),
             Some(StreamOutcome::Entries(entries)) => write_entries(entries, writer),
             _ if outcomes == [Outcome::Nothing] => writer.array(0),
-            _ => return Err(misfit()),
+            _ => return Err(unexpected_outcome()),
         }
         Ok(())
     });
-    turn.call_then(key, StreamOperation::Range { range, is_reversed, limit }.into(), then)
+    request.call_then(key, StreamOperation::Range { range, is_reversed, limit }.into(), then)
 }
 
-fn xsetid(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, last, options @ ..] = turn.args else { return Err(Refusal::Arity) };
+fn xsetid(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, last, options @ ..] = request.args else { return Err(Refusal::Arity) };
     let (last, mut added_count, mut max_deleted) = (parse_id(last)?, None, None);
     for option in options.chunks(2) {
         match option {
-            [word, count] if is_word(word, "entriesadded") => {
+            [word, count] if is_keyword(word, "entriesadded") => {
                 added_count = Some(parse_unsigned(count, "ERR entries_added must be positive")?);
             }
-            [word, id] if is_word(word, "maxdeletedid") => {
+            [word, id] if is_keyword(word, "maxdeletedid") => {
                 max_deleted = Some(parse_id(id)?).filter(|id| *id > StreamId::ZERO);
             }
             _ => return Err(Refusal::Syntax),
@@ -213,5 +218,5 @@ fn xsetid(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         ));
     }
     let operation = StreamOperation::SetLastId { last, added_count, max_deleted };
-    turn.call_then(key, operation.into(), Then::write(format::write_plain))
+    request.call_then(key, operation.into(), Then::write(format::write_plain))
 }

@@ -4,13 +4,13 @@ use api::{Lifetime, Operation, SetCondition, StringOperation};
 
 use super::strings::row;
 use crate::Step;
-use crate::args::{is_word, pairs, parse_float, parse_integer};
+use crate::args::{is_keyword, pairs, parse_float, parse_integer};
 use crate::command::{Command, GROW, GROW_FAST, READ, WRITE_FAST};
-use crate::expiry::TimeForm;
+use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
 /// The longest string that Redis takes.
 const STRING_SIZE_MAX: i64 = 512 * 1024 * 1024;
@@ -66,17 +66,17 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 /// Runs one string operation.
-pub(crate) fn ask(
-    turn: &Turn<'_, '_>,
+pub(crate) fn call(
+    request: &Request<'_, '_>,
     key: &[u8],
     operation: StringOperation,
-    assembly: Assembly,
+    shape: ReplyShape,
 ) -> Result<Step, Refusal> {
-    turn.call(key, Operation::String(operation), assembly)
+    request.call(key, Operation::String(operation), shape)
 }
 
-fn getset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value] = turn.args else {
+fn getset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, value] = request.args else {
         return Err(Refusal::Arity);
     };
     let operation = StringOperation::Exchange {
@@ -84,51 +84,53 @@ fn getset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         lifetime: Lifetime::Forever,
         condition: SetCondition::Always,
     };
-    ask(turn, key, operation, Assembly::FirstOptional)
+    call(request, key, operation, ReplyShape::FirstOptional)
 }
 
-fn getdel(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    ask(turn, turn.only()?, StringOperation::Take, Assembly::Value)
+fn getdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    call(request, request.only_arg()?, StringOperation::Take, ReplyShape::Value)
 }
 
-fn getex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, words @ ..] = turn.args else {
+fn getex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let lifetime = match words {
-        [] => return turn.call(key, Operation::Get, Assembly::Value),
-        [word] if is_word(word, "persist") => Lifetime::Forever,
+    let lifetime = match args {
+        [] => return request.call(key, Operation::Get, ReplyShape::Value),
+        [word] if is_keyword(word, "persist") => Lifetime::Forever,
         [word, amount] => {
-            let form = TimeForm::named(word).ok_or(Refusal::Syntax)?;
-            match parse_integer(amount).and_then(|amount| form.moment_ahead(amount, turn.now)) {
+            let form = TimeFormat::named(word).ok_or(Refusal::Syntax)?;
+            match parse_integer(amount)
+                .and_then(|amount| form.positive_to_cluster_time(amount, request.now))
+            {
                 Ok(moment) => Lifetime::Until(moment),
                 Err(refusal) => {
-                    return turn.refuse_if_present((key, Operation::Get), refusal, None);
+                    return request.refuse_if_present((key, Operation::Get), refusal, None);
                 }
             }
         }
         _ => return Err(Refusal::Syntax),
     };
-    ask(turn, key, StringOperation::Touch { lifetime }, Assembly::Value)
+    call(request, key, StringOperation::Touch { lifetime }, ReplyShape::Value)
 }
 
-fn append(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, bytes] = turn.args else {
+fn append(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, bytes] = request.args else {
         return Err(Refusal::Arity);
     };
-    ask(turn, key, StringOperation::Append { bytes: bytes.to_vec() }, Assembly::Integer)
+    call(request, key, StringOperation::Append { bytes: bytes.to_vec() }, ReplyShape::Integer)
 }
 
-fn getrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, start, end] = turn.args else {
+fn getrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, start, end] = request.args else {
         return Err(Refusal::Arity);
     };
     let (start, end) = (parse_integer(start)?, parse_integer(end)?);
-    ask(turn, key, StringOperation::Range { start, end }, Assembly::Value)
+    call(request, key, StringOperation::Range { start, end }, ReplyShape::Value)
 }
 
-fn setrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, offset, bytes] = turn.args else {
+fn setrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, offset, bytes] = request.args else {
         return Err(Refusal::Arity);
     };
     let offset = parse_integer(offset)?;
@@ -141,21 +143,21 @@ fn setrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::text(text));
     }
     let operation = StringOperation::Overwrite { offset: start, bytes: bytes.to_vec() };
-    ask(turn, key, operation, Assembly::Integer)
+    call(request, key, operation, ReplyShape::Integer)
 }
 
-fn incrbyfloat(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by] = turn.args else {
+fn incrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, by] = request.args else {
         return Err(Refusal::Arity);
     };
     let value = parse_float(by).ok_or(Refusal::text("ERR value is not a valid float"))?;
     if value.is_infinite() {
         return Err(Refusal::text("ERR increment would produce NaN or Infinity"));
     }
-    ask(turn, key, StringOperation::IncrementDecimal { by: by.to_vec() }, Assembly::Value)
+    call(request, key, StringOperation::IncrementDecimal { by: by.to_vec() }, ReplyShape::Value)
 }
 
-fn msetnx(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let pairs = pairs(turn.args.get(1..).unwrap_or_default())?;
-    super::strings::set_all(turn, &pairs, Lifetime::Forever, SetCondition::IfAbsent)
+fn msetnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let pairs = pairs(request.args.get(1..).unwrap_or_default())?;
+    super::strings::set_all(request, &pairs, Lifetime::Forever, SetCondition::IfAbsent)
 }

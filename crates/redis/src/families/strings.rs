@@ -3,14 +3,14 @@
 use api::{Lifetime, Operation, Outcome, SetCondition, StringOperation};
 
 use crate::Step;
-use crate::args::{Pair, is_word, pairs, parse_integer};
+use crate::args::{Pair, is_keyword, pairs, parse_integer};
 use crate::command::{Command, GROW, GROW_FAST, Group, READ_FAST, WRITE_FAST};
 use crate::continuation::{Next, Then};
-use crate::expiry::TimeForm;
+use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
 pub(crate) const fn row(
     name: &'static str,
@@ -82,16 +82,17 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(strlen),
 ];
 
-fn get(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::Get, Assembly::Value)
+fn get(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::Get, ReplyShape::Value)
 }
 
-fn set(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value, words @ ..] = turn.args else {
+fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, value, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let options = SetOptions::parse(words)?;
-    let (value, lifetime, condition) = (value.to_vec(), options.lifetime(turn)?, options.condition);
+    let options = SetOptions::parse(args)?;
+    let (value, lifetime, condition) =
+        (value.to_vec(), options.lifetime(request)?, options.condition);
     if let Some(expected) = options.expected.map(<[u8]>::to_vec) {
         let then = Some((value, lifetime));
         let operation = StringOperation::IfEqual { expected: expected.clone(), then };
@@ -105,14 +106,14 @@ fn set(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
             }
             Ok(())
         });
-        return turn.call_then(key, Operation::String(operation), then);
+        return request.call_then(key, Operation::String(operation), then);
     }
     if options.old_value == OldValue::Wanted {
         let exchange = StringOperation::Exchange { value, lifetime, condition };
-        return turn.call(key, Operation::String(exchange), Assembly::FirstOptional);
+        return request.call(key, Operation::String(exchange), ReplyShape::FirstOptional);
     }
     let operation = Operation::Set { value, lifetime, condition };
-    turn.call(key, operation, Assembly::OkOrNull)
+    request.call(key, operation, ReplyShape::OkOrNull)
 }
 
 /// The options of `SET`, as typed.
@@ -128,7 +129,7 @@ struct SetOptions<'a> {
 enum Expiry<'a> {
     None,
     Keep,
-    At(TimeForm, &'a [u8]),
+    At(TimeFormat, &'a [u8]),
 }
 
 /// Whether `SET` has the `GET` option.
@@ -141,28 +142,28 @@ enum OldValue {
 impl<'a> SetOptions<'a> {
     /// Parses the options in any order. As in Redis an option may come twice, but not with another
     /// that contradicts it.
-    fn parse(words: &[&'a [u8]]) -> Result<Self, Refusal> {
+    fn parse(args: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut options = Self {
             condition: SetCondition::Always,
             expected: None,
             expiry: Expiry::None,
             old_value: OldValue::Unwanted,
         };
-        let mut words = words.iter();
-        while let Some(word) = words.next() {
-            if is_word(word, "nx") {
+        let mut args = args.iter();
+        while let Some(word) = args.next() {
+            if is_keyword(word, "nx") {
                 options.restrict(SetCondition::IfAbsent)?;
-            } else if is_word(word, "xx") {
+            } else if is_keyword(word, "xx") {
                 options.restrict(SetCondition::IfPresent)?;
-            } else if is_word(word, "ifeq") {
-                options.expected = Some(words.next().ok_or(Refusal::Syntax)?);
-            } else if is_word(word, "get") {
+            } else if is_keyword(word, "ifeq") {
+                options.expected = Some(args.next().ok_or(Refusal::Syntax)?);
+            } else if is_keyword(word, "get") {
                 options.old_value = OldValue::Wanted;
-            } else if is_word(word, "keepttl") {
+            } else if is_keyword(word, "keepttl") {
                 options.keep_expiry()?;
             } else {
-                let form = TimeForm::named(word).ok_or(Refusal::Syntax)?;
-                let amount = words.next().ok_or(Refusal::Syntax)?;
+                let form = TimeFormat::named(word).ok_or(Refusal::Syntax)?;
+                let amount = args.next().ok_or(Refusal::Syntax)?;
                 options.expire_at(form, amount)?;
             }
         }
@@ -172,12 +173,12 @@ impl<'a> SetOptions<'a> {
         Ok(options)
     }
 
-    fn lifetime(&self, turn: &Turn<'_, '_>) -> Result<Lifetime, Refusal> {
+    fn lifetime(&self, request: &Request<'_, '_>) -> Result<Lifetime, Refusal> {
         Ok(match self.expiry {
             Expiry::None => Lifetime::Forever,
             Expiry::Keep => Lifetime::Keep,
             Expiry::At(form, amount) => {
-                Lifetime::Until(form.moment_ahead(parse_integer(amount)?, turn.now)?)
+                Lifetime::Until(form.positive_to_cluster_time(parse_integer(amount)?, request.now)?)
             }
         })
     }
@@ -194,7 +195,7 @@ impl<'a> SetOptions<'a> {
         fits.then_some(()).ok_or(Refusal::Syntax)
     }
 
-    fn expire_at(&mut self, form: TimeForm, amount: &'a [u8]) -> Result<(), Refusal> {
+    fn expire_at(&mut self, form: TimeFormat, amount: &'a [u8]) -> Result<(), Refusal> {
         let fits = match self.expiry {
             Expiry::None => true,
             Expiry::Keep => false,
@@ -205,8 +206,8 @@ impl<'a> SetOptions<'a> {
     }
 }
 
-fn setnx(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value] = turn.args else {
+fn setnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, value] = request.args else {
         return Err(Refusal::Arity);
     };
     let operation = Operation::Set {
@@ -214,61 +215,61 @@ fn setnx(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         lifetime: Lifetime::Forever,
         condition: SetCondition::IfAbsent,
     };
-    turn.call(key, operation, Assembly::DoneOrNot)
+    request.call(key, operation, ReplyShape::DoneOrNot)
 }
 
-fn setex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    set_expiring(turn, TimeForm::SECONDS)
+fn setex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    set_expiring(request, TimeFormat::SECONDS)
 }
 
-fn psetex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    set_expiring(turn, TimeForm::MILLIS)
+fn psetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    set_expiring(request, TimeFormat::MILLIS)
 }
 
-fn set_expiring(turn: &Turn<'_, '_>, form: TimeForm) -> Result<Step, Refusal> {
-    let [_, key, amount, value] = turn.args else {
+fn set_expiring(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
+    let [_, key, amount, value] = request.args else {
         return Err(Refusal::Arity);
     };
-    let until = form.moment_ahead(parse_integer(amount)?, turn.now)?;
+    let until = form.positive_to_cluster_time(parse_integer(amount)?, request.now)?;
     let operation = Operation::Set {
         value: value.to_vec(),
         lifetime: Lifetime::Until(until),
         condition: SetCondition::Always,
     };
-    turn.call(key, operation, Assembly::Ok)
+    request.call(key, operation, ReplyShape::Ok)
 }
 
-fn incr(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::Increment { by: 1 }, Assembly::Integer)
+fn incr(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::Increment { by: 1 }, ReplyShape::Integer)
 }
 
-fn decr(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::Increment { by: -1 }, Assembly::Integer)
+fn decr(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::Increment { by: -1 }, ReplyShape::Integer)
 }
 
-fn incrby(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by] = turn.args else {
+fn incrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, by] = request.args else {
         return Err(Refusal::Arity);
     };
-    turn.call(key, Operation::Increment { by: parse_integer(by)? }, Assembly::Integer)
+    request.call(key, Operation::Increment { by: parse_integer(by)? }, ReplyShape::Integer)
 }
 
-fn decrby(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by] = turn.args else {
+fn decrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, by] = request.args else {
         return Err(Refusal::Arity);
     };
     let by =
         parse_integer(by)?.checked_neg().ok_or(Refusal::text("ERR decrement would overflow"))?;
-    turn.call(key, Operation::Increment { by }, Assembly::Integer)
+    request.call(key, Operation::Increment { by }, ReplyShape::Integer)
 }
 
-fn mget(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let keys = turn.args.iter().skip(1);
-    turn.calls(keys.map(|key| (*key, Operation::Get)), Assembly::EachValue)
+fn mget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let keys = request.args.iter().skip(1);
+    request.calls(keys.map(|key| (*key, Operation::Get)), ReplyShape::EachValue)
 }
 
-fn mset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let pairs = pairs(turn.args.get(1..).unwrap_or_default())?;
+fn mset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let pairs = pairs(request.args.get(1..).unwrap_or_default())?;
     let calls = pairs.into_iter().map(|(key, value)| {
         let operation = Operation::Set {
             value: value.to_vec(),
@@ -277,25 +278,25 @@ fn mset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         };
         (key, operation)
     });
-    turn.calls(calls, Assembly::Ok)
+    request.calls(calls, ReplyShape::Ok)
 }
 
-fn msetex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let count = resp::parse_integer(turn.args[1]).and_then(|count| usize::try_from(count).ok());
+fn msetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let count = resp::parse_integer(request.args[1]).and_then(|count| usize::try_from(count).ok());
     let count =
         count.filter(|count| *count > 0).ok_or(Refusal::text("ERR invalid numkeys value"))?;
-    let split = turn.args[2..].split_at_checked(count.saturating_mul(2));
-    let (written, words) = split.ok_or(Refusal::text("ERR wrong number of key-value pairs"))?;
-    let options = SetOptions::parse(words)?;
+    let split = request.args[2..].split_at_checked(count.saturating_mul(2));
+    let (written, args) = split.ok_or(Refusal::text("ERR wrong number of key-value pairs"))?;
+    let options = SetOptions::parse(args)?;
     if options.expected.is_some() || options.old_value == OldValue::Wanted {
         return Err(Refusal::Syntax);
     }
-    set_all(turn, &pairs(written)?, options.lifetime(turn)?, options.condition)
+    set_all(request, &pairs(written)?, options.lifetime(request)?, options.condition)
 }
 
 /// Writes all keys if a condition holds for each, and answers 1 or 0.
 pub(super) fn set_all(
-    turn: &Turn<'_, '_>,
+    request: &Request<'_, '_>,
     pairs: &[Pair<'_>],
     lifetime: Lifetime,
     condition: SetCondition,
@@ -308,29 +309,30 @@ pub(super) fn set_all(
         writer.integer(1);
         Ok(())
     });
-    let writes = Next::Ask(pairs.iter().map(write).collect(), written);
+    let writes = Next::Run(pairs.iter().map(write).collect(), written);
     if condition == SetCondition::Always {
-        return turn.go_on(writes);
+        return request.start(writes);
     }
-    let then = Then::go(move |found, writer| {
+    let then = Then::next(move |found, writer| {
         if found.iter().all(|found| condition.holds(*found != Outcome::Integer(0))) {
             return Ok(writes);
         }
         writer.integer(0);
         Ok(Next::Answered)
     });
-    turn.ask(pairs.iter().map(|(key, _)| (key.to_vec(), Operation::Exists)).collect(), then)
+    request
+        .run_round(pairs.iter().map(|(key, _)| (key.to_vec(), Operation::Exists)).collect(), then)
 }
 
-fn delifeq(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let operation = StringOperation::IfEqual { expected: turn.args[2].to_vec(), then: None };
+fn delifeq(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let operation = StringOperation::IfEqual { expected: request.args[2].to_vec(), then: None };
     let then = Then::write(|outcomes, writer| {
         writer.integer(i64::from(outcomes == [Outcome::Done]));
         Ok(())
     });
-    turn.call_then(turn.args[1], Operation::String(operation), then)
+    request.call_then(request.args[1], Operation::String(operation), then)
 }
 
-fn strlen(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.call(turn.only()?, Operation::Get, Assembly::Size)
+fn strlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.call(request.only_arg()?, Operation::Get, ReplyShape::Size)
 }

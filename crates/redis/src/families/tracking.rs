@@ -4,26 +4,26 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Flag, Group};
 use crate::hub::ClientAction;
 use crate::hub::tracking::{Mode, Options, Tracker};
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::session::tracking::Caching;
 use crate::session::{ClientId, Session};
 
 /// Tracks the keys of a read command before it runs.
-pub(crate) fn note_reads(turn: &mut Turn<'_, '_>) {
-    let session = &mut *turn.session;
+pub(crate) fn track_reads(request: &mut Request<'_, '_>) {
+    let session = &mut *request.session;
     let is_tracked =
         session.read_keys.is_some() || session.caching.is_some_and(Caching::tracks_reads);
     // Scripts are tracked by the commands that they call.
     if is_tracked
-        && turn.command.flags.contains(&Flag::Readonly)
-        && turn.command.group != Group::Scripting
+        && request.command.flags.contains(&Flag::Readonly)
+        && request.command.group != Group::Scripting
     {
-        let keys = turn.command.key_specs().flat_map(|keys| keys.of(turn.args));
+        let keys = request.command.key_specs().flat_map(|keys| keys.of(request.args));
         match &mut session.read_keys {
             Some(read) => read.extend(keys.map(<[u8]>::to_vec)),
             None => keys.for_each(|key| session.hub.track(session.id, key)),
@@ -31,19 +31,19 @@ pub(crate) fn note_reads(turn: &mut Turn<'_, '_>) {
     }
 }
 
-pub(super) fn tracking(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (mut options, prefixes) = parse_options(turn)?;
-    if is_word(turn.args[2], "off") {
-        turn.session.stop_caching();
-        return turn.ok();
+pub(super) fn tracking(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (mut options, prefixes) = parse_options(request)?;
+    if is_keyword(request.args[2], "off") {
+        request.session.stop_caching();
+        return request.ok();
     }
-    if !is_word(turn.args[2], "on") {
+    if !is_keyword(request.args[2], "on") {
         return Err(Refusal::Syntax);
     }
     if !prefixes.is_empty() && options.mode != Mode::Broadcast {
         return Err(Refusal::text("ERR PREFIX option requires BCAST mode to be enabled"));
     }
-    if let Some(before) = options_of(turn.session) {
+    if let Some(before) = options_of(request.session) {
         check_switch(before.mode, options.mode)?;
         options.prefixes = before.prefixes;
     }
@@ -51,40 +51,40 @@ pub(super) fn tracking(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     if options.mode == Mode::Broadcast && prefixes.is_empty() {
         options.prefixes = BTreeSet::from([Vec::new()]);
     }
-    let (Options { mode, skips_own_writes, .. }, session) = (&options, &mut *turn.session);
+    let (Options { mode, skips_own_writes, .. }, session) = (&options, &mut *request.session);
     session.caching =
-        Some(Caching { mode: *mode, skips_own_writes: *skips_own_writes, is_excepted: false });
+        Some(Caching { mode: *mode, skips_own_writes: *skips_own_writes, is_overridden: false });
     if !session.hub.is_tracking() {
         session.hub.add_action(ClientAction::FollowChanges);
     }
-    let (facts, guard) = (Rc::clone(&session.facts), Rc::clone(&session.guard));
-    session.hub.tracking.borrow_mut().insert(session.id, Tracker { options, facts, guard });
-    turn.ok()
+    let (info, guard) = (Rc::clone(&session.info), Rc::clone(&session.guard));
+    session.hub.tracking.borrow_mut().insert(session.id, Tracker { options, info, guard });
+    request.ok()
 }
 
 fn options_of(session: &Session) -> Option<Options> {
     Some(session.hub.tracking.borrow().trackers.get(&session.id)?.options.clone())
 }
 
-fn parse_options<'t>(turn: &Turn<'t, '_>) -> Result<(Options, Vec<&'t [u8]>), Refusal> {
+fn parse_options<'t>(request: &Request<'t, '_>) -> Result<(Options, Vec<&'t [u8]>), Refusal> {
     let (mut options, mut prefixes) = (Options::default(), Vec::new());
-    let mut words = turn.args[3..].iter();
-    while let Some(word) = words.next() {
+    let mut args = request.args[3..].iter();
+    while let Some(word) = args.next() {
         let before = options.mode;
         match word.to_ascii_lowercase().as_slice() {
             b"bcast" => options.mode = Mode::Broadcast,
             b"optin" => options.mode = Mode::OptIn,
             b"optout" => options.mode = Mode::OptOut,
             b"noloop" => options.skips_own_writes = true,
-            b"prefix" => prefixes.push(*words.next().ok_or(Refusal::Syntax)?),
+            b"prefix" => prefixes.push(*args.next().ok_or(Refusal::Syntax)?),
             b"redirect" => {
                 let id =
-                    ClientId(parse_integer(words.next().ok_or(Refusal::Syntax)?)?.cast_unsigned());
+                    ClientId(parse_integer(args.next().ok_or(Refusal::Syntax)?)?.cast_unsigned());
                 if options.redirect.replace(id).is_some() {
                     let text = "ERR A client can only redirect to a single other client";
                     return Err(Refusal::text(text));
                 }
-                if !turn.session.hub.clients.borrow().contains_key(&id) {
+                if !request.session.hub.clients.borrow().contains_key(&id) {
                     let text = "ERR The client ID you want redirect to does not exist";
                     return Err(Refusal::text(text));
                 }
@@ -134,14 +134,14 @@ fn add_prefixes(held: &mut BTreeSet<Vec<u8>>, new: &[&[u8]]) -> Result<(), Refus
     Ok(())
 }
 
-pub(super) fn caching(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let caching = turn.session.caching.as_mut().ok_or(Refusal::text(
+pub(super) fn caching(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let caching = request.session.caching.as_mut().ok_or(Refusal::text(
         "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or \
          OPTOUT mode enabled",
     ))?;
-    let (mode, word, name) = match turn.args[2] {
-        word if is_word(word, "yes") => (Mode::OptIn, "YES", "OPTIN"),
-        word if is_word(word, "no") => (Mode::OptOut, "NO", "OPTOUT"),
+    let (mode, word, name) = match request.args[2] {
+        word if is_keyword(word, "yes") => (Mode::OptIn, "YES", "OPTIN"),
+        word if is_keyword(word, "no") => (Mode::OptOut, "NO", "OPTOUT"),
         _ => return Err(Refusal::Syntax),
     };
     if caching.mode != mode {
@@ -149,22 +149,22 @@ pub(super) fn caching(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
             "ERR CLIENT CACHING {word} is only valid when tracking is enabled in {name} mode."
         )));
     }
-    caching.is_excepted = true;
-    turn.ok()
+    caching.is_overridden = true;
+    request.ok()
 }
 
-pub(super) fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (session, writer) = (&*turn.session, &mut *turn.writer);
+pub(super) fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (session, writer) = (&*request.session, &mut *request.writer);
     let Options { mode, redirect, prefixes, skips_own_writes } =
         options_of(session).unwrap_or_default();
-    let is_excepted = session.caching.is_some_and(|caching| caching.is_excepted);
+    let is_overridden = session.caching.is_some_and(|caching| caching.is_overridden);
     let is_gone = |client| !session.hub.clients.borrow().contains_key(&client);
     let flags = [
         (if session.is_caching() { "on" } else { "off" }, true),
         ("bcast", mode == Mode::Broadcast),
         ("optin", mode == Mode::OptIn),
         ("optout", mode == Mode::OptOut),
-        (if mode == Mode::OptIn { "caching-yes" } else { "caching-no" }, is_excepted),
+        (if mode == Mode::OptIn { "caching-yes" } else { "caching-no" }, is_overridden),
         ("noloop", skips_own_writes),
         ("broken_redirect", redirect.is_some_and(is_gone)),
     ];
@@ -181,8 +181,8 @@ pub(super) fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-pub(super) fn get_redirect(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.integer(redirect_of(turn.session));
+pub(super) fn get_redirect(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.writer.integer(redirect_of(request.session));
     Ok(Step::Reply)
 }
 

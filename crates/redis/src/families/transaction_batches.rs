@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use api::{Batch, Call, CallError, Check, Operation, Outcome, Part};
 use resp::{Protocol, Writer};
 
-use crate::continuation::{Asker, Next, Then, misfit};
+use crate::continuation::{Caller, Next, Then, unexpected_outcome};
 use crate::refusal::Refusal;
 use crate::reply::{bound_reply, write_failure};
 use crate::slot::shard_of;
@@ -14,17 +14,17 @@ use crate::{Pending, Step};
 /// A started command of a transaction.
 pub(crate) enum Planned {
     /// Its reply is ready.
-    Said(Vec<u8>),
+    Replied(Vec<u8>),
     /// It needs these calls.
-    Asks(Vec<Call>, Pending),
+    Calls(Vec<Call>, Pending),
 }
 
 impl Planned {
     /// Whether it can share a batch with other commands.
-    fn is_simple(&self) -> bool {
+    fn is_batchable(&self) -> bool {
         match self {
-            Self::Said(_) => true,
-            Self::Asks(calls, pending) => {
+            Self::Replied(_) => true,
+            Self::Calls(calls, pending) => {
                 // These operations cannot be parts of a batch.
                 let is_alone = |call: &Call| {
                     matches!(
@@ -40,27 +40,27 @@ impl Planned {
 
 /// A transaction in progress.
 pub(crate) struct Run {
-    ahead: VecDeque<Planned>,
+    remaining: VecDeque<Planned>,
     count: usize,
     checks: Vec<Check>,
     shard_count: u16,
-    asker: Asker,
+    caller: Caller,
     /// Replies so far.
     replies: Vec<u8>,
 }
 
 /// A call's shard, and its index in that shard's batch.
-type Place = (u16, usize);
+type PartIndex = (u16, usize);
 
 impl Run {
     pub(crate) fn new(
         planned: VecDeque<Planned>,
         checks: Vec<Check>,
         shard_count: u16,
-        asker: Asker,
+        caller: Caller,
     ) -> Self {
         let count = planned.len();
-        Self { ahead: planned, count, checks, shard_count, asker, replies: Vec::new() }
+        Self { remaining: planned, count, checks, shard_count, caller, replies: Vec::new() }
     }
 
     /// Starts execution. Watched keys get their own round unless everything fits one batch.
@@ -70,7 +70,7 @@ impl Run {
         }
         let batches = self.take_checks();
         let calls = self.calls(batches);
-        let then = Then::go_any(move |outcomes, writer| match verdict(outcomes) {
+        let then = Then::next_any(move |outcomes, writer| match verdict(outcomes) {
             Verdict::Done => self.next(writer),
             other => other.write(writer),
         });
@@ -79,26 +79,26 @@ impl Run {
 
     /// Starts the next round, or writes the final reply.
     fn next(mut self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
-        while let Some(planned) = self.ahead.pop_front_if(|one| asks_nothing(one)) {
+        while let Some(planned) = self.remaining.pop_front_if(|one| has_no_calls(one)) {
             match planned {
-                Planned::Said(reply) => self.replies.extend_from_slice(&reply),
-                Planned::Asks(_, pending) => self.answer(pending, &[], writer.protocol())?,
+                Planned::Replied(reply) => self.replies.extend_from_slice(&reply),
+                Planned::Calls(_, pending) => self.answer(pending, &[], writer.protocol())?,
             }
         }
-        if self.ahead.is_empty() && self.checks.is_empty() {
+        if self.remaining.is_empty() && self.checks.is_empty() {
             writer.array(self.count);
             writer.raw(&self.replies);
             return Ok(Next::Answered);
         }
-        match self.ahead.pop_front_if(|planned| !planned.is_simple()) {
-            Some(Planned::Asks(calls, pending)) => Ok(self.rounds(calls, pending)),
-            _ => Ok(self.ask_together()),
+        match self.remaining.pop_front_if(|planned| !planned.is_batchable()) {
+            Some(Planned::Calls(calls, pending)) => Ok(self.rounds(calls, pending)),
+            _ => Ok(self.run_batched()),
         }
     }
 
     /// Runs a command that cannot be batched.
     fn rounds(mut self, calls: Vec<Call>, pending: Pending) -> Next {
-        let then = Then::go_any(move |outcomes, writer| {
+        let then = Then::next_any(move |outcomes, writer| {
             let protocol = writer.protocol();
             let start = self.replies.len();
             let mut own = Writer::new(&mut self.replies, protocol);
@@ -119,14 +119,14 @@ impl Run {
     }
 
     /// Batches all commands up to the next one that cannot be batched.
-    fn ask_together(mut self) -> Next {
+    fn run_batched(mut self) -> Next {
         let mut batches = self.take_checks();
         let mut together = Vec::new();
-        while let Some(planned) = self.ahead.pop_front_if(|planned| planned.is_simple()) {
-            let mut places: Vec<Place> = Vec::new();
-            let (said, pending) = match planned {
-                Planned::Said(reply) => (reply, None),
-                Planned::Asks(calls, pending) => {
+        while let Some(planned) = self.remaining.pop_front_if(|planned| planned.is_batchable()) {
+            let mut places: Vec<PartIndex> = Vec::new();
+            let (reply, pending) = match planned {
+                Planned::Replied(reply) => (reply, None),
+                Planned::Calls(calls, pending) => {
                     for Call { keyspace, key, operation, .. } in calls {
                         let shard = self.shard_of(&key);
                         let parts = &mut batches.entry(shard).or_default().parts;
@@ -136,18 +136,18 @@ impl Run {
                     (Vec::new(), Some(pending))
                 }
             };
-            together.push((said, pending, places));
+            together.push((reply, pending, places));
         }
         let shards: Vec<u16> = batches.keys().copied().collect();
         let calls = self.calls(batches);
-        let then = Then::go_any(move |outcomes, writer| {
+        let then = Then::next_any(move |outcomes, writer| {
             let by_shard: BTreeMap<u16, &Outcome> = shards.into_iter().zip(outcomes).collect();
             if outcomes.contains(&Outcome::Nothing) {
                 return Verdict::Changed.write(writer);
             }
             let protocol = writer.protocol();
-            for (said, pending, places) in together {
-                self.replies.extend_from_slice(&said);
+            for (reply, pending, places) in together {
+                self.replies.extend_from_slice(&reply);
                 if let Some(pending) = pending {
                     let outcomes: Vec<_> =
                         places.iter().map(|place| outcome_at(&by_shard, *place)).collect();
@@ -176,7 +176,9 @@ impl Run {
     ) -> Result<(), Refusal> {
         let start = self.replies.len();
         let mut own = Writer::new(&mut self.replies, protocol);
-        let Step::Reply = crate::finish(pending, outcomes, &mut own) else { return Err(misfit()) };
+        let Step::Reply = crate::finish(pending, outcomes, &mut own) else {
+            return Err(unexpected_outcome());
+        };
         bound_reply(&mut self.replies, start, start);
         Ok(())
     }
@@ -187,7 +189,7 @@ impl Run {
             let checked = batch.checks.first().map(|check| &check.key);
             let key = checked.or(batch.parts.first().map(|part| &part.key)).cloned();
             let key = key.expect("a batch that is there holds something");
-            self.asker.make(key, Operation::Batch(batch))
+            self.caller.make(key, Operation::Batch(batch))
         };
         batches.into_values().map(call).collect()
     }
@@ -197,21 +199,22 @@ impl Run {
     }
 
     fn is_of_one_shard(&self) -> bool {
-        let asked = self.ahead.iter().flat_map(|planned| match planned {
-            Planned::Said(_) => &[],
-            Planned::Asks(calls, _) => calls.as_slice(),
+        let operations = self.remaining.iter().flat_map(|planned| match planned {
+            Planned::Replied(_) => &[],
+            Planned::Calls(calls, _) => calls.as_slice(),
         });
-        let keys = asked.map(|call| &call.key).chain(self.checks.iter().map(|check| &check.key));
+        let keys =
+            operations.map(|call| &call.key).chain(self.checks.iter().map(|check| &check.key));
         let mut shards = keys.map(|key| self.shard_of(key));
         let first = shards.next();
-        self.ahead.iter().all(Planned::is_simple) && shards.all(|shard| Some(shard) == first)
+        self.remaining.iter().all(Planned::is_batchable) && shards.all(|shard| Some(shard) == first)
     }
 }
 
-fn asks_nothing(planned: &Planned) -> bool {
+fn has_no_calls(planned: &Planned) -> bool {
     match planned {
-        Planned::Said(_) => true,
-        Planned::Asks(calls, _) => calls.is_empty(),
+        Planned::Replied(_) => true,
+        Planned::Calls(calls, _) => calls.is_empty(),
     }
 }
 
@@ -244,7 +247,7 @@ impl Verdict {
 }
 
 /// Extracts one call's outcome. If the batch failed, each of its calls gets that error.
-fn outcome_at(by_shard: &BTreeMap<u16, &Outcome>, (shard, place): Place) -> Outcome {
+fn outcome_at(by_shard: &BTreeMap<u16, &Outcome>, (shard, place): PartIndex) -> Outcome {
     let found = match by_shard.get(&shard) {
         Some(Outcome::Batch(outcomes)) => outcomes.get(place).cloned(),
         Some(Outcome::Failed(error)) => Some(Outcome::Failed(error.clone())),

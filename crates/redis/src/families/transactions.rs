@@ -8,12 +8,12 @@
 use api::{Check, Operation, Outcome};
 
 use crate::command::{Category, Command, Flag, Group};
-use crate::continuation::{Next, Then, misfit};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::transaction_batches::{Planned, Run};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::bound_reply;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::{Step, atomic};
 
 /// Keys that one connection watches at most.
@@ -55,55 +55,55 @@ pub(crate) fn is_immediate(command: &Command) -> bool {
         && matches!(command.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
 }
 
-pub(crate) fn queue(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if !turn.command.takes(turn.args.len()) || turn.command.run.is_none() {
+pub(crate) fn queue(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if !request.command.takes(request.args.len()) || request.command.run.is_none() {
         return Err(Refusal::Arity);
     }
-    if turn.command.flags.contains(&Flag::NoMulti) {
+    if request.command.flags.contains(&Flag::NoMulti) {
         return Err(Refusal::text("ERR Command not allowed inside a transaction"));
     }
-    turn.session.transaction.push(turn.args)?;
-    turn.writer.simple("QUEUED");
+    request.session.transaction.push(request.args)?;
+    request.writer.simple("QUEUED");
     Ok(Step::Reply)
 }
 
-fn multi(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if turn.session.transaction.is_open() {
+fn multi(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR MULTI calls can not be nested"));
     }
-    turn.session.transaction.open();
-    turn.ok()
+    request.session.transaction.open();
+    request.ok()
 }
 
-fn discard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if !turn.session.transaction.is_open() {
+fn discard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if !request.session.transaction.is_open() {
         return Err(Refusal::text("ERR DISCARD without MULTI"));
     }
-    turn.session.transaction.end();
-    turn.ok()
+    request.session.transaction.end();
+    request.ok()
 }
 
-fn unwatch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.transaction.unwatch();
-    turn.ok()
+fn unwatch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.transaction.unwatch();
+    request.ok()
 }
 
-fn watch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if turn.session.transaction.is_open() {
+fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR WATCH inside MULTI is not allowed"));
     }
-    let keyspace = turn.session.database.keyspace();
-    let keys: Vec<Vec<u8>> = turn.args.iter().skip(1).map(|key| key.to_vec()).collect();
-    let watched = turn.session.transaction.watched();
+    let keyspace = request.session.database.keyspace();
+    let keys: Vec<Vec<u8>> = request.args.iter().skip(1).map(|key| key.to_vec()).collect();
+    let watched = request.session.transaction.watched();
     if watched.borrow().len() + keys.len() > WATCHED_MAX {
         return Err(Refusal::text("ERR too many watched keys"));
     }
-    let asked = keys.iter().map(|key| (key.clone(), Operation::Watch)).collect();
+    let operations = keys.iter().map(|key| (key.clone(), Operation::Watch)).collect();
     // No later command may begin before the versions are known, so this is a round of its own.
-    let then = Then::go(move |outcomes, writer| {
+    let then = Then::next(move |outcomes, writer| {
         let mut watched = watched.borrow_mut();
         for (key, outcome) in keys.into_iter().zip(outcomes) {
-            let Outcome::Integer(version) = outcome else { return Err(misfit()) };
+            let Outcome::Integer(version) = outcome else { return Err(unexpected_outcome()) };
             let is_held = watched.iter().any(|held| held.key == key && held.keyspace == keyspace);
             if !is_held {
                 watched.push(Check { keyspace, key, version: *version });
@@ -112,52 +112,52 @@ fn watch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         writer.ok();
         Ok(Next::Answered)
     });
-    turn.ask(asked, then)
+    request.run_round(operations, then)
 }
 
-fn exec(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let watched = turn.session.transaction.watched();
-    let commands = turn.session.transaction.take_commands()?;
-    if let Some(step) = atomic::transaction(turn, &commands, &watched.borrow()) {
+fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let watched = request.session.transaction.watched();
+    let commands = request.session.transaction.take_commands()?;
+    if let Some(step) = atomic::transaction(request, &commands, &watched.borrow()) {
         return Ok(step);
     }
-    let caching = turn.session.caching;
-    let mut said_size = 0;
+    let caching = request.session.caching;
+    let mut replies_size = 0;
     let planned = commands.iter().map(|command| {
         // `CLIENT CACHING` before a transaction holds for all of it.
-        turn.session.repeat_exception(caching);
-        let mut planned = plan(turn, command);
-        if let Planned::Said(reply) = &mut planned {
-            bound_reply(reply, 0, said_size);
+        request.session.repeat_caching_override(caching);
+        let mut planned = plan(request, command);
+        if let Planned::Replied(reply) = &mut planned {
+            bound_reply(reply, 0, replies_size);
             reply.shrink_to_fit();
-            said_size += reply.len();
+            replies_size += reply.len();
         }
         planned
     });
     let planned = planned.collect();
     // The calls of each command are checked as that command's.
-    turn.rights = None;
-    let shard_count = turn.view.shard_count;
-    let run = Run::new(planned, watched.take(), shard_count, turn.asker());
-    let next = run.start(turn.writer)?;
-    turn.go_on(next)
+    request.permissions = None;
+    let shard_count = request.view.shard_count;
+    let run = Run::new(planned, watched.take(), shard_count, request.caller());
+    let next = run.start(request.writer)?;
+    request.start(next)
 }
 
 /// Starts a queued command, buffering any immediate reply.
-fn plan(turn: &mut Turn<'_, '_>, command: &[Vec<u8>]) -> Planned {
+fn plan(request: &mut Request<'_, '_>, command: &[Vec<u8>]) -> Planned {
     let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
     let mut reply = Vec::new();
-    let mut writer = resp::Writer::new(&mut reply, turn.session.protocol);
-    match crate::begin(turn.session, &args, turn.now, turn.view, &mut writer) {
-        Step::Calls { calls, pending } => Planned::Asks(calls, pending),
-        Step::Reply | Step::Close => Planned::Said(reply),
+    let mut writer = resp::Writer::new(&mut reply, request.session.protocol);
+    match crate::begin(request.session, &args, request.now, request.view, &mut writer) {
+        Step::Calls { calls, pending } => Planned::Calls(calls, pending),
+        Step::Reply | Step::Close => Planned::Replied(reply),
         Step::Wait(blocked) => {
             blocked.skip_wait(&mut writer);
-            Planned::Said(reply)
+            Planned::Replied(reply)
         }
         Step::Ask(_) => {
             writer.error("ERR this command cannot be part of a transaction");
-            Planned::Said(reply)
+            Planned::Replied(reply)
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::command::{Category, Command, Flag, Group};
 use crate::continuation::{Next, SpreadWanted, Wait};
 use crate::refusal::Refusal;
 use crate::reply::integer;
-use crate::request::Turn;
+use crate::request::Request;
 
 const fn row(
     name: &'static str,
@@ -39,17 +39,17 @@ pub(crate) const COMMANDS: &[Command] = &[
 /// Writes the reply, given the number of owners that acknowledged.
 type Write = fn(u64, &mut Writer<'_>);
 
-fn wait(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, others, timeout] = turn.args else {
+fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, others, timeout] = request.args else {
         return Err(Refusal::Arity);
     };
     let others = u64::try_from(parse_integer(others)?).unwrap_or(0);
     let write: Write = |reached, writer| writer.integer(integer(reached.saturating_sub(1)));
-    start(turn, (others.saturating_add(1), false), timeout, write)
+    start(request, (others.saturating_add(1), false), timeout, write)
 }
 
-fn wait_for_disks(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, local, others, timeout] = turn.args else {
+fn wait_for_disks(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, local, others, timeout] = request.args else {
         return Err(Refusal::Arity);
     };
     let local = u64::try_from(parse_integer(local)?).ok().filter(|local| *local <= 1);
@@ -65,24 +65,24 @@ fn wait_for_disks(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         writer.integer(integer(reached.min(1)));
         writer.integer(integer(reached.saturating_sub(1)));
     };
-    start(turn, (count, true), timeout, write)
+    start(request, (count, true), timeout, write)
 }
 
 fn start(
-    turn: &Turn<'_, '_>,
+    request: &Request<'_, '_>,
     (count, is_durable): (u64, bool),
     timeout: &[u8],
     write: Write,
 ) -> Result<Step, Refusal> {
     let timeout = parse_timeout_ms(timeout)?;
-    let until = (timeout > 0).then(|| turn.now.instant.plus(timeout));
+    let until = (timeout > 0).then(|| request.now.instant.plus(timeout));
     let wanted = SpreadWanted { count, is_durable, reached: Rc::new(Cell::new(0)) };
-    turn.go_on(spread(turn.now.time, until, wanted, write))
+    request.start(block(request.now.time, until, wanted, write))
 }
 
-fn spread(since: Millis, until: Option<Instant>, wanted: SpreadWanted, write: Write) -> Next {
-    let (again, reached) = (wanted.clone(), Rc::clone(&wanted.reached));
-    let over = Box::new(move |writer: &mut Writer<'_>| write(reached.get(), writer));
-    let again = Box::new(move || spread(since, until, again, write));
-    Next::Wait(Wait { keys: Vec::new(), since, until, again, over, spread: Some(wanted) })
+fn block(since: Millis, until: Option<Instant>, wanted: SpreadWanted, write: Write) -> Next {
+    let (retry, reached) = (wanted.clone(), Rc::clone(&wanted.reached));
+    let on_timeout = Box::new(move |writer: &mut Writer<'_>| write(reached.get(), writer));
+    let retry = Box::new(move || block(since, until, retry, write));
+    Next::Wait(Wait { keys: Vec::new(), since, until, retry, on_timeout, spread: Some(wanted) })
 }

@@ -10,12 +10,12 @@ use api::{
 use resp::{Protocol, Writer};
 
 use crate::Step;
-use crate::args::{distinct, is_word, parse_float};
+use crate::args::{distinct, is_keyword, parse_float};
 use crate::command::{Command, GROW_FAST, Group, READ_FAST, WRITE_FAST};
-use crate::continuation::{Then, misfit};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
 pub(crate) const fn row(
     name: &'static str,
@@ -72,13 +72,13 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 /// Runs one sorted set operation.
-pub(crate) fn ask(
-    turn: &Turn<'_, '_>,
+pub(crate) fn call(
+    request: &Request<'_, '_>,
     key: &[u8],
     operation: ZsetOperation,
     then: Then,
 ) -> Result<Step, Refusal> {
-    turn.call_then(key, Operation::Zset(operation), then)
+    request.call_then(key, Operation::Zset(operation), then)
 }
 
 pub(crate) fn parse_score(text: &[u8]) -> Result<Score, Refusal> {
@@ -95,23 +95,23 @@ struct AddOptions {
 
 impl AddOptions {
     /// Parses the leading options; returns the remaining arguments.
-    fn parse<'a>(mut words: &'a [&'a [u8]]) -> Result<(Self, &'a [&'a [u8]]), Refusal> {
+    fn parse<'a>(mut args: &'a [&'a [u8]]) -> Result<(Self, &'a [&'a [u8]]), Refusal> {
         let (mut has_nx, mut has_xx, mut has_gt, mut has_lt) = (false, false, false, false);
         let mut options =
             Self { rule: ScoreRule::default(), counted: Counted::New, increments: false };
-        while let [word, rest @ ..] = words {
+        while let [word, rest @ ..] = args {
             match () {
-                () if is_word(word, "nx") => has_nx = true,
-                () if is_word(word, "xx") => has_xx = true,
-                () if is_word(word, "gt") => has_gt = true,
-                () if is_word(word, "lt") => has_lt = true,
-                () if is_word(word, "ch") => options.counted = Counted::Changed,
-                () if is_word(word, "incr") => options.increments = true,
+                () if is_keyword(word, "nx") => has_nx = true,
+                () if is_keyword(word, "xx") => has_xx = true,
+                () if is_keyword(word, "gt") => has_gt = true,
+                () if is_keyword(word, "lt") => has_lt = true,
+                () if is_keyword(word, "ch") => options.counted = Counted::Changed,
+                () if is_keyword(word, "incr") => options.increments = true,
                 () => break,
             }
-            words = rest;
+            args = rest;
         }
-        if words.is_empty() || !words.len().is_multiple_of(2) {
+        if args.is_empty() || !args.len().is_multiple_of(2) {
             return Err(Refusal::Syntax);
         }
         if has_nx && has_xx {
@@ -122,7 +122,7 @@ impl AddOptions {
             let text = "ERR GT, LT, and/or NX options at the same time are not compatible";
             return Err(Refusal::text(text));
         }
-        if options.increments && words.len() > 2 {
+        if options.increments && args.len() > 2 {
             let text = "ERR INCR option supports a single increment-element pair";
             return Err(Refusal::text(text));
         }
@@ -136,54 +136,54 @@ impl AddOptions {
             (_, true) => Comparison::Less,
             _ => Comparison::Any,
         };
-        Ok((options, words))
+        Ok((options, args))
     }
 }
 
-fn zadd(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, words @ ..] = turn.args else {
+fn zadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let (options, words) = AddOptions::parse(words)?;
-    let (pairs, _) = words.as_chunks::<2>();
+    let (options, args) = AddOptions::parse(args)?;
+    let (pairs, _) = args.as_chunks::<2>();
     let member = |[score, member]: &[&[u8]; 2]| Ok((parse_score(score)?, member.to_vec()));
     let members = pairs.iter().map(member).collect::<Result<Vec<_>, Refusal>>()?;
     let rule = options.rule;
     if options.increments {
         let (by, member) = members.into_iter().next().ok_or(Refusal::Syntax)?;
         let operation = ZsetOperation::Increment { member, by, rule };
-        return ask(turn, key, operation, Then::write(write_score));
+        return call(request, key, operation, Then::write(write_score));
     }
     let operation = ZsetOperation::Add { members, rule, counted: options.counted };
-    ask(turn, key, operation, Then::Assemble(Assembly::Integer))
+    call(request, key, operation, Then::Reply(ReplyShape::Integer))
 }
 
-fn zincrby(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by, member] = turn.args else {
+fn zincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, by, member] = request.args else {
         return Err(Refusal::Arity);
     };
     let (by, rule) = (parse_score(by)?, ScoreRule::default());
     let operation = ZsetOperation::Increment { member: member.to_vec(), by, rule };
-    ask(turn, key, operation, Then::write(write_score))
+    call(request, key, operation, Then::write(write_score))
 }
 
-fn zrem(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = turn.args else {
+fn zrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, members @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let operation = ZsetOperation::Remove { members: distinct(members) };
-    ask(turn, key, operation, Then::Assemble(Assembly::Integer))
+    call(request, key, operation, Then::Reply(ReplyShape::Integer))
 }
 
-fn zscore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    scores(turn, Then::write(write_score))
+fn zscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    scores(request, Then::write(write_score))
 }
 
-fn zmscore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn zmscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     scores(
-        turn,
+        request,
         Then::write(|outcomes, writer| {
-            let [Outcome::Scores(scores)] = outcomes else { return Err(misfit()) };
+            let [Outcome::Scores(scores)] = outcomes else { return Err(unexpected_outcome()) };
             writer.array(scores.len());
             scores.iter().for_each(|score| write_optional(*score, writer));
             Ok(())
@@ -191,18 +191,18 @@ fn zmscore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     )
 }
 
-fn scores(turn: &Turn<'_, '_>, then: Then) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = turn.args else {
+fn scores(request: &Request<'_, '_>, then: Then) -> Result<Step, Refusal> {
+    let [_, key, members @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let members = members.iter().map(|member| member.to_vec()).collect();
-    ask(turn, key, ZsetOperation::Scores { members }, then)
+    call(request, key, ZsetOperation::Scores { members }, then)
 }
 
 fn write_score(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     match outcomes {
         [Outcome::Scores(scores)] if scores.len() == 1 => write_optional(scores[0], writer),
-        _ => return Err(misfit()),
+        _ => return Err(unexpected_outcome()),
     }
     Ok(())
 }
@@ -214,28 +214,28 @@ fn write_optional(score: Option<Score>, writer: &mut Writer<'_>) {
     }
 }
 
-fn zcard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    ask(turn, turn.only()?, ZsetOperation::Count, Then::Assemble(Assembly::Integer))
+fn zcard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    call(request, request.only_arg()?, ZsetOperation::Count, Then::Reply(ReplyShape::Integer))
 }
 
-fn zrank(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    rank(turn, Order::Rising)
+fn zrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    rank(request, Order::Rising)
 }
 
-fn zrevrank(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    rank(turn, Order::Falling)
+fn zrevrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    rank(request, Order::Falling)
 }
 
-fn rank(turn: &Turn<'_, '_>, order: Order) -> Result<Step, Refusal> {
-    let (key, member, shown) = match turn.args {
+fn rank(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
+    let (key, member, shown) = match request.args {
         [_, key, member] => (key, member, Shown::Members),
-        [_, key, member, word] if is_word(word, "withscore") => (key, member, Shown::WithScores),
+        [_, key, member, word] if is_keyword(word, "withscore") => (key, member, Shown::WithScores),
         [_, _, _, _] => return Err(Refusal::Syntax),
         _ => return Err(Refusal::Arity),
     };
     let operation = ZsetOperation::Rank { member: member.to_vec(), order };
-    ask(
-        turn,
+    call(
+        request,
         key,
         operation,
         Then::write(move |outcomes, writer| {
@@ -252,7 +252,7 @@ fn rank(turn: &Turn<'_, '_>, order: Order) -> Result<Step, Refusal> {
                         writer.double(score.get());
                     }
                 }
-                _ => return Err(misfit()),
+                _ => return Err(unexpected_outcome()),
             }
             Ok(())
         }),
@@ -289,7 +289,7 @@ pub(crate) fn write_members<'m>(
 /// Writes the members of one outcome.
 pub(crate) fn write_scored(shown: Shown) -> Then {
     Then::write(move |outcomes, writer| {
-        let [Outcome::Scored(members)] = outcomes else { return Err(misfit()) };
+        let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
         let members = members.iter().map(|(member, score)| (member.as_slice(), *score));
         write_members(members, shown, writer);
         Ok(())

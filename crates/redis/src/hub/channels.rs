@@ -92,28 +92,28 @@ impl Push {
 /// The subscriptions on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
-    listeners: BTreeMap<(Kind, Vec<u8>), BTreeSet<ClientId>>,
+    subscribers: BTreeMap<(Kind, Vec<u8>), BTreeSet<ClientId>>,
     of_client: BTreeMap<ClientId, BTreeSet<(Kind, Vec<u8>)>>,
 }
 
 impl Channels {
     pub(crate) fn subscribe(&mut self, client: ClientId, kind: Kind, name: &[u8]) {
-        let place = (kind, name.to_vec());
-        self.listeners.entry(place.clone()).or_default().insert(client);
-        self.of_client.entry(client).or_default().insert(place);
+        let subscription = (kind, name.to_vec());
+        self.subscribers.entry(subscription.clone()).or_default().insert(client);
+        self.of_client.entry(client).or_default().insert(subscription);
     }
 
     pub(crate) fn unsubscribe(&mut self, client: ClientId, kind: Kind, name: &[u8]) {
-        let place = (kind, name.to_vec());
-        if let Some(clients) = self.listeners.get_mut(&place) {
+        let subscription = (kind, name.to_vec());
+        if let Some(clients) = self.subscribers.get_mut(&subscription) {
             clients.remove(&client);
             if clients.is_empty() {
-                self.listeners.remove(&place);
+                self.subscribers.remove(&subscription);
             }
         }
-        if let Some(places) = self.of_client.get_mut(&client) {
-            places.remove(&place);
-            if places.is_empty() {
+        if let Some(subscriptions) = self.of_client.get_mut(&client) {
+            subscriptions.remove(&subscription);
+            if subscriptions.is_empty() {
                 self.of_client.remove(&client);
             }
         }
@@ -140,30 +140,31 @@ impl Channels {
 
     /// Returns the active subscriptions with their subscriber counts.
     pub(crate) fn active(&self, kind: Kind) -> impl Iterator<Item = (&[u8], usize)> {
-        let all = self.listeners.iter().filter(move |((held, _), _)| *held == kind);
+        let all = self.subscribers.iter().filter(move |((held, _), _)| *held == kind);
         all.map(|((_, name), clients)| (name.as_slice(), clients.len()))
     }
 
     /// Counts the subscribers of a channel.
-    pub(crate) fn listeners(&self, kind: Kind, name: &[u8]) -> usize {
-        self.listeners.get(&(kind, name.to_vec())).map_or(0, BTreeSet::len)
+    pub(crate) fn subscribers(&self, kind: Kind, name: &[u8]) -> usize {
+        self.subscribers.get(&(kind, name.to_vec())).map_or(0, BTreeSet::len)
     }
 
     /// Returns the messages to push: direct subscriptions first, then patterns.
     pub(crate) fn hear(&self, said: &Said) -> Vec<(ClientId, Push)> {
-        let place = (said.kind, said.channel.clone());
-        let direct = self.listeners.get(&place).into_iter().flatten();
+        let subscription = (said.kind, said.channel.clone());
+        let direct = self.subscribers.get(&subscription).into_iter().flatten();
         let direct = direct.map(|client| (*client, None));
-        let mut heard: Vec<(ClientId, Option<Vec<u8>>)> = direct.collect();
+        let mut recipients: Vec<(ClientId, Option<Vec<u8>>)> = direct.collect();
         if said.kind == Kind::Channel {
-            for ((kind, pattern), clients) in &self.listeners {
+            for ((kind, pattern), clients) in &self.subscribers {
                 if *kind == Kind::Pattern && glob::matches_exactly(pattern, &said.channel) {
-                    heard.extend(clients.iter().map(|client| (*client, Some(pattern.clone()))));
+                    recipients
+                        .extend(clients.iter().map(|client| (*client, Some(pattern.clone()))));
                 }
             }
         }
         let push = |(client, pattern)| (client, Push::Message { said: said.clone(), pattern });
-        heard.into_iter().map(push).collect()
+        recipients.into_iter().map(push).collect()
     }
 }
 
@@ -184,10 +185,10 @@ mod tests {
         assert_eq!(channels.count(two, &[Kind::Channel, Kind::Pattern]), 2);
         channels.leave(two);
         assert_eq!(channels.hear(&said).len(), 1);
-        assert_eq!(channels.listeners(Kind::Shard, b"news"), 0);
+        assert_eq!(channels.subscribers(Kind::Shard, b"news"), 0);
         channels.unsubscribe(one, Kind::Channel, b"news");
         channels.unsubscribe(one, Kind::Channel, b"never");
-        assert!(channels.listeners.is_empty() && channels.of_client.is_empty());
+        assert!(channels.subscribers.is_empty() && channels.of_client.is_empty());
     }
 
     #[test]
@@ -196,7 +197,8 @@ mod tests {
         channels.subscribe(ClientId(1), Kind::Shard, b"c");
         channels.subscribe(ClientId(2), Kind::Channel, b"c");
         let said = Said { kind: Kind::Shard, channel: b"c".to_vec(), payload: Vec::new() };
-        let heard: Vec<ClientId> = channels.hear(&said).into_iter().map(|(id, _)| id).collect();
-        assert_eq!(heard, [ClientId(1)]);
+        let recipients: Vec<ClientId> =
+            channels.hear(&said).into_iter().map(|(id, _)| id).collect();
+        assert_eq!(recipients, [ClientId(1)]);
     }
 }

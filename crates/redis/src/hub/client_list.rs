@@ -4,31 +4,31 @@ use std::fmt::Write as _;
 
 use causality::Instant;
 
-use crate::client_info::Facts;
+use crate::client_info::ClientInfo;
 use crate::command::Command;
 use crate::hub::{ClientHub, Kind};
 
 /// Formats one line of `CLIENT LIST`.
-pub(crate) fn line_of(facts: &Facts, hub: &ClientHub, now: Instant) -> String {
+pub(crate) fn client_line(info: &ClientInfo, hub: &ClientHub, now: Instant) -> String {
     let text =
         |bytes: &std::cell::RefCell<Vec<u8>>| String::from_utf8_lossy(&bytes.borrow()).into_owned();
     let seconds = |from: Instant| (now.since(from) / 1000).to_string();
     let channels = hub.channels.borrow();
-    let count = |kind| channels.count(facts.id, &[kind]).to_string();
-    let command = facts.command.get().map_or("NULL".to_owned(), Command::full_name);
+    let count = |kind| channels.count(info.id, &[kind]).to_string();
+    let command = info.command.get().map_or("NULL".to_owned(), Command::full_name);
     let fields = [
-        ("id", facts.id.0.to_string()),
-        ("addr", facts.peer.clone()),
-        ("laddr", facts.local.clone()),
-        ("name", text(&facts.name)),
-        ("age", seconds(facts.since)),
-        ("idle", seconds(facts.active.get())),
-        ("flags", flags_of(facts, hub)),
-        ("db", facts.database.get().to_string()),
+        ("id", info.id.0.to_string()),
+        ("addr", info.peer.clone()),
+        ("laddr", info.local.clone()),
+        ("name", text(&info.name)),
+        ("age", seconds(info.since)),
+        ("idle", seconds(info.active.get())),
+        ("flags", flags_of(info, hub)),
+        ("db", info.database.get().to_string()),
         ("sub", count(Kind::Channel)),
         ("psub", count(Kind::Pattern)),
         ("ssub", count(Kind::Shard)),
-        ("multi", facts.multi.get().to_string()),
+        ("multi", info.multi.get().to_string()),
         // Not tracked per connection, but client libraries expect these fields.
         ("qbuf", "0".to_owned()),
         ("qbuf-free", "0".to_owned()),
@@ -41,10 +41,10 @@ pub(crate) fn line_of(facts: &Facts, hub: &ClientHub, now: Instant) -> String {
         ("omem", "0".to_owned()),
         ("tot-mem", "0".to_owned()),
         ("cmd", command),
-        ("user", facts.user.borrow().clone().unwrap_or_default()),
-        ("resp", facts.protocol.get().to_string()),
-        ("lib-name", text(&facts.library_name)),
-        ("lib-ver", text(&facts.library_version)),
+        ("user", info.user.borrow().clone().unwrap_or_default()),
+        ("resp", info.protocol.get().to_string()),
+        ("lib-name", text(&info.library_name)),
+        ("lib-ver", text(&info.library_version)),
     ];
     let mut line = String::new();
     for (index, (name, value)) in fields.iter().enumerate() {
@@ -55,14 +55,14 @@ pub(crate) fn line_of(facts: &Facts, hub: &ClientHub, now: Instant) -> String {
     line
 }
 
-fn flags_of(facts: &Facts, hub: &ClientHub) -> String {
-    let is_blocked = hub.waiters.borrow().is_waiting(facts.id);
+fn flags_of(info: &ClientInfo, hub: &ClientHub) -> String {
+    let is_blocked = hub.waiters.borrow().is_waiting(info.id);
     let flags = [
-        ('O', hub.monitors.borrow().contains(&facts.id)),
-        ('P', hub.subscription_count(facts.id) > 0),
-        ('x', facts.multi.get() >= 0),
+        ('O', hub.monitors.borrow().contains(&info.id)),
+        ('P', hub.subscription_count(info.id) > 0),
+        ('x', info.multi.get() >= 0),
         ('b', is_blocked),
-        ('t', hub.tracking.borrow().trackers.contains_key(&facts.id)),
+        ('t', hub.tracking.borrow().trackers.contains_key(&info.id)),
     ];
     let held: String = flags.iter().filter(|(_, is)| *is).map(|(flag, _)| *flag).collect();
     if held.is_empty() { "N".to_owned() } else { held }

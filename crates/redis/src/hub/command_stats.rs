@@ -33,7 +33,7 @@ pub(crate) struct SlowEntry {
 
 /// The statistics of one command.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Measured {
+pub(crate) struct CommandStats {
     pub(crate) count: u64,
     pub(crate) micros: u64,
     pub(crate) failed_count: u64,
@@ -68,12 +68,12 @@ pub(crate) struct Runner<'a> {
 
 /// The slow log, latency events, and command and error statistics.
 #[derive(Debug, Default)]
-pub(crate) struct Timing {
+pub(crate) struct Statistics {
     pub(crate) thresholds: Thresholds,
     pub(crate) slow: VecDeque<SlowEntry>,
     last_id: i64,
     pub(crate) events: BTreeMap<&'static str, Samples>,
-    measured: BTreeMap<usize, (&'static Command, Measured)>,
+    measured: BTreeMap<usize, (&'static Command, CommandStats)>,
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
@@ -83,7 +83,7 @@ impl Default for Thresholds {
     }
 }
 
-impl Timing {
+impl Statistics {
     /// Sets the thresholds and trims the slow log to its new length.
     pub(crate) fn set_thresholds(&mut self, thresholds: Thresholds) {
         self.thresholds = thresholds;
@@ -106,7 +106,8 @@ impl Timing {
     ) {
         // Table rows are static, so their address identifies them.
         let place = std::ptr::from_ref(command).addr();
-        let (_, measured) = self.measured.entry(place).or_insert((command, Measured::default()));
+        let (_, measured) =
+            self.measured.entry(place).or_insert((command, CommandStats::default()));
         measured.count += 1;
         measured.micros += micros;
         measured.buckets[bucket_of(micros)] += 1;
@@ -145,7 +146,7 @@ impl Timing {
     }
 
     /// Puts a command into the slow log, if it took long enough.
-    pub(crate) fn note_slow(
+    pub(crate) fn log_if_slow(
         &mut self,
         micros: u64,
         at: Millis,
@@ -162,13 +163,13 @@ impl Timing {
     }
 
     /// The statistics of all commands that have run, sorted by name.
-    pub(crate) fn measured(&self) -> Vec<(&'static Command, Measured)> {
+    pub(crate) fn measured(&self) -> Vec<(&'static Command, CommandStats)> {
         let mut all: Vec<_> = self.measured.values().copied().collect();
         all.sort_unstable_by_key(|(command, _)| command.full_name());
         all
     }
 
-    pub(crate) fn measured_of(&self, command: &'static Command) -> Option<Measured> {
+    pub(crate) fn measured_of(&self, command: &'static Command) -> Option<CommandStats> {
         let place = std::ptr::from_ref(command).addr();
         self.measured.get(&place).map(|(_, measured)| *measured)
     }
@@ -190,7 +191,7 @@ fn bucket_of(micros: u64) -> usize {
 /// ```text
 /// count of all 4 B | shown: (size 4 B | its first bytes) ...
 /// ```
-pub(crate) fn put_note(args: &[&[u8]], out: &mut Vec<u8>) {
+pub(crate) fn encode_slow_args(args: &[&[u8]], out: &mut Vec<u8>) {
     let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes();
     let shown = &args[..shown_count(args.len())];
     out.reserve(4 + shown.iter().map(|arg| 4 + arg.len().min(SHOWN_BYTES_MAX)).sum::<usize>());
@@ -201,8 +202,8 @@ pub(crate) fn put_note(args: &[&[u8]], out: &mut Vec<u8>) {
     }
 }
 
-/// Decodes the output of [`put_note`] for a slow log entry.
-pub(crate) fn read_note(note: &[u8]) -> Vec<Vec<u8>> {
+/// Decodes the output of [`encode_slow_args`] for a slow log entry.
+pub(crate) fn decode_slow_args(note: &[u8]) -> Vec<Vec<u8>> {
     let Some((count, mut rest)) = note.split_first_chunk::<4>() else { return Vec::new() };
     let count = u32::from_le_bytes(*count) as usize;
     let mut args = Vec::new();
@@ -225,8 +226,8 @@ pub(crate) fn read_note(note: &[u8]) -> Vec<Vec<u8>> {
 /// Truncates arguments for a slow log entry.
 pub(crate) fn shown(args: &[&[u8]]) -> Vec<Vec<u8>> {
     let mut note = Vec::new();
-    put_note(args, &mut note);
-    read_note(&note)
+    encode_slow_args(args, &mut note);
+    decode_slow_args(&note)
 }
 
 /// With too many arguments, the last slot is used for the number omitted.
@@ -262,40 +263,40 @@ mod tests {
         let args: Vec<&[u8]> = std::iter::repeat_n(&b"a"[..], 40).collect();
         let seen = shown(&args);
         assert_eq!((seen.len(), &seen[31][..]), (32, &b"... (9 more arguments)"[..]));
-        assert_eq!(read_note(&[1, 0]), Vec::<Vec<u8>>::new());
+        assert_eq!(decode_slow_args(&[1, 0]), Vec::<Vec<u8>>::new());
     }
 
     #[test]
     fn the_slow_log_keeps_the_last_that_took_long() {
-        let mut timing = Timing::default();
+        let mut statistics = Statistics::default();
         let by = Runner { peer: "p", name: b"n" };
-        timing.set_thresholds(Thresholds { slow_micros: 5, slow_count_max: 2, event_ms: 0 });
+        statistics.set_thresholds(Thresholds { slow_micros: 5, slow_count_max: 2, event_ms: 0 });
         for micros in [4, 5, 6, 7] {
-            timing.note_slow(micros, Millis(1), vec![b"PING".to_vec()], by);
+            statistics.log_if_slow(micros, Millis(1), vec![b"PING".to_vec()], by);
         }
-        let kept: Vec<_> = timing.slow.iter().map(|entry| (entry.id, entry.micros)).collect();
+        let kept: Vec<_> = statistics.slow.iter().map(|entry| (entry.id, entry.micros)).collect();
         assert_eq!(kept, [(2, 7), (1, 6)]);
-        timing.set_thresholds(Thresholds { slow_micros: -1, slow_count_max: 1, event_ms: 0 });
-        timing.note_slow(1_000_000, Millis(1), Vec::new(), by);
-        assert_eq!(timing.slow.len(), 1);
+        statistics.set_thresholds(Thresholds { slow_micros: -1, slow_count_max: 1, event_ms: 0 });
+        statistics.log_if_slow(1_000_000, Millis(1), Vec::new(), by);
+        assert_eq!(statistics.slow.len(), 1);
     }
 
     #[test]
     fn times_are_counted_by_command_and_event() {
-        let mut timing = Timing::default();
-        timing.set_thresholds(Thresholds { event_ms: 2, ..Thresholds::default() });
+        let mut statistics = Statistics::default();
+        statistics.set_thresholds(Thresholds { event_ms: 2, ..Thresholds::default() });
         for (micros, at) in [(1, 0), (3_000, 1_000), (5_000, 1_500), (2_500, 2_000)] {
-            timing.answered(command("get"), micros, || Millis(at), b"$1\r\n");
+            statistics.answered(command("get"), micros, || Millis(at), b"$1\r\n");
         }
-        timing.answered(command("sort"), 9_000, || Millis(9_000), b"-WRONGTYPE Operation\r\n");
-        let of_get = timing.measured_of(command("get")).unwrap();
+        statistics.answered(command("sort"), 9_000, || Millis(9_000), b"-WRONGTYPE Operation\r\n");
+        let of_get = statistics.measured_of(command("get")).unwrap();
         assert_eq!((of_get.count, of_get.micros, of_get.failed_count), (4, 10_501, 0));
         assert_eq!((of_get.buckets[0], of_get.buckets[12], of_get.buckets[13]), (1, 2, 1));
-        assert_eq!(timing.events["fast-command"].all, [(1, 5), (2, 2)]);
-        assert_eq!(timing.events["command"].greatest, 9);
-        assert_eq!(timing.errors["WRONGTYPE"], 1);
-        assert_eq!(timing.measured_of(command("sort")).unwrap().failed_count, 1);
-        timing.reset();
-        assert!(timing.measured().is_empty() && timing.errors.is_empty());
+        assert_eq!(statistics.events["fast-command"].all, [(1, 5), (2, 2)]);
+        assert_eq!(statistics.events["command"].greatest, 9);
+        assert_eq!(statistics.errors["WRONGTYPE"], 1);
+        assert_eq!(statistics.measured_of(command("sort")).unwrap().failed_count, 1);
+        statistics.reset();
+        assert!(statistics.measured().is_empty() && statistics.errors.is_empty());
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Cursors {
 
 impl Cursors {
     /// Issues the cursor that continues after an element.
-    pub(crate) fn give(&mut self, key: &[u8], name: &[u8]) -> u64 {
+    pub(crate) fn issue(&mut self, key: &[u8], name: &[u8]) -> u64 {
         let cursor = cursor_of(key, name);
         if name.len() <= NAME_SIZE_MAX && self.names.insert(cursor, name.to_vec()).is_none() {
             self.order.push_back(cursor);
@@ -58,7 +58,7 @@ mod tests {
     fn the_latest_cursors_are_remembered() {
         let mut cursors = Cursors::default();
         let given: Vec<u64> = (0..COUNT_MAX + 10)
-            .map(|number| cursors.give(b"k", number.to_string().as_bytes()))
+            .map(|number| cursors.issue(b"k", number.to_string().as_bytes()))
             .collect();
         assert!(given.iter().all(|cursor| *cursor > 0 && *cursor >> 63 == 0));
         assert_eq!(cursors.find(b"k", given[9]), None);

@@ -73,23 +73,23 @@ impl Classes {
     }
 
     /// Whether at least one event class and one channel kind are enabled.
-    pub(crate) fn is_anything(self) -> bool {
+    pub(crate) fn is_enabled(self) -> bool {
         self.0 & CHANNELS != 0 && self.0 & ALL != 0
     }
 
     /// Returns the messages to publish for a call and its outcome.
     #[must_use]
     pub fn messages(self, call: &Call, outcome: &Outcome) -> Vec<Said> {
-        let events = if self.is_anything() { events_of(call) } else { Vec::new() };
+        let events = if self.is_enabled() { events_of(call) } else { Vec::new() };
         events
             .iter()
             .filter(|event| event.has_happened(outcome))
-            .flat_map(|event| self.said(event))
+            .flat_map(|event| self.messages_of(event))
             .collect()
     }
 
     /// Returns the enabled keyspace and keyevent messages for an event.
-    pub(crate) fn said(self, event: &KeyEvent) -> impl Iterator<Item = Said> + use<> {
+    pub(crate) fn messages_of(self, event: &KeyEvent) -> impl Iterator<Item = Said> + use<> {
         let KeyEvent { keyspace, key, class, name, .. } = event.clone();
         let database = (0..KEYSPACE_COUNT).find(|at| Database(*at).keyspace() == keyspace);
         let wanted = database.filter(|_| self.has(class)).into_iter();
@@ -98,13 +98,13 @@ impl Classes {
             let channel = |word: &str, rest: &[u8]| {
                 [format!("__{word}@{database}__:").as_bytes(), rest].concat()
             };
-            let said = |channel, payload: &[u8]| Said {
+            let message = |channel, payload: &[u8]| Said {
                 kind: Kind::Channel,
                 channel,
                 payload: payload.to_vec(),
             };
-            let of_key = on_key.then(|| said(channel("keyspace", &key), name.as_bytes()));
-            let of_event = on_event.then(|| said(channel("keyevent", name.as_bytes()), &key));
+            let of_key = on_key.then(|| message(channel("keyspace", &key), name.as_bytes()));
+            let of_event = on_event.then(|| message(channel("keyevent", name.as_bytes()), &key));
             of_key.into_iter().chain(of_event)
         })
     }
@@ -192,13 +192,13 @@ impl KeyEvent {
 /// The class and name of each event that an operation may cause.
 fn names(operation: &Operation) -> Vec<(char, &'static str)> {
     let one = |class, name| vec![(class, name)];
-    let ends = |lifetime: &Lifetime| matches!(lifetime, Lifetime::Until(_));
+    let expires = |lifetime: &Lifetime| matches!(lifetime, Lifetime::Until(_));
     match operation {
         Operation::Set { lifetime, .. }
         | Operation::String(StringOperation::IfEqual { then: Some((_, lifetime)), .. })
         | Operation::String(StringOperation::Exchange { lifetime, .. }) => {
             let mut all = one('$', "set");
-            all.extend(ends(lifetime).then_some(('g', "expire")));
+            all.extend(expires(lifetime).then_some(('g', "expire")));
             all
         }
         Operation::Increment { .. } => one('$', "incrby"),
@@ -217,7 +217,7 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
         Operation::MapIncrementDecimal { .. } => one('h', "hincrbyfloat"),
         Operation::SketchAdd { .. } | Operation::SketchMerge { .. } => one('$', "pfadd"),
         Operation::String(operation) => match operation {
-            StringOperation::Touch { lifetime } if ends(lifetime) => one('g', "expire"),
+            StringOperation::Touch { lifetime } if expires(lifetime) => one('g', "expire"),
             StringOperation::Touch { lifetime: Lifetime::Forever } => one('g', "persist"),
             StringOperation::Append { .. } => one('$', "append"),
             StringOperation::Overwrite { .. } => one('$', "setrange"),
@@ -318,9 +318,9 @@ mod tests {
             assert_eq!(Classes::parse(typed).unwrap().show(), shown, "{typed}");
         }
         assert_eq!(Classes::parse("KQ"), None);
-        assert!(!Classes::parse("KE").unwrap().is_anything());
-        assert!(!Classes::parse("A").unwrap().is_anything());
-        assert!(Classes::parse("Es").unwrap().is_anything());
+        assert!(!Classes::parse("KE").unwrap().is_enabled());
+        assert!(!Classes::parse("A").unwrap().is_enabled());
+        assert!(Classes::parse("Es").unwrap().is_enabled());
     }
 
     #[test]
@@ -329,13 +329,15 @@ mod tests {
         else {
             panic!("one event")
         };
-        let said = |classes: &str| -> Vec<String> {
-            let said = Classes::parse(classes).unwrap().said(event);
+        let message = |classes: &str| -> Vec<String> {
+            let message = Classes::parse(classes).unwrap().messages_of(event);
             let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-            said.map(|said| format!("{} {}", text(said.channel), text(said.payload))).collect()
+            message
+                .map(|message| format!("{} {}", text(message.channel), text(message.payload)))
+                .collect()
         };
-        assert_eq!(said("KEs"), ["__keyspace@2__:k sadd", "__keyevent@2__:sadd k"]);
-        assert_eq!(said("KE$"), Vec::<String>::new());
+        assert_eq!(message("KEs"), ["__keyspace@2__:k sadd", "__keyevent@2__:sadd k"]);
+        assert_eq!(message("KE$"), Vec::<String>::new());
         assert!(event.has_happened(&Outcome::Integer(1)));
         assert!(!event.has_happened(&Outcome::Integer(0)), "it was there");
         assert!(!event.has_happened(&Outcome::Nothing));

@@ -42,7 +42,7 @@ enum Kind {
     Integer(i64, i64),
     One(Vec<&'static str>),
     /// An alias of another parameter.
-    Same(&'static str),
+    Alias(&'static str),
 }
 
 /// Why a parameter could not be set.
@@ -70,7 +70,7 @@ impl Kind {
             "memory" => Self::Memory,
             "events" => Self::Events,
             "one" => Self::One(rest.split(',').collect()),
-            "same" => Self::Same(rest),
+            "same" => Self::Alias(rest),
             "int" => {
                 let bounds = rest
                     .split_once(':')
@@ -83,9 +83,9 @@ impl Kind {
     }
 
     /// Validates and normalizes a value.
-    fn take(&self, value: &str) -> Result<String, String> {
+    fn validate(&self, value: &str) -> Result<String, String> {
         match self {
-            Self::Fixed | Self::Same(_) => Err("can't set immutable config".to_owned()),
+            Self::Fixed | Self::Alias(_) => Err("can't set immutable config".to_owned()),
             Self::Password => {
                 Err("users belong to the cluster: use ACL SETUSER default".to_owned())
             }
@@ -134,7 +134,7 @@ impl Settings {
     /// Validates a value; returns the canonical name and the normalized value.
     pub(crate) fn check(name: &str, value: &str) -> Result<(&'static str, String), SetError> {
         let (name, setting) = resolve(name).ok_or(SetError::Unknown)?;
-        Ok((name, setting.kind.take(value).map_err(SetError::Refused)?))
+        Ok((name, setting.kind.validate(value).map_err(SetError::Refused)?))
     }
 
     /// Stores the result of [`Settings::check`].
@@ -159,7 +159,7 @@ fn resolve(name: &str) -> Option<(&'static str, &'static Setting)> {
     let lower = name.to_ascii_lowercase();
     let (name, setting) = TABLE.get_key_value(lower.as_str())?;
     match setting.kind {
-        Kind::Same(other) => TABLE.get_key_value(other).map(|(name, setting)| (*name, setting)),
+        Kind::Alias(other) => TABLE.get_key_value(other).map(|(name, setting)| (*name, setting)),
         _ => Some((name, setting)),
     }
 }
@@ -191,11 +191,11 @@ mod tests {
         assert!(TABLE.len() > 150);
         for (name, setting) in TABLE.iter() {
             match &setting.kind {
-                Kind::Same(other) => assert!(TABLE.contains_key(other), "{name}"),
+                Kind::Alias(other) => assert!(TABLE.contains_key(other), "{name}"),
                 Kind::Fixed | Kind::Password => {}
                 kind => {
                     assert_eq!(
-                        kind.take(setting.default),
+                        kind.validate(setting.default),
                         Ok(setting.default.to_owned()),
                         "{name}"
                     );

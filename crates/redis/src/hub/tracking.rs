@@ -11,7 +11,7 @@ use causality::NodeId;
 use cells::Keyspace;
 
 use super::{ClientAction, ClientHub, Kind, Push};
-use crate::client_info::Facts;
+use crate::client_info::ClientInfo;
 use crate::session::ClientId;
 use crate::users::Guard;
 
@@ -45,7 +45,7 @@ pub(crate) struct Options {
 #[derive(Debug)]
 pub(crate) struct Tracker {
     pub(crate) options: Options,
-    pub(crate) facts: Rc<Facts>,
+    pub(crate) info: Rc<ClientInfo>,
     pub(crate) guard: Rc<Guard>,
 }
 
@@ -117,18 +117,18 @@ impl ClientHub {
             return self.invalidate_all();
         }
         let mut tracking = self.tracking.borrow_mut();
-        let is_told =
-            |one: &&Tracker| !one.options.skips_own_writes || Some(one.facts.id) != writer;
+        let is_notified =
+            |one: &&Tracker| !one.options.skips_own_writes || Some(one.info.id) != writer;
         for (_, key) in keys {
             tracking
                 .take(key)
-                .filter(is_told)
-                .for_each(|one| self.tell(one, Some(vec![key.clone()])));
+                .filter(is_notified)
+                .for_each(|one| self.send_invalidation(one, Some(vec![key.clone()])));
         }
         let trackers = tracking.broadcast.iter().filter_map(|client| tracking.trackers.get(client));
-        for tracker in trackers.filter(is_told) {
+        for tracker in trackers.filter(is_notified) {
             let user =
-                tracker.facts.user.borrow().as_ref().and_then(|name| tracker.guard.active(name));
+                tracker.info.user.borrow().as_ref().and_then(|name| tracker.guard.active(name));
             let Some(user) = user else { continue };
             let mut by_prefix: BTreeMap<_, BTreeSet<Vec<u8>>> = BTreeMap::new();
             for (keyspace, key) in keys {
@@ -139,7 +139,9 @@ impl ClientHub {
                     by_prefix.entry(nearest).or_default().insert(key.clone());
                 }
             }
-            by_prefix.into_values().for_each(|keys| self.tell(tracker, Some(Vec::from_iter(keys))));
+            by_prefix
+                .into_values()
+                .for_each(|keys| self.send_invalidation(tracker, Some(Vec::from_iter(keys))));
         }
     }
 
@@ -149,7 +151,7 @@ impl ClientHub {
         let mut clients = tracking.broadcast.clone();
         clients.extend(std::mem::take(&mut tracking.keys).into_values().flatten());
         let trackers = clients.iter().filter_map(|client| tracking.trackers.get(client));
-        trackers.for_each(|tracker| self.tell(tracker, None));
+        trackers.for_each(|tracker| self.send_invalidation(tracker, None));
     }
 
     /// Invalidates keys until no more are tracked than `tracking-table-max-keys`.
@@ -160,20 +162,22 @@ impl ClientHub {
             && tracking.keys.len() as u64 > count_max
             && let Some(key) = tracking.keys.keys().next().cloned()
         {
-            tracking.take(&key).for_each(|tracker| self.tell(tracker, Some(vec![key.clone()])));
+            tracking
+                .take(&key)
+                .for_each(|tracker| self.send_invalidation(tracker, Some(vec![key.clone()])));
         }
     }
 
-    fn tell(&self, tracker: &Tracker, keys: Option<Vec<Vec<u8>>>) {
-        let (own, clients) = (tracker.facts.id, self.clients.borrow());
+    fn send_invalidation(&self, tracker: &Tracker, keys: Option<Vec<Vec<u8>>>) {
+        let (own, clients) = (tracker.info.id, self.clients.borrow());
         let to = tracker.options.redirect.unwrap_or(own);
         let is_listening = || self.channels.borrow().count(to, &[Kind::Channel, Kind::Pattern]) > 0;
         // In RESP2, only a subscribed client can receive pushes.
         match clients.get(&to) {
-            Some(facts) if facts.protocol.get() == 3 || is_listening() => {
+            Some(info) if info.protocol.get() == 3 || is_listening() => {
                 self.add_action(ClientAction::Push(to, Push::Invalidate(keys)));
             }
-            None if tracker.facts.protocol.get() == 3 => {
+            None if tracker.info.protocol.get() == 3 => {
                 self.add_action(ClientAction::Push(own, Push::RedirectBroken(to)));
             }
             _ => {}

@@ -40,7 +40,7 @@ pub struct CpuTime {
 
 /// Resource usage, as reported by the driver.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct Usage {
     /// For each database.
     pub(crate) key_counts: [Cell<u64>; api::KEYSPACE_COUNT as usize],
     pub(crate) expiries: Cell<[ExpirySample; api::KEYSPACE_COUNT as usize]>,
@@ -68,10 +68,10 @@ impl ClientHub {
 
     /// Records the node's key counts and data size.
     pub fn set_held(&self, key_count: impl Fn(cells::Keyspace) -> u64, bytes: u64) {
-        for (count, (keyspace, _)) in self.room.key_counts.iter().zip(api::keyspaces()) {
+        for (count, (keyspace, _)) in self.usage.key_counts.iter().zip(api::keyspaces()) {
             count.set(key_count(keyspace));
         }
-        self.room.bytes.set(bytes);
+        self.usage.bytes.set(bytes);
     }
 
     /// Refreshes the statistics that only `INFO` needs, unless they are recent.
@@ -81,21 +81,21 @@ impl ClientHub {
         cpu: impl FnOnce() -> Option<CpuTime>,
         mut sample: impl FnMut(cells::Keyspace) -> ExpirySample,
     ) {
-        if self.room.measured.get().is_some_and(|then| now.since(then) < FRESH_MS) {
+        if self.usage.measured.get().is_some_and(|then| now.since(then) < FRESH_MS) {
             return;
         }
-        let mut expiries = self.room.expiries.get();
+        let mut expiries = self.usage.expiries.get();
         for (found, (keyspace, _)) in expiries.iter_mut().zip(api::keyspaces()) {
             *found = sample(keyspace);
         }
-        self.room.expiries.set(expiries);
-        self.room.cpu.set(cpu());
-        self.room.measured.set(Some(now));
+        self.usage.expiries.set(expiries);
+        self.usage.cpu.set(cpu());
+        self.usage.measured.set(Some(now));
     }
 
     /// Counts an evicted key.
     pub fn note_evicted(&self) {
-        self.room.evicted_count.set(self.room.evicted_count.get() + 1);
+        self.usage.evicted_count.set(self.usage.evicted_count.get() + 1);
     }
 }
 

@@ -95,9 +95,9 @@ struct Remote {
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     /// Local waiters by key, ordered by start time and then by arrival.
-    here: BTreeMap<Awaited, BTreeMap<(Millis, u64), ClientId>>,
+    local: BTreeMap<Awaited, BTreeMap<(Millis, u64), ClientId>>,
     of_client: BTreeMap<ClientId, (Vec<Awaited>, (Millis, u64))>,
-    elsewhere: BTreeMap<Awaited, BTreeMap<NodeId, Remote>>,
+    remote: BTreeMap<Awaited, BTreeMap<NodeId, Remote>>,
     last: u64,
 }
 
@@ -108,7 +108,7 @@ impl Waiters {
         self.last += 1;
         let place = (since, self.last);
         for key in keys {
-            self.here.entry(key.clone()).or_default().insert(place, client);
+            self.local.entry(key.clone()).or_default().insert(place, client);
         }
         self.of_client.insert(client, (keys.to_vec(), place));
     }
@@ -116,10 +116,10 @@ impl Waiters {
     pub(crate) fn leave(&mut self, client: ClientId) {
         let Some((keys, place)) = self.of_client.remove(&client) else { return };
         for key in keys {
-            if let Some(waiting) = self.here.get_mut(&key) {
+            if let Some(waiting) = self.local.get_mut(&key) {
                 waiting.remove(&place);
                 if waiting.is_empty() {
-                    self.here.remove(&key);
+                    self.local.remove(&key);
                 }
             }
         }
@@ -132,7 +132,7 @@ impl Waiters {
     /// Returns the head of a client's queue, if that is another client blocked on the same keys.
     pub(crate) fn ahead_of(&self, client: ClientId) -> Option<ClientId> {
         let (keys, _) = self.of_client.get(&client)?;
-        let (_, first) = self.here.get(keys.first()?)?.first_key_value()?;
+        let (_, first) = self.local.get(keys.first()?)?.first_key_value()?;
         (*first != client && self.of_client.get(first)?.0 == *keys).then_some(*first)
     }
 
@@ -143,7 +143,7 @@ impl Waiters {
 
     /// Returns whether there are no known waiters.
     pub(crate) fn is_empty(&self) -> bool {
-        self.here.is_empty() && self.elsewhere.is_empty()
+        self.local.is_empty() && self.remote.is_empty()
     }
 
     /// Returns what a client waits for, and since when.
@@ -154,39 +154,40 @@ impl Waiters {
 
     /// Records a waiter on another node.
     pub(crate) fn hear(&mut self, node: NodeId, key: Awaited, since: Millis, now: Instant) {
-        self.elsewhere.retain(|_, nodes| {
+        self.remote.retain(|_, nodes| {
             nodes.retain(|_, remote| remote.until > now);
             !nodes.is_empty()
         });
-        if self.elsewhere.len() < REMOTE_COUNT_MAX {
+        if self.remote.len() < REMOTE_COUNT_MAX {
             let remote = Remote { since, until: now.plus(LEASE_MS) };
-            self.elsewhere.entry(key).or_default().insert(node, remote);
+            self.remote.entry(key).or_default().insert(node, remote);
         }
     }
 
     /// Returns all waiters for a key; those of this node in their order.
     pub(crate) fn all(&self, key: &Awaited, now: Instant) -> Vec<Wake> {
-        let here = self.here.get(key).into_iter().flatten().map(|(_, client)| Wake::Here(*client));
-        let nodes = self.elsewhere.get(key).into_iter().flatten();
+        let local =
+            self.local.get(key).into_iter().flatten().map(|(_, client)| Wake::Here(*client));
+        let nodes = self.remote.get(key).into_iter().flatten();
         let live = nodes.filter(|(_, remote)| remote.until > now);
-        here.chain(live.map(|(node, _)| Wake::At(*node))).collect()
+        local.chain(live.map(|(node, _)| Wake::At(*node))).collect()
     }
 
     /// Chooses the waiter to wake now that a key has data: the oldest.
     pub(crate) fn choose(&mut self, me: NodeId, key: &Awaited, now: Instant) -> Option<Wake> {
-        let here = self.here.get(key).and_then(|waiting| waiting.first_key_value());
-        let here = here.map(|((since, _), client)| ((*since, me), Wake::Here(*client)));
-        let nodes = self.elsewhere.get(key).into_iter().flatten();
+        let local = self.local.get(key).and_then(|waiting| waiting.first_key_value());
+        let local = local.map(|((since, _), client)| ((*since, me), Wake::Here(*client)));
+        let nodes = self.remote.get(key).into_iter().flatten();
         let live = nodes.filter(|(_, remote)| remote.until > now);
         let there = live.map(|(node, remote)| ((remote.since, *node), Wake::At(*node)));
-        let (_, wake) = here.into_iter().chain(there).min_by_key(|(place, _)| *place)?;
+        let (_, wake) = local.into_iter().chain(there).min_by_key(|(place, _)| *place)?;
         if let Wake::At(node) = wake
-            && let Some(nodes) = self.elsewhere.get_mut(key)
+            && let Some(nodes) = self.remote.get_mut(key)
         {
             // The node registers again if it still has a waiter.
             nodes.remove(&node);
             if nodes.is_empty() {
-                self.elsewhere.remove(key);
+                self.remote.remove(key);
             }
         }
         Some(wake)
@@ -225,6 +226,6 @@ mod tests {
         waiters.hear(NodeId(2), key("a"), Millis(10), Instant(10));
         assert_eq!(waiters.choose(ME, &key("a"), Instant(10 + LEASE_MS)), None);
         waiters.hear(NodeId(3), key("b"), Millis(10), Instant(10 + LEASE_MS));
-        assert_eq!(waiters.elsewhere.len(), 1);
+        assert_eq!(waiters.remote.len(), 1);
     }
 }

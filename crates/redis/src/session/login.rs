@@ -18,10 +18,10 @@ impl Login {
     pub(crate) fn accept(self, session: &mut Session, writer: &mut Writer<'_>) {
         session.set_user(self.user);
         match self.greeting {
-            Some(greeting) => greeting.carry_out(session, writer),
+            Some(greeting) => greeting.execute(session, writer),
             None => writer.ok(),
         }
-        session.note_settled();
+        session.publish_info();
     }
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Greeting {
 }
 
 impl Greeting {
-    pub(crate) fn carry_out(self, session: &mut Session, writer: &mut Writer<'_>) {
+    pub(crate) fn execute(self, session: &mut Session, writer: &mut Writer<'_>) {
         if let Some(name) = self.name {
             session.set_name(&name);
         }

@@ -9,7 +9,7 @@ pub(crate) struct Caching {
     pub(crate) mode: Mode,
     pub(crate) skips_own_writes: bool,
     /// The previous command was `CLIENT CACHING`.
-    pub(crate) is_excepted: bool,
+    pub(crate) is_overridden: bool,
 }
 
 impl Caching {
@@ -17,8 +17,8 @@ impl Caching {
     pub(crate) const fn tracks_reads(self) -> bool {
         match self.mode {
             Mode::Reads => true,
-            Mode::OptIn => self.is_excepted,
-            Mode::OptOut => !self.is_excepted,
+            Mode::OptIn => self.is_overridden,
+            Mode::OptOut => !self.is_overridden,
             Mode::Broadcast => false,
         }
     }
@@ -36,18 +36,18 @@ impl Session {
         self.hub.tracking.borrow_mut().remove(self.id);
     }
 
-    pub(crate) const fn repeat_exception(&mut self, earlier: Option<Caching>) {
+    pub(crate) const fn repeat_caching_override(&mut self, earlier: Option<Caching>) {
         if let (Some(caching), Some(earlier)) = (&mut self.caching, earlier) {
-            caching.is_excepted |= earlier.is_excepted;
+            caching.is_overridden |= earlier.is_overridden;
         }
     }
 
     /// Clears the effect of `CLIENT CACHING` after the next command or transaction.
-    pub(crate) fn end_exception(&mut self) {
+    pub(crate) fn end_caching_override(&mut self) {
         if let Some(caching) = &mut self.caching {
             let is_client =
-                self.facts.command.get().is_some_and(|one| one.container == Some("client"));
-            caching.is_excepted &= is_client || self.transaction.is_open();
+                self.info.command.get().is_some_and(|one| one.container == Some("client"));
+            caching.is_overridden &= is_client || self.transaction.is_open();
         }
     }
 }

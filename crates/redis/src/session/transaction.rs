@@ -6,7 +6,7 @@ use std::rc::Rc;
 use api::Check;
 
 use crate::command::{Command, Flag};
-use crate::continuation::misfit;
+use crate::continuation::unexpected_outcome;
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::session::Session;
@@ -30,7 +30,7 @@ struct Queue {
     commands: Vec<Vec<Vec<u8>>>,
     size: usize,
     /// A command was rejected, so `EXEC` will abort.
-    is_spoiled: bool,
+    has_failed: bool,
 }
 
 impl Transaction {
@@ -41,7 +41,7 @@ impl Transaction {
 
     /// Queues a command, unless the transaction would grow too large.
     pub(crate) fn push(&mut self, args: &[&[u8]]) -> Result<(), Refusal> {
-        let Some(queue) = &mut self.queue else { return Err(misfit()) };
+        let Some(queue) = &mut self.queue else { return Err(unexpected_outcome()) };
         queue.size += args.iter().map(|arg| arg.len()).sum::<usize>();
         if queue.commands.len() >= COMMANDS_MAX || queue.size > SIZE_MAX {
             return Err(Refusal::text("ERR the transaction is too large"));
@@ -53,7 +53,7 @@ impl Transaction {
     /// Ends the transaction for `EXEC`, and returns the commands to run.
     pub(crate) fn take_commands(&mut self) -> Result<Vec<Vec<Vec<u8>>>, Refusal> {
         let queue = std::mem::take(self).queue.ok_or(Refusal::text("ERR EXEC without MULTI"))?;
-        if queue.is_spoiled {
+        if queue.has_failed {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return Err(Refusal::text(text));
         }
@@ -90,9 +90,9 @@ impl Transaction {
     }
 
     /// Makes `EXEC` abort, because a command could not be queued.
-    pub(crate) fn spoil(&mut self) {
+    pub(crate) fn mark_failed(&mut self) {
         if let Some(queue) = &mut self.queue {
-            queue.is_spoiled = true;
+            queue.has_failed = true;
         }
     }
 

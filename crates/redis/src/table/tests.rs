@@ -84,7 +84,7 @@ fn rows_do_not_contradict_themselves() {
         let mut writes = 0;
         for (at, keys) in command.key_specs().enumerate() {
             let needed = command.arity.unsigned_abs() as usize;
-            let is_optional = at > 0 || matches!(keys.span, Span::Behind(_));
+            let is_optional = at > 0 || matches!(keys.span, Span::AfterKeyword(_));
             assert!(keys.first < needed || is_optional, "{name}: its first key is always there");
             let takes_any = matches!(keys.span, Span::Rest { .. } | Span::AllButLast);
             assert!(!takes_any || command.arity < 0, "{name}");

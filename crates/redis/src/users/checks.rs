@@ -35,17 +35,17 @@ pub struct Wish<'a> {
 }
 
 /// The channel arguments of the pub/sub commands.
-const CHANNELS: &[(&str, Places)] = &[
-    ("publish", Places::First),
-    ("spublish", Places::First),
-    ("subscribe", Places::All),
-    ("ssubscribe", Places::All),
-    ("psubscribe", Places::Patterns),
+const CHANNELS: &[(&str, ChannelArgs)] = &[
+    ("publish", ChannelArgs::First),
+    ("spublish", ChannelArgs::First),
+    ("subscribe", ChannelArgs::All),
+    ("ssubscribe", ChannelArgs::All),
+    ("psubscribe", ChannelArgs::Patterns),
 ];
 
 /// Which arguments are channels.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Places {
+enum ChannelArgs {
     First,
     All,
     /// Patterns, each of which must literally equal one of the user's.
@@ -60,11 +60,11 @@ impl User {
         args: &[&[u8]],
         database: u32,
     ) -> Result<(), Denial> {
-        if self.is_unbound() {
+        if self.is_unrestricted() {
             return Ok(());
         }
         // Every user may authenticate and quit.
-        if !command.is_for_everyone() && !self.may_run(command) {
+        if !command.is_allowed_without_auth() && !self.may_run(command) {
             return Err(Denial::Command(command.full_name()));
         }
         self.check_databases(command, args, database)?;
@@ -123,28 +123,30 @@ impl User {
 
     fn check_channels(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denial> {
         let found = CHANNELS.iter().find(|(name, _)| *name == command.name);
-        let Some((_, places)) = found.filter(|_| command.container.is_none()) else {
+        let Some((_, kind)) = found.filter(|_| command.container.is_none()) else {
             return Ok(());
         };
-        let count = if *places == Places::First { 1 } else { usize::MAX };
-        match args.iter().skip(1).take(count).find(|channel| !self.may_use(*places, channel)) {
+        let count = if *kind == ChannelArgs::First { 1 } else { usize::MAX };
+        match args.iter().skip(1).take(count).find(|channel| !self.may_use(*kind, channel)) {
             Some(channel) => Err(Denial::Channel(channel.to_vec())),
             None => Ok(()),
         }
     }
 
-    fn may_use(&self, places: Places, channel: &[u8]) -> bool {
-        self.channels.iter().any(|pattern| match places {
-            Places::Patterns => pattern == b"*" || pattern == channel,
-            Places::First | Places::All => glob::matches_exactly(pattern, channel),
+    fn may_use(&self, kind: ChannelArgs, channel: &[u8]) -> bool {
+        self.channels.iter().any(|pattern| match kind {
+            ChannelArgs::Patterns => pattern == b"*" || pattern == channel,
+            ChannelArgs::First | ChannelArgs::All => glob::matches_exactly(pattern, channel),
         })
     }
 
     /// Whether the user may still receive a push message that it subscribed to.
     pub(crate) fn may_hear(&self, push: &Push) -> bool {
         match push {
-            Push::Message { pattern: Some(pattern), .. } => self.may_use(Places::Patterns, pattern),
-            Push::Message { said, pattern: None } => self.may_use(Places::All, &said.channel),
+            Push::Message { pattern: Some(pattern), .. } => {
+                self.may_use(ChannelArgs::Patterns, pattern)
+            }
+            Push::Message { said, pattern: None } => self.may_use(ChannelArgs::All, &said.channel),
             Push::Invalidate(_) | Push::RedirectBroken(_) => true,
             Push::Command(_) => {
                 crate::table::command(b"monitor").is_some_and(|it| self.may_run(it))
@@ -172,15 +174,17 @@ impl User {
             text.and_then(|text| text.parse::<u32>().ok())
         };
         match (command.container, command.name) {
-            (None, "select") => return number(1).map_or(Ok(()), |number| self.enter(number)),
+            (None, "select") => {
+                return number(1).map_or(Ok(()), |number| self.check_database(number));
+            }
             (None, "flushall") => return Err(Denial::Command(command.full_name())),
             _ => {}
         }
         // Data commands need database access even without keys; connection commands do not.
-        if command.is_about_data() { self.enter(database) } else { Ok(()) }
+        if command.touches_data() { self.check_database(database) } else { Ok(()) }
     }
 
-    pub(super) fn enter(&self, number: u32) -> Result<(), Denial> {
+    pub(super) fn check_database(&self, number: u32) -> Result<(), Denial> {
         if self.may_use_database(number) { Ok(()) } else { Err(Denial::Database(number)) }
     }
 }

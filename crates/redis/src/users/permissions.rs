@@ -10,15 +10,15 @@ use cells::Keyspace;
 
 use super::{Denial, Entry, Guard, User};
 use crate::Session;
-use crate::client_info::Facts;
+use crate::client_info::ClientInfo;
 use crate::clock::Now;
 use crate::hub::ClientHub;
-use crate::hub::client_list::line_of;
+use crate::hub::client_list::client_line;
 use crate::refusal::Refusal;
 
 /// A user with restrictions.
 #[derive(Debug)]
-pub(crate) struct Rights {
+pub(crate) struct Permissions {
     pub(crate) user: Rc<User>,
     denials: Denials,
 }
@@ -27,13 +27,13 @@ pub(crate) struct Rights {
 #[derive(Debug)]
 pub(crate) struct Denials {
     guard: Rc<Guard>,
-    facts: Rc<Facts>,
+    info: Rc<ClientInfo>,
     hub: Rc<ClientHub>,
     is_in_transaction: bool,
     now: Now,
 }
 
-impl Rights {
+impl Permissions {
     pub(crate) fn new(session: &Session, user: Rc<User>, now: Now) -> Self {
         Self { user, denials: Denials::of(session, now) }
     }
@@ -46,7 +46,7 @@ impl Rights {
 
     /// Logs a denial and returns its error.
     pub(crate) fn refuse(&self, denial: &Denial) -> Refusal {
-        let user = self.denials.facts.user.borrow().clone().unwrap_or_default();
+        let user = self.denials.info.user.borrow().clone().unwrap_or_default();
         self.denials.note(denial.reason(), user.clone());
         denial.refusal(&user)
     }
@@ -56,7 +56,7 @@ impl Denials {
     pub(crate) fn of(session: &Session, now: Now) -> Self {
         Self {
             guard: Rc::clone(&session.guard),
-            facts: Rc::clone(&session.facts),
+            info: Rc::clone(&session.info),
             hub: Rc::clone(&session.hub),
             is_in_transaction: session.transaction.is_open(),
             now,
@@ -72,7 +72,7 @@ impl Denials {
             context: if self.is_in_transaction { "multi" } else { "toplevel" },
             object,
             user,
-            client: line_of(&self.facts, &self.hub, self.now.instant),
+            client: client_line(&self.info, &self.hub, self.now.instant),
             created: self.now.date,
             updated: self.now.date,
         };
@@ -131,7 +131,7 @@ impl User {
     fn check_keyspace(&self, keyspace: Keyspace) -> Result<(), Denial> {
         // Keyspace 0 is reserved for the system.
         match keyspace.0.checked_sub(1) {
-            Some(number) => self.enter(number),
+            Some(number) => self.check_database(number),
             None => Err(Denial::Database(0)),
         }
     }

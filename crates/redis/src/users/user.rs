@@ -95,7 +95,7 @@ impl User {
     }
 
     /// Whether the user has all permissions, so that checks can be skipped.
-    pub(crate) fn is_unbound(&self) -> bool {
+    pub(crate) fn is_unrestricted(&self) -> bool {
         self.commands.all
             && self.commands.rules.is_empty()
             && self.databases == Databases::All

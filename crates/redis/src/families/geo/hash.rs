@@ -3,7 +3,7 @@
 
 /// Coordinates in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Place {
+pub(super) struct Point {
     pub(super) longitude: f64,
     pub(super) latitude: f64,
 }
@@ -34,19 +34,19 @@ pub(super) struct Area {
 
 impl Cell {
     /// Returns the cell that contains a point.
-    pub(super) fn of(place: Place, step: u32) -> Self {
-        Self::within(place, step, LATITUDE_MAX)
+    pub(super) fn of(point: Point, step: u32) -> Self {
+        Self::within(point, step, LATITUDE_MAX)
     }
 
-    fn within(place: Place, step: u32, latitude_max: f64) -> Self {
+    fn within(point: Point, step: u32, latitude_max: f64) -> Self {
         let index = |value: f64, max: f64| {
             let part = (value + max) / (2.0 * max);
             #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "floored")]
             let index = (part * f64::from(1u32 << step)) as u32;
             index
         };
-        let column = index(place.longitude, LONGITUDE_MAX);
-        Self { column, row: index(place.latitude, latitude_max), step }
+        let column = index(point.longitude, LONGITUDE_MAX);
+        Self { column, row: index(point.latitude, latitude_max), step }
     }
 
     /// Decodes a 52-bit score.
@@ -72,11 +72,11 @@ impl Cell {
     }
 
     /// Returns the center of the cell.
-    pub(super) fn place(self) -> Place {
+    pub(super) fn point(self) -> Point {
         let Area { longitude, latitude } = self.area();
-        let middle = |(least, most): (f64, f64), max: f64| ((least + most) / 2.0).clamp(-max, max);
-        let longitude = middle(longitude, LONGITUDE_MAX);
-        Place { longitude, latitude: middle(latitude, LATITUDE_MAX) }
+        let center = |(least, most): (f64, f64), max: f64| ((least + most) / 2.0).clamp(-max, max);
+        let longitude = center(longitude, LONGITUDE_MAX);
+        Point { longitude, latitude: center(latitude, LATITUDE_MAX) }
     }
 
     /// Returns the cell at an offset, wrapping around at the edges.
@@ -88,8 +88,8 @@ impl Cell {
 }
 
 /// Returns the standard geohash string: 11 characters, of which the last is always 0.
-pub(super) fn text(place: Place) -> [u8; 11] {
-    let bits = Cell::within(place, STEP_MAX, 90.0).bits();
+pub(super) fn text(point: Point) -> [u8; 11] {
+    let bits = Cell::within(point, STEP_MAX, 90.0).bits();
     let mut text = [DIGITS[0]; 11];
     for (at, digit) in (1u32..).zip(&mut text[..10]) {
         *digit = DIGITS[usize::try_from(bits >> (52 - 5 * at) & 31).unwrap_or(0)];
@@ -98,7 +98,7 @@ pub(super) fn text(place: Place) -> [u8; 11] {
 }
 
 /// Returns the haversine distance in meters.
-pub(super) fn distance(from: Place, to: Place) -> f64 {
+pub(super) fn distance(from: Point, to: Point) -> f64 {
     let (from_longitude, to_longitude) = (from.longitude.to_radians(), to.longitude.to_radians());
     let v = ((to_longitude - from_longitude) / 2.0).sin();
     if v == 0.0 {
@@ -141,11 +141,11 @@ mod tests {
     fn places_come_back_from_their_cells() {
         let mut rng = fastrand::Rng::with_seed(8);
         for _ in 0..2_000 {
-            let place =
-                Place { longitude: (rng.f64() - 0.5) * 359.0, latitude: (rng.f64() - 0.5) * 170.0 };
-            let cell = Cell::of(place, STEP_MAX);
+            let point =
+                Point { longitude: (rng.f64() - 0.5) * 359.0, latitude: (rng.f64() - 0.5) * 170.0 };
+            let cell = Cell::of(point, STEP_MAX);
             assert_eq!(Cell::of_score(cell.bits() as f64), cell);
-            assert!(distance(cell.place(), place) < 1.0, "{place:?}");
+            assert!(distance(cell.point(), point) < 1.0, "{point:?}");
             assert_eq!(cell.beside(1, -1).beside(-1, 1), cell);
         }
     }

@@ -3,17 +3,17 @@
 use api::{Operation, Order, Outcome, Score, ZsetOperation};
 use resp::Writer;
 
-use super::hash::{Cell, Place};
+use super::hash::{Cell, Point};
 use super::shape::Shape;
-use super::{parse_place, parse_unit, row, score_of, write_distance, write_place};
+use super::{parse_point, parse_unit, row, score_of, write_distance, write_point};
 use crate::Step;
-use crate::args::{is_word, parse_float, parse_integer};
+use crate::args::{is_keyword, parse_float, parse_integer};
 use crate::command::{Command, GROW, READ};
-use crate::continuation::{Next, Then, misfit};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::zsets::ranges::replace;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("geosearch", -7, "6.2.0", "Find the places inside a circle or box")
@@ -28,8 +28,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("georadius", -6, "3.2.0", "Find the places around a point")
         .flags(GROW)
         .key(&["RO", "access"])
-        .keys(Keys { first: 6, span: Span::Behind("store"), access: &["OW", "update"] })
-        .keys(Keys { first: 6, span: Span::Behind("storedist"), access: &["OW", "update"] })
+        .keys(Keys { first: 6, span: Span::AfterKeyword("store"), access: &["OW", "update"] })
+        .keys(Keys { first: 6, span: Span::AfterKeyword("storedist"), access: &["OW", "update"] })
         .run(georadius),
     row("georadius_ro", -6, "3.2.10", "A read-only variant for GEORADIUS")
         .flags(READ)
@@ -38,8 +38,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("georadiusbymember", -5, "3.2.0", "Find the places around another one")
         .flags(GROW)
         .key(&["RO", "access"])
-        .keys(Keys { first: 5, span: Span::Behind("store"), access: &["OW", "update"] })
-        .keys(Keys { first: 5, span: Span::Behind("storedist"), access: &["OW", "update"] })
+        .keys(Keys { first: 5, span: Span::AfterKeyword("store"), access: &["OW", "update"] })
+        .keys(Keys { first: 5, span: Span::AfterKeyword("storedist"), access: &["OW", "update"] })
         .run(georadiusbymember),
     row("georadiusbymember_ro", -5, "3.2.10", "A read-only variant for GEORADIUSBYMEMBER")
         .flags(READ)
@@ -49,15 +49,15 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 /// The center of the search.
 #[derive(Clone, Debug)]
-enum Middle {
-    At(Place),
+enum Center {
+    At(Point),
     Member(Vec<u8>),
 }
 
 /// What the scores of stored members are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stored {
-    Places,
+    Geohashes,
     Distances,
 }
 
@@ -75,13 +75,13 @@ enum Dialect {
 struct Details {
     distance: bool,
     hash: bool,
-    place: bool,
+    point: bool,
 }
 
 /// A parsed search.
 #[derive(Clone, Debug, Default)]
 struct Search {
-    middle: Option<Middle>,
+    center: Option<Center>,
     shape: Option<Shape>,
     /// The length of the reply's distance unit, in meters.
     unit: f64,
@@ -96,58 +96,58 @@ struct Search {
 struct Found {
     member: Vec<u8>,
     score: Score,
-    place: Place,
+    point: Point,
     meters: f64,
 }
 
-fn geosearch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, words @ ..] = turn.args else {
+fn geosearch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    start(turn, key, Search::default().parse(words, Dialect::Search, &as_typed(turn))?)
+    start(request, key, Search::default().parse(args, Dialect::Search, &as_typed(request))?)
 }
 
-fn geosearchstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, target, key, words @ ..] = turn.args else {
+fn geosearchstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, target, key, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let target = Some((target.to_vec(), Stored::Places));
+    let target = Some((target.to_vec(), Stored::Geohashes));
     let search = Search { target, ..Search::default() };
-    start(turn, key, search.parse(words, Dialect::SearchStore, &as_typed(turn))?)
+    start(request, key, search.parse(args, Dialect::SearchStore, &as_typed(request))?)
 }
 
-fn georadius(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    around_place(turn, Dialect::Radius)
+fn georadius(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    around_point(request, Dialect::Radius)
 }
 
-fn georadius_ro(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    around_place(turn, Dialect::RadiusReadOnly)
+fn georadius_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    around_point(request, Dialect::RadiusReadOnly)
 }
 
-fn georadiusbymember(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    around_member(turn, Dialect::Radius)
+fn georadiusbymember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    around_member(request, Dialect::Radius)
 }
 
-fn georadiusbymember_ro(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    around_member(turn, Dialect::RadiusReadOnly)
+fn georadiusbymember_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    around_member(request, Dialect::RadiusReadOnly)
 }
 
-fn around_place(turn: &Turn<'_, '_>, dialect: Dialect) -> Result<Step, Refusal> {
-    let [_, key, longitude, latitude, radius, unit, words @ ..] = turn.args else {
+fn around_point(request: &Request<'_, '_>, dialect: Dialect) -> Result<Step, Refusal> {
+    let [_, key, longitude, latitude, radius, unit, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let middle = Some(Middle::At(parse_place(longitude, latitude)?));
-    let search = Search { middle, ..Search::default() }.circle(radius, unit)?;
-    start(turn, key, search.parse(words, dialect, &as_typed(turn))?)
+    let center = Some(Center::At(parse_point(longitude, latitude)?));
+    let search = Search { center, ..Search::default() }.circle(radius, unit)?;
+    start(request, key, search.parse(args, dialect, &as_typed(request))?)
 }
 
-fn around_member(turn: &Turn<'_, '_>, dialect: Dialect) -> Result<Step, Refusal> {
-    let [_, key, member, radius, unit, words @ ..] = turn.args else {
+fn around_member(request: &Request<'_, '_>, dialect: Dialect) -> Result<Step, Refusal> {
+    let [_, key, member, radius, unit, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let middle = Some(Middle::Member(member.to_vec()));
-    let search = Search { middle, ..Search::default() }.circle(radius, unit)?;
-    start(turn, key, search.parse(words, dialect, &as_typed(turn))?)
+    let center = Some(Center::Member(member.to_vec()));
+    let search = Search { center, ..Search::default() }.circle(radius, unit)?;
+    start(request, key, search.parse(args, dialect, &as_typed(request))?)
 }
 
 fn parse_size(text: &[u8], odd: &'static str, negative: &'static str) -> Result<f64, Refusal> {
@@ -173,85 +173,84 @@ impl Search {
         Ok(self)
     }
 
-    fn parse(mut self, mut words: &[&[u8]], dialect: Dialect, name: &str) -> Result<Self, Refusal> {
-        while let [word, rest @ ..] = words {
-            words = match () {
-                () if is_word(word, "withdist") => {
+    fn parse(mut self, mut args: &[&[u8]], dialect: Dialect, name: &str) -> Result<Self, Refusal> {
+        while let [word, rest @ ..] = args {
+            args = match () {
+                () if is_keyword(word, "withdist") => {
                     self.details.distance = true;
                     rest
                 }
-                () if is_word(word, "withhash") => {
+                () if is_keyword(word, "withhash") => {
                     self.details.hash = true;
                     rest
                 }
-                () if is_word(word, "withcoord") => {
-                    self.details.place = true;
+                () if is_keyword(word, "withcoord") => {
+                    self.details.point = true;
                     rest
                 }
-                () if is_word(word, "any") => {
+                () if is_keyword(word, "any") => {
                     self.is_any = true;
                     rest
                 }
-                () if is_word(word, "asc") => {
+                () if is_keyword(word, "asc") => {
                     self.order = Some(Order::Rising);
                     rest
                 }
-                () if is_word(word, "desc") => {
+                () if is_keyword(word, "desc") => {
                     self.order = Some(Order::Falling);
                     rest
                 }
-                () => return self.parse_more(words, dialect, name),
+                () => return self.parse_more(args, dialect, name),
             };
         }
         self.check(dialect, name)
     }
 
     /// Parses an option with arguments, then the others.
-    fn parse_more(
-        mut self,
-        words: &[&[u8]],
-        dialect: Dialect,
-        name: &str,
-    ) -> Result<Self, Refusal> {
+    fn parse_more(mut self, args: &[&[u8]], dialect: Dialect, name: &str) -> Result<Self, Refusal> {
         let searches = matches!(dialect, Dialect::Search | Dialect::SearchStore);
-        let rest = match words {
-            [word, count, rest @ ..] if is_word(word, "count") => {
+        let rest = match args {
+            [word, count, rest @ ..] if is_keyword(word, "count") => {
                 let count = usize::try_from(parse_integer(count)?).ok().filter(|count| *count > 0);
                 self.count = count.ok_or(Refusal::text("ERR COUNT must be > 0"))?;
                 rest
             }
-            [word, key, rest @ ..] if dialect == Dialect::Radius && is_word(word, "store") => {
-                self.target = Some((key.to_vec(), Stored::Places));
+            [word, key, rest @ ..] if dialect == Dialect::Radius && is_keyword(word, "store") => {
+                self.target = Some((key.to_vec(), Stored::Geohashes));
                 rest
             }
-            [word, key, rest @ ..] if dialect == Dialect::Radius && is_word(word, "storedist") => {
+            [word, key, rest @ ..]
+                if dialect == Dialect::Radius && is_keyword(word, "storedist") =>
+            {
                 self.target = Some((key.to_vec(), Stored::Distances));
                 rest
             }
-            [word, rest @ ..] if dialect == Dialect::SearchStore && is_word(word, "storedist") => {
+            [word, rest @ ..]
+                if dialect == Dialect::SearchStore && is_keyword(word, "storedist") =>
+            {
                 self.target = self.target.map(|(key, _)| (key, Stored::Distances));
                 rest
             }
             [word, member, rest @ ..]
-                if searches && self.middle.is_none() && is_word(word, "frommember") =>
+                if searches && self.center.is_none() && is_keyword(word, "frommember") =>
             {
-                self.middle = Some(Middle::Member(member.to_vec()));
+                self.center = Some(Center::Member(member.to_vec()));
                 rest
             }
             [word, longitude, latitude, rest @ ..]
-                if searches && self.middle.is_none() && is_word(word, "fromlonlat") =>
+                if searches && self.center.is_none() && is_keyword(word, "fromlonlat") =>
             {
-                self.middle = Some(Middle::At(parse_place(longitude, latitude)?));
+                self.center = Some(Center::At(parse_point(longitude, latitude)?));
                 rest
             }
             [word, radius, unit, rest @ ..]
-                if searches && self.shape.is_none() && is_word(word, "byradius") =>
+                if searches && self.shape.is_none() && is_keyword(word, "byradius") =>
             {
                 self = self.circle(radius, unit)?;
                 rest
             }
             [word, width, height, unit, rest @ ..]
-                if searches && self.shape.is_none() && is_word(word, "bybox") =>
+                if searches && self.shape.is_none() && is_keyword(word, "bybox") =>
             {
                 self = self.rectangle(width, height, unit)?;
                 rest
@@ -262,8 +261,8 @@ impl Search {
     }
 
     fn check(mut self, dialect: Dialect, name: &str) -> Result<Self, Refusal> {
-        let Details { distance, hash, place } = self.details;
-        if self.target.is_some() && (distance || hash || place) {
+        let Details { distance, hash, point } = self.details;
+        if self.target.is_some() && (distance || hash || point) {
             let what = match dialect {
                 Dialect::SearchStore => "GEOSEARCHSTORE",
                 _ => "STORE option in GEORADIUS",
@@ -272,7 +271,7 @@ impl Search {
                 "ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
             )));
         }
-        if self.middle.is_none() {
+        if self.center.is_none() {
             return Err(Refusal::owned(format!(
                 "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for {name}"
             )));
@@ -293,15 +292,15 @@ impl Search {
     }
 
     /// Reads the cells around the center, then returns or stores the members within the shape.
-    fn around(self, key: Vec<u8>, middle: Place) -> Result<Next, Refusal> {
-        let shape = self.shape.ok_or_else(misfit)?;
-        let ranges = shape.ranges(middle).into_iter();
+    fn around(self, key: Vec<u8>, center: Point) -> Result<Next, Refusal> {
+        let shape = self.shape.ok_or_else(unexpected_outcome)?;
+        let ranges = shape.ranges(center).into_iter();
         let ranges = ranges.map(|(first, last)| Ok((score_of(first)?, score_of(last)?)));
         let ranges = ranges.collect::<Result<Vec<_>, Refusal>>()?;
-        let asked = vec![(key, Operation::Zset(ZsetOperation::Ranges { ranges }))];
-        let then = Then::go(move |outcomes, writer| {
-            let [Outcome::Scored(members)] = outcomes else { return Err(misfit()) };
-            let found = self.select(members, shape, middle);
+        let operations = vec![(key, Operation::Zset(ZsetOperation::Ranges { ranges }))];
+        let then = Then::next(move |outcomes, writer| {
+            let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
+            let found = self.select(members, shape, center);
             match &self.target {
                 Some((target, stored)) => self.store(target.clone(), *stored, found),
                 None => {
@@ -310,14 +309,14 @@ impl Search {
                 }
             }
         });
-        Ok(Next::Ask(asked, then))
+        Ok(Next::Run(operations, then))
     }
 
-    fn select(&self, members: &[(Vec<u8>, Score)], shape: Shape, middle: Place) -> Vec<Found> {
+    fn select(&self, members: &[(Vec<u8>, Score)], shape: Shape, center: Point) -> Vec<Found> {
         let within = members.iter().filter_map(|(member, score)| {
-            let place = Cell::of_score(score.get()).place();
-            let meters = shape.distance(middle, place)?;
-            Some(Found { member: member.clone(), score: *score, place, meters })
+            let point = Cell::of_score(score.get()).point();
+            let meters = shape.distance(center, point)?;
+            Some(Found { member: member.clone(), score: *score, point, meters })
         });
         let limit = if self.count == 0 { usize::MAX } else { self.count };
         let mut found: Vec<Found> =
@@ -334,18 +333,18 @@ impl Search {
     fn store(&self, target: Vec<u8>, stored: Stored, found: Vec<Found>) -> Result<Next, Refusal> {
         let member = |found: Found| {
             let score = match stored {
-                Stored::Places => Some(found.score),
+                Stored::Geohashes => Some(found.score),
                 Stored::Distances => Score::new(found.meters / self.unit),
             };
-            Ok((score.ok_or_else(misfit)?, found.member))
+            Ok((score.ok_or_else(unexpected_outcome)?, found.member))
         };
         let members = found.into_iter().map(member).collect::<Result<Vec<_>, Refusal>>()?;
         Ok(replace(target, members))
     }
 
     fn write(&self, found: &[Found], writer: &mut Writer<'_>) {
-        let Details { distance, hash, place } = self.details;
-        let items = 1 + usize::from(distance) + usize::from(hash) + usize::from(place);
+        let Details { distance, hash, point } = self.details;
+        let items = 1 + usize::from(distance) + usize::from(hash) + usize::from(point);
         writer.array(found.len());
         for one in found {
             if items > 1 {
@@ -359,36 +358,36 @@ impl Search {
                 let bits = Cell::of_score(one.score.get()).bits();
                 writer.integer(i64::try_from(bits).unwrap_or(i64::MAX));
             }
-            if place {
-                write_place(one.place, writer);
+            if point {
+                write_point(one.point, writer);
             }
         }
     }
 }
 
 /// The command's name as the client wrote it, which is how errors repeat it.
-fn as_typed(turn: &Turn<'_, '_>) -> String {
-    String::from_utf8_lossy(turn.args[0]).into_owned()
+fn as_typed(request: &Request<'_, '_>) -> String {
+    String::from_utf8_lossy(request.args[0]).into_owned()
 }
 
-fn start(turn: &Turn<'_, '_>, key: &[u8], search: Search) -> Result<Step, Refusal> {
+fn start(request: &Request<'_, '_>, key: &[u8], search: Search) -> Result<Step, Refusal> {
     let key = key.to_vec();
-    match search.middle.clone() {
+    match search.center.clone() {
         None => Err(Refusal::Syntax),
-        Some(Middle::At(middle)) => turn.go_on(search.around(key, middle)?),
-        Some(Middle::Member(member)) => {
+        Some(Center::At(center)) => request.start(search.around(key, center)?),
+        Some(Center::Member(member)) => {
             let scores = Operation::Zset(ZsetOperation::Scores { members: vec![member] });
-            let asked = vec![(key.clone(), Operation::Exists), (key.clone(), scores)];
-            let then = Then::go(move |outcomes, writer| match outcomes {
+            let operations = vec![(key.clone(), Operation::Exists), (key.clone(), scores)];
+            let then = Then::next(move |outcomes, writer| match outcomes {
                 [Outcome::Integer(0), _] => search.nothing(writer),
                 [_, Outcome::Scores(scores)] => {
                     let text = "ERR could not decode requested zset member";
                     let score = scores.first().copied().flatten().ok_or(Refusal::text(text))?;
-                    search.around(key, Cell::of_score(score.get()).place())
+                    search.around(key, Cell::of_score(score.get()).point())
                 }
-                _ => Err(misfit()),
+                _ => Err(unexpected_outcome()),
             });
-            turn.ask(asked, then)
+            request.run_round(operations, then)
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The search area: a circle or a box, and the cells of the grid that cover it.
 
-use super::hash::{self, Area, Cell, Place, STEP_MAX};
+use super::hash::{self, Area, Cell, Point, STEP_MAX};
 
 /// The radius at which one cell covers everything.
 const MERCATOR_MAX: f64 = 20_037_726.37;
@@ -14,29 +14,29 @@ pub(super) enum Shape {
 
 impl Shape {
     /// Returns a point's distance from the center, if it lies within the shape.
-    pub(super) fn distance(self, middle: Place, place: Place) -> Option<f64> {
+    pub(super) fn distance(self, center: Point, point: Point) -> Option<f64> {
         match self {
             Self::Circle { radius } => {
-                Some(hash::distance(middle, place)).filter(|distance| *distance <= radius)
+                Some(hash::distance(center, point)).filter(|distance| *distance <= radius)
             }
             Self::Box { width, height } => {
-                let up = hash::latitude_distance(place.latitude, middle.latitude);
-                let beside = Place { latitude: place.latitude, ..middle };
-                let across = hash::distance(place, beside);
+                let up = hash::latitude_distance(point.latitude, center.latitude);
+                let beside = Point { latitude: point.latitude, ..center };
+                let across = hash::distance(point, beside);
                 let is_within = up <= height / 2.0 && across <= width / 2.0;
-                is_within.then(|| hash::distance(middle, place))
+                is_within.then(|| hash::distance(center, point))
             }
         }
     }
 
     /// Returns the score range of each candidate cell, in the order in which Redis searches them.
-    pub(super) fn ranges(self, middle: Place) -> Vec<(u64, u64)> {
-        let bounds = self.bounds(middle);
-        let mut step = self.step(middle.latitude);
-        if step > 1 && !covers(Cell::of(middle, step), bounds) {
+    pub(super) fn ranges(self, center: Point) -> Vec<(u64, u64)> {
+        let bounds = self.bounds(center);
+        let mut step = self.step(center.latitude);
+        if step > 1 && !covers(Cell::of(center, step), bounds) {
             step -= 1;
         }
-        let cell = Cell::of(middle, step);
+        let cell = Cell::of(center, step);
         let mut cells: Vec<Cell> = Vec::new();
         for (east, north) in NEIGHBOURS {
             let beside = cell.beside(east, north);
@@ -54,18 +54,18 @@ impl Shape {
     }
 
     /// The bounding box of the shape.
-    fn bounds(self, middle: Place) -> Area {
+    fn bounds(self, center: Point) -> Area {
         let (width, height) = match self {
             Self::Circle { radius } => (radius, radius),
             Self::Box { width, height } => (width / 2.0, height / 2.0),
         };
         let up = hash::degrees(height);
         // A degree of longitude is shorter nearer to the pole.
-        let edge = if middle.latitude < 0.0 { middle.latitude - up } else { middle.latitude + up };
+        let edge = if center.latitude < 0.0 { center.latitude - up } else { center.latitude + up };
         let across = hash::degrees(width / edge.to_radians().cos());
         Area {
-            longitude: (middle.longitude - across, middle.longitude + across),
-            latitude: (middle.latitude - up, middle.latitude + up),
+            longitude: (center.longitude - across, center.longitude + across),
+            latitude: (center.latitude - up, center.latitude + up),
         }
     }
 
@@ -118,8 +118,8 @@ mod tests {
     fn ranges_cover_the_shape() {
         let mut rng = fastrand::Rng::with_seed(9);
         for _ in 0..20_000 {
-            let middle =
-                Place { longitude: (rng.f64() - 0.5) * 300.0, latitude: (rng.f64() - 0.5) * 140.0 };
+            let center =
+                Point { longitude: (rng.f64() - 0.5) * 300.0, latitude: (rng.f64() - 0.5) * 140.0 };
             let size = 10f64.powf(rng.f64() * 5.0);
             let shape = if rng.bool() {
                 Shape::Circle { radius: size }
@@ -127,17 +127,17 @@ mod tests {
                 Shape::Box { width: size, height: size * rng.f64() }
             };
             let spread = hash::degrees(size);
-            let near = Place {
-                longitude: middle.longitude + (rng.f64() - 0.5) * 3.0 * spread,
-                latitude: middle.latitude + (rng.f64() - 0.5) * 2.0 * spread,
+            let near = Point {
+                longitude: center.longitude + (rng.f64() - 0.5) * 3.0 * spread,
+                latitude: center.latitude + (rng.f64() - 0.5) * 2.0 * spread,
             };
             let cell = Cell::of(near, STEP_MAX);
             let is_covered = shape
-                .ranges(middle)
+                .ranges(center)
                 .iter()
                 .any(|(first, last)| (*first..=*last).contains(&cell.bits()));
-            let is_within = shape.distance(middle, cell.place()).is_some();
-            assert!(is_covered || !is_within, "{shape:?} {middle:?} {near:?}");
+            let is_within = shape.distance(center, cell.point()).is_some();
+            assert!(is_covered || !is_within, "{shape:?} {center:?} {near:?}");
         }
     }
 }

@@ -5,14 +5,14 @@ use cells::Keyspace;
 use resp::Writer;
 
 use super::row;
-use crate::args::is_word;
+use crate::args::is_keyword;
 use crate::command::{Command, GROW, WRITE};
-use crate::continuation::{Next, Then, misfit};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::blocking::{Blocking, pop_lists};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::write_failure;
-use crate::request::Turn;
+use crate::request::Request;
 use crate::{Step, atomic};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -39,29 +39,29 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 pub(crate) fn parse_end(word: &[u8]) -> Result<ListEnd, Refusal> {
     match () {
-        () if is_word(word, "left") => Ok(ListEnd::Front),
-        () if is_word(word, "right") => Ok(ListEnd::Back),
+        () if is_keyword(word, "left") => Ok(ListEnd::Front),
+        () if is_keyword(word, "right") => Ok(ListEnd::Back),
         () => Err(Refusal::Syntax),
     }
 }
 
-fn lmove(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, from, to] = turn.args else {
+fn lmove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, source, target, from, to] = request.args else {
         return Err(Refusal::Arity);
     };
     let (from, to) = (parse_end(from)?, parse_end(to)?);
-    start(turn, (source, from), (target, to), None)
+    start(request, (source, from), (target, to), None)
 }
 
-fn rpoplpush(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target] = turn.args else {
+fn rpoplpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, source, target] = request.args else {
         return Err(Refusal::Arity);
     };
-    start(turn, (source, ListEnd::Back), (target, ListEnd::Front), None)
+    start(request, (source, ListEnd::Back), (target, ListEnd::Front), None)
 }
 
 /// A key and one end of its list.
-pub(crate) type Place<'a> = (&'a [u8], ListEnd);
+pub(crate) type KeyEnd<'a> = (&'a [u8], ListEnd);
 
 /// From where an element is moved, and to where.
 #[derive(Clone)]
@@ -78,80 +78,80 @@ struct Move {
 /// A move within one list is one operation. Between two lists it checks both types, pops, and
 /// pushes; if the push fails, the element is put back.
 pub(crate) fn start(
-    turn: &Turn<'_, '_>,
-    (source, from): Place<'_>,
-    (target, to): Place<'_>,
+    request: &Request<'_, '_>,
+    (source, from): KeyEnd<'_>,
+    (target, to): KeyEnd<'_>,
     blocking: Option<Blocking>,
 ) -> Result<Step, Refusal> {
-    if let Some(step) = blocking.as_ref().and_then(|one| atomic::attempts(turn, source, one)) {
+    if let Some(step) = blocking.as_ref().and_then(|one| atomic::attempts(request, source, one)) {
         return Ok(step);
     }
-    let keyspace = turn.session.database.keyspace();
+    let keyspace = request.session.database.keyspace();
     let (source, target) = (source.to_vec(), target.to_vec());
-    turn.go_on(Move { keyspace, source, from, target, to, blocking }.look())
+    request.start(Move { keyspace, source, from, target, to, blocking }.check_lists())
 }
 
 impl Move {
-    fn look(self) -> Next {
+    fn check_lists(self) -> Next {
         if self.source == self.target {
             return self.rotate();
         }
-        let asked = vec![(self.source.clone(), Operation::List(ListOperation::Count))];
-        let then = Then::go(move |outcomes, writer| match outcomes {
-            [Outcome::Integer(0)] => Ok(self.find_nothing(writer)),
+        let operations = vec![(self.source.clone(), Operation::List(ListOperation::Count))];
+        let then = Then::next(move |outcomes, writer| match outcomes {
+            [Outcome::Integer(0)] => Ok(self.handle_empty(writer)),
             _ => {
                 let count = Operation::List(ListOperation::Count);
                 let look = vec![(self.target.clone(), count)];
-                Ok(Next::Ask(look, Then::go(move |_, _| Ok(self.take()))))
+                Ok(Next::Run(look, Then::next(move |_, _| Ok(self.pop_source()))))
             }
         });
-        Next::Ask(asked, then)
+        Next::Run(operations, then)
     }
 
     fn rotate(self) -> Next {
         let rotate = Operation::List(ListOperation::Rotate { from: self.from, to: self.to });
-        let asked = vec![(self.source.clone(), rotate)];
-        let then = Then::go(move |outcomes, writer| match outcomes {
-            [Outcome::Nothing] => Ok(self.find_nothing(writer)),
+        let operations = vec![(self.source.clone(), rotate)];
+        let then = Then::next(move |outcomes, writer| match outcomes {
+            [Outcome::Nothing] => Ok(self.handle_empty(writer)),
             [Outcome::Value(value)] => {
                 writer.bulk(value);
                 Ok(Next::Answered)
             }
-            _ => Err(misfit()),
+            _ => Err(unexpected_outcome()),
         });
-        Next::Ask(asked, then)
+        Next::Run(operations, then)
     }
 
     /// Handles an empty source: blocks, or replies with null.
-    fn find_nothing(self, writer: &mut Writer<'_>) -> Next {
+    fn handle_empty(self, writer: &mut Writer<'_>) -> Next {
         let Some(blocking) = self.blocking.clone() else {
             writer.null();
             return Next::Answered;
         };
         let keys = vec![(self.keyspace, self.source.clone())];
-        blocking.wait(keys, move || self.look())
+        blocking.wait(keys, move || self.check_lists())
     }
 
-    fn take(self) -> Next {
+    fn pop_source(self) -> Next {
         let pop = ListOperation::Pop { end: self.from, limit: 1 };
-        let asked = vec![(self.source.clone(), Operation::List(pop))];
-        let then = Then::go(move |outcomes, writer| match outcomes {
-            [Outcome::Nothing] => Ok(self.find_nothing(writer)),
+        let operations = vec![(self.source.clone(), Operation::List(pop))];
+        let then = Then::next(move |outcomes, writer| match outcomes {
+            [Outcome::Nothing] => Ok(self.handle_empty(writer)),
             [Outcome::Values(values)] => {
-                let value = values.first().ok_or_else(misfit)?.clone();
+                let value = values.first().ok_or_else(unexpected_outcome)?.clone();
                 if let Some(blocking) = &self.blocking {
-                    blocking.pass_on((self.keyspace, self.source.clone()));
+                    blocking.wake_next((self.keyspace, self.source.clone()));
                 }
-                Ok(self.give(value))
+                Ok(self.push_target(value))
             }
-            _ => Err(misfit()),
+            _ => Err(unexpected_outcome()),
         });
-        Next::Ask(asked, then)
+        Next::Run(operations, then)
     }
 
-    fn give(self, value: Vec<u8>) -> Next {
-        let asked = vec![(self.target.clone(), push(self.to, value.clone()))];
-        let then = Then::go_any(move |outcomes, writer| match outcomes {
+    fn push_target(self, value: Vec<u8>) -> Next {
+        let operations = vec![(self.target.clone(), push(self.to, value.clone()))];
+        let then = Then::next_any(move |outcomes, writer| match outcomes {
             [Outcome::Integer(_)] => {
                 writer.bulk(&value);
                 Ok(Next::Answered)
@@ -162,11 +162,11 @@ impl Move {
                     write_failure(&error, writer);
                     Ok(())
                 });
-                Ok(Next::Ask(back, then))
+                Ok(Next::Run(back, then))
             }
-            _ => Err(misfit()),
+            _ => Err(unexpected_outcome()),
         });
-        Next::Ask(asked, then)
+        Next::Run(operations, then)
     }
 }
 

@@ -5,7 +5,7 @@ use api::{CallError, Outcome};
 use resp::Writer;
 
 use crate::args::parse_integer;
-use crate::continuation::{Then, misfit};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
 
 /// Parses an id; the sequence number is optional.
@@ -13,8 +13,8 @@ pub(super) fn parse_id(text: &[u8]) -> Result<StreamId, Refusal> {
     parse_partial(text, 0)
 }
 
-pub(super) fn parse_ids(words: &[&[u8]]) -> Result<Vec<StreamId>, Refusal> {
-    words.iter().map(|word| parse_id(word)).collect()
+pub(super) fn parse_ids(args: &[&[u8]]) -> Result<Vec<StreamId>, Refusal> {
+    args.iter().map(|word| parse_id(word)).collect()
 }
 
 fn parse_partial(text: &[u8], sequence: u64) -> Result<StreamId, Refusal> {
@@ -108,7 +108,7 @@ pub(super) fn write_plain(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Resu
     match outcomes {
         [Outcome::Done] => writer.ok(),
         [Outcome::Integer(count)] => writer.integer(*count),
-        _ => return Err(misfit()),
+        _ => return Err(unexpected_outcome()),
     }
     Ok(())
 }

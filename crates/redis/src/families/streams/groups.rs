@@ -12,14 +12,14 @@ use super::format::{
 };
 use super::row;
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, Flag, GROW, Group, WRITE, WRITE_FAST};
-use crate::continuation::misfit;
+use crate::continuation::unexpected_outcome;
 use crate::families::command_info::help_row;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
 /// The default and maximum `COUNT` of `XAUTOCLAIM`.
 const CLAIMED_COUNT: u64 = 100;
@@ -37,11 +37,16 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("xgroup", -2, "A container for consumer group commands").subcommands(&[
         of_group(row("create", -5, "Create a consumer group"), GROW, &["RW", "insert"]).run(create),
         of_group(row("createconsumer", 5, "Add a consumer to a group"), GROW, &["RW", "insert"])
-            .run(|turn| manage(turn, StreamOperation::CreateConsumer(consumer(&turn.args[3..])))),
+            .run(|request| {
+                manage(request, StreamOperation::CreateConsumer(consumer(&request.args[3..])))
+            }),
         of_group(row("delconsumer", 5, "Remove a consumer of a group"), WRITE, &["RW", "delete"])
-            .run(|turn| manage(turn, StreamOperation::RemoveConsumer(consumer(&turn.args[3..])))),
-        of_group(row("destroy", 4, "Remove a consumer group"), WRITE, &["RW", "delete"])
-            .run(|turn| manage(turn, StreamOperation::DestroyGroup(turn.args[3].to_vec()))),
+            .run(|request| {
+                manage(request, StreamOperation::RemoveConsumer(consumer(&request.args[3..])))
+            }),
+        of_group(row("destroy", 4, "Remove a consumer group"), WRITE, &["RW", "delete"]).run(
+            |request| manage(request, StreamOperation::DestroyGroup(request.args[3].to_vec())),
+        ),
         help_row(Group::Stream, "xgroup"),
         of_group(row("setid", -5, "Set where a consumer group goes on"), WRITE, &["RW", "update"])
             .run(create),
@@ -62,68 +67,76 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(xautoclaim),
 ];
 
-fn consumer(words: &[&[u8]]) -> Consumer {
-    Consumer { group: words[0].to_vec(), name: words[1].to_vec() }
+fn consumer(args: &[&[u8]]) -> Consumer {
+    Consumer { group: args[0].to_vec(), name: args[1].to_vec() }
 }
 
-fn manage(turn: &Turn<'_, '_>, operation: StreamOperation) -> Result<Step, Refusal> {
+fn manage(request: &Request<'_, '_>, operation: StreamOperation) -> Result<Step, Refusal> {
     let no_stream = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you \
                      may want to use the MKSTREAM option to create an empty stream automatically.";
-    let missing = Missing::each(no_stream, turn.args[2], turn.args[3]);
-    turn.call_then(turn.args[2], operation.into(), missing.or(write_plain))
+    let missing = Missing::each(no_stream, request.args[2], request.args[3]);
+    request.call_then(request.args[2], operation.into(), missing.or(write_plain))
 }
 
 /// `XGROUP CREATE` and `XGROUP SETID`.
-fn create(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let is_new = turn.command.name == "create";
-    let (mut words, mut creates, mut read_count) = (&turn.args[5..], false, None);
+fn create(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let is_new = request.command.name == "create";
+    let (mut args, mut creates, mut read_count) = (&request.args[5..], false, None);
     loop {
-        match words {
+        match args {
             [] => break,
-            [word, rest @ ..] if is_new && is_word(word, "mkstream") => {
-                (words, creates) = (rest, true);
+            [word, rest @ ..] if is_new && is_keyword(word, "mkstream") => {
+                (args, creates) = (rest, true);
             }
-            [word, count, rest @ ..] if is_word(word, "entriesread") => {
+            [word, count, rest @ ..] if is_keyword(word, "entriesread") => {
                 let count = parse_integer(count)?;
                 if count < -1 {
                     return Err(Refusal::text("ERR value for ENTRIESREAD must be positive or -1"));
                 }
-                (words, read_count) = (rest, u64::try_from(count).ok());
+                (args, read_count) = (rest, u64::try_from(count).ok());
             }
-            _ => return Err(turn.subcommand_syntax()),
+            _ => return Err(request.subcommand_syntax()),
         }
     }
-    let after = match turn.args[4] {
+    let after = match request.args[4] {
         b"$" => None,
         id if is_new => Some(parse_id(id)?),
         id => Some(parse_bound(id, 0)?),
     };
-    let (group, start) = (turn.args[3].to_vec(), GroupStart { after, read_count });
+    let (group, start) = (request.args[3].to_vec(), GroupStart { after, read_count });
     match is_new {
-        true => manage(turn, StreamOperation::CreateGroup { group, start, creates }),
-        false => manage(turn, StreamOperation::MoveGroup { group, start }),
+        true => manage(request, StreamOperation::CreateGroup { group, start, creates }),
+        false => manage(request, StreamOperation::MoveGroup { group, start }),
     }
 }
 
-fn xack(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (group, ids) = (turn.args[2].to_vec(), parse_ids(&turn.args[3..])?);
-    turn.call(turn.args[1], StreamOperation::Acknowledge { group, ids }.into(), Assembly::Sum)
+fn xack(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (group, ids) = (request.args[2].to_vec(), parse_ids(&request.args[3..])?);
+    request.call(
+        request.args[1],
+        StreamOperation::Acknowledge { group, ids }.into(),
+        ReplyShape::Sum,
+    )
 }
 
 /// Parses a numeric option of `XCLAIM` or `XAUTOCLAIM`; `None` if it is negative.
-fn parse_option(turn: &Turn<'_, '_>, what: &str, text: &[u8]) -> Result<Option<u64>, Refusal> {
+fn parse_option(
+    request: &Request<'_, '_>,
+    what: &str,
+    text: &[u8],
+) -> Result<Option<u64>, Refusal> {
     let invalid = || {
-        let name = turn.command.name.to_ascii_uppercase();
+        let name = request.command.name.to_ascii_uppercase();
         Refusal::owned(format!("ERR Invalid {what} argument for {name}"))
     };
     Ok(u64::try_from(resp::parse_integer(text).ok_or_else(invalid)?).ok())
 }
 
 /// Parses the leading arguments that `XCLAIM` and `XAUTOCLAIM` share.
-fn parse_claim(turn: &Turn<'_, '_>) -> Result<Claim, Refusal> {
+fn parse_claim(request: &Request<'_, '_>) -> Result<Claim, Refusal> {
     Ok(Claim {
-        by: consumer(&turn.args[2..]),
-        idle_ms: parse_option(turn, "min-idle-time", turn.args[4])?.unwrap_or(0),
+        by: consumer(&request.args[2..]),
+        idle_ms: parse_option(request, "min-idle-time", request.args[4])?.unwrap_or(0),
         delivered: None,
         deliveries: Deliveries::Add(1),
         is_forced: false,
@@ -131,68 +144,74 @@ fn parse_claim(turn: &Turn<'_, '_>) -> Result<Claim, Refusal> {
     })
 }
 
-fn xclaim(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (mut claim, mut shown, mut count) = (parse_claim(turn)?, Shown::Entries, None);
-    let ids: Vec<StreamId> = turn.args[5..].iter().map_while(|id| parse_id(id).ok()).collect();
-    let mut words = turn.args[5 + ids.len()..].iter();
-    while let Some(word) = words.next() {
+fn xclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (mut claim, mut shown, mut count) = (parse_claim(request)?, Shown::Entries, None);
+    let ids: Vec<StreamId> = request.args[5..].iter().map_while(|id| parse_id(id).ok()).collect();
+    let mut args = request.args[5 + ids.len()..].iter();
+    while let Some(word) = args.next() {
         let unknown = || Refusal::quoting("ERR Unrecognized XCLAIM option '", word, "'");
-        let mut value = || words.next().ok_or_else(unknown);
+        let mut value = || args.next().ok_or_else(unknown);
         match word.to_ascii_lowercase().as_slice() {
             b"force" => claim.is_forced = true,
             b"justid" => (shown, claim.deliveries) = (Shown::Ids, Deliveries::Add(0)),
             b"idle" => {
-                let idle_ms = parse_option(turn, "IDLE option", value()?)?;
+                let idle_ms = parse_option(request, "IDLE option", value()?)?;
                 claim.delivered =
-                    idle_ms.and_then(|ms| turn.now.time.0.checked_sub(ms)).map(Millis);
+                    idle_ms.and_then(|ms| request.now.time.0.checked_sub(ms)).map(Millis);
             }
-            b"time" => claim.delivered = parse_option(turn, "TIME option", value()?)?.map(Millis),
-            b"retrycount" => count = parse_option(turn, "RETRYCOUNT option", value()?)?,
+            b"time" => {
+                claim.delivered = parse_option(request, "TIME option", value()?)?.map(Millis);
+            }
+            b"retrycount" => count = parse_option(request, "RETRYCOUNT option", value()?)?,
             b"lastid" => claim.last = parse_id(value()?)?,
             _ => return Err(unknown()),
         }
     }
     claim.deliveries = count.map_or(claim.deliveries, Deliveries::Set);
-    ask_claim(turn, StreamOperation::Claim { claim, ids }, move |one, writer| {
+    ask_claim(request, StreamOperation::Claim { claim, ids }, move |one, writer| {
         shown.write(one, writer);
     })
 }
 
-fn xautoclaim(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (mut claim, mut shown, mut limit) = (parse_claim(turn)?, Shown::Entries, CLAIMED_COUNT);
-    let first = parse_range(turn.args[5], b"+")?.first;
-    let mut words = turn.args[6..].iter();
-    while let Some(word) = words.next() {
-        if is_word(word, "justid") {
+fn xautoclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (mut claim, mut shown, mut limit) = (parse_claim(request)?, Shown::Entries, CLAIMED_COUNT);
+    let first = parse_range(request.args[5], b"+")?.first;
+    let mut args = request.args[6..].iter();
+    while let Some(word) = args.next() {
+        if is_keyword(word, "justid") {
             (shown, claim.deliveries) = (Shown::Ids, Deliveries::Add(0));
             continue;
         }
-        let count = words.next().filter(|_| is_word(word, "count")).ok_or(Refusal::Syntax)?;
+        let count = args.next().filter(|_| is_keyword(word, "count")).ok_or(Refusal::Syntax)?;
         let count = resp::parse_integer(count).filter(|one| (1..=CLAIMED_COUNT_MAX).contains(one));
         limit = count.ok_or(Refusal::text("ERR COUNT must be > 0"))?.unsigned_abs();
     }
-    ask_claim(turn, StreamOperation::ClaimIdle { claim, first, limit }, move |claimed, writer| {
-        writer.array(3);
-        write_id(claimed.next, writer);
-        shown.write(claimed, writer);
-        writer.array(claimed.deleted.len());
-        claimed.deleted.iter().for_each(|id| write_id(*id, writer));
-    })
+    ask_claim(
+        request,
+        StreamOperation::ClaimIdle { claim, first, limit },
+        move |claimed, writer| {
+            writer.array(3);
+            write_id(claimed.next, writer);
+            shown.write(claimed, writer);
+            writer.array(claimed.deleted.len());
+            claimed.deleted.iter().for_each(|id| write_id(*id, writer));
+        },
+    )
 }
 
 fn ask_claim(
-    turn: &Turn<'_, '_>,
+    request: &Request<'_, '_>,
     operation: StreamOperation,
     write: impl FnOnce(&Claimed, &mut Writer<'_>) + 'static,
 ) -> Result<Step, Refusal> {
-    let then = Missing::either(turn.args[1], turn.args[2], "").or(|outcomes, writer| {
+    let then = Missing::either(request.args[1], request.args[2], "").or(|outcomes, writer| {
         let Some(StreamOutcome::Claimed(claimed)) = outcomes.first().and_then(of_stream) else {
-            return Err(misfit());
+            return Err(unexpected_outcome());
         };
         write(claimed, writer);
         Ok(())
     });
-    turn.call_then(turn.args[1], operation.into(), then)
+    request.call_then(request.args[1], operation.into(), then)
 }
 
 /// What is returned for claimed entries.

@@ -11,13 +11,13 @@ use super::format::{
 };
 use super::row;
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, Group, READ};
-use crate::continuation::{Then, misfit};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::families::command_info::help_row;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 
 /// The default `COUNT` of `XINFO STREAM FULL`.
 const LISTED_COUNT: u64 = 10;
@@ -49,33 +49,33 @@ fn field<'a, 'w>(name: &str, writer: &'a mut Writer<'w>) -> &'a mut Writer<'w> {
 fn groups_of(outcomes: &[Outcome]) -> Result<&[GroupInfo], Refusal> {
     match outcomes.last().and_then(of_stream) {
         Some(StreamOutcome::Groups(groups)) => Ok(groups),
-        _ => Err(misfit()),
+        _ => Err(unexpected_outcome()),
     }
 }
 
-fn xpending(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, group, words @ ..] = turn.args else { return Err(Refusal::Arity) };
-    let (missing, group, now) = (Missing::either(key, group, ""), group.to_vec(), turn.now.time);
-    let (idle_ms, words) = match words {
+fn xpending(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, group, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let (missing, group, now) = (Missing::either(key, group, ""), group.to_vec(), request.now.time);
+    let (idle_ms, args) = match args {
         [] => {
             let operation = StreamOperation::Groups { only: Some(group), limit: 0 };
-            return turn.call_then(key, operation.into(), missing.or(write_summary));
+            return request.call_then(key, operation.into(), missing.or(write_summary));
         }
-        [word, idle, rest @ ..] if is_word(word, "idle") => (parse_integer(idle)?, rest),
-        _ => (0, words),
+        [word, idle, rest @ ..] if is_keyword(word, "idle") => (parse_integer(idle)?, rest),
+        _ => (0, args),
     };
-    let ([first, last, limit] | [first, last, limit, _]) = words else {
+    let ([first, last, limit] | [first, last, limit, _]) = args else {
         return Err(Refusal::Syntax);
     };
     let filter = PendingFilter {
         limit: parse_integer(limit)?.max(0).unsigned_abs(),
         range: parse_range(first, last)?,
         idle_ms: idle_ms.max(0).unsigned_abs(),
-        consumer: words.get(3).map(|name| name.to_vec()),
+        consumer: args.get(3).map(|name| name.to_vec()),
     };
     let then = missing.or(move |outcomes, writer| {
         let Some(StreamOutcome::Pending(all)) = outcomes.first().and_then(of_stream) else {
-            return Err(misfit());
+            return Err(unexpected_outcome());
         };
         writer.array(all.len());
         for pending in all {
@@ -87,11 +87,11 @@ fn xpending(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    turn.call_then(key, StreamOperation::Pending { group, filter }.into(), then)
+    request.call_then(key, StreamOperation::Pending { group, filter }.into(), then)
 }
 
 fn write_summary(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    let [group] = groups_of(outcomes)? else { return Err(misfit()) };
+    let [group] = groups_of(outcomes)? else { return Err(unexpected_outcome()) };
     writer.array(4);
     write_count(group.pending_count(), writer);
     let Some(IdRange { first, last }) = group.pending_range else {
@@ -112,10 +112,10 @@ fn write_summary(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Re
     Ok(())
 }
 
-fn consumers(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (key, group, now) = (turn.args[2], turn.args[3], turn.now.time);
+fn consumers(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (key, group, now) = (request.args[2], request.args[3], request.now.time);
     let then = Missing::each("ERR no such key", key, group).or(move |outcomes, writer| {
-        let [group] = groups_of(outcomes)? else { return Err(misfit()) };
+        let [group] = groups_of(outcomes)? else { return Err(unexpected_outcome()) };
         writer.array(group.consumers.len());
         for (name, consumer) in &group.consumers {
             writer.map(3);
@@ -125,14 +125,14 @@ fn consumers(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    turn.call_then(
+    request.call_then(
         key,
         StreamOperation::Groups { only: Some(group.to_vec()), limit: 0 }.into(),
         then,
     )
 }
 
-fn groups(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn groups(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let then = Then::write(|outcomes, writer| {
         let groups = groups_of(outcomes)?;
         writer.array(groups.len());
@@ -145,7 +145,11 @@ fn groups(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    turn.call_then(turn.only()?, StreamOperation::Groups { only: None, limit: 0 }.into(), then)
+    request.call_then(
+        request.only_arg()?,
+        StreamOperation::Groups { only: None, limit: 0 }.into(),
+        then,
+    )
 }
 
 fn write_position(group: &GroupInfo, writer: &mut Writer<'_>) {
@@ -158,15 +162,17 @@ fn write_position(group: &GroupInfo, writer: &mut Writer<'_>) {
     }
 }
 
-fn stream(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, key, words @ ..] = turn.args else { return Err(Refusal::Arity) };
-    let limit = match words {
-        [] => return turn.call_then(key, StreamOperation::Info.into(), Then::write(write_stream)),
-        [full] if is_word(full, "full") => LISTED_COUNT,
-        [full, word, count] if is_word(full, "full") && is_word(word, "count") => {
+fn stream(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, _, key, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let limit = match args {
+        [] => {
+            return request.call_then(key, StreamOperation::Info.into(), Then::write(write_stream));
+        }
+        [full] if is_keyword(full, "full") => LISTED_COUNT,
+        [full, word, count] if is_keyword(full, "full") && is_keyword(word, "count") => {
             u64::try_from(parse_integer(count)?).unwrap_or(LISTED_COUNT)
         }
-        _ => return Err(turn.subcommand_syntax()),
+        _ => return Err(request.subcommand_syntax()),
     };
     let limit = if limit == 0 { u64::MAX } else { limit };
     let operations = [
@@ -174,7 +180,10 @@ fn stream(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         StreamOperation::Range { range: IdRange::ALL, is_reversed: false, limit },
         StreamOperation::Groups { only: None, limit },
     ];
-    turn.ask(operations.map(|one| (key.to_vec(), one.into())).into(), Then::write(write_stream))
+    request.run_round(
+        operations.map(|one| (key.to_vec(), one.into())).into(),
+        Then::write(write_stream),
+    )
 }
 
 fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
@@ -202,7 +211,7 @@ fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
             field("groups", writer).array(all.len());
             all.iter().for_each(|group| write_whole_group(group, writer));
         }
-        _ => return Err(misfit()),
+        _ => return Err(unexpected_outcome()),
     }
     Ok(())
 }

@@ -19,13 +19,13 @@ use resp::{Protocol, Writer};
 use super::format::{Missing, of_stream, parse_id, write_entries};
 use super::row;
 use crate::Step;
-use crate::args::{is_word, parse_integer};
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Category, Command, Flag};
-use crate::continuation::{Asker, Next, Then};
+use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 
 /// The limit on entries per stream in one reply, regardless of `COUNT`.
 const LIMIT_MAX: u64 = 100_000;
@@ -45,7 +45,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 /// The state of a read across its rounds and retries.
 struct Reading {
-    asker: Asker,
+    caller: Caller,
     sources: Vec<Source>,
     limit: u64,
     reads: StreamReads,
@@ -64,12 +64,13 @@ struct Source {
     fences: Option<Fences>,
 }
 
-fn read(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let asker = turn.asker();
+fn read(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let caller = request.caller();
     // An atomic transaction or script cannot wait for other nodes.
-    let reads = if turn.session.is_atomic { StreamReads::Fast } else { asker.consistency.streams };
+    let reads =
+        if request.session.is_atomic { StreamReads::Fast } else { caller.consistency.streams };
     let mut reading = Reading {
-        asker,
+        caller,
         sources: Vec::new(),
         limit: LIMIT_MAX,
         reads,
@@ -78,53 +79,53 @@ fn read(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         blocking: None,
         has_waited: false,
     };
-    let words = reading.take_options(turn)?;
-    if !words.len().is_multiple_of(2) {
+    let args = reading.take_options(request)?;
+    if !args.len().is_multiple_of(2) {
         return Err(Refusal::text(
             "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be \
              specified.",
         ));
     }
-    if turn.command.name == "xreadgroup" && reading.consumer.is_none() {
+    if request.command.name == "xreadgroup" && reading.consumer.is_none() {
         return Err(Refusal::text("ERR Missing GROUP option for XREADGROUP"));
     }
-    let (keys, ids) = words.split_at(words.len() / 2);
+    let (keys, ids) = args.split_at(args.len() / 2);
     for (key, id) in keys.iter().zip(ids) {
         let from = reading.parse_from(id)?;
         reading.sources.push(Source { key: key.to_vec(), from, entries: None, fences: None });
     }
-    turn.go_on(reading.check_groups())
+    request.start(reading.check_groups())
 }
 
 impl Reading {
     /// Parses the options; returns the keys and ids after `STREAMS`.
-    fn take_options<'t>(&mut self, turn: &Turn<'t, '_>) -> Result<&'t [&'t [u8]], Refusal> {
-        let for_groups = |option: &str| match turn.command.name {
+    fn take_options<'t>(&mut self, request: &Request<'t, '_>) -> Result<&'t [&'t [u8]], Refusal> {
+        let for_groups = |option: &str| match request.command.name {
             "xreadgroup" => Ok(()),
             _ => Err(Refusal::owned(format!(
                 "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
             ))),
         };
-        let mut words = &turn.args[1..];
+        let mut args = &request.args[1..];
         loop {
-            words = match words {
-                [word, _, ..] if is_word(word, "streams") => return Ok(&words[1..]),
-                [word, millis, rest @ ..] if is_word(word, "block") => {
-                    self.blocking = Some(Blocking::parse_millis(turn, millis)?);
+            args = match args {
+                [word, _, ..] if is_keyword(word, "streams") => return Ok(&args[1..]),
+                [word, millis, rest @ ..] if is_keyword(word, "block") => {
+                    self.blocking = Some(Blocking::parse_millis(request, millis)?);
                     rest
                 }
-                [word, count, rest @ ..] if is_word(word, "count") => {
+                [word, count, rest @ ..] if is_keyword(word, "count") => {
                     let count = u64::try_from(parse_integer(count)?).ok();
                     self.limit =
                         count.filter(|one| (1..LIMIT_MAX).contains(one)).unwrap_or(LIMIT_MAX);
                     rest
                 }
-                [word, group, name, rest @ ..] if is_word(word, "group") => {
+                [word, group, name, rest @ ..] if is_keyword(word, "group") => {
                     for_groups("GROUP")?;
                     self.consumer = Some(Consumer { group: group.to_vec(), name: name.to_vec() });
                     rest
                 }
-                [word, rest @ ..] if is_word(word, "noack") => {
+                [word, rest @ ..] if is_keyword(word, "noack") => {
                     for_groups("NOACK")?;
                     self.needs_acknowledgement = false;
                     rest
@@ -157,14 +158,19 @@ impl Reading {
             return self.read();
         };
         let expected = || StreamOperation::ExpectGroup(by.group.clone()).into();
-        let asked = self.sources.iter().map(|source| (source.key.clone(), expected())).collect();
-        Next::Ask(asked, Then::go_any(|outcomes, _| self.check(outcomes).map(|()| self.read())))
+        let operations =
+            self.sources.iter().map(|source| (source.key.clone(), expected())).collect();
+        Next::Run(
+            operations,
+            Then::next_any(|outcomes, _| self.check(outcomes).map(|()| self.read())),
+        )
     }
 
     fn read(mut self) -> Next {
-        let asked = self.sources.iter().map(|one| (one.key.clone(), self.operation(one).into()));
-        let asked = asked.collect();
-        let then = Then::go_any(move |outcomes, writer| {
+        let operations =
+            self.sources.iter().map(|one| (one.key.clone(), self.operation(one).into()));
+        let operations = operations.collect();
+        let then = Then::next_any(move |outcomes, writer| {
             self.sources.iter_mut().zip(outcomes).for_each(|(source, found)| source.take(found));
             // Entries marked as delivered must be returned, even if another stream failed.
             if self.consumer.is_none() || self.sources.iter().all(|one| one.entries.is_none()) {
@@ -172,7 +178,7 @@ impl Reading {
             }
             Ok(self.fence(writer))
         });
-        Next::Ask(asked, then)
+        Next::Run(operations, then)
     }
 
     fn operation(&self, source: &Source) -> StreamOperation {
@@ -218,7 +224,7 @@ impl Reading {
         if calls.is_empty() {
             return self.answer(writer);
         }
-        Next::Call(calls, Then::go_any(|fenced, writer| Ok(self.read_fenced(fenced, writer))))
+        Next::Call(calls, Then::next_any(|fenced, writer| Ok(self.read_fenced(fenced, writer))))
     }
 
     fn read_fenced(mut self, mut fenced: &[Outcome], writer: &mut Writer<'_>) -> Next {
@@ -235,7 +241,7 @@ impl Reading {
         if calls.is_empty() {
             return self.answer(writer);
         }
-        let then = Then::go_any(move |outcomes, writer| {
+        let then = Then::next_any(move |outcomes, writer| {
             places.iter().zip(outcomes).for_each(|(at, found)| self.sources[*at].take(found));
             Ok(self.answer(writer))
         });
@@ -244,7 +250,7 @@ impl Reading {
 
     /// A call outside of the session, which would otherwise depend on other datacenters.
     fn bookkeeping(&self, source: &Source, write: Level, operation: StreamOperation) -> Call {
-        let call = self.asker.make(source.key.clone(), operation.into());
+        let call = self.caller.make(source.key.clone(), operation.into());
         let (read, order) = (Level::LocalOne, CallOrder::Primary);
         Call { read, write, order, session: None, staleness: None, ..call }
     }
@@ -254,7 +260,7 @@ impl Reading {
         let is_map = writer.protocol() == Protocol::Resp3;
         match (found.clone().count(), self.blocking.clone()) {
             (0, Some(blocking)) => {
-                let keys = self.sources.iter().map(|one| (self.asker.keyspace, one.key.clone()));
+                let keys = self.sources.iter().map(|one| (self.caller.keyspace, one.key.clone()));
                 let keys = keys.collect();
                 self.has_waited = true;
                 return blocking.wait(keys, move || self.read());

@@ -8,14 +8,14 @@ use api::{Operation, Outcome, Score, ZsetOperation};
 use super::ranges::replace;
 use super::{Shown, row, write_members};
 use crate::Step;
-use crate::args::{KeysAndRest, counted_keys, is_word, parse_float};
+use crate::args::{KeysAndRest, counted_keys, is_keyword, parse_float};
 use crate::command::{Command, GROW, READ};
-use crate::continuation::{Asked, Then, misfit};
+use crate::continuation::{Operations, Then, unexpected_outcome};
 use crate::families::set_algebra::parse_limit;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::integer;
-use crate::request::Turn;
+use crate::request::Request;
 
 /// A row of the commands that return their result.
 const fn answering(command: Command) -> Command {
@@ -118,7 +118,7 @@ impl Plan {
         };
         while let [word, rest @ ..] = words {
             let weighs = algebra != Algebra::Difference;
-            if weighs && is_word(word, "weights") && rest.len() >= keys_count {
+            if weighs && is_keyword(word, "weights") && rest.len() >= keys_count {
                 let (weights, rest) = rest.split_at(keys_count);
                 let weight = |text: &&[u8]| {
                     parse_float(text).ok_or(Refusal::text("ERR weight value is not a float"))
@@ -126,12 +126,12 @@ impl Plan {
                 plan.weights = weights.iter().map(weight).collect::<Result<_, _>>()?;
                 words = rest;
             } else if weighs
-                && is_word(word, "aggregate")
+                && is_keyword(word, "aggregate")
                 && let [aggregate, rest @ ..] = rest
             {
                 plan.aggregate = parse_aggregate(aggregate)?;
                 words = rest;
-            } else if stores == Stores::No && is_word(word, "withscores") {
+            } else if stores == Stores::No && is_keyword(word, "withscores") {
                 plan.shown = Shown::WithScores;
                 words = rest;
             } else {
@@ -146,7 +146,7 @@ impl Plan {
         let mut result: Option<BTreeMap<&[u8], f64>> = None;
         let mut inputs = Vec::new();
         for (outcome, weight) in outcomes.iter().zip(&self.weights) {
-            let Outcome::Scored(members) = outcome else { return Err(misfit()) };
+            let Outcome::Scored(members) = outcome else { return Err(unexpected_outcome()) };
             inputs.push((members, weight));
         }
         // Sums with infinities depend on their order, and Redis begins with the smallest set.
@@ -208,52 +208,55 @@ enum Stores {
 
 fn parse_aggregate(word: &[u8]) -> Result<Aggregate, Refusal> {
     match () {
-        () if is_word(word, "sum") => Ok(Aggregate::Sum),
-        () if is_word(word, "min") => Ok(Aggregate::Min),
-        () if is_word(word, "max") => Ok(Aggregate::Max),
+        () if is_keyword(word, "sum") => Ok(Aggregate::Sum),
+        () if is_keyword(word, "min") => Ok(Aggregate::Min),
+        () if is_keyword(word, "max") => Ok(Aggregate::Max),
         () => Err(Refusal::Syntax),
     }
 }
 
 /// Splits the keys from the remaining arguments.
-fn keys_of<'a>(turn: &Turn<'_, '_>, args: &'a [&'a [u8]]) -> Result<KeysAndRest<'a>, Refusal> {
-    let name = turn.command.name;
+fn keys_of<'a>(
+    request: &Request<'_, '_>,
+    args: &'a [&'a [u8]],
+) -> Result<KeysAndRest<'a>, Refusal> {
+    let name = request.command.name;
     let least = format!("ERR at least 1 input key is needed for '{name}' command");
     counted_keys(args, [Refusal::NotAnInteger, Refusal::owned(least), Refusal::Syntax])
 }
 
-fn gather(keys: &[&[u8]]) -> Asked {
+fn gather(keys: &[&[u8]]) -> Operations {
     keys.iter().map(|key| (key.to_vec(), Operation::Zset(ZsetOperation::All))).collect()
 }
 
-fn zunion(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Union)
+fn zunion(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Union)
 }
 
-fn zinter(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Intersection)
+fn zinter(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Intersection)
 }
 
-fn zdiff(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Difference)
+fn zdiff(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Difference)
 }
 
-fn zunionstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Union)
+fn zunionstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Union)
 }
 
-fn zinterstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Intersection)
+fn zinterstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Intersection)
 }
 
-fn zdiffstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Difference)
+fn zdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Difference)
 }
 
-fn answer(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let (keys, words) = keys_of(turn, turn.args.get(1..).unwrap_or_default())?;
+fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
+    let (keys, words) = keys_of(request, request.args.get(1..).unwrap_or_default())?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::No)?;
-    turn.ask(
+    request.run_round(
         gather(keys),
         Then::write(move |outcomes, writer| {
             let members = plan.combine(outcomes)?;
@@ -264,27 +267,27 @@ fn answer(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     )
 }
 
-fn store(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let [_, target, args @ ..] = turn.args else {
+fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
+    let [_, target, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let (keys, words) = keys_of(turn, args)?;
+    let (keys, words) = keys_of(request, args)?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::Yes)?;
     let target = target.to_vec();
-    turn.ask(
+    request.run_round(
         gather(keys),
-        Then::go(move |outcomes, _| {
+        Then::next(move |outcomes, _| {
             let members = plan.combine(outcomes)?;
             Ok(replace(target, members.into_iter().map(|(member, score)| (score, member))))
         }),
     )
 }
 
-fn zintercard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (keys, words) = keys_of(turn, turn.args.get(1..).unwrap_or_default())?;
+fn zintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (keys, words) = keys_of(request, request.args.get(1..).unwrap_or_default())?;
     let limit = parse_limit(words)?;
     let plan = Plan::parse(Algebra::Intersection, keys.len(), &[], Stores::No)?;
-    turn.ask(
+    request.run_round(
         gather(keys),
         Then::write(move |outcomes, writer| {
             writer.integer(integer(plan.combine(outcomes)?.len().min(limit)));

@@ -3,15 +3,15 @@
 use api::{Amount, Order, Outcome, Pick, ZsetOperation};
 use resp::Writer;
 
-use super::{Shown, ask, row, write_scored};
+use super::{Shown, call, row, write_scored};
 use crate::Step;
-use crate::args::{check_doubled, is_word, parse_amount, parse_count};
+use crate::args::{check_doubled, is_keyword, parse_amount, parse_count};
 use crate::command::{Command, READ, WRITE, WRITE_FAST};
-use crate::continuation::{Then, misfit};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::families::blocking::pop_zsets;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::request::Turn;
+use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("zpopmin", -2, "5.0.0", "Remove and return members with the lowest scores in a sorted set")
@@ -38,23 +38,23 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(zrandmember),
 ];
 
-fn zpopmin(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    pop(turn, Order::Rising)
+fn zpopmin(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    pop(request, Order::Rising)
 }
 
-fn zpopmax(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    pop(turn, Order::Falling)
+fn zpopmax(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    pop(request, Order::Falling)
 }
 
-fn pop(turn: &Turn<'_, '_>, order: Order) -> Result<Step, Refusal> {
-    match turn.args {
+fn pop(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
+    match request.args {
         [_, key] => {
             let operation = ZsetOperation::Pop { order, limit: 1 };
-            ask(turn, key, operation, Then::write(write_one))
+            call(request, key, operation, Then::write(write_one))
         }
         [_, key, limit] => {
             let operation = ZsetOperation::Pop { order, limit: parse_count(limit)? };
-            ask(turn, key, operation, write_scored(Shown::WithScores))
+            call(request, key, operation, write_scored(Shown::WithScores))
         }
         _ => Err(Refusal::Syntax),
     }
@@ -62,7 +62,7 @@ fn pop(turn: &Turn<'_, '_>, order: Order) -> Result<Step, Refusal> {
 
 /// One member and its score side by side, in either protocol.
 fn write_one(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    let [Outcome::Scored(members)] = outcomes else { return Err(misfit()) };
+    let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
     writer.array(2 * members.len());
     for (member, score) in members {
         writer.bulk(member);
@@ -71,26 +71,26 @@ fn write_one(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusa
     Ok(())
 }
 
-fn zrandmember(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let seed = turn.session.seed();
-    let (key, amount, shown) = match turn.args {
+fn zrandmember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let seed = request.session.seed();
+    let (key, amount, shown) = match request.args {
         [_, key] => {
             let pick = Pick { amount: Amount::Distinct(1), seed };
-            return ask(turn, key, ZsetOperation::Pick { pick }, Then::write(write_member));
+            return call(request, key, ZsetOperation::Pick { pick }, Then::write(write_member));
         }
         [_, key, amount] => (key, parse_amount(amount, i64::MIN + 1)?, Shown::Members),
-        [_, key, amount, word] if is_word(word, "withscores") => {
+        [_, key, amount, word] if is_keyword(word, "withscores") => {
             let amount = parse_amount(amount, i64::MIN + 1)?;
             check_doubled(amount)?;
             (key, amount, Shown::WithScores)
         }
         _ => return Err(Refusal::Syntax),
     };
-    ask(turn, key, ZsetOperation::Pick { pick: Pick { amount, seed } }, write_scored(shown))
+    call(request, key, ZsetOperation::Pick { pick: Pick { amount, seed } }, write_scored(shown))
 }
 
 fn write_member(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    let [Outcome::Scored(members)] = outcomes else { return Err(misfit()) };
+    let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
     match members.first() {
         Some((member, _)) => writer.bulk(member),
         None => writer.null(),

@@ -2,15 +2,15 @@
 
 use api::{Bound, LexBound, Operation, Order, Outcome, Score, ZsetOperation, ZsetRange};
 
-use super::{Shown, ask, row, write_scored};
+use super::{Shown, call, row, write_scored};
 use crate::Step;
-use crate::args::{is_word, parse_float_leniently, parse_integer};
+use crate::args::{is_keyword, parse_float_leniently, parse_integer};
 use crate::command::{Command, GROW, READ, READ_FAST, WRITE};
-use crate::continuation::{Next, Then, misfit};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::Assembly;
-use crate::request::Turn;
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
 /// A row of the commands that return a range.
 const fn answering(command: Command) -> Command {
@@ -130,21 +130,21 @@ const OPEN: Options =
 
 impl Options {
     /// Parses the options. `WITHSCORES` is invalid when the result is stored.
-    fn parse(mut self, mut words: &[&[u8]], to_be: Use) -> Result<Self, Refusal> {
-        while let [word, rest @ ..] = words {
-            words = rest;
-            if is_word(word, "withscores") && to_be == Use::Answered {
+    fn parse(mut self, mut args: &[&[u8]], to_be: Use) -> Result<Self, Refusal> {
+        while let [word, rest @ ..] = args {
+            args = rest;
+            if is_keyword(word, "withscores") && to_be == Use::Answered {
                 self.shown = Shown::WithScores;
-            } else if is_word(word, "limit")
+            } else if is_keyword(word, "limit")
                 && let [offset, limit, rest @ ..] = rest
             {
                 (self.offset, self.limit) = (parse_integer(offset)?, parse_integer(limit)?);
-                words = rest;
-            } else if is_word(word, "rev") && self.order.is_none() {
+                args = rest;
+            } else if is_keyword(word, "rev") && self.order.is_none() {
                 self.order = Some(Order::Falling);
-            } else if is_word(word, "bylex") && self.by.is_none() {
+            } else if is_keyword(word, "bylex") && self.by.is_none() {
                 self.by = Some(By::Lex);
-            } else if is_word(word, "byscore") && self.by.is_none() {
+            } else if is_keyword(word, "byscore") && self.by.is_none() {
                 self.by = Some(By::Score);
             } else {
                 return Err(Refusal::Syntax);
@@ -227,53 +227,53 @@ fn parse_lex_bound(text: &[u8]) -> Result<LexBound, Refusal> {
     }
 }
 
-fn zrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, OPEN)
+fn zrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, OPEN)
 }
 
-fn zrevrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, fixed(By::Rank, Order::Falling))
+fn zrevrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, fixed(By::Rank, Order::Falling))
 }
 
-fn zrangebyscore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, fixed(By::Score, Order::Rising))
+fn zrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, fixed(By::Score, Order::Rising))
 }
 
-fn zrevrangebyscore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, fixed(By::Score, Order::Falling))
+fn zrevrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, fixed(By::Score, Order::Falling))
 }
 
-fn zrangebylex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, fixed(By::Lex, Order::Rising))
+fn zrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, fixed(By::Lex, Order::Rising))
 }
 
-fn zrevrangebylex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, fixed(By::Lex, Order::Falling))
+fn zrevrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, fixed(By::Lex, Order::Falling))
 }
 
 const fn fixed(by: By, order: Order) -> Options {
     Options { by: Some(by), order: Some(order), ..OPEN }
 }
 
-fn answer(turn: &Turn<'_, '_>, open: Options) -> Result<Step, Refusal> {
-    let [_, key, first, last, words @ ..] = turn.args else {
+fn answer(request: &Request<'_, '_>, open: Options) -> Result<Step, Refusal> {
+    let [_, key, first, last, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let options = open.parse(words, Use::Answered)?;
-    ask(turn, key, options.range(first, last)?, write_scored(options.shown))
+    let options = open.parse(args, Use::Answered)?;
+    call(request, key, options.range(first, last)?, write_scored(options.shown))
 }
 
-fn zrangestore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, target, source, first, last, words @ ..] = turn.args else {
+fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, target, source, first, last, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let options = OPEN.parse(words, Use::Stored)?;
+    let options = OPEN.parse(args, Use::Stored)?;
     let target = target.to_vec();
-    let then = Then::go(move |outcomes, _| {
-        let [Outcome::Scored(members)] = outcomes else { return Err(misfit()) };
+    let then = Then::next(move |outcomes, _| {
+        let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
         Ok(replace(target, members.iter().map(|(member, score)| (*score, member.clone()))))
     });
-    ask(turn, source, options.range(first, last)?, then)
+    call(request, source, options.range(first, last)?, then)
 }
 
 /// Overwrites `target` with the members, and replies with their count.
@@ -282,41 +282,41 @@ pub(crate) fn replace(
     members: impl IntoIterator<Item = (Score, Vec<u8>)>,
 ) -> Next {
     let replace = ZsetOperation::Replace { members: members.into_iter().collect() };
-    Next::Ask(vec![(target, Operation::Zset(replace))], Then::Assemble(Assembly::Integer))
+    Next::Run(vec![(target, Operation::Zset(replace))], Then::Reply(ReplyShape::Integer))
 }
 
-fn zcount(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    count(turn, By::Score)
+fn zcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    count(request, By::Score)
 }
 
-fn zlexcount(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    count(turn, By::Lex)
+fn zlexcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    count(request, By::Lex)
 }
 
-fn count(turn: &Turn<'_, '_>, by: By) -> Result<Step, Refusal> {
-    let [_, key, least, greatest] = turn.args else {
+fn count(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
+    let [_, key, least, greatest] = request.args else {
         return Err(Refusal::Arity);
     };
     let range = parse_range(by, least, greatest)?;
-    ask(turn, key, ZsetOperation::CountIn { range }, Then::Assemble(Assembly::Integer))
+    call(request, key, ZsetOperation::CountIn { range }, Then::Reply(ReplyShape::Integer))
 }
 
-fn zremrangebyrank(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    remove(turn, By::Rank)
+fn zremrangebyrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    remove(request, By::Rank)
 }
 
-fn zremrangebyscore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    remove(turn, By::Score)
+fn zremrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    remove(request, By::Score)
 }
 
-fn zremrangebylex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    remove(turn, By::Lex)
+fn zremrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    remove(request, By::Lex)
 }
 
-fn remove(turn: &Turn<'_, '_>, by: By) -> Result<Step, Refusal> {
-    let [_, key, least, greatest] = turn.args else {
+fn remove(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
+    let [_, key, least, greatest] = request.args else {
         return Err(Refusal::Arity);
     };
     let range = parse_range(by, least, greatest)?;
-    ask(turn, key, ZsetOperation::RemoveIn { range }, Then::Assemble(Assembly::Integer))
+    call(request, key, ZsetOperation::RemoveIn { range }, Then::Reply(ReplyShape::Integer))
 }
