@@ -1,6 +1,6 @@
 //! The shebang line of a script or library: `#!lua name=... flags=...`.
 
-use crate::{Flags, Problem};
+use crate::{ErrorText, Flags};
 
 /// A parsed shebang and the code after it.
 pub(crate) struct Header<'a> {
@@ -12,7 +12,7 @@ pub(crate) struct Header<'a> {
 }
 
 /// Splits off the shebang, if there is one.
-pub(crate) fn split(code: &[u8]) -> Option<Result<Header<'_>, Problem>> {
+pub(crate) fn split(code: &[u8]) -> Option<Result<Header<'_>, ErrorText>> {
     let rest = code.strip_prefix(b"#!")?;
     let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
         return Some(Err("Invalid script shebang".into()));
@@ -30,7 +30,7 @@ pub(crate) fn split(code: &[u8]) -> Option<Result<Header<'_>, Problem>> {
 }
 
 /// Returns a script's flags, if it has a shebang, and its code.
-pub(crate) fn read_script(body: &[u8]) -> Result<(Option<Flags>, &[u8]), Problem> {
+pub(crate) fn read_script(body: &[u8]) -> Result<(Option<Flags>, &[u8]), ErrorText> {
     let Some(header) = split(body) else { return Ok((None, body)) };
     let Header { engine, options, code } = header?;
     if engine != "lua" {
@@ -51,7 +51,7 @@ pub(crate) fn read_script(body: &[u8]) -> Result<(Option<Flags>, &[u8]), Problem
 }
 
 /// Returns a library's name and code.
-pub(crate) fn read_library(body: &[u8]) -> Result<(String, &[u8]), Problem> {
+pub(crate) fn read_library(body: &[u8]) -> Result<(String, &[u8]), ErrorText> {
     let header = split(body).ok_or("Missing library metadata")?;
     let Header { engine, options, code } = header.map_err(|_| "Invalid library metadata")?;
     let mut name = None;
@@ -74,7 +74,7 @@ pub(crate) fn read_library(body: &[u8]) -> Result<(String, &[u8]), Problem> {
 }
 
 /// Checks the name of a library or a function.
-pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
+pub(crate) fn check_name(name: &str) -> Result<(), ErrorText> {
     let is_fit = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     if name.is_empty() || !name.bytes().all(is_fit) {
         let text = "Library names can only contain letters, numbers, or underscores(_) and must \

@@ -8,7 +8,7 @@ use corosensei::{Coroutine, CoroutineResult};
 use resp::Protocol;
 
 use crate::header::{read_library, read_script};
-use crate::{Flags, Function, Library, Problem, Run, Sha, runtime};
+use crate::{ErrorText, Flags, Function, Library, Run, Sha, runtime};
 
 /// Enough for Lua's deepest recursion. Only the touched pages use memory.
 const STACK_SIZE: usize = 32 * 1024 * 1024;
@@ -33,15 +33,15 @@ pub enum Step {
         protocol: Protocol,
     },
     /// It calls `redis.acl_check_cmd`. Pass `:1`, `:0` or an error to [`Interpreter::answer`].
-    Asked(Vec<Vec<u8>>),
-    /// It calls `redis.log`. Continue with [`Interpreter::go_on`].
+    AclCheck(Vec<Vec<u8>>),
+    /// It calls `redis.log`. Continue with [`Interpreter::proceed`].
     Logged {
         /// 0 for debugging to 3 for warnings.
         level: u8,
         /// The line.
         text: Vec<u8>,
     },
-    /// It yields periodically. Continue with [`Interpreter::go_on`] or [`Interpreter::kill`].
+    /// It yields periodically. Continue with [`Interpreter::proceed`] or [`Interpreter::kill`].
     Paused,
     /// It has finished with this reply.
     Done(Vec<u8>),
@@ -55,7 +55,7 @@ pub(crate) enum Input {
     ForgetScripts,
     Run(Run),
     Answer(Vec<u8>),
-    GoOn,
+    Proceed,
     Kill(&'static str),
     End,
 }
@@ -63,8 +63,8 @@ pub(crate) enum Input {
 /// A message from the coroutine.
 pub(crate) enum Output {
     Step(Step),
-    Compiled(Result<(), Problem>),
-    Loaded(Result<Vec<Function>, Problem>),
+    Compiled(Result<(), ErrorText>),
+    Loaded(Result<Vec<Function>, ErrorText>),
     Unloaded,
 }
 
@@ -89,7 +89,7 @@ impl Interpreter {
     ///
     /// # Errors
     /// The shebang or the code is invalid.
-    pub fn compile(&mut self, sha: &Sha, body: &[u8]) -> Result<(), Problem> {
+    pub fn compile(&mut self, sha: &Sha, body: &[u8]) -> Result<(), ErrorText> {
         if self.scripts.contains_key(sha) {
             return Ok(());
         }
@@ -122,7 +122,7 @@ impl Interpreter {
         body: &[u8],
         is_replaced: bool,
         mut is_late: impl FnMut() -> bool,
-    ) -> Result<String, Problem> {
+    ) -> Result<String, ErrorText> {
         let (name, code) = read_library(body)?;
         if !is_replaced && self.libraries.contains_key(&name) {
             return Err(format!("Library '{name}' already exists").into());
@@ -136,7 +136,7 @@ impl Interpreter {
             output = if pauses.next().is_none() || is_late() && slices.next().is_none() {
                 self.resume(Input::Kill("FUNCTION LOAD timeout"))
             } else {
-                self.resume(Input::GoOn)
+                self.resume(Input::Proceed)
             };
         }
         let Output::Loaded(loaded) = output else { return Err(BROKEN.into()) };
@@ -190,8 +190,8 @@ impl Interpreter {
     }
 
     /// Resumes a script after a pause or a log line.
-    pub fn go_on(&mut self) -> Step {
-        self.step(Input::GoOn)
+    pub fn proceed(&mut self) -> Step {
+        self.step(Input::Proceed)
     }
 
     /// Aborts a script with an error that it cannot catch.
@@ -211,7 +211,7 @@ impl Interpreter {
     fn resume(&mut self, input: Input) -> Output {
         let stack = self.stack.get_or_insert_with(|| {
             let stack = DefaultStack::new(STACK_SIZE).expect("there is room for another stack");
-            Coroutine::with_stack(stack, runtime::live)
+            Coroutine::with_stack(stack, runtime::serve)
         });
         match stack.resume(input) {
             CoroutineResult::Yield(output) => output,

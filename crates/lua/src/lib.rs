@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! begin -> Called(words)  -> answer(reply) -> ...  -> Done(reply)
-//!       -> Paused         -> go_on | kill  -> ...
+//!       -> Paused         -> proceed | kill  -> ...
 //! ```
 //!
 //! Scripts run in a stackful coroutine, so the caller can suspend one, do other work, and resume
@@ -28,7 +28,7 @@ use resp::Protocol;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 /// An error message, without an error code.
-pub type Problem = Cow<'static, str>;
+pub type ErrorText = Cow<'static, str>;
 
 /// A script's id: the SHA-1 of its source in lowercase hexadecimal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -19,7 +19,7 @@ const DEPTH_MAX: usize = 1000;
 
 /// The error of a library function.
 #[derive(Debug)]
-pub(crate) enum Refused {
+pub(crate) enum LibraryError {
     /// Raised as a string.
     Text(String),
     /// Raised as an error reply, with its code.
@@ -28,13 +28,13 @@ pub(crate) enum Refused {
     Lua(mlua::Error),
 }
 
-impl From<mlua::Error> for Refused {
+impl From<mlua::Error> for LibraryError {
     fn from(error: mlua::Error) -> Self {
         Self::Lua(error)
     }
 }
 
-impl From<&str> for Refused {
+impl From<&str> for LibraryError {
     fn from(text: &str) -> Self {
         Self::Text(text.into())
     }
@@ -70,32 +70,32 @@ pub(crate) fn raise(lua: &Lua, text: &[u8], shape: Shape) -> mlua::Error {
 }
 
 /// Wraps a Rust function for scripts, with argument size checks and error conversion.
-pub(crate) fn offer<A: FromLuaMulti, R: IntoLuaMulti>(
+pub(crate) fn host_function<A: FromLuaMulti, R: IntoLuaMulti>(
     lua: &Lua,
-    function: impl Fn(&Lua, A) -> Result<R, Refused> + 'static,
+    function: impl Fn(&Lua, A) -> Result<R, LibraryError> + 'static,
 ) -> mlua::Result<Function> {
     lua.create_function(move |lua, args: MultiValue| {
         check_arguments(&args)?;
         let done = match A::from_lua_multi(args, lua) {
             Ok(args) => function(lua, args),
-            Err(error) => Err(Refused::Text(format!("bad argument ({error})"))),
+            Err(error) => Err(LibraryError::Text(format!("bad argument ({error})"))),
         };
         done.map_err(|refused| match refused {
-            Refused::Text(text) => raise(lua, text.as_bytes(), Shape::Text),
-            Refused::Reply(text) => raise(lua, text.as_bytes(), Shape::Reply),
-            Refused::Lua(error) => error,
+            LibraryError::Text(text) => raise(lua, text.as_bytes(), Shape::Text),
+            LibraryError::Reply(text) => raise(lua, text.as_bytes(), Shape::Reply),
+            LibraryError::Lua(error) => error,
         })
     })
 }
 
 /// Refuses more results than Lua's stack takes.
-fn check_results(values: &[mlua::Value]) -> Result<(), Refused> {
+fn check_results(values: &[mlua::Value]) -> Result<(), LibraryError> {
     const COUNT_MAX: usize = 7_000;
     if values.len() < COUNT_MAX { Ok(()) } else { Err("too many results to unpack".into()) }
 }
 
 /// Yields, and fails if the script was killed.
-pub(crate) fn may_go_on(lua: &Lua) -> Result<(), Refused> {
+pub(crate) fn check_killed(lua: &Lua) -> Result<(), LibraryError> {
     match pause(lua)? {
         true => Ok(()),
         false => Err("the script was ended".into()),

@@ -16,10 +16,10 @@ use resp::{Protocol, Writer};
 use crate::budget::{Budget, MEMORY_MAX, PAUSE, check_arguments, check_size, pause};
 use crate::header::check_name;
 use crate::interpreter::{Input, Output, Step};
-use crate::libraries::{self, JsonSettings, Raised, Refused, Shape, offer, raise};
+use crate::libraries::{self, JsonSettings, LibraryError, Raised, Shape, host_function, raise};
 use crate::number::whole;
 use crate::replies::{self, Answer};
-use crate::{Callee, Flags, Function, Problem, Run, Sha};
+use crate::{Callee, ErrorText, Flags, Function, Run, Sha};
 
 /// The number of instructions between yields. It is small because one instruction may copy a string
 /// of many megabytes.
@@ -32,7 +32,7 @@ const LARGE_SIZE: usize = 2 * 1024 * 1024;
 /// The Redis version reported to scripts.
 const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
 
-type Door<'a> = &'a Yielder<Input, Output>;
+type Channel<'a> = &'a Yielder<Input, Output>;
 
 /// State that script functions write and the interpreter reads.
 struct Shared {
@@ -45,13 +45,13 @@ struct Shared {
 }
 
 /// The coroutine's body: handles inputs until [`Input::End`].
-pub(crate) fn live(door: Door<'_>, first: Input) {
-    let lived = catch_unwind(AssertUnwindSafe(|| try_live(door, first)));
+pub(crate) fn serve(channel: Channel<'_>, first: Input) {
+    let result = catch_unwind(AssertUnwindSafe(|| try_serve(channel, first)));
     // After a failure the coroutine returns, and the caller starts a new one.
-    drop(lived);
+    drop(result);
 }
 
-fn try_live(door: Door<'_>, first: Input) -> mlua::Result<()> {
+fn try_serve(channel: Channel<'_>, first: Input) -> mlua::Result<()> {
     let options = LuaOptions::new().catch_rust_panics(false);
     let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, options)?;
     let shared = Rc::new(Shared {
@@ -65,7 +65,7 @@ fn try_live(door: Door<'_>, first: Input) -> mlua::Result<()> {
         let host = host(&lua, &shared)?;
         let redis: Table = host.get("redis")?;
         let may_fail = scope.create_function(|lua, args: MultiValue| {
-            match call(door, lua, &shared, &args)? {
+            match call(channel, lua, &shared, &args)? {
                 Answer::Value(value) => Ok(value),
                 Answer::Status(text) => table_of(lua, "ok", &text),
                 Answer::Error(text) => Err(raise(lua, &text, Shape::Reply)),
@@ -73,37 +73,39 @@ fn try_live(door: Door<'_>, first: Input) -> mlua::Result<()> {
         })?;
         redis.set("call", may_fail)?;
         let returning = scope.create_function(|lua, args: MultiValue| {
-            match call(door, lua, &shared, &args)? {
+            match call(channel, lua, &shared, &args)? {
                 Answer::Value(value) => Ok(value),
                 Answer::Status(text) => table_of(lua, "ok", &text),
                 Answer::Error(text) => table_of(lua, "err", &text),
             }
         })?;
         redis.set("pcall", returning)?;
-        redis
-            .set("acl_check_cmd", scope.create_function(|lua, args| may_run(door, lua, &args))?)?;
-        redis.set("log", scope.create_function(|lua, args| log(door, lua, &args))?)?;
+        redis.set(
+            "acl_check_cmd",
+            scope.create_function(|lua, args| may_run(channel, lua, &args))?,
+        )?;
+        redis.set("log", scope.create_function(|lua, args| log(channel, lua, &args))?)?;
         let pause = scope.create_function(|lua, ()| {
-            if let Input::Kill(why) = door.suspend(Output::Step(Step::Paused)) {
+            if let Input::Kill(why) = channel.suspend(Output::Step(Step::Paused)) {
                 kill(lua, &shared, why)?;
             }
             Ok(shared.killed.get().is_none())
         })?;
         host.set("pause", &pause)?;
         lua.set_named_registry_value(PAUSE, pause)?;
-        let world = World::new(&lua, Rc::clone(&shared), &host)?;
-        world.live(door, first)
+        let runtime = Runtime::new(&lua, Rc::clone(&shared), &host)?;
+        runtime.serve(channel, first)
     })
 }
 
 /// Kills the running script. Every further instruction raises an error, so `pcall` cannot help it.
 fn kill(lua: &Lua, shared: &Rc<Shared>, why: &'static str) -> mlua::Result<()> {
     shared.killed.set(Some(why));
-    watch(lua, shared, 1)
+    set_hook(lua, shared, 1)
 }
 
 /// Installs the hook that yields and checks for a kill; it runs every `count` instructions.
-fn watch(lua: &Lua, shared: &Rc<Shared>, count: u32) -> mlua::Result<()> {
+fn set_hook(lua: &Lua, shared: &Rc<Shared>, count: u32) -> mlua::Result<()> {
     let (shared, unasked) = (Rc::clone(shared), Cell::new(0_u32));
     lua.set_global_hook(HookTriggers::new().every_nth_instruction(count), move |lua, _| {
         unasked.set(unasked.get().saturating_add(count));
@@ -126,13 +128,18 @@ fn table_of(lua: &Lua, name: &str, text: &[u8]) -> mlua::Result<Value> {
 }
 
 /// Yields a command to the caller and converts its reply.
-fn call(door: Door<'_>, lua: &Lua, shared: &Rc<Shared>, args: &MultiValue) -> mlua::Result<Answer> {
+fn call(
+    channel: Channel<'_>,
+    lua: &Lua,
+    shared: &Rc<Shared>,
+    args: &MultiValue,
+) -> mlua::Result<Answer> {
     let words = match words(args) {
         Ok(words) => words,
         Err(problem) => return Ok(Answer::Error(problem.into())),
     };
     let protocol = shared.protocol.get();
-    match door.suspend(Output::Step(Step::Called { words, protocol })) {
+    match channel.suspend(Output::Step(Step::Called { words, protocol })) {
         Input::Answer(reply) => {
             lua.set_memory_limit(0)?;
             let answer = replies::read(lua, &reply, protocol);
@@ -157,9 +164,9 @@ fn words(args: &MultiValue) -> Result<Vec<Vec<u8>>, &'static str> {
 }
 
 /// Whether the user of a script may run a command.
-fn may_run(door: Door<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<bool> {
+fn may_run(channel: Channel<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<bool> {
     let words = words(args).map_err(|text| raise(lua, text.as_bytes(), Shape::Reply))?;
-    match door.suspend(Output::Step(Step::Asked(words))) {
+    match channel.suspend(Output::Step(Step::AclCheck(words))) {
         Input::Answer(reply) if reply.starts_with(b":") => Ok(reply.starts_with(b":1")),
         Input::Answer(reply) => {
             let text = reply.strip_prefix(b"-").unwrap_or(&reply).trim_ascii();
@@ -169,7 +176,7 @@ fn may_run(door: Door<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<bool> {
     }
 }
 
-fn log(door: Door<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<()> {
+fn log(channel: Channel<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<()> {
     let refused = |text: &str| Err(raise(lua, text.as_bytes(), Shape::Reply));
     if args.len() < 2 {
         return refused("ERR redis.log() requires two arguments or more.");
@@ -184,7 +191,7 @@ fn log(door: Door<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<()> {
     };
     check_arguments(args)?;
     let words: Vec<Vec<u8>> = args.iter().skip(1).filter_map(replies::argument).collect();
-    door.suspend(Output::Step(Step::Logged { level, text: words.join(&b' ') }));
+    channel.suspend(Output::Step(Step::Logged { level, text: words.join(&b' ') }));
     Ok(())
 }
 
@@ -217,7 +224,7 @@ fn host(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     let chance = Rc::clone(shared);
     host.set("random", lua.create_function(move |_, ()| Ok(chance.rng.borrow_mut().f64()))?)?;
     let chance = Rc::clone(shared);
-    let seed = offer(lua, move |_, seed: f64| {
+    let seed = host_function(lua, move |_, seed: f64| {
         chance.rng.borrow_mut().seed(seed.to_bits());
         Ok(())
     })?;
@@ -240,35 +247,35 @@ fn host(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
 fn redis_functions(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     let redis = lua.create_table()?;
     let spoken = Rc::clone(shared);
-    let set_protocol = offer(lua, move |_, args: MultiValue| {
+    let set_protocol = host_function(lua, move |_, args: MultiValue| {
         let [version] = args.iter().collect::<Vec<_>>()[..] else {
-            return Err(Refused::Reply("ERR redis.setresp() requires one argument.".into()));
+            return Err(LibraryError::Reply("ERR redis.setresp() requires one argument.".into()));
         };
         spoken.protocol.set(match version.as_integer() {
             Some(2) => Protocol::Resp2,
             Some(3) => Protocol::Resp3,
-            _ => return Err(Refused::Reply("ERR RESP version must be 2 or 3.".into())),
+            _ => return Err(LibraryError::Reply("ERR RESP version must be 2 or 3.".into())),
         });
         Ok(())
     })?;
     redis.set("setresp", set_protocol)?;
-    let sha1hex = offer(lua, |_, args: MultiValue| {
+    let sha1hex = host_function(lua, |_, args: MultiValue| {
         let [text] = args.iter().collect::<Vec<_>>()[..] else {
-            return Err(Refused::Reply("ERR wrong number of arguments".into()));
+            return Err(LibraryError::Reply("ERR wrong number of arguments".into()));
         };
         let text = replies::argument(text).unwrap_or_default();
         Ok(Sha::of(&text).as_str().to_owned())
     })?;
     redis.set("sha1hex", sha1hex)?;
     // Only validates its argument: a script's writes are always replicated.
-    let set_replicated = offer(lua, |_, args: MultiValue| {
+    let set_replicated = host_function(lua, |_, args: MultiValue| {
         let [flags] = args.iter().collect::<Vec<_>>()[..] else {
-            return Err(Refused::Reply("ERR redis.set_repl() requires two arguments.".into()));
+            return Err(LibraryError::Reply("ERR redis.set_repl() requires two arguments.".into()));
         };
         if !flags.as_integer().is_some_and(|flags| (0..4).contains(&flags)) {
             let text = "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or \
                         REPL_NONE.";
-            return Err(Refused::Reply(text.into()));
+            return Err(LibraryError::Reply(text.into()));
         }
         Ok(())
     })?;
@@ -299,7 +306,7 @@ fn register(
 }
 
 /// The Lua state with its compiled scripts and loaded functions.
-struct World<'a> {
+struct Runtime<'a> {
     lua: &'a Lua,
     shared: Rc<Shared>,
     scripts: BTreeMap<Sha, LuaFunction>,
@@ -312,13 +319,13 @@ struct World<'a> {
     load: LuaFunction,
 }
 
-impl<'a> World<'a> {
+impl<'a> Runtime<'a> {
     fn new(lua: &'a Lua, shared: Rc<Shared>, host: &Table) -> mlua::Result<Self> {
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
         let made: Table = prelude.call(host)?;
         let script_globals: Table = made.get("scripts")?;
         lua.set_globals(script_globals.clone())?;
-        watch(lua, &shared, LARGE_INSTRUCTIONS_COUNT)?;
+        set_hook(lua, &shared, LARGE_INSTRUCTIONS_COUNT)?;
         Ok(Self {
             lua,
             shared,
@@ -332,7 +339,7 @@ impl<'a> World<'a> {
         })
     }
 
-    fn live(mut self, door: Door<'_>, first: Input) -> mlua::Result<()> {
+    fn serve(mut self, channel: Channel<'_>, first: Input) -> mlua::Result<()> {
         let mut input = first;
         loop {
             let output = match input {
@@ -350,9 +357,9 @@ impl<'a> World<'a> {
                 }
                 Input::Run(run) => Output::Step(Step::Done(self.run(run)?)),
                 Input::End => return Ok(()),
-                Input::Answer(_) | Input::GoOn | Input::Kill(_) => Output::Unloaded,
+                Input::Answer(_) | Input::Proceed | Input::Kill(_) => Output::Unloaded,
             };
-            input = door.suspend(output);
+            input = channel.suspend(output);
         }
     }
 
@@ -364,7 +371,7 @@ impl<'a> World<'a> {
         })
     }
 
-    fn compile(&mut self, sha: Sha, code: &[u8]) -> Result<(), Problem> {
+    fn compile(&mut self, sha: Sha, code: &[u8]) -> Result<(), ErrorText> {
         let compiled = self.function_of(code, "@user_script", &self.script_globals);
         let script = compiled
             .map_err(|problem| format!("Error compiling script (new function): {problem}"))?;
@@ -377,14 +384,14 @@ impl<'a> World<'a> {
         name: String,
         code: &[u8],
         taken: &BTreeSet<String>,
-    ) -> Result<Vec<Function>, Problem> {
+    ) -> Result<Vec<Function>, ErrorText> {
         let library = self.function_of(code, "@user_function", &self.function_globals);
         let library = library.map_err(|problem| format!("Error compiling function: {problem}"))?;
         self.shared.registered.borrow_mut().clear();
         let bounded = self.lua.set_memory_limit(MEMORY_MAX);
         let done = bounded.and_then(|_| self.load.call::<Option<BString>>(library));
         self.lua.set_memory_limit(0).map_err(|error| error.to_string())?;
-        let killed = self.revive().map_err(|error| error.to_string())?;
+        let killed = self.clear_kill().map_err(|error| error.to_string())?;
         let problem = match (killed, done) {
             (Some(why), _) => Some(why.to_owned()),
             (None, Ok(problem)) => {
@@ -412,10 +419,10 @@ impl<'a> World<'a> {
     }
 
     /// Clears the kill state for the next script; returns the reason, if there was one.
-    fn revive(&self) -> mlua::Result<Option<&'static str>> {
+    fn clear_kill(&self) -> mlua::Result<Option<&'static str>> {
         let killed = self.shared.killed.take();
         if killed.is_some() {
-            watch(self.lua, &self.shared, LARGE_INSTRUCTIONS_COUNT)?;
+            set_hook(self.lua, &self.shared, LARGE_INSTRUCTIONS_COUNT)?;
         }
         Ok(killed)
     }
@@ -451,7 +458,7 @@ impl<'a> World<'a> {
             }
             failed => failed.map(|(_, problem)| write_problem(&problem, name, &mut writer)),
         };
-        let why = match (self.revive()?, written) {
+        let why = match (self.clear_kill()?, written) {
             (None, Ok(())) => return Ok(reply),
             (Some(why), _) => why.to_owned(),
             (None, Err(error)) => format!("Error running script {name}: {}", one_line(&error)),

@@ -24,8 +24,8 @@ fn run_with(
     loop {
         step = match step {
             Step::Called { words, .. } => interpreter.answer(reply(&words)),
-            Step::Asked(_) => interpreter.answer(b":1\r\n".to_vec()),
-            Step::Logged { .. } | Step::Paused => interpreter.go_on(),
+            Step::AclCheck(_) => interpreter.answer(b":1\r\n".to_vec()),
+            Step::Logged { .. } | Step::Paused => interpreter.proceed(),
             Step::Done(reply) => return String::from_utf8_lossy(&reply).into_owned(),
         }
     }
@@ -200,7 +200,7 @@ fn no_script_runs_for_ever_or_breaks_the_stack() {
         for _ in 0..20 {
             step = match step {
                 Step::Called { .. } => interpreter.answer(b"+PONG\r\n".to_vec()),
-                Step::Paused => interpreter.go_on(),
+                Step::Paused => interpreter.proceed(),
                 other => panic!("{body}: {other:?}"),
             };
         }

@@ -2,19 +2,21 @@
 
 use mlua::{BString, Lua, MultiValue, Table, Value, Variadic};
 
-use super::{Refused, offer};
+use super::{LibraryError, host_function};
 
 const SIZE_MAX: usize = 32;
 const ALIGNMENT_MAX: usize = 8;
 
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     let library = lua.create_table()?;
-    library.set("pack", offer(lua, |lua, (format, values)| pack(lua, &format, &values))?)?;
-    let unpacking = offer(lua, |lua, (format, data, start): (BString, BString, Option<i64>)| {
-        unpack(lua, &format, &data, start.unwrap_or(1))
-    })?;
+    library
+        .set("pack", host_function(lua, |lua, (format, values)| pack(lua, &format, &values))?)?;
+    let unpacking =
+        host_function(lua, |lua, (format, data, start): (BString, BString, Option<i64>)| {
+            unpack(lua, &format, &data, start.unwrap_or(1))
+        })?;
     library.set("unpack", unpacking)?;
-    library.set("size", offer(lua, |_, format: BString| size(&format))?)?;
+    library.set("size", host_function(lua, |_, format: BString| size(&format))?)?;
     Ok(library)
 }
 
@@ -23,12 +25,12 @@ struct Item {
     letter: u8,
     size: usize,
     padding: usize,
-    is_big: bool,
+    is_big_endian: bool,
 }
 
 /// Builds Lua's standard error for a bad argument.
-fn bad(number: usize, function: &str, why: &str) -> Refused {
-    Refused::Text(format!("bad argument #{number} to '{function}' ({why})"))
+fn bad(number: usize, function: &str, why: &str) -> LibraryError {
+    LibraryError::Text(format!("bad argument #{number} to '{function}' ({why})"))
 }
 
 /// A format parser, with the current endianness and alignment.
@@ -36,17 +38,17 @@ struct Format<'a> {
     /// The calling function, for errors.
     function: &'static str,
     rest: &'a [u8],
-    is_big: bool,
+    is_big_endian: bool,
     alignment: usize,
 }
 
 impl<'a> Format<'a> {
     const fn new(function: &'static str, rest: &'a [u8]) -> Self {
-        Self { function, rest, is_big: false, alignment: 1 }
+        Self { function, rest, is_big_endian: false, alignment: 1 }
     }
 
     /// Parses the next item, whose data is at `position`; `None` at the end.
-    fn next(&mut self, position: usize) -> Result<Option<Item>, Refused> {
+    fn next(&mut self, position: usize) -> Result<Option<Item>, LibraryError> {
         while let Some((&letter, rest)) = self.rest.split_first() {
             self.rest = rest;
             let size = match letter {
@@ -63,7 +65,7 @@ impl<'a> Format<'a> {
                 }
             };
             let padding = if letter == b'c' { 0 } else { self.padding(position, size) };
-            return Ok(Some(Item { letter, size, padding, is_big: self.is_big }));
+            return Ok(Some(Item { letter, size, padding, is_big_endian: self.is_big_endian }));
         }
         Ok(None)
     }
@@ -73,25 +75,25 @@ impl<'a> Format<'a> {
         if size == 0 { 0 } else { size.wrapping_sub(position & (size - 1)) & (size - 1) }
     }
 
-    fn integer_size(&mut self) -> Result<usize, Refused> {
+    fn integer_size(&mut self) -> Result<usize, LibraryError> {
         let size = self.number(4)?;
         if size > SIZE_MAX {
             let text = format!("integral size {size} is larger than limit of {SIZE_MAX}");
-            return Err(Refused::Text(text));
+            return Err(LibraryError::Text(text));
         }
         Ok(size)
     }
 
-    fn control(&mut self, letter: u8) -> Result<(), Refused> {
+    fn control(&mut self, letter: u8) -> Result<(), LibraryError> {
         match letter {
             b' ' => {}
-            b'>' => self.is_big = true,
-            b'<' => self.is_big = false,
+            b'>' => self.is_big_endian = true,
+            b'<' => self.is_big_endian = false,
             b'!' => {
                 let alignment = self.number(ALIGNMENT_MAX)?;
                 if !alignment.is_power_of_two() {
                     let text = format!("alignment {alignment} is not a power of 2");
-                    return Err(Refused::Text(text));
+                    return Err(LibraryError::Text(text));
                 }
                 self.alignment = alignment;
             }
@@ -103,7 +105,7 @@ impl<'a> Format<'a> {
         Ok(())
     }
 
-    fn number(&mut self, usual: usize) -> Result<usize, Refused> {
+    fn number(&mut self, usual: usize) -> Result<usize, LibraryError> {
         let count = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let (digits, rest) = self.rest.split_at(count);
         self.rest = rest;
@@ -116,11 +118,11 @@ impl<'a> Format<'a> {
     }
 }
 
-fn pack(lua: &Lua, format: &BString, values: &Variadic<Value>) -> Result<BString, Refused> {
+fn pack(lua: &Lua, format: &BString, values: &Variadic<Value>) -> Result<BString, LibraryError> {
     let (mut format, mut out) = (Format::new("pack", format), Vec::new());
     let mut values = values.iter().cloned().zip(2..);
     let mut position = 0;
-    while let Some(Item { letter, size, padding, is_big }) = format.next(position)? {
+    while let Some(Item { letter, size, padding, is_big_endian }) = format.next(position)? {
         position += padding + size;
         out.resize(out.len() + padding, 0);
         if letter == b'x' {
@@ -154,7 +156,7 @@ fn pack(lua: &Lua, format: &BString, values: &Variadic<Value>) -> Result<BString
                 out.extend(integer_bytes(number).into_iter().chain([0; SIZE_MAX]).take(size));
             }
         }
-        if is_big {
+        if is_big_endian {
             out[start..].reverse();
         }
     }
@@ -167,16 +169,16 @@ const fn integer_bytes(number: f64) -> [u8; 8] {
     if number < 0.0 { (number as i64).to_le_bytes() } else { (number as u64).to_le_bytes() }
 }
 
-fn too_short() -> Refused {
+fn too_short() -> LibraryError {
     bad(2, "unpack", "data string too short")
 }
 
 /// Returns the values, and where the next one begins.
-fn unpack(lua: &Lua, format: &[u8], data: &[u8], start: i64) -> Result<MultiValue, Refused> {
+fn unpack(lua: &Lua, format: &[u8], data: &[u8], start: i64) -> Result<MultiValue, LibraryError> {
     let start = usize::try_from(start).ok().and_then(|start| start.checked_sub(1));
     let mut position = start.ok_or_else(|| bad(3, "unpack", "offset must be 1 or greater"))?;
     let (mut format, mut values) = (Format::new("unpack", format), Vec::new());
-    while let Some(Item { letter, mut size, padding, is_big }) = format.next(position)? {
+    while let Some(Item { letter, mut size, padding, is_big_endian }) = format.next(position)? {
         super::check_results(&values)?;
         position += padding;
         if letter == b'c' && size == 0 {
@@ -199,17 +201,17 @@ fn unpack(lua: &Lua, format: &[u8], data: &[u8], start: i64) -> Result<MultiValu
         match letter {
             b'x' => {}
             b'c' => values.push(Value::String(lua.create_string(bytes)?)),
-            _ => values.push(Value::Number(number_of(letter, bytes, is_big))),
+            _ => values.push(Value::Number(number_of(letter, bytes, is_big_endian))),
         }
     }
     values.push(Value::Number((position + 1) as f64));
     Ok(MultiValue::from_vec(values))
 }
 
-fn number_of(letter: u8, bytes: &[u8], is_big: bool) -> f64 {
+fn number_of(letter: u8, bytes: &[u8], is_big_endian: bool) -> f64 {
     let mut low = [0; 8];
     let ordered: Vec<u8> =
-        if is_big { bytes.iter().rev().copied().collect() } else { bytes.to_vec() };
+        if is_big_endian { bytes.iter().rev().copied().collect() } else { bytes.to_vec() };
     low.iter_mut().zip(&ordered).for_each(|(to, from)| *to = *from);
     let value = u64::from_le_bytes(low);
     match letter {
@@ -223,7 +225,7 @@ fn number_of(letter: u8, bytes: &[u8], is_big: bool) -> f64 {
     }
 }
 
-fn size(format: &[u8]) -> Result<f64, Refused> {
+fn size(format: &[u8]) -> Result<f64, LibraryError> {
     let (mut format, mut position) = (Format::new("size", format), 0_usize);
     while let Some(item) = format.next(position)? {
         match (item.letter, item.size) {

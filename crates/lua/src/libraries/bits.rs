@@ -2,7 +2,7 @@
 
 use mlua::{Lua, Table, Variadic};
 
-use super::offer;
+use super::host_function;
 
 /// Adding this leaves the number, rounded, in the low bits of a double: numbers wrap around.
 const ROUNDING: f64 = 6_755_399_441_055_744.0;
@@ -10,7 +10,7 @@ const ROUNDING: f64 = 6_755_399_441_055_744.0;
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     let fold = |name: &str, operation: fn(u32, u32) -> u32| {
-        let function = offer(lua, move |_, (first, rest): (f64, Variadic<f64>)| {
+        let function = host_function(lua, move |_, (first, rest): (f64, Variadic<f64>)| {
             Ok(signed(rest.iter().map(|value| bits(*value)).fold(bits(first), operation)))
         })?;
         library.set(name, function)
@@ -19,7 +19,7 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     fold("bor", |one, other| one | other)?;
     fold("bxor", |one, other| one ^ other)?;
     let shift = |name: &str, operation: fn(u32, u32) -> u32| {
-        let function = offer(lua, move |_, (value, count): (f64, f64)| {
+        let function = host_function(lua, move |_, (value, count): (f64, f64)| {
             Ok(signed(operation(bits(value), bits(count) & 31)))
         })?;
         library.set(name, function)
@@ -29,10 +29,12 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     shift("arshift", |value, count| (value.cast_signed() >> count).cast_unsigned())?;
     shift("rol", u32::rotate_left)?;
     shift("ror", u32::rotate_right)?;
-    library.set("tobit", offer(lua, |_, value: f64| Ok(signed(bits(value))))?)?;
-    library.set("bnot", offer(lua, |_, value: f64| Ok(signed(!bits(value))))?)?;
-    library.set("bswap", offer(lua, |_, value: f64| Ok(signed(bits(value).swap_bytes())))?)?;
-    library.set("tohex", offer(lua, |_, (value, digits)| Ok(hexadecimal(value, digits)))?)?;
+    library.set("tobit", host_function(lua, |_, value: f64| Ok(signed(bits(value))))?)?;
+    library.set("bnot", host_function(lua, |_, value: f64| Ok(signed(!bits(value))))?)?;
+    library
+        .set("bswap", host_function(lua, |_, value: f64| Ok(signed(bits(value).swap_bytes())))?)?;
+    library
+        .set("tohex", host_function(lua, |_, (value, digits)| Ok(hexadecimal(value, digits)))?)?;
     Ok(library)
 }
 

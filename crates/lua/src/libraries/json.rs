@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use mlua::{BString, Function, Lua, Table, Value, Variadic};
 
-use super::{DEPTH_MAX, Refused, offer};
+use super::{DEPTH_MAX, LibraryError, host_function};
 use crate::budget::Budget;
 
 /// The `cjson` settings. They are reset before each script.
@@ -25,12 +25,12 @@ pub(crate) struct Settings {
     number_precision: i64,
     keeps_buffer: bool,
     /// How NaN and infinities are encoded.
-    odd_numbers: OddNumbers,
-    reads_odd_numbers: bool,
+    invalid_numbers: InvalidNumbers,
+    reads_invalid_numbers: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OddNumbers {
+enum InvalidNumbers {
     Refused,
     Written,
     Null,
@@ -46,8 +46,8 @@ impl Default for Settings {
             decode_depth_max: 1000,
             number_precision: 14,
             keeps_buffer: true,
-            odd_numbers: OddNumbers::Refused,
-            reads_odd_numbers: true,
+            invalid_numbers: InvalidNumbers::Refused,
+            reads_invalid_numbers: true,
         }
     }
 }
@@ -57,13 +57,13 @@ pub(super) fn library(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<
     library.set("_NAME", "cjson")?;
     library.set("_VERSION", "2.1.0")?;
     let shared = Rc::clone(settings);
-    let encode = offer(lua, move |lua, values: Variadic<Value>| {
+    let encode = host_function(lua, move |lua, values: Variadic<Value>| {
         let [value] = values.as_slice() else { return Err("expected 1 argument".into()) };
         Ok(BString::from(encoder::encode(value, &shared.get(), &Budget::new(lua))?))
     })?;
     library.set("encode", encode)?;
     let shared = Rc::clone(settings);
-    let decode = offer(lua, move |lua, texts: Variadic<BString>| {
+    let decode = host_function(lua, move |lua, texts: Variadic<BString>| {
         let [text] = texts.as_slice() else { return Err("expected 1 argument".into()) };
         decoder::decode(lua, text, &shared.get())
     })?;
@@ -76,10 +76,10 @@ pub(super) fn library(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<
     number("encode_number_precision", 14, |all| &mut all.number_precision)?;
     let switch = |name: &str, place: fn(&mut Settings) -> &mut bool| {
         let settings = Rc::clone(settings);
-        let set = offer(lua, move |_, wanted: Option<Value>| {
+        let set = host_function(lua, move |_, wanted: Option<Value>| {
             let mut all = settings.get();
             if let Some(wanted) = wanted.filter(|wanted| !wanted.is_nil()) {
-                *place(&mut all) = switched(&wanted)?;
+                *place(&mut all) = parse_switch(&wanted)?;
             }
             settings.set(all);
             Ok(*place(&mut all))
@@ -87,8 +87,8 @@ pub(super) fn library(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<
         library.set(name, set)
     };
     switch("encode_keep_buffer", |all| &mut all.keeps_buffer)?;
-    switch("decode_invalid_numbers", |all| &mut all.reads_odd_numbers)?;
-    library.set("encode_invalid_numbers", odd_numbers_setting(lua, settings)?)?;
+    switch("decode_invalid_numbers", |all| &mut all.reads_invalid_numbers)?;
+    library.set("encode_invalid_numbers", invalid_numbers_setting(lua, settings)?)?;
     library.set("encode_sparse_array", sparse_setting(lua, settings)?)?;
     Ok(library)
 }
@@ -101,12 +101,12 @@ fn number_setting(
     place: fn(&mut Settings) -> &mut i64,
 ) -> mlua::Result<Function> {
     let settings = Rc::clone(settings);
-    offer(lua, move |_, wanted: Option<i64>| {
+    host_function(lua, move |_, wanted: Option<i64>| {
         let mut all = settings.get();
         if let Some(wanted) = wanted {
             if !(1..=most).contains(&wanted) {
                 let text = format!("expected integer between 1 and {most}");
-                return Err(Refused::Text(text));
+                return Err(LibraryError::Text(text));
             }
             *place(&mut all) = wanted;
         }
@@ -115,43 +115,46 @@ fn number_setting(
     })
 }
 
-fn odd_numbers_setting(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Function> {
+fn invalid_numbers_setting(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Function> {
     let settings = Rc::clone(settings);
-    offer(lua, move |lua, wanted: Option<Value>| {
+    host_function(lua, move |lua, wanted: Option<Value>| {
         let mut all = settings.get();
         if let Some(wanted) = wanted.filter(|wanted| !wanted.is_nil()) {
-            all.odd_numbers = match &wanted {
-                Value::String(text) if &*text.as_bytes() == b"null" => OddNumbers::Null,
-                other if switched(other)? => OddNumbers::Written,
-                _ => OddNumbers::Refused,
+            all.invalid_numbers = match &wanted {
+                Value::String(text) if &*text.as_bytes() == b"null" => InvalidNumbers::Null,
+                other if parse_switch(other)? => InvalidNumbers::Written,
+                _ => InvalidNumbers::Refused,
             };
         }
         settings.set(all);
-        Ok(match all.odd_numbers {
-            OddNumbers::Null => Value::String(lua.create_string("null")?),
-            other => Value::Boolean(other == OddNumbers::Written),
+        Ok(match all.invalid_numbers {
+            InvalidNumbers::Null => Value::String(lua.create_string("null")?),
+            other => Value::Boolean(other == InvalidNumbers::Written),
         })
     })
 }
 
 fn sparse_setting(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Function> {
     let settings = Rc::clone(settings);
-    offer(lua, move |_, (convert, ratio, safe): (Option<Value>, Option<i64>, Option<i64>)| {
-        let mut all = settings.get();
-        if let Some(convert) = convert.filter(|convert| !convert.is_nil()) {
-            all.is_sparse_converted = switched(&convert)?;
-        }
-        if ratio.into_iter().chain(safe).any(|value| value < 0) {
-            return Err("expected integer between 0 and 2147483647".into());
-        }
-        all.sparse_ratio = ratio.unwrap_or(all.sparse_ratio);
-        all.sparse_safe = safe.unwrap_or(all.sparse_safe);
-        settings.set(all);
-        Ok((all.is_sparse_converted, all.sparse_ratio, all.sparse_safe))
-    })
+    host_function(
+        lua,
+        move |_, (convert, ratio, safe): (Option<Value>, Option<i64>, Option<i64>)| {
+            let mut all = settings.get();
+            if let Some(convert) = convert.filter(|convert| !convert.is_nil()) {
+                all.is_sparse_converted = parse_switch(&convert)?;
+            }
+            if ratio.into_iter().chain(safe).any(|value| value < 0) {
+                return Err("expected integer between 0 and 2147483647".into());
+            }
+            all.sparse_ratio = ratio.unwrap_or(all.sparse_ratio);
+            all.sparse_safe = safe.unwrap_or(all.sparse_safe);
+            settings.set(all);
+            Ok((all.is_sparse_converted, all.sparse_ratio, all.sparse_safe))
+        },
+    )
 }
 
-fn switched(value: &Value) -> Result<bool, Refused> {
+fn parse_switch(value: &Value) -> Result<bool, LibraryError> {
     match value {
         Value::Boolean(value) => Ok(*value),
         Value::String(text) if &*text.as_bytes() == b"on" => Ok(true),

@@ -2,7 +2,7 @@
 
 use mlua::{BString, Lua, MultiValue, Table, Value, Variadic};
 
-use super::{DEPTH_MAX, Refused, check_results, offer};
+use super::{DEPTH_MAX, LibraryError, check_results, host_function};
 use crate::budget::Budget;
 
 /// Deeper tables are encoded as nil, which also terminates cycles.
@@ -14,21 +14,21 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     library.set("_VERSION", "lua-cmsgpack 0.4.0")?;
     library.set(
         "pack",
-        offer(lua, |lua, values: Variadic<Value>| pack(&values, &Budget::new(lua)))?,
+        host_function(lua, |lua, values: Variadic<Value>| pack(&values, &Budget::new(lua)))?,
     )?;
-    library.set("unpack", offer(lua, |lua, text: BString| unpack(lua, &text, None))?)?;
-    let one = offer(lua, |lua, (text, offset): (BString, Option<i64>)| {
+    library.set("unpack", host_function(lua, |lua, text: BString| unpack(lua, &text, None))?)?;
+    let one = host_function(lua, |lua, (text, offset): (BString, Option<i64>)| {
         unpack(lua, &text, Some((1, offset.unwrap_or(0))))
     })?;
     library.set("unpack_one", one)?;
-    let several = offer(lua, |lua, (text, limit, offset): (BString, i64, Option<i64>)| {
+    let several = host_function(lua, |lua, (text, limit, offset): (BString, i64, Option<i64>)| {
         unpack(lua, &text, Some((limit, offset.unwrap_or(0))))
     })?;
     library.set("unpack_limit", several)?;
     Ok(library)
 }
 
-fn pack(values: &[Value], budget: &Budget<'_>) -> Result<BString, Refused> {
+fn pack(values: &[Value], budget: &Budget<'_>) -> Result<BString, LibraryError> {
     if values.is_empty() {
         return Err("bad argument #0 to 'pack' (MessagePack pack needs input.)".into());
     }
@@ -37,7 +37,12 @@ fn pack(values: &[Value], budget: &Budget<'_>) -> Result<BString, Refused> {
     Ok(out.into())
 }
 
-fn put(out: &mut Vec<u8>, value: &Value, budget: &Budget<'_>, depth: usize) -> Result<(), Refused> {
+fn put(
+    out: &mut Vec<u8>,
+    value: &Value,
+    budget: &Budget<'_>,
+    depth: usize,
+) -> Result<(), LibraryError> {
     budget.step(out.len())?;
     match value {
         Value::Boolean(value) => out.push(if *value { 0xc3 } else { 0xc2 }),
@@ -55,7 +60,7 @@ fn put_table(
     table: &Table,
     budget: &Budget<'_>,
     depth: usize,
-) -> Result<(), Refused> {
+) -> Result<(), LibraryError> {
     let (mut last, mut count, mut is_array) = (0.0_f64, 0_u32, true);
     table.for_each(|key: Value, _: Value| {
         let index = key.as_number().or(key.as_integer().map(|key| key as f64));
@@ -150,7 +155,7 @@ fn put_integer(out: &mut Vec<u8>, value: i64) {
 }
 
 /// Returns all values; or, given a limit and an offset, the next offset followed by the values.
-fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue, Refused> {
+fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue, LibraryError> {
     let (limit, offset) = part.filter(|part| *part != (0, 0)).unwrap_or((i64::MAX, 0));
     let size = text.len();
     let Ok(start) = usize::try_from(offset).map(|start| start.min(size + 1)) else {
@@ -160,7 +165,7 @@ fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue
         return Err(bad_part(offset, size));
     }
     let rest = text.get(start..).ok_or_else(|| {
-        Refused::Text(format!("Start offset {offset} greater than input length {size}."))
+        LibraryError::Text(format!("Start offset {offset} greater than input length {size}."))
     })?;
     let mut reader = Reader { lua, rest };
     let (mut values, mut count) = (Vec::new(), 0);
@@ -176,9 +181,9 @@ fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue
     Ok(MultiValue::from_vec(values))
 }
 
-fn bad_part(offset: i64, size: usize) -> Refused {
+fn bad_part(offset: i64, size: usize) -> LibraryError {
     let text = format!("Invalid request to unpack with offset of {offset} and limit of {size}.");
-    Refused::Text(text)
+    LibraryError::Text(text)
 }
 
 struct Reader<'a> {
@@ -187,31 +192,31 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, size: usize) -> Result<&'a [u8], Refused> {
+    fn take(&mut self, size: usize) -> Result<&'a [u8], LibraryError> {
         let (taken, rest) = self.rest.split_at_checked(size).ok_or("Missing bytes in input.")?;
         self.rest = rest;
         Ok(taken)
     }
 
-    fn unsigned(&mut self, size: usize) -> Result<u64, Refused> {
+    fn unsigned(&mut self, size: usize) -> Result<u64, LibraryError> {
         Ok(self.take(size)?.iter().fold(0, |value, byte| value << 8 | u64::from(*byte)))
     }
 
-    fn signed(&mut self, size: usize) -> Result<Value, Refused> {
+    fn signed(&mut self, size: usize) -> Result<Value, LibraryError> {
         let unused = 64 - 8 * size;
         let value = (self.unsigned(size)? << unused).cast_signed() >> unused;
         Ok(Value::Number(value as f64))
     }
 
-    fn size(&mut self, size: usize) -> Result<usize, Refused> {
+    fn size(&mut self, size: usize) -> Result<usize, LibraryError> {
         usize::try_from(self.unsigned(size)?).map_err(|_| "Missing bytes in input.".into())
     }
 
-    fn text(&mut self, size: usize) -> Result<Value, Refused> {
+    fn text(&mut self, size: usize) -> Result<Value, LibraryError> {
         Ok(Value::String(self.lua.create_string(self.take(size)?)?))
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value, Refused> {
+    fn value(&mut self, depth: usize) -> Result<Value, LibraryError> {
         if depth > DEPTH_MAX {
             return Err("Bad data format in input.".into());
         }
@@ -247,7 +252,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn array(&mut self, count: usize, depth: usize) -> Result<Value, Refused> {
+    fn array(&mut self, count: usize, depth: usize) -> Result<Value, LibraryError> {
         let table = self.lua.create_table()?;
         for index in 1..=count {
             table.raw_set(index, self.value(depth + 1)?)?;
@@ -255,7 +260,7 @@ impl<'a> Reader<'a> {
         Ok(Value::Table(table))
     }
 
-    fn map(&mut self, count: usize, depth: usize) -> Result<Value, Refused> {
+    fn map(&mut self, count: usize, depth: usize) -> Result<Value, LibraryError> {
         let table = self.lua.create_table()?;
         for _ in 0..count {
             let (key, value) = (self.value(depth + 1)?, self.value(depth + 1)?);

@@ -7,13 +7,13 @@ mod matcher;
 
 use mlua::{IntoLua, Lua, LuaString, MultiValue, Table, Value};
 
-use super::{Refused, offer};
+use super::{LibraryError, host_function};
 use crate::budget::Budget;
 use matcher::{Capture, Matched, Matcher};
 
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     let library = lua.create_table()?;
-    let find = offer(lua, |lua, (text, pattern, start, is_plain): Search| {
+    let find = host_function(lua, |lua, (text, pattern, start, is_plain): Search| {
         let Some(found) = search(lua, (&text, &pattern), start, is_plain.unwrap_or(false))? else {
             return Ok(MultiValue::from_vec(vec![Value::Nil]));
         };
@@ -22,7 +22,7 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
         Ok(MultiValue::from_vec(values))
     })?;
     library.set("find", find)?;
-    let matching = offer(lua, |lua, (text, pattern, start, _): Search| {
+    let matching = host_function(lua, |lua, (text, pattern, start, _): Search| {
         Ok(MultiValue::from_vec(match search(lua, (&text, &pattern), start, false)? {
             Some(found) => captures_or_all(lua, &text, &found)?,
             None => vec![Value::Nil],
@@ -30,8 +30,9 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     })?;
     library.set("match", matching)?;
     // Returns the start, end and captures of the next match from an offset.
-    let next =
-        offer(lua, |lua, (text, pattern, from, is_anchored): (_, LuaString, usize, bool)| {
+    let next = host_function(
+        lua,
+        |lua, (text, pattern, from, is_anchored): (_, LuaString, usize, bool)| {
             let (text, pattern): (LuaString, _) = (text, pattern.as_bytes());
             let pattern = if is_anchored { &pattern[1..] } else { &pattern[..] };
             let found = first(lua, &text.as_bytes(), (pattern, is_anchored), from)?;
@@ -39,9 +40,10 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
             let mut values = vec![position(found.start), position(found.end)];
             values.extend(captures_or_all(lua, &text, &found)?);
             Ok(MultiValue::from_vec(values))
-        })?;
+        },
+    )?;
     library.set("next", next)?;
-    library.set("replace", offer(lua, replace)?)?;
+    library.set("replace", host_function(lua, replace)?)?;
     Ok(library)
 }
 
@@ -56,7 +58,7 @@ fn search(
     (text, pattern): Pair<'_>,
     start: Option<f64>,
     is_plain: bool,
-) -> Result<Option<Matched>, Refused> {
+) -> Result<Option<Matched>, LibraryError> {
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
     let from = offset(start.unwrap_or(1.0), text.len());
     if is_plain || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte)) {
@@ -87,7 +89,7 @@ fn first(
     text: &[u8],
     (pattern, is_anchored): (&[u8], bool),
     from: usize,
-) -> Result<Option<Matched>, Refused> {
+) -> Result<Option<Matched>, LibraryError> {
     let mut matcher = Matcher::new(lua, text, pattern);
     let last = if is_anchored { from } else { text.len() };
     for start in from..=last {
@@ -102,7 +104,7 @@ fn position(at: usize) -> Value {
     Value::Number(at as f64)
 }
 
-fn captures(lua: &Lua, text: &LuaString, found: &Matched) -> Result<Vec<Value>, Refused> {
+fn captures(lua: &Lua, text: &LuaString, found: &Matched) -> Result<Vec<Value>, LibraryError> {
     let text = text.as_bytes();
     let value = |capture: &Capture| match capture {
         Capture::Position(at) => Ok(position(at + 1)),
@@ -112,7 +114,11 @@ fn captures(lua: &Lua, text: &LuaString, found: &Matched) -> Result<Vec<Value>, 
     Ok(found.captures.iter().map(value).collect::<mlua::Result<_>>()?)
 }
 
-fn captures_or_all(lua: &Lua, text: &LuaString, found: &Matched) -> Result<Vec<Value>, Refused> {
+fn captures_or_all(
+    lua: &Lua,
+    text: &LuaString,
+    found: &Matched,
+) -> Result<Vec<Value>, LibraryError> {
     if found.captures.is_empty() {
         let all = lua.create_string(&text.as_bytes()[found.start..found.end])?;
         return Ok(vec![Value::String(all)]);
@@ -124,7 +130,7 @@ fn captures_or_all(lua: &Lua, text: &LuaString, found: &Matched) -> Result<Vec<V
 fn replace(
     lua: &Lua,
     (text, pattern, by, limit): (LuaString, LuaString, LuaString, Option<f64>),
-) -> Result<(LuaString, f64), Refused> {
+) -> Result<(LuaString, f64), LibraryError> {
     let (text, pattern, by) = (text.as_bytes(), pattern.as_bytes(), by.as_bytes());
     let anchored = pattern.strip_prefix(b"^");
     let mut matcher = Matcher::new(lua, &text, anchored.unwrap_or(&pattern));
@@ -158,7 +164,7 @@ fn put_replacement(
     by: &[u8],
     found: &Matched,
     budget: &Budget<'_>,
-) -> Result<(), Refused> {
+) -> Result<(), LibraryError> {
     let mut bytes = by.iter();
     while let Some(byte) = bytes.next() {
         budget.step(out.len())?;

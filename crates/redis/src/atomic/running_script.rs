@@ -102,7 +102,7 @@ impl RunningScript {
         let interpreter = || RefMut::map(hub.scripts.borrow_mut(), |all| &mut all.interpreter);
         let mut step = match std::mem::replace(&mut self.resume, Resume::Continue) {
             Resume::Begin(run) => interpreter().begin(run),
-            Resume::Continue => interpreter().go_on(),
+            Resume::Continue => interpreter().proceed(),
             Resume::Command(words, protocol) => Step::Called { words, protocol },
             Resume::End(why) => interpreter().kill(why),
         };
@@ -117,16 +117,16 @@ impl RunningScript {
                     let reply = self.reply_to(session, &words, protocol, surroundings, world);
                     interpreter().answer(reply)
                 }
-                Step::Asked(words) => {
+                Step::AclCheck(words) => {
                     let reply = may_run(session, &words);
                     interpreter().answer(reply)
                 }
                 Step::Logged { level, text } => {
                     world.log(level, &text);
-                    interpreter().go_on()
+                    interpreter().proceed()
                 }
                 Step::Paused if world.is_late() => return None,
-                Step::Paused => interpreter().go_on(),
+                Step::Paused => interpreter().proceed(),
                 Step::Done(reply) => {
                     session.database = self.database;
                     return Some(reply);

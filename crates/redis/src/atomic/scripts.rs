@@ -192,6 +192,6 @@ impl Scripts {
 pub(super) const NO_SCRIPT: Refusal =
     Refusal::text("NOSCRIPT No matching script. Please use EVAL.");
 
-pub(crate) fn refused(problem: &lua::Problem) -> Refusal {
+pub(crate) fn refused(problem: &lua::ErrorText) -> Refusal {
     Refusal::owned(format!("ERR {problem}"))
 }

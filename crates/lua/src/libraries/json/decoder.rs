@@ -3,9 +3,9 @@
 use mlua::{Lua, Value};
 
 use super::{Settings, depth_max};
-use crate::libraries::Refused;
+use crate::libraries::LibraryError;
 
-pub(super) fn decode(lua: &Lua, text: &[u8], settings: &Settings) -> Result<Value, Refused> {
+pub(super) fn decode(lua: &Lua, text: &[u8], settings: &Settings) -> Result<Value, LibraryError> {
     if text.len() >= 2 && text[..2].contains(&0) {
         return Err("JSON parser does not support UTF-16 or UTF-32".into());
     }
@@ -34,7 +34,7 @@ impl Decoder<'_> {
         self.text.get(self.at).copied()
     }
 
-    fn value(&mut self) -> Result<Value, Refused> {
+    fn value(&mut self) -> Result<Value, LibraryError> {
         let first = self.next_byte();
         let rest = &self.text[self.at..];
         let words = [
@@ -56,19 +56,19 @@ impl Decoder<'_> {
         }
     }
 
-    fn descend(&mut self) -> Result<(), Refused> {
+    fn descend(&mut self) -> Result<(), LibraryError> {
         self.at += 1;
         self.depth += 1;
         if self.depth > depth_max(self.settings.decode_depth_max) {
             let (depth, at) = (self.depth, self.at);
             let text = format!("Found too many nested data structures ({depth}) at character {at}");
-            return Err(Refused::Text(text));
+            return Err(LibraryError::Text(text));
         }
         Ok(())
     }
 
     /// Consumes a comma or the closing bracket; returns whether another element follows.
-    fn is_continued(&mut self, end: u8, expected: &str) -> Result<bool, Refused> {
+    fn is_continued(&mut self, end: u8, expected: &str) -> Result<bool, LibraryError> {
         match self.next_byte() {
             Some(b',') => {
                 self.at += 1;
@@ -83,7 +83,7 @@ impl Decoder<'_> {
         }
     }
 
-    fn array(&mut self) -> Result<Value, Refused> {
+    fn array(&mut self) -> Result<Value, LibraryError> {
         self.descend()?;
         let table = self.lua.create_table()?;
         if self.next_byte() == Some(b']') {
@@ -101,7 +101,7 @@ impl Decoder<'_> {
         }
     }
 
-    fn object(&mut self) -> Result<Value, Refused> {
+    fn object(&mut self) -> Result<Value, LibraryError> {
         self.descend()?;
         let table = self.lua.create_table()?;
         if self.next_byte() == Some(b'}') {
@@ -125,7 +125,7 @@ impl Decoder<'_> {
         }
     }
 
-    fn string(&mut self) -> Result<Vec<u8>, Refused> {
+    fn string(&mut self) -> Result<Vec<u8>, LibraryError> {
         let mut out = Vec::new();
         self.at += 1;
         loop {
@@ -144,7 +144,7 @@ impl Decoder<'_> {
         }
     }
 
-    fn escape(&mut self, out: &mut Vec<u8>) -> Result<(), Refused> {
+    fn escape(&mut self, out: &mut Vec<u8>) -> Result<(), LibraryError> {
         let byte = match self.text.get(self.at + 1) {
             Some(b'u') => {
                 let Some((symbol, size)) = self.unicode() else {
@@ -181,11 +181,11 @@ impl Decoder<'_> {
         Some((symbol, if symbol.len_utf16() == 2 { 12 } else { 6 }))
     }
 
-    fn number(&mut self) -> Result<Value, Refused> {
+    fn number(&mut self) -> Result<Value, LibraryError> {
         let rest = &self.text[self.at..];
         let count = rest.iter().take_while(|byte| is_of_number(**byte)).count();
         let text = str::from_utf8(&rest[..count]).unwrap_or_default();
-        let value = match (text.parse::<f64>(), self.settings.reads_odd_numbers) {
+        let value = match (text.parse::<f64>(), self.settings.reads_invalid_numbers) {
             _ if text.starts_with('+') => None,
             (Ok(value), true) => Some(value),
             (Ok(value), false) if value.is_finite() && !has_leading_zero(text) => Some(value),
@@ -205,7 +205,7 @@ impl Decoder<'_> {
     }
 
     /// Builds the error for an unexpected token.
-    fn unexpected(&mut self, expected: &str) -> Refused {
+    fn unexpected(&mut self, expected: &str) -> LibraryError {
         let found = match self.next_byte() {
             None | Some(0) => "T_END",
             Some(b'{') => "T_OBJ_BEGIN",
@@ -221,9 +221,9 @@ impl Decoder<'_> {
         self.found(expected, found)
     }
 
-    fn found(&self, expected: &str, found: &str) -> Refused {
+    fn found(&self, expected: &str, found: &str) -> LibraryError {
         let at = self.at + 1;
-        Refused::Text(format!("Expected {expected} but found {found} at character {at}"))
+        LibraryError::Text(format!("Expected {expected} but found {found} at character {at}"))
     }
 }
 

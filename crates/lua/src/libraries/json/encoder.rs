@@ -2,16 +2,16 @@
 
 use mlua::{Table, Value};
 
-use super::{OddNumbers, Settings, depth_max};
+use super::{InvalidNumbers, Settings, depth_max};
 use crate::budget::Budget;
-use crate::libraries::Refused;
+use crate::libraries::LibraryError;
 use crate::number::{general, whole};
 
 pub(super) fn encode(
     value: &Value,
     settings: &Settings,
     budget: &Budget<'_>,
-) -> Result<Vec<u8>, Refused> {
+) -> Result<Vec<u8>, LibraryError> {
     let mut out = Vec::new();
     put(&mut out, value, settings, budget, 0)?;
     Ok(out)
@@ -23,7 +23,7 @@ fn put(
     settings: &Settings,
     budget: &Budget<'_>,
     depth: usize,
-) -> Result<(), Refused> {
+) -> Result<(), LibraryError> {
     budget.step(out.len())?;
     match value {
         Value::Nil => out.extend_from_slice(b"null"),
@@ -33,7 +33,7 @@ fn put(
         Value::Number(value) => put_number(out, *value, settings)?,
         Value::String(text) => put_text(out, &text.as_bytes()),
         Value::Table(table) => put_table(out, table, settings, budget, depth + 1)?,
-        other => return Err(unfit(other, "type not supported")),
+        other => return Err(cannot_serialise(other, "type not supported")),
     }
     Ok(())
 }
@@ -44,9 +44,9 @@ fn put_table(
     settings: &Settings,
     budget: &Budget<'_>,
     depth: usize,
-) -> Result<(), Refused> {
+) -> Result<(), LibraryError> {
     if depth > depth_max(settings.encode_depth_max) {
-        return Err(Refused::Text(format!("Cannot serialise, excessive nesting ({depth})")));
+        return Err(LibraryError::Text(format!("Cannot serialise, excessive nesting ({depth})")));
     }
     let count = array_count(table, settings)?;
     if count > 0 {
@@ -70,7 +70,7 @@ fn put_table(
                 put(out, &key, settings, budget, depth)?;
                 out.push(b'"');
             }
-            other => return Err(unfit(other, "table key must be a number or string")),
+            other => return Err(cannot_serialise(other, "table key must be a number or string")),
         }
         out.push(b':');
         put(out, &value, settings, budget, depth)?;
@@ -80,7 +80,7 @@ fn put_table(
 }
 
 /// The last index of an array; 0 for an empty table and for one with other keys.
-fn array_count(table: &Table, settings: &Settings) -> Result<i64, Refused> {
+fn array_count(table: &Table, settings: &Settings) -> Result<i64, LibraryError> {
     let (mut last, mut count, mut is_array) = (0_i64, 0_i64, true);
     table.for_each(|key: Value, _: Value| {
         let index = key.as_number().or(key.as_integer().map(|key| key as f64));
@@ -101,26 +101,26 @@ fn array_count(table: &Table, settings: &Settings) -> Result<i64, Refused> {
         && last > settings.sparse_safe;
     match is_sparse {
         true if settings.is_sparse_converted => Ok(0),
-        true => Err(unfit(&Value::Table(table.clone()), "excessively sparse array")),
+        true => Err(cannot_serialise(&Value::Table(table.clone()), "excessively sparse array")),
         false => Ok(last),
     }
 }
 
-fn put_number(out: &mut Vec<u8>, value: f64, settings: &Settings) -> Result<(), Refused> {
+fn put_number(out: &mut Vec<u8>, value: f64, settings: &Settings) -> Result<(), LibraryError> {
     if !value.is_finite() {
-        match settings.odd_numbers {
-            OddNumbers::Refused => {
-                return Err(unfit(&Value::Number(value), "must not be NaN or Inf"));
+        match settings.invalid_numbers {
+            InvalidNumbers::Refused => {
+                return Err(cannot_serialise(&Value::Number(value), "must not be NaN or Inf"));
             }
-            OddNumbers::Null => {
+            InvalidNumbers::Null => {
                 out.extend_from_slice(b"null");
                 return Ok(());
             }
-            OddNumbers::Written if value.is_nan() => {
+            InvalidNumbers::Written if value.is_nan() => {
                 out.extend_from_slice(b"nan");
                 return Ok(());
             }
-            OddNumbers::Written => {}
+            InvalidNumbers::Written => {}
         }
     }
     let digits = usize::try_from(settings.number_precision).unwrap_or(14);
@@ -147,7 +147,7 @@ fn put_text(out: &mut Vec<u8>, text: &[u8]) {
     out.push(b'"');
 }
 
-fn unfit(value: &Value, why: &str) -> Refused {
+fn cannot_serialise(value: &Value, why: &str) -> LibraryError {
     let kind = if value.is_integer() { "number" } else { value.type_name() };
-    Refused::Text(format!("Cannot serialise {kind}: {why}"))
+    LibraryError::Text(format!("Cannot serialise {kind}: {why}"))
 }

@@ -2,7 +2,7 @@
 
 use mlua::Lua;
 
-use crate::libraries::{Refused, may_go_on};
+use crate::libraries::{LibraryError, check_killed};
 
 const CAPTURES_COUNT_MAX: usize = 32;
 /// The recursion limit. Each repeated item and each capture takes one level.
@@ -35,7 +35,7 @@ pub(super) struct Matcher<'a> {
 }
 
 /// Where a match ends, if there is one.
-type End = Result<Option<usize>, Refused>;
+type End = Result<Option<usize>, LibraryError>;
 
 impl<'a> Matcher<'a> {
     pub(super) const fn new(lua: &'a Lua, text: &'a [u8], pattern: &'a [u8]) -> Self {
@@ -44,7 +44,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// Matches from an offset on.
-    pub(super) fn matches(&mut self, start: usize) -> Result<Option<Matched>, Refused> {
+    pub(super) fn matches(&mut self, start: usize) -> Result<Option<Matched>, LibraryError> {
         self.captures.clear();
         let Some(end) = self.rest(start, 0)? else { return Ok(None) };
         let captures = std::mem::take(&mut self.captures);
@@ -54,11 +54,11 @@ impl<'a> Matcher<'a> {
         Ok(Some(Matched { start, end, captures }))
     }
 
-    fn step(&mut self) -> Result<(), Refused> {
+    fn step(&mut self) -> Result<(), LibraryError> {
         self.steps_left -= 1;
         if self.steps_left == 0 {
             self.steps_left = STEPS_COUNT;
-            may_go_on(self.lua)?;
+            check_killed(self.lua)?;
         }
         Ok(())
     }
@@ -108,7 +108,7 @@ impl<'a> Matcher<'a> {
                     continue;
                 }
                 Some(b'%') if next.is_some_and(|next| next.is_ascii_digit()) => {
-                    let Some(end) = self.repeated(at, next.unwrap_or(b'0'))? else {
+                    let Some(end) = self.back_reference(at, next.unwrap_or(b'0'))? else {
                         return Ok(None);
                     };
                     (at, item) = (end, item + 2);
@@ -125,9 +125,9 @@ impl<'a> Matcher<'a> {
                     }
                     item = end + 1;
                 }
-                Some(b'*') => return self.most(at, item, end),
-                Some(b'+') if is_matched => return self.most(at + 1, item, end),
-                Some(b'-') => return self.least(at, item, end),
+                Some(b'*') => return self.greedy(at, item, end),
+                Some(b'+') if is_matched => return self.greedy(at + 1, item, end),
+                Some(b'-') => return self.lazy(at, item, end),
                 Some(b'+') => return Ok(None),
                 _ if is_matched => (at, item) = (at + 1, end),
                 _ => return Ok(None),
@@ -163,7 +163,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// Matches a back reference.
-    fn repeated(&self, at: usize, digit: u8) -> End {
+    fn back_reference(&self, at: usize, digit: u8) -> End {
         let index = usize::from(digit - b'0').checked_sub(1);
         let capture = index.and_then(|index| self.captures.get(index));
         let Some(Capture::Text(start, end)) = capture else {
@@ -197,7 +197,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// Greedy repetition.
-    fn most(&mut self, at: usize, item: usize, end: usize) -> End {
+    fn greedy(&mut self, at: usize, item: usize, end: usize) -> End {
         let mut count = 0;
         while self.is_matched(at + count, item, end) {
             self.step()?;
@@ -213,7 +213,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// Lazy repetition.
-    fn least(&mut self, mut at: usize, item: usize, end: usize) -> End {
+    fn lazy(&mut self, mut at: usize, item: usize, end: usize) -> End {
         loop {
             if let Some(found) = self.rest(at, end + 1)? {
                 return Ok(Some(found));
@@ -226,7 +226,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// Returns the end of a single-byte pattern item.
-    fn item_end(&self, item: usize) -> Result<usize, Refused> {
+    fn item_end(&self, item: usize) -> Result<usize, LibraryError> {
         match self.pattern[item] {
             b'%' if item + 1 < self.pattern.len() => Ok(item + 2),
             b'%' => Err("malformed pattern (ends with '%')".into()),
