@@ -67,7 +67,7 @@ impl TimeFormat {
         Ok(Millis(u64::try_from(moment).unwrap_or(0)))
     }
 
-    /// Like [`Self::moment`], but the argument must be positive, as in `SET`.
+    /// Like [`Self::to_cluster_time`], but the argument must be positive, as in `SET`.
     pub(crate) fn positive_to_cluster_time(self, amount: i64, now: Now) -> Result<Millis, Refusal> {
         if amount <= 0 {
             return Err(Refusal::InvalidExpire);
