@@ -1,34 +1,33 @@
-//! Redis's patterns: `*`, `?`, `[a-z]`, `[^...]` and `\` before a character that means itself.
-//! Matching ignores case for command and parameter names, but not for keys.
+//! Redis's glob patterns: `*`, `?`, `[a-z]`, `[^...]` and `\` escapes. Matching ignores case for
+//! command and parameter names, but not for keys.
 //!
-//! Invariant: no recursion, and a bounded number of steps, whatever a client sends: only the last
-//! star is ever tried again, and where a long pattern nearly matches a long text everywhere, it
-//! counts as a mismatch.
+//! Invariant: no recursion, and a bounded number of steps for any input. Only the last star
+//! backtracks, and a match that exceeds the step budget counts as a mismatch.
 
-/// The steps that a pattern may take, besides some for each byte.
+/// The base step budget; each input byte adds to it.
 const STEPS_COUNT_MAX: usize = 1 << 16;
 
 /// How letters are compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Letters {
-    /// `a` fits `A`.
-    Folded,
-    Exact,
+enum Case {
+    /// `a` matches `A`.
+    Insensitive,
+    Sensitive,
 }
 
-/// Whether the whole of `text` fits `pattern`, letters of both sizes being the same.
+/// Whether all of `text` matches `pattern`, ignoring case.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    matches_as(pattern, text, Letters::Folded)
+    matches_as(pattern, text, Case::Insensitive)
 }
 
-/// Whether the whole of `text` fits `pattern`, byte for byte.
+/// Whether all of `text` matches `pattern`, case-sensitively.
 pub(crate) fn matches_exactly(pattern: &[u8], text: &[u8]) -> bool {
-    matches_as(pattern, text, Letters::Exact)
+    matches_as(pattern, text, Case::Sensitive)
 }
 
-fn matches_as(pattern: &[u8], text: &[u8], letters: Letters) -> bool {
+fn matches_as(pattern: &[u8], text: &[u8], case: Case) -> bool {
     let (mut pattern_at, mut text_at) = (0, 0);
-    // Where to go on when what follows the last star does not fit here.
+    // The backtracking point of the last star.
     let mut retry: Option<(usize, usize)> = None;
     let mut steps = STEPS_COUNT_MAX + 4 * (pattern.len() + text.len());
     while let Some(&byte) = text.get(text_at) {
@@ -38,7 +37,7 @@ fn matches_as(pattern: &[u8], text: &[u8], letters: Letters) -> bool {
             continue;
         }
         let rest = pattern.get(pattern_at..).unwrap_or_default();
-        let (size, fits) = match_one(rest, byte, letters);
+        let (size, fits) = match_one(rest, byte, case);
         // A set costs as many steps as it is long.
         steps = steps.saturating_sub(size.max(1));
         if steps == 0 {
@@ -56,19 +55,19 @@ fn matches_as(pattern: &[u8], text: &[u8], letters: Letters) -> bool {
     pattern.get(pattern_at..).is_some_and(|rest| rest.iter().all(|&byte| byte == b'*'))
 }
 
-/// Returns how much of the pattern stands for one byte, and whether it fits.
-fn match_one(pattern: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
+/// Returns the size of the next pattern item, and whether it matches `byte`.
+fn match_one(pattern: &[u8], byte: u8, case: Case) -> (usize, bool) {
     match pattern {
         [] => (0, false),
         [b'?', ..] => (1, true),
-        [b'[', set @ ..] => match_set(set, byte, letters),
-        [b'\\', escaped, ..] => (2, letters.are_same(*escaped, byte)),
-        [plain, ..] => (1, letters.are_same(*plain, byte)),
+        [b'[', set @ ..] => match_set(set, byte, case),
+        [b'\\', escaped, ..] => (2, case.are_same(*escaped, byte)),
+        [plain, ..] => (1, case.are_same(*plain, byte)),
     }
 }
 
-/// Reads a set after its bracket; an open one ends with the pattern, as in Redis.
-fn match_set(set: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
+/// Matches a set, given the text after its `[`. An unclosed set ends with the pattern, as in Redis.
+fn match_set(set: &[u8], byte: u8, case: Case) -> (usize, bool) {
     let is_inverted = set.first() == Some(&b'^');
     let mut at = usize::from(is_inverted);
     let mut is_found = false;
@@ -83,21 +82,21 @@ fn match_set(set: &[u8], byte: u8, letters: Letters) -> (usize, bool) {
             [first, b'-', last, ..] => (*first.min(last), *first.max(last), 3),
             [one, ..] => (*one, *one, 1),
         };
-        is_found |= (letters.fold(first)..=letters.fold(last)).contains(&letters.fold(byte));
+        is_found |= (case.fold(first)..=case.fold(last)).contains(&case.fold(byte));
         at += size;
     }
     (1 + at, is_found != is_inverted)
 }
 
-impl Letters {
+impl Case {
     const fn are_same(self, one: u8, other: u8) -> bool {
         self.fold(one) == self.fold(other)
     }
 
     const fn fold(self, byte: u8) -> u8 {
         match self {
-            Self::Folded => byte.to_ascii_lowercase(),
-            Self::Exact => byte,
+            Self::Insensitive => byte.to_ascii_lowercase(),
+            Self::Sensitive => byte,
         }
     }
 }

@@ -1,25 +1,23 @@
-//! Where the keys of a command are, as rows of the table say it.
+//! Key specifications: which arguments of a command are keys.
 //!
-//! A command has up to three specifications: keys it reads and a key it writes differ in what is
-//! done with them.
+//! A command has up to three, because source and destination keys have different access flags.
 
-use crate::command::integer;
+use crate::args::is_keyword;
+use crate::reply::integer;
 
-/// Some of the keys of a command, counted from its name at 0.
+/// One key specification. The command name has index 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Keys {
-    /// The first key; for counted keys their count, for a word where it may stand first.
+    /// The index of the first key, of `numkeys`, or where the keyword search starts.
     pub(crate) first: usize,
-    /// How the keys go on.
     pub(crate) span: Span,
-    /// What is done with them, in the words of Redis's key specifications.
+    /// Redis's key specification flags.
     pub(crate) access: &'static [&'static str],
 }
 
-/// How far keys reach.
+/// Which arguments from `first` on are keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Span {
-    /// One key.
     One,
     /// Every argument, or every second one, from the first key on.
     Rest {
@@ -28,21 +26,21 @@ pub(crate) enum Span {
     },
     /// Every argument from the first key on but the last one.
     AllButLast,
-    /// As many as the argument at the place says, right behind it.
+    /// A `numkeys` argument, followed by that many keys.
     Counted {
         /// From one key to the next.
         step: usize,
     },
-    /// One key, behind a word.
-    Behind(&'static str),
-    /// The first half of what follows the options of a read of streams.
+    /// One key after a keyword.
+    AfterKeyword(&'static str),
+    /// The first half of the arguments after `STREAMS`.
     Streams,
 }
 
 /// The specifications of one command.
 pub(crate) type Specs = [Option<Keys>; 3];
 
-/// First, last and step as `COMMAND` tells them to clients that know no specifications.
+/// The first key, last key and step that `COMMAND` reports for clients before Redis 7.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Legacy {
     pub(crate) first: i64,
@@ -51,17 +49,16 @@ pub(crate) struct Legacy {
 }
 
 impl Keys {
-    /// One key.
     pub(crate) const fn one(first: usize, access: &'static [&'static str]) -> Self {
         Self { first, span: Span::One, access }
     }
 
-    /// All arguments from one on.
+    /// All arguments from `first` on.
     pub(crate) const fn rest(first: usize, access: &'static [&'static str]) -> Self {
         Self { first, span: Span::Rest { step: 1 }, access }
     }
 
-    /// As many as the argument at the place says.
+    /// Keys preceded by a `numkeys` argument at `first`.
     pub(crate) const fn counted(first: usize, access: &'static [&'static str]) -> Self {
         Self { first, span: Span::Counted { step: 1 }, access }
     }
@@ -69,12 +66,12 @@ impl Keys {
     /// Returns the distance from one key to the next.
     pub(crate) const fn step(&self) -> usize {
         match self.span {
-            Span::One | Span::AllButLast | Span::Behind(_) | Span::Streams => 1,
+            Span::One | Span::AllButLast | Span::AfterKeyword(_) | Span::Streams => 1,
             Span::Rest { step } | Span::Counted { step } => step,
         }
     }
 
-    /// Says whether the keys have their places whatever the arguments are.
+    /// Whether the key positions are independent of the argument values.
     pub(crate) const fn is_fixed(&self) -> bool {
         matches!(self.span, Span::One | Span::Rest { .. } | Span::AllButLast)
     }
@@ -91,14 +88,14 @@ impl Keys {
             }
             Span::Streams => {
                 let mut at = 1;
-                while let Some(option) = args.get(at).filter(|word| !is_word(word, "streams")) {
-                    at += 2 + usize::from(is_word(option, "group"))
-                        - usize::from(is_word(option, "noack"));
+                while let Some(option) = args.get(at).filter(|word| !is_keyword(word, "streams")) {
+                    at += 2 + usize::from(is_keyword(option, "group"))
+                        - usize::from(is_keyword(option, "noack"));
                 }
                 (at + 1, args.len().saturating_sub(at + 1) / 2)
             }
-            Span::Behind(word) => {
-                let at = args.iter().skip(self.first).rposition(|arg| is_word(arg, word));
+            Span::AfterKeyword(word) => {
+                let at = args.iter().skip(self.first).rposition(|arg| is_keyword(arg, word));
                 (at.map_or(args.len(), |at| self.first + at + 1), 1)
             }
         };
@@ -106,7 +103,6 @@ impl Keys {
     }
 }
 
-/// Returns what clients are told that know no specifications.
 pub(crate) fn legacy(specs: &Specs) -> Legacy {
     let fixed = || specs.iter().flatten().filter(|keys| keys.is_fixed());
     let Some(first) = fixed().map(|keys| keys.first).min() else {
@@ -127,10 +123,6 @@ pub(crate) fn legacy(specs: &Specs) -> Legacy {
         },
         step: integer(step),
     }
-}
-
-fn is_word(text: &[u8], word: &str) -> bool {
-    text.eq_ignore_ascii_case(word.as_bytes())
 }
 
 #[cfg(test)]
@@ -155,7 +147,7 @@ mod tests {
         }
         let streams = Keys { first: 4, span: Span::Streams, access: &[] };
         assert_eq!(keys(streams, "xreadgroup noack group streams c streams a b > >"), "a b");
-        let store = Keys { first: 3, span: Span::Behind("store"), access: &[] };
+        let store = Keys { first: 3, span: Span::AfterKeyword("store"), access: &[] };
         assert_eq!(keys(store, "georadius k store 1 2 m STORE d"), "d");
         assert_eq!(keys(store, "georadius k store 1 2 m"), "");
     }

@@ -1,8 +1,7 @@
-//! Doubles as text, in the two spellings that Redis 7.2 uses.
+//! Doubles as text, formatted as in Redis 7.2.
 //!
-//! Scores and typed doubles take the fewest digits that read back as the same number, with an
-//! exponent for very large and very small ones ([`DoubleText`]). Increments by a float never show
-//! an exponent ([`append_plain_double`]).
+//! The text has the fewest digits that parse back to the same number, with an exponent for very
+//! large and very small ones.
 
 use std::fmt::{self, Write as _};
 
@@ -10,8 +9,6 @@ use std::fmt::{self, Write as _};
 const WHOLE_MAX: f64 = 4_611_686_018_427_387_904.0;
 /// The most significant digits that a double needs.
 const DIGITS_COUNT_MAX: usize = 17;
-/// Decimals that a plain double shows at most.
-const PLAIN_DECIMALS_COUNT_MAX: usize = 17;
 
 /// A double as text, on the stack.
 ///
@@ -55,39 +52,6 @@ impl DoubleText {
     pub fn as_str(&self) -> &str {
         str::from_utf8(self.as_bytes()).expect("only ASCII is ever pushed")
     }
-}
-
-/// Appends a double without an exponent and with at most 17 decimals, as `INCRBYFLOAT` answers.
-///
-/// Redis computes these in 80 bits where the machine has them, and prints more digits of very
-/// large numbers than a double holds; we print the shortest digits that read back, then zeros.
-pub fn append_plain_double(out: &mut Vec<u8>, value: f64) {
-    if let Some(word) = special(value) {
-        return out.extend_from_slice(word.as_bytes());
-    }
-    let start = out.len();
-    put(out, format_args!("{value}"));
-    let decimals = match out[start..].iter().position(|&byte| byte == b'.') {
-        Some(point) => out.len() - start - point - 1,
-        None => 0,
-    };
-    if decimals > PLAIN_DECIMALS_COUNT_MAX {
-        out.truncate(start);
-        put(out, format_args!("{value:.PLAIN_DECIMALS_COUNT_MAX$}"));
-        let zeros = out[start..].iter().rev().take_while(|&&byte| byte == b'0').count();
-        out.truncate(out.len() - zeros);
-        if out.ends_with(b".") {
-            out.pop();
-        }
-    }
-    if &out[start..] == b"-0" {
-        out.remove(start);
-    }
-}
-
-fn put(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
-    use std::io::Write as _;
-    out.write_fmt(text).expect("writing to memory cannot fail");
 }
 
 fn special(value: f64) -> Option<&'static str> {
@@ -171,7 +135,7 @@ fn lay_out_exponent(digits: &[u8], exponent: i32, text: &mut Text<32>) {
     text.push(itoa::Buffer::new().format(exponent.unsigned_abs()).as_bytes());
 }
 
-/// A short text on the stack; too long a text is our mistake and panics.
+/// A short string on the stack. Panics on overflow.
 #[derive(Clone, Copy, Debug)]
 struct Text<const SIZE_MAX: usize> {
     bytes: [u8; SIZE_MAX],

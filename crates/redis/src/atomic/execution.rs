@@ -7,33 +7,31 @@ use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Check, Consistency, Operation
 use resp::Writer;
 
 use super::command::RunningCommand;
-use super::format::Parcel;
-use super::running::RunningScript;
-use crate::assembly::write_failure;
+use super::format::ForwardedCommand;
+use super::running_script::RunningScript;
 use crate::command::Flag;
-use crate::families::transactions::bound_reply;
-use crate::hub::Classes;
-use crate::hub::{BusyScript, ClientHub};
+use crate::hub::{BusyScript, Classes, ClientHub};
 use crate::keyspec::Keys;
+use crate::reply::{bound_reply, write_failure};
 use crate::session::{ClientId, Session};
 use crate::users::Guard;
 use crate::{ClusterView, Now, Origin, begin, table};
 
 const NOT_FINISHED: &str = "ERR not finished: the time limit was reached; what was written stays";
 
-/// What a command needs of the node that carries it out.
+/// The services of the executing node.
 pub trait World {
-    /// Makes a call at once.
+    /// Executes a call synchronously.
     fn call(&mut self, call: Call) -> Outcome;
 
-    /// Whether others should have a turn before it goes on: true once for each slice of time.
+    /// Whether execution should yield. True once per time slice.
     fn is_late(&mut self) -> bool;
 
     /// Writes a line into the node's log: 0 for debugging to 3 for warnings.
     fn log(&mut self, level: u8, text: &[u8]);
 }
 
-/// A command, a transaction or a script on its way to its reply.
+/// A forwarded command, transaction or script in progress.
 #[derive(Debug)]
 pub struct Execution {
     session: Session,
@@ -41,51 +39,51 @@ pub struct Execution {
     event_classes: Classes,
     libraries: Vec<Vec<u8>>,
     checks: Vec<Check>,
-    ahead: VecDeque<Vec<Vec<u8>>>,
+    queued: VecDeque<Vec<Vec<u8>>>,
     script: Option<RunningScript>,
     paused: Option<Box<RunningCommand>>,
     /// Where the reply to the current command begins.
     reply_start: usize,
     is_timed_out: bool,
-    /// The words of the last one that was begun.
+    /// The arguments of the latest script command.
     command: Vec<Vec<u8>>,
     reply: Vec<u8>,
 }
 
 impl Execution {
-    /// Reads what another surface has sent; nothing when another release did.
+    /// Decodes a forwarded command; `None` if it is malformed or from an incompatible release.
     #[must_use]
     pub fn read(
         bytes: &[u8],
         (hub, guard): (&Rc<ClientHub>, &Rc<Guard>),
         now: Now,
     ) -> Option<Self> {
-        let parcel = Parcel::decode(bytes).ok()?;
+        let forwarded = ForwardedCommand::decode(bytes).ok()?;
         let shared = (Rc::clone(hub), Rc::clone(guard));
-        let nobody = (ClientId(0), String::new(), String::new());
-        let mut session = Session::within(shared, nobody, now.instant);
-        session.choose_anew(hub.next_choice());
+        let anonymous = (ClientId(0), String::new(), String::new());
+        let mut session = Session::with_hub(shared, anonymous, now.instant);
+        session.reseed(hub.next_seed());
         session.is_atomic = true;
-        session.read_keys = parcel.tracks_reads.then(BTreeSet::new);
-        session.only_shard = parcel.only_shard;
-        session.set_user(parcel.user);
-        session.database = parcel.database;
-        session.protocol = parcel.protocol;
-        let [read, write] = parcel.levels;
+        session.read_keys = forwarded.tracks_reads.then(BTreeSet::new);
+        session.only_shard = forwarded.only_shard;
+        session.set_user(forwarded.user);
+        session.database = forwarded.database;
+        session.protocol = forwarded.protocol;
+        let [read, write] = forwarded.levels;
         session.consistency = Some(Consistency { read, write, ..Consistency::default() });
 
         let mut reply = Vec::new();
-        if parcel.is_transaction {
-            Writer::new(&mut reply, session.protocol).array(parcel.commands.len());
+        if forwarded.is_transaction {
+            Writer::new(&mut reply, session.protocol).array(forwarded.commands.len());
         }
-        let ahead = parcel.commands.into();
+        let queued = forwarded.commands.into();
         Some(Self {
             session,
-            origin: parcel.origin,
-            event_classes: parcel.event_classes.map_or(hub.classes.get(), Classes),
-            libraries: parcel.libraries,
-            checks: parcel.checks,
-            ahead,
+            origin: forwarded.origin,
+            event_classes: forwarded.event_classes.map_or(hub.classes.get(), Classes),
+            libraries: forwarded.libraries,
+            checks: forwarded.checks,
+            queued,
             script: None,
             paused: None,
             reply_start: 0,
@@ -95,13 +93,13 @@ impl Execution {
         })
     }
 
-    /// Returns which keyspace events its client's node wants published.
+    /// Returns the keyspace event classes enabled on the client's node.
     #[must_use]
     pub const fn event_classes(&self) -> Classes {
         self.event_classes
     }
 
-    /// Goes on; returns the reply at the end, and nothing when others should have a turn.
+    /// Resumes execution. Returns the reply when done, or `None` when it yields.
     pub fn go_on(
         &mut self,
         now: Now,
@@ -121,13 +119,13 @@ impl Execution {
             } else if let Some(command) = self.paused.take() {
                 let mut writer = Writer::new(&mut self.reply, self.session.protocol);
                 self.paused = command.resume(world, &mut writer);
-            } else if let Some(words) = self.ahead.pop_front() {
+            } else if let Some(words) = self.queued.pop_front() {
                 self.start_command(words, (now, view), world);
             } else {
                 return Some(std::mem::take(&mut self.reply));
             }
             bound_reply(&mut self.reply, self.reply_start, self.reply_start);
-            if self.paused.is_some() || !self.ahead.is_empty() && world.is_late() {
+            if self.paused.is_some() || !self.queued.is_empty() && world.is_late() {
                 return None;
             }
         }
@@ -152,13 +150,13 @@ impl Execution {
         }
         let step = begin(&mut self.session, &args, now, view, &mut writer);
         self.paused = RunningCommand::start(step, world, &mut writer);
-        if let Some(begun) = self.session.begun.take() {
-            self.script = begun.start(&mut self.session, &args, world, &mut writer);
+        if let Some(script_command) = self.session.script_command.take() {
+            self.script = script_command.start(&mut self.session, &args, world, &mut writer);
             self.command = words;
         }
     }
 
-    /// Looks whether watched keys are as they were; returns the reply when they are not.
+    /// Checks the watched keys; returns the reply if one has changed or the check failed.
     fn check(&mut self, world: &mut dyn World) -> Option<Vec<u8>> {
         for check in std::mem::take(&mut self.checks) {
             let key = check.key.clone();
@@ -189,7 +187,7 @@ impl Execution {
         }
     }
 
-    /// Its client, if that caches, and the keys that were read for it since this was asked last.
+    /// Takes the keys read since the last call, with their client; `None` if tracking is off.
     pub fn take_reads(&mut self) -> Option<(Origin, BTreeSet<Vec<u8>>)> {
         Some((
             self.origin?,
@@ -197,7 +195,7 @@ impl Execution {
         ))
     }
 
-    /// Says whether its client caches.
+    /// Returns whether the client has tracking enabled.
     #[must_use]
     pub const fn is_caching(&self) -> bool {
         self.origin.is_some()
@@ -219,7 +217,7 @@ impl Execution {
         BusyScript { name, command: self.command.join(&b' '), is_function }
     }
 
-    /// Has the script end with an error, once this goes on.
+    /// Makes the script fail with `why` when it is next resumed.
     pub fn kill(&mut self, why: &'static str) {
         if let Some(script) = &mut self.script {
             script.kill(why);

@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! 1 B: + 1 in RESP3, + 2 a transaction, + 4 its reads are tracked | read level 1 B
-//! | write level 1 B | database | the only shard, if any | its client, if that caches | user
-//! | classes of keyspace events, if its node has a say
-//! | libraries | checks, each: keyspace, key, version | commands, each a list of words
+//! | write level 1 B | database | the only shard, if any | its client, if tracking | user
+//! | classes of keyspace events, if given
+//! | libraries | checks, each: keyspace, key, version | commands, each a list of arguments
 //! ```
 //!
 //! Everything after the levels is laid out by [`Coded`].
@@ -14,26 +14,26 @@ use codec::{Coded, DecodeError, Reader, put_slice};
 use resp::Protocol;
 
 use crate::Origin;
-use crate::families::tracking::Caching;
+use crate::request::Request;
 use crate::session::Database;
-use crate::turn::Turn;
+use crate::session::tracking::Caching;
 
-/// Several commands with their words.
+/// The argument lists of several commands.
 pub(super) type Commands = Vec<Vec<Vec<u8>>>;
 
-/// A command, or those of a transaction, with what its session has settled.
+/// A forwarded command or transaction, with its session's settings.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Parcel {
+pub(super) struct ForwardedCommand {
     pub(super) user: String,
     pub(super) database: Database,
     pub(super) protocol: Protocol,
     pub(super) levels: [Level; 2],
     pub(super) only_shard: Option<u16>,
     pub(super) is_transaction: bool,
-    /// Its client, if that caches.
+    /// The client, if it has tracking enabled.
     pub(super) origin: Option<Origin>,
     pub(super) tracks_reads: bool,
-    /// The `notify-keyspace-events` of the client's node; nothing for those of the receiver.
+    /// The `notify-keyspace-events` of the client's node; `None` uses the receiver's.
     pub(super) event_classes: Option<u16>,
     /// Libraries of functions that it needs, where the receiver cannot look them up.
     pub(super) libraries: Vec<Vec<u8>>,
@@ -41,23 +41,23 @@ pub(super) struct Parcel {
     pub(super) commands: Commands,
 }
 
-impl Parcel {
-    /// The command of a turn.
-    pub(super) fn of(turn: &Turn<'_, '_>) -> Self {
-        let Consistency { read, write, .. } = turn.session.consistency();
+impl ForwardedCommand {
+    /// Captures the current command and its session's settings.
+    pub(super) fn of(request: &Request<'_, '_>) -> Self {
+        let Consistency { read, write, .. } = request.session.consistency();
         Self {
-            user: turn.session.user().unwrap_or_default().to_owned(),
-            database: turn.session.database,
-            protocol: turn.session.protocol,
+            user: request.session.user().unwrap_or_default().to_owned(),
+            database: request.session.database,
+            protocol: request.session.protocol,
             levels: [read, write],
             only_shard: None,
             is_transaction: false,
-            origin: turn.session.is_caching().then_some((turn.view.me, turn.session.id)),
-            tracks_reads: turn.session.caching.is_some_and(Caching::tracks_reads),
-            event_classes: Some(turn.session.hub.classes.get().0),
+            origin: request.session.is_caching().then_some((request.view.me, request.session.id)),
+            tracks_reads: request.session.caching.is_some_and(Caching::tracks_reads),
+            event_classes: Some(request.session.hub.classes.get().0),
             libraries: Vec::new(),
             checks: Vec::new(),
-            commands: vec![turn.args.iter().map(|arg| arg.to_vec()).collect()],
+            commands: vec![request.args.iter().map(|arg| arg.to_vec()).collect()],
         }
     }
 
@@ -82,7 +82,6 @@ impl Parcel {
         out
     }
 
-    /// Reads what another surface wrote.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let flags = reader.byte()?;
@@ -91,7 +90,7 @@ impl Parcel {
             found.ok_or(DecodeError::Unknown("level"))
         };
         let levels = [level()?, level()?];
-        let parcel = Self {
+        let forwarded = Self {
             protocol: if flags & 1 > 0 { Protocol::Resp3 } else { Protocol::Resp2 },
             is_transaction: flags & 2 > 0,
             tracks_reads: flags & 4 > 0,
@@ -105,7 +104,7 @@ impl Parcel {
             checks: Coded::read(&mut reader)?,
             commands: Coded::read(&mut reader)?,
         };
-        reader.finish().map(|()| parcel)
+        reader.finish().map(|()| forwarded)
     }
 }
 
@@ -116,7 +115,7 @@ mod tests {
     #[test]
     fn commands_come_as_they_were_sent() {
         let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        let mut parcel = Parcel {
+        let mut forwarded = ForwardedCommand {
             user: "ann".into(),
             database: Database(3),
             protocol: Protocol::Resp3,
@@ -131,13 +130,13 @@ mod tests {
             commands: vec![words("get k"), words("set k v")],
         };
         for _ in 0..2 {
-            let bytes = parcel.encode();
+            let bytes = forwarded.encode();
             for size in 0..bytes.len() {
-                assert!(Parcel::decode(&bytes[..size]).is_err());
+                assert!(ForwardedCommand::decode(&bytes[..size]).is_err());
             }
-            assert_eq!(Parcel::decode(&bytes), Ok(parcel));
-            parcel = Parcel::decode(&bytes).unwrap();
-            parcel.only_shard = None;
+            assert_eq!(ForwardedCommand::decode(&bytes), Ok(forwarded));
+            forwarded = ForwardedCommand::decode(&bytes).unwrap();
+            forwarded.only_shard = None;
         }
     }
 }

@@ -10,29 +10,27 @@ use lua::{Callee, Flags, Interpreter, Library, Sha};
 use resp::Writer;
 
 use super::execution::World;
-use super::records::{FUNCTIONS, Records, SCRIPTS};
-use super::running::RunningScript;
+use super::running_script::RunningScript;
+use super::script_store::{FUNCTIONS, SCRIPTS, ScriptStore};
 use crate::refusal::Refusal;
 use crate::session::Session;
 
-/// Scripts that were run without being loaded are kept as long as there are fewer than this.
+/// `EVAL` stores its script only while fewer than this many are stored.
 const KEPT_COUNT_MAX: i64 = 10_000;
 
-/// The interpreter of a node, and which libraries it has.
+/// A node's interpreter, with its cache of the cluster's libraries.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
     pub(super) interpreter: Interpreter,
-    /// The version of the cluster's libraries that it has.
+    /// The version of the stored libraries that is loaded.
     version: Option<i64>,
 }
 
 impl Scripts {
-    /// The libraries that this node has now.
     pub(crate) const fn libraries(&self) -> &BTreeMap<String, Library> {
         self.interpreter.libraries()
     }
 
-    /// Forgets every script that was compiled.
     pub(crate) fn forget_scripts(&mut self) {
         self.interpreter.forget_scripts();
     }
@@ -42,12 +40,11 @@ impl Scripts {
         self.interpreter.scripts_count()
     }
 
-    /// Compiles a script.
     pub(crate) fn compile(&mut self, sha: &Sha, body: &[u8]) -> Result<(), Refusal> {
         self.interpreter.compile(sha, body).map_err(|problem| refused(&problem))
     }
 
-    /// Has the libraries that a command brought along.
+    /// Loads the libraries that were sent with a forwarded command.
     pub(super) fn take_libraries(&mut self, libraries: &[Vec<u8>]) {
         for code in libraries {
             let mut held = self.interpreter.libraries().values();
@@ -59,8 +56,8 @@ impl Scripts {
         }
     }
 
-    /// Has the libraries that the cluster has, and no others.
-    pub(super) fn follow(&mut self, texts: Vec<(Vec<u8>, Vec<u8>)>) {
+    /// Loads and unloads libraries to match `texts`.
+    pub(super) fn sync_libraries(&mut self, texts: Vec<(Vec<u8>, Vec<u8>)>) {
         let texts: BTreeMap<String, Vec<u8>> = texts
             .into_iter()
             .map(|(name, text)| (String::from_utf8_lossy(&name).into_owned(), text))
@@ -73,62 +70,61 @@ impl Scripts {
         old.iter().for_each(|name| _ = self.interpreter.unload(name));
         for (name, text) in &texts {
             if !self.interpreter.libraries().contains_key(name) {
-                // Two datacenters may have loaded libraries with the same function: one has it.
+                // Two datacenters may have loaded the same function name: the first one wins.
                 let _ = self.interpreter.load(text, true, || false);
             }
         }
     }
 
-    /// The interpreter with the libraries that the cluster has now.
+    /// Returns the interpreter, after reloading the libraries if they have changed.
     pub(crate) fn with_libraries(
         &mut self,
-        records: &mut Records<'_>,
+        store: &mut ScriptStore<'_>,
     ) -> Result<&mut Interpreter, Refusal> {
-        let version = records.version()?;
+        let version = store.version()?;
         if self.version != Some(version) {
-            self.follow(records.all()?);
+            self.sync_libraries(store.all()?);
             self.version = Some(version);
         }
         Ok(&mut self.interpreter)
     }
 
-    /// Has the cluster's libraries read again before the next call: what was tried was not kept.
-    pub(crate) fn forget_libraries(&mut self) {
+    /// Forces a reload of the stored libraries before their next use.
+    pub(crate) fn invalidate_libraries(&mut self) {
         self.version = None;
     }
 }
 
-/// What a command does with scripts or libraries at the node that carries it out.
+/// The handler of a `SCRIPT` or `FUNCTION` subcommand, run on the executing node.
 pub(crate) type Manage =
-    fn(&mut Scripts, &mut Records<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), Refusal>;
+    fn(&mut Scripts, &mut ScriptStore<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), Refusal>;
 
 /// How a script or a function is run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Way {
-    /// It may not write.
+pub(crate) struct RunOptions {
     pub(crate) is_readonly: bool,
-    /// By what it is named: its text, the hash of that, or the name of a function.
-    pub(crate) by: Named,
+    /// Whether the first argument is source code, a hash or a function name.
+    pub(crate) by: ScriptRef,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Named {
+pub(crate) enum ScriptRef {
     Text,
     Sha,
     Function,
 }
 
-/// A command about scripts that was let through, at the node that carries it out.
+/// A scripting command that has passed its checks and is ready to run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Begun {
-    /// `EVAL` and its likes.
-    Run(Way),
-    /// `SCRIPT LOAD`, `FUNCTION LIST` and so on, with the map that they are about.
+pub(crate) enum ScriptCommand {
+    /// `EVAL`, `FCALL` and their variants.
+    Run(RunOptions),
+    /// `SCRIPT LOAD`, `FUNCTION LIST` and so on, with the key of their map.
     Manage(&'static [u8], Manage),
 }
 
-impl Begun {
-    /// Does it, or starts a script.
+impl ScriptCommand {
+    /// Runs the subcommand, or starts the script.
     pub(super) fn start(
         self,
         session: &mut Session,
@@ -140,11 +136,12 @@ impl Begun {
         let mut scripts = hub.scripts.borrow_mut();
         let started = match self {
             Self::Manage(key, manage) => {
-                manage(&mut scripts, &mut Records::new(key, world), words, writer).map(|()| None)
+                manage(&mut scripts, &mut ScriptStore::new(key, world), words, writer)
+                    .map(|()| None)
             }
-            Self::Run(way) => {
-                let found = scripts.find(way.by, words[1], session.only_shard.is_none(), world);
-                found.and_then(|found| RunningScript::new(session, way, found, words).map(Some))
+            Self::Run(options) => {
+                let found = scripts.find(options.by, words[1], session.only_shard.is_none(), world);
+                found.and_then(|found| RunningScript::new(session, options, found, words).map(Some))
             }
         };
         started.unwrap_or_else(|refusal| {
@@ -155,36 +152,36 @@ impl Begun {
 }
 
 impl Scripts {
-    /// Finds what is to run; `is_kept` says whether the cluster's scripts are at hand.
+    /// Resolves a script or function. `has_store` is true if the stored scripts can be read here.
     fn find(
         &mut self,
-        by: Named,
+        by: ScriptRef,
         name: &[u8],
-        is_kept: bool,
+        has_store: bool,
         world: &mut dyn World,
     ) -> Result<(Callee, Option<Flags>), Refusal> {
         let sha = match by {
-            Named::Function => {
-                if is_kept {
-                    self.with_libraries(&mut Records::new(FUNCTIONS, world))?;
+            ScriptRef::Function => {
+                if has_store {
+                    self.with_libraries(&mut ScriptStore::new(FUNCTIONS, world))?;
                 }
                 let found = self.interpreter.function(&String::from_utf8_lossy(name));
                 let found = found.ok_or(Refusal::text("ERR Function not found"))?;
                 return Ok((Callee::Function(found.name.clone()), Some(found.flags)));
             }
-            Named::Sha => Sha::parse(name).ok_or(NO_SCRIPT)?,
-            Named::Text => Sha::of(name),
+            ScriptRef::Sha => Sha::parse(name).ok_or(NO_SCRIPT)?,
+            ScriptRef::Text => Sha::of(name),
         };
-        let mut records = Records::new(SCRIPTS, world);
+        let mut store = ScriptStore::new(SCRIPTS, world);
         let field = sha.as_str().as_bytes().to_vec();
-        let kept = if is_kept { records.get(vec![field.clone()])?.pop().flatten() } else { None };
-        if by == Named::Sha {
+        let kept = if has_store { store.get(vec![field.clone()])?.pop().flatten() } else { None };
+        if by == ScriptRef::Sha {
             self.compile(&sha, &kept.ok_or(NO_SCRIPT)?)?;
         } else {
             self.compile(&sha, name)?;
-            if is_kept && kept.is_none() && records.count()? < KEPT_COUNT_MAX {
-                // The script runs all the same, and is sent again when it is missed.
-                let _ = records.set(&field, name);
+            if has_store && kept.is_none() && store.count()? < KEPT_COUNT_MAX {
+                // On failure the script still runs; clients resend it after `NOSCRIPT`.
+                let _ = store.set(&field, name);
             }
         }
         let flags = self.interpreter.script(&sha).flatten();
@@ -195,6 +192,6 @@ impl Scripts {
 pub(super) const NO_SCRIPT: Refusal =
     Refusal::text("NOSCRIPT No matching script. Please use EVAL.");
 
-pub(crate) fn refused(problem: &lua::Problem) -> Refusal {
+pub(crate) fn refused(problem: &lua::ErrorText) -> Refusal {
     Refusal::owned(format!("ERR {problem}"))
 }

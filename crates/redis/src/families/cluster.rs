@@ -1,8 +1,8 @@
-//! `CLUSTER` and its companions: where the slots are, for clients that go to owners directly.
+//! `CLUSTER`, `READONLY`, `READWRITE`, `ASKING`: the slot map for cluster-aware clients.
 //!
-//! Every owner takes reads and writes, which the protocol has no word for: the first owner is
-//! called the master and the others its replicas, and a node is the master of what it comes first
-//! in. No client is ever redirected, so a stale map costs a hop and nothing else.
+//! Every owner accepts reads and writes, which Redis Cluster cannot express. The first owner of a
+//! range is reported as its master and the others as replicas. Clients are never redirected, so a
+//! stale map only costs a hop.
 
 use std::fmt::Write as _;
 
@@ -10,13 +10,13 @@ use causality::NodeId;
 use resp::Writer;
 
 use crate::Step;
+use crate::cluster_view::{ClusterNode, ClusterView, Liveness, NodeName, SlotRange};
 use crate::command::{ANYTIME_FAST, Category, Command, Flag, Group};
-use crate::families::documents::help_row;
+use crate::families::command_info::help_row;
 use crate::families::keyspace::{COUNT_KEYS_IN_SLOT, GET_KEYS_IN_SLOT};
 use crate::refusal::Refusal;
+use crate::request::Request;
 use crate::slot::{SLOT_COUNT, Slot};
-use crate::turn::Turn;
-use crate::view::{ClusterNode, ClusterView, Liveness, NodeName, SlotRange};
 
 const STALE: &[Flag] = &[Flag::Stale];
 
@@ -77,35 +77,35 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(accept),
 ];
 
-/// The node that is asked answers reads, if it is an owner, and not the primary.
-fn read_near(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.reads_near = true;
-    turn.ok()
+/// `READONLY`: reads go to the nearest owner instead of the primary.
+fn read_near(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.reads_near = true;
+    request.ok()
 }
 
-fn read_at_primary(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.reads_near = false;
-    turn.ok()
+fn read_at_primary(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.reads_near = false;
+    request.ok()
 }
 
-/// Every node takes every command at any time, so this changes nothing.
-fn accept(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.ok()
+/// `ASKING` has no effect: every node accepts every key.
+fn accept(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.ok()
 }
 
-fn key_slot(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let slot = Slot::of(turn.only()?);
-    turn.writer.integer(i64::from(slot.0));
+fn key_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let slot = Slot::of(request.only_arg()?);
+    request.writer.integer(i64::from(slot.0));
     Ok(Step::Reply)
 }
 
-fn my_id(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.writer.bulk(NodeName(turn.view.me).to_string().as_bytes());
+fn my_id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.writer.bulk(NodeName(request.view.me).to_string().as_bytes());
     Ok(Step::Reply)
 }
 
-fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let view = turn.view;
+fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let view = request.view;
     let assigned: u32 = view.ranges.iter().map(SlotRange::count).sum();
     let is_reachable = |range: &&SlotRange| {
         let mut owners = owners(view, range);
@@ -122,7 +122,7 @@ fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         ("cluster_slots_fail", assigned.saturating_sub(reachable).to_string()),
         ("cluster_known_nodes", view.nodes.len().to_string()),
         ("cluster_size", masters.to_string()),
-        // Epochs order elections of masters; there are none.
+        // Redis Cluster's epochs have no equivalent here.
         ("cluster_current_epoch", "0".to_owned()),
         ("cluster_my_epoch", "0".to_owned()),
     ];
@@ -130,16 +130,16 @@ fn info(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     for (name, value) in lines {
         write!(text, "{name}:{value}\r\n").expect("writing to memory cannot fail");
     }
-    turn.writer.verbatim(*b"txt", text.as_bytes());
+    request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
-fn nodes(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn nodes(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let mut text = String::new();
-    for node in &turn.view.nodes {
-        write_node_line(turn.view, node, &mut text).expect("writing to memory cannot fail");
+    for node in &request.view.nodes {
+        write_node_line(request.view, node, &mut text).expect("writing to memory cannot fail");
     }
-    turn.writer.verbatim(*b"txt", text.as_bytes());
+    request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
@@ -175,11 +175,11 @@ fn write_node_line(
     Ok(())
 }
 
-fn slots(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let writer = &mut *turn.writer;
-    writer.array(turn.view.ranges.len());
-    for range in &turn.view.ranges {
-        let owners: Vec<_> = owners(turn.view, range).collect();
+fn slots(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let writer = &mut *request.writer;
+    writer.array(request.view.ranges.len());
+    for range in &request.view.ranges {
+        let owners: Vec<_> = owners(request.view, range).collect();
         writer.array(2 + owners.len());
         writer.integer(i64::from(range.first));
         writer.integer(i64::from(range.last));
@@ -195,29 +195,30 @@ fn slots(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// Ranges with the same owners in the same order make one entry, as Redis groups by master.
-fn shards(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn shards(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let mut groups: Vec<(&[NodeId], Vec<&SlotRange>)> = Vec::new();
-    for range in &turn.view.ranges {
+    for range in &request.view.ranges {
         match groups.iter_mut().find(|(owners, _)| *owners == range.owners) {
             Some((_, ranges)) => ranges.push(range),
             None => groups.push((&range.owners, vec![range])),
         }
     }
-    turn.writer.array(groups.len());
+    request.writer.array(groups.len());
     for (_, ranges) in groups {
-        turn.writer.map(2);
-        turn.writer.bulk(b"slots");
-        turn.writer.array(2 * ranges.len());
+        request.writer.map(2);
+        request.writer.bulk(b"slots");
+        request.writer.array(2 * ranges.len());
         for range in &ranges {
-            turn.writer.integer(i64::from(range.first));
-            turn.writer.integer(i64::from(range.last));
+            request.writer.integer(i64::from(range.first));
+            request.writer.integer(i64::from(range.last));
         }
-        turn.writer.bulk(b"nodes");
-        let owners: Vec<_> = ranges.iter().take(1).flat_map(|one| owners(turn.view, one)).collect();
-        turn.writer.array(owners.len());
+        request.writer.bulk(b"nodes");
+        let owners: Vec<_> =
+            ranges.iter().take(1).flat_map(|one| owners(request.view, one)).collect();
+        request.writer.array(owners.len());
         for (index, node) in owners.into_iter().enumerate() {
             let role = if index == 0 { "master" } else { "replica" };
-            write_shard_node(node, role, turn.writer);
+            write_shard_node(node, role, request.writer);
         }
     }
     Ok(Step::Reply)
@@ -245,8 +246,7 @@ fn write_shard_node(node: &ClusterNode, role: &str, writer: &mut Writer<'_>) {
     writer.bulk(health.as_bytes());
 }
 
-/// The owners of a range: those that can be reached come first, so that clients which go to the
-/// first one go on while it is gone.
+/// The owners of a range, reachable ones first, so that clients fail over when the first is down.
 fn owners<'a>(
     view: &'a ClusterView,
     range: &'a SlotRange,

@@ -1,24 +1,25 @@
-//! Keys copied and renamed as a whole.
+//! `COPY`, `RENAME`, `RENAMENX`, `MOVE`.
 //!
-//! A key is read at one moment and written at another. Keys of one shard are renamed in one batch;
-//! of two shards, the source is removed only if it is still what was written, and otherwise the
-//! rename is retried.
+//! The source is read in one round and the target written in the next. Within a shard, that batch
+//! also deletes the source. Across shards, the source is deleted afterwards if it is unchanged;
+//! otherwise the rename is retried.
 
 use api::{Batch, KEYSPACE_COUNT, Operation, Outcome};
 
 use super::keys::row;
 use crate::Step;
-use crate::assembly::write_failure;
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, GROW, WRITE, WRITE_FAST};
-use crate::content::{Held, Spot};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
+use crate::reply::write_failure;
+use crate::request::Request;
 use crate::session::Database;
 use crate::slot::shard_of;
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::whole_value::{KeyRef, StoredValue};
 
-/// How often a renaming begins anew because others write to the key.
+/// The limit on attempts when concurrent writes change the source.
 const TRIES_MAX: u32 = 8;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -43,92 +44,92 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(move_key),
 ];
 
-/// How the reply tells what was done.
+/// The reply of the command.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Told {
-    /// `OK`, or that there is no such key.
+enum ReplyKind {
+    /// `OK`, or an error if the source is missing.
     Ok,
     /// 1 or 0.
     Count,
-    /// 1 or 0, or that there is no such key.
+    /// 1 or 0, or an error if the source is missing.
     CountOfKey,
 }
 
-/// What becomes of the source.
+/// Whether the source is deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
-    Stays,
-    Goes,
+    Kept,
+    Deleted,
 }
 
-/// What becomes of a target that is there.
+/// Whether an existing target is overwritten.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Target {
     Replaced,
     Kept,
 }
 
-/// A key on its way to another place.
-struct Way {
-    from: Spot,
-    to: Spot,
+/// A copy or rename in progress.
+struct Transfer {
+    from: KeyRef,
+    to: KeyRef,
     source: Source,
     target: Target,
-    told: Told,
+    reply_kind: ReplyKind,
     shard_count: u16,
     tries: u32,
 }
 
-fn copy(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, from, to, words @ ..] = turn.args else {
+fn copy(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, from, to, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let mut words = words;
-    let (mut database, mut target) = (turn.session.database, Target::Kept);
-    while let [word, rest @ ..] = words {
-        words = match rest {
-            [number, rest @ ..] if is_word(word, "db") => {
+    let mut args = args;
+    let (mut database, mut target) = (request.session.database, Target::Kept);
+    while let [word, rest @ ..] = args {
+        args = match rest {
+            [number, rest @ ..] if is_keyword(word, "db") => {
                 database = parse_database(number)?;
                 rest
             }
-            rest if is_word(word, "replace") => {
+            rest if is_keyword(word, "replace") => {
                 target = Target::Replaced;
                 rest
             }
             _ => return Err(Refusal::Syntax),
         };
     }
-    if from == to && database == turn.session.database {
+    if from == to && database == request.session.database {
         return Err(Refusal::text("ERR source and destination objects are the same"));
     }
-    start(turn, from, (database, to), (Source::Stays, target, Told::Count))
+    start(request, from, (database, to), (Source::Kept, target, ReplyKind::Count))
 }
 
-fn rename(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, from, to] = turn.args else {
+fn rename(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, from, to] = request.args else {
         return Err(Refusal::Arity);
     };
-    let to = (turn.session.database, *to);
-    start(turn, from, to, (Source::Goes, Target::Replaced, Told::Ok))
+    let to = (request.session.database, *to);
+    start(request, from, to, (Source::Deleted, Target::Replaced, ReplyKind::Ok))
 }
 
-fn renamenx(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, from, to] = turn.args else {
+fn renamenx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, from, to] = request.args else {
         return Err(Refusal::Arity);
     };
-    let to = (turn.session.database, *to);
-    start(turn, from, to, (Source::Goes, Target::Kept, Told::CountOfKey))
+    let to = (request.session.database, *to);
+    start(request, from, to, (Source::Deleted, Target::Kept, ReplyKind::CountOfKey))
 }
 
-fn move_key(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, number] = turn.args else {
+fn move_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, key, number] = request.args else {
         return Err(Refusal::Arity);
     };
     let database = parse_database(number)?;
-    if database == turn.session.database {
+    if database == request.session.database {
         return Err(Refusal::text("ERR source and destination objects are the same"));
     }
-    start(turn, key, (database, key), (Source::Goes, Target::Kept, Told::Count))
+    start(request, key, (database, key), (Source::Deleted, Target::Kept, ReplyKind::Count))
 }
 
 fn parse_database(number: &[u8]) -> Result<Database, Refusal> {
@@ -138,37 +139,39 @@ fn parse_database(number: &[u8]) -> Result<Database, Refusal> {
 }
 
 fn start(
-    turn: &Turn<'_, '_>,
+    request: &Request<'_, '_>,
     from: &[u8],
     (database, to): (Database, &[u8]),
-    (source, target, told): (Source, Target, Told),
+    (source, target, reply_kind): (Source, Target, ReplyKind),
 ) -> Result<Step, Refusal> {
-    let from = Spot { keyspace: turn.session.database.keyspace(), key: from.to_vec() };
-    let to = Spot { keyspace: database.keyspace(), key: to.to_vec() };
-    let shard_count = turn.view.shard_count;
-    turn.go_on(Way { from, to, source, target, told, shard_count, tries: 0 }.look()?)
+    let from = KeyRef { keyspace: request.session.database.keyspace(), key: from.to_vec() };
+    let to = KeyRef { keyspace: database.keyspace(), key: to.to_vec() };
+    let shard_count = request.view.shard_count;
+    request.start(
+        Transfer { from, to, source, target, reply_kind, shard_count, tries: 0 }.read_source()?,
+    )
 }
 
-impl Way {
-    /// Looks at the source.
-    fn look(mut self) -> Result<Next, Refusal> {
+impl Transfer {
+    /// Reads the source.
+    fn read_source(mut self) -> Result<Next, Refusal> {
         self.tries += 1;
         if self.tries > TRIES_MAX {
             return Err(Refusal::text("BUSY others keep writing to the key; try again"));
         }
-        let asked = vec![(self.from.key.clone(), self.from.look())];
-        let then = Then::go(move |outcomes, writer| {
-            let [outcome] = outcomes else { return Err(misfit()) };
-            match Held::read(outcome) {
+        let operations = vec![(self.from.key.clone(), self.from.read_all())];
+        let then = Then::next(move |outcomes, writer| {
+            let [outcome] = outcomes else { return Err(unexpected_outcome()) };
+            match StoredValue::read(outcome) {
                 Ok(None) => {
-                    if self.told != Told::Count {
+                    if self.reply_kind != ReplyKind::Count {
                         return Err(Refusal::text("ERR no such key"));
                     }
                     writer.integer(0);
                     Ok(Next::Answered)
                 }
                 Ok(Some(_)) if self.from == self.to => {
-                    self.tell(false, writer);
+                    self.write_reply(false, writer);
                     Ok(Next::Answered)
                 }
                 Ok(Some(held)) => Ok(self.write(held)),
@@ -178,94 +181,95 @@ impl Way {
                 }
             }
         });
-        Ok(Next::Ask(asked, then))
+        Ok(Next::Run(operations, then))
     }
 
     /// Writes the target, and removes the source with it where one batch can do both.
-    fn write(self, held: Held) -> Next {
+    fn write(self, held: StoredValue) -> Next {
         let is_kept = self.target == Target::Kept;
         let mut checks: Vec<_> = is_kept.then(|| self.to.check(0)).into_iter().collect();
         let mut parts = self.to.write(held.content, held.expiry);
-        let goes = self.source == Source::Goes;
-        let is_together = goes && self.shard(&self.from) == self.shard(&self.to);
+        let deletes_source = self.source == Source::Deleted;
+        let is_together = deletes_source && self.shard(&self.from) == self.shard(&self.to);
         if is_together {
             checks.push(self.from.check(held.version));
             parts.push(self.from.part(Operation::Delete));
         }
-        let asked =
+        let operations =
             (self.to.key.clone(), Operation::Batch(Batch { checks, parts, idempotency_key: None }));
-        let then = Then::go(move |outcomes, writer| match outcomes {
-            [Outcome::Nothing] if is_kept && is_together => self.look_at_target(),
+        let then = Then::next(move |outcomes, writer| match outcomes {
+            [Outcome::Nothing] if is_kept && is_together => self.read_target(),
             [Outcome::Nothing] if is_kept => {
-                self.tell(false, writer);
+                self.write_reply(false, writer);
                 Ok(Next::Answered)
             }
-            [Outcome::Nothing] => self.look(),
+            [Outcome::Nothing] => self.read_source(),
             [Outcome::Batch(done)] => {
                 if let Some(error) = first_failure(done) {
                     write_failure(error, writer);
-                } else if goes && !is_together {
+                } else if deletes_source && !is_together {
                     return Ok(self.remove(held.version));
                 } else {
-                    self.tell(true, writer);
+                    self.write_reply(true, writer);
                 }
                 Ok(Next::Answered)
             }
-            _ => Err(misfit()),
+            _ => Err(unexpected_outcome()),
         });
-        Next::Ask(vec![asked], then)
+        Next::Run(vec![operations], then)
     }
 
-    /// Finds out which of two keys was not as expected.
-    fn look_at_target(self) -> Result<Next, Refusal> {
-        let asked = Batch::of(vec![self.to.part(Operation::Exists)]);
-        let asked = vec![(self.to.key.clone(), Operation::Batch(asked))];
-        let then = Then::go(move |outcomes, writer| match outcomes {
-            [Outcome::Batch(found)] if found.as_slice() == [Outcome::Integer(0)] => self.look(),
+    /// Finds out whether the check on the source or on the target failed.
+    fn read_target(self) -> Result<Next, Refusal> {
+        let operations = Batch::of(vec![self.to.part(Operation::Exists)]);
+        let operations = vec![(self.to.key.clone(), Operation::Batch(operations))];
+        let then = Then::next(move |outcomes, writer| match outcomes {
+            [Outcome::Batch(found)] if found.as_slice() == [Outcome::Integer(0)] => {
+                self.read_source()
+            }
             _ => {
-                self.tell(false, writer);
+                self.write_reply(false, writer);
                 Ok(Next::Answered)
             }
         });
-        Ok(Next::Ask(asked, then))
+        Ok(Next::Run(operations, then))
     }
 
-    /// Removes a source that is in another shard, if it is still what was written.
+    /// Deletes the source in a separate batch, if it is unchanged.
     fn remove(self, version: i64) -> Next {
         let (checks, parts) =
             (vec![self.from.check(version)], vec![self.from.part(Operation::Delete)]);
-        let asked = (
+        let operations = (
             self.from.key.clone(),
             Operation::Batch(Batch { checks, parts, idempotency_key: None }),
         );
-        let then = Then::go(move |outcomes, writer| match outcomes {
-            // The target is this command's own by now.
-            [Outcome::Nothing] => Self { target: Target::Replaced, ..self }.look(),
+        let then = Then::next(move |outcomes, writer| match outcomes {
+            // This command wrote the target, so the retry may overwrite it.
+            [Outcome::Nothing] => Self { target: Target::Replaced, ..self }.read_source(),
             [Outcome::Batch(done)] if let Some(error) = first_failure(done) => {
                 write_failure(error, writer);
                 Ok(Next::Answered)
             }
             _ => {
-                self.tell(true, writer);
+                self.write_reply(true, writer);
                 Ok(Next::Answered)
             }
         });
-        Next::Ask(vec![asked], then)
+        Next::Run(vec![operations], then)
     }
 
-    fn shard(&self, spot: &Spot) -> u16 {
-        shard_of(&spot.key, self.shard_count)
+    fn shard(&self, key_ref: &KeyRef) -> u16 {
+        shard_of(&key_ref.key, self.shard_count)
     }
 
-    fn tell(&self, is_done: bool, writer: &mut resp::Writer<'_>) {
-        match self.told {
-            Told::Ok => writer.ok(),
-            Told::Count | Told::CountOfKey => writer.integer(i64::from(is_done)),
+    fn write_reply(&self, is_done: bool, writer: &mut resp::Writer<'_>) {
+        match self.reply_kind {
+            ReplyKind::Ok => writer.ok(),
+            ReplyKind::Count | ReplyKind::CountOfKey => writer.integer(i64::from(is_done)),
         }
     }
 }
 
-/// Finds what kept a part of a batch from being done.
 pub(crate) fn first_failure(outcomes: &[Outcome]) -> Option<&api::CallError> {
     outcomes.iter().find_map(|outcome| match outcome {
         Outcome::Failed(error) => Some(error),

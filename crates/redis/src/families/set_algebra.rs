@@ -1,4 +1,4 @@
-//! Unions, intersections and differences of sets, gathered from wherever their owners are.
+//! Unions, intersections and differences of sets, which may be in different shards.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +6,14 @@ use api::{Operation, Outcome};
 
 use super::sets::row;
 use crate::Step;
-use crate::assembly::Assembly;
-use crate::command::{Command, GROW, READ, integer};
+use crate::args::{counted_keys, is_keyword};
+use crate::command::{Command, GROW, READ};
+use crate::continuation::{Next, Operations, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Asked, Next, Then, misfit};
-use crate::turn::{Turn, counted_keys, is_word};
+use crate::reply::{ReplyShape, integer};
+use crate::request::Request;
 
-/// What is made of several sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Algebra {
     Union,
@@ -21,7 +21,7 @@ enum Algebra {
     Difference,
 }
 
-/// A row of the commands that answer a set.
+/// A row of the commands that return a set.
 const fn answering(command: Command) -> Command {
     command
         .flags(READ)
@@ -74,9 +74,9 @@ impl Algebra {
     fn combine(self, outcomes: &[Outcome]) -> Result<BTreeSet<&[u8]>, Refusal> {
         let mut sets = outcomes.iter().map(|outcome| match outcome {
             Outcome::Values(members) => Ok(members),
-            _ => Err(misfit()),
+            _ => Err(unexpected_outcome()),
         });
-        let first = sets.next().ok_or_else(misfit)??;
+        let first = sets.next().ok_or_else(unexpected_outcome)??;
         let mut result: BTreeSet<&[u8]> = first.iter().map(Vec::as_slice).collect();
         for set in sets {
             let set = set?.iter().map(Vec::as_slice);
@@ -93,33 +93,37 @@ impl Algebra {
     }
 }
 
-fn sinter(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Intersection)
+fn sinter(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Intersection)
 }
 
-fn sunion(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Union)
+fn sunion(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Union)
 }
 
-fn sdiff(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Difference)
+fn sdiff(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Difference)
 }
 
-fn sinterstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Intersection)
+fn sinterstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Intersection)
 }
 
-fn sunionstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Union)
+fn sunionstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Union)
 }
 
-fn sdiffstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Difference)
+fn sdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Difference)
 }
 
 /// Reads the inputs of a set operation, and refuses it if they are too large together.
-pub(crate) fn read_inputs(turn: &Turn<'_, '_>, reads: Asked, then: Then) -> Result<Step, Refusal> {
-    let count_max = turn.view.command_reads_max;
+pub(crate) fn read_inputs(
+    request: &Request<'_, '_>,
+    reads: Operations,
+    then: Then,
+) -> Result<Step, Refusal> {
+    let count_max = request.view.command_reads_max;
     let is_last = then.is_last();
     let checked = move |outcomes: &[Outcome], writer: &mut resp::Writer<'_>| {
         let counts = outcomes.iter().map(|outcome| match outcome {
@@ -130,23 +134,23 @@ pub(crate) fn read_inputs(turn: &Turn<'_, '_>, reads: Asked, then: Then) -> Resu
         if counts.sum::<usize>() > count_max {
             return Err(Refusal::owned(format!("ERR {}", api::CallError::TooManyReads)));
         }
-        then.take(outcomes, writer)
+        then.run(outcomes, writer)
     };
     let then = match is_last {
         true => Then::write(|outcomes, writer| checked(outcomes, writer).map(drop)),
-        false => Then::go(checked),
+        false => Then::next(checked),
     };
-    turn.ask(reads, then)
+    request.run_round(reads, then)
 }
 
-fn gather(keys: &[&[u8]]) -> Asked {
+fn gather(keys: &[&[u8]]) -> Operations {
     keys.iter().map(|key| (key.to_vec(), Operation::SetMembers)).collect()
 }
 
-fn answer(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let keys = turn.args.get(1..).unwrap_or_default();
+fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
+    let keys = request.args.get(1..).unwrap_or_default();
     read_inputs(
-        turn,
+        request,
         gather(keys),
         Then::write(move |outcomes, writer| {
             let result = algebra.combine(outcomes)?;
@@ -157,31 +161,31 @@ fn answer(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     )
 }
 
-fn store(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let [_, target, keys @ ..] = turn.args else {
+fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
+    let [_, target, keys @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
     let target = target.to_vec();
     read_inputs(
-        turn,
+        request,
         gather(keys),
-        Then::go(move |outcomes, _| {
+        Then::next(move |outcomes, _| {
             let result = algebra.combine(outcomes)?;
             let members = result.into_iter().map(<[u8]>::to_vec).collect();
             let replace = Operation::SetReplace { members };
-            Ok(Next::Ask(vec![(target, replace)], Then::Assemble(Assembly::Integer)))
+            Ok(Next::Run(vec![(target, replace)], Then::Reply(ReplyShape::Integer)))
         }),
     )
 }
 
-fn sintercard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
+fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let least = Refusal::text("ERR numkeys should be greater than 0");
     let most = Refusal::text("ERR Number of keys can't be greater than number of args");
-    let args = turn.args.get(1..).unwrap_or_default();
+    let args = request.args.get(1..).unwrap_or_default();
     let (keys, words) = counted_keys(args, [least.clone(), least, most])?;
     let limit = parse_limit(words)?;
     read_inputs(
-        turn,
+        request,
         gather(keys),
         Then::write(move |outcomes, writer| {
             let count = Algebra::Intersection.combine(outcomes)?.len();
@@ -191,14 +195,14 @@ fn sintercard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     )
 }
 
-/// Reads `LIMIT n`, where 0 is no limit; of several the last counts.
+/// Parses `LIMIT n`, where 0 means no limit. The last occurrence wins.
 pub(crate) fn parse_limit(words: &[&[u8]]) -> Result<usize, Refusal> {
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(Refusal::Syntax);
     };
     let mut limit = 0;
     for [word, value] in pairs {
-        if !is_word(word, "limit") {
+        if !is_keyword(word, "limit") {
             return Err(Refusal::Syntax);
         }
         let value = resp::parse_integer(value).and_then(|value| usize::try_from(value).ok());

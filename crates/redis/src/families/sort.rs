@@ -1,7 +1,7 @@
-//! `SORT`: elements of a list, a set or a sorted set, in an order of their own or of other keys.
+//! `SORT` and `SORT_RO`.
 //!
-//! The elements are read at one moment, and what other keys say about them later: other clients
-//! may write in between, and keys may be in any shard.
+//! The elements are read first, and the `BY` and `GET` keys in later rounds. Other clients may
+//! write in between, and the keys may be in any shard.
 
 use std::cmp::Ordering;
 
@@ -9,17 +9,19 @@ use api::{Batch, CallError, ListOperation, Operation, Outcome, ZsetOperation};
 use cells::types::AnswerSize;
 
 use crate::Step;
-use crate::command::{Category, Command, Flag, Group, integer};
-use crate::content::Spot;
+use crate::args::{is_keyword, parse_float, parse_float_leniently, parse_integer};
+use crate::command::{Category, Command, Flag, Group};
+use crate::continuation::{Next, Operations, Then, unexpected_outcome};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::rounds::{Asked, Next, Then, misfit};
-use crate::turn::{Turn, is_word, parse_float, parse_float_leniently, parse_integer};
+use crate::reply::integer;
+use crate::request::Request;
+use crate::whole_value::KeyRef;
 
-/// How many keys one round asks about.
+/// The most keys that one round reads.
 const LOOKUPS_MAX: usize = 1024;
 
-/// What a look at another key counts as, in bytes, beside its name and its value.
+/// The overhead of one lookup, in bytes, counted towards the reply size limit.
 const LOOKUP_SIZE: usize = 64;
 
 const CATEGORIES: &[Category] =
@@ -34,33 +36,33 @@ const fn row(name: &'static str, since: &'static str, summary: &'static str) -> 
 pub(crate) const COMMANDS: &[Command] = &[
     row("sort", "1.0.0", "Sort the elements in a list, set or sorted set")
         .flags(&[Flag::Write, Flag::DenyOom])
-        .keys(Keys { first: 2, span: Span::Behind("store"), access: &["OW", "update"] })
+        .keys(Keys { first: 2, span: Span::AfterKeyword("store"), access: &["OW", "update"] })
         .run(sort),
     row("sort_ro", "7.0.0", "Sort the elements in a list, set or sorted set. Read-only.")
         .flags(&[Flag::Readonly])
         .run(sort_ro),
 ];
 
-/// Where to find something about an element.
+/// A `BY` or `GET` pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Pattern {
     /// The element itself.
     Element,
-    /// A key made from the element, and a field of the hash there.
+    /// A key built from the element, and optionally a hash field.
     Key { before: Vec<u8>, after: Vec<u8>, field: Option<Vec<u8>> },
-    /// No key: nothing.
+    /// A pattern without `*`, which yields null.
     Nothing,
 }
 
-/// What is wanted.
+/// The options of `SORT`.
 #[derive(Debug)]
-struct Wish {
+struct SortOptions {
     by: Option<Pattern>,
     is_sorted: bool,
     gets: Vec<Pattern>,
     skip: i64,
     limit: i64,
-    falls: bool,
+    is_descending: bool,
     is_alpha: bool,
     store: Option<Vec<u8>>,
 }
@@ -87,7 +89,7 @@ impl Pattern {
         before.len() + after.len() + field.as_ref().map_or(0, Vec::len)
     }
 
-    /// Asks for what the pattern says about an element.
+    /// Builds the lookup for an element.
     fn ask(&self, element: &[u8]) -> Option<(Vec<u8>, Operation)> {
         let Self::Key { before, after, field } = self else { return None };
         let key = [before.as_slice(), element, after].concat();
@@ -95,75 +97,75 @@ impl Pattern {
             Some(field) => Operation::MapGet { fields: vec![field.clone()] },
             None => Operation::Get,
         };
-        // The empty key holds nothing.
+        // The empty key cannot exist.
         (!key.is_empty()).then_some((key, operation))
     }
 }
 
-impl Wish {
-    fn parse(mut words: &[&[u8]], may_store: bool) -> Result<Self, Refusal> {
-        let mut wish = Self {
+impl SortOptions {
+    fn parse(mut args: &[&[u8]], may_store: bool) -> Result<Self, Refusal> {
+        let mut options = Self {
             by: None,
             is_sorted: true,
             gets: Vec::new(),
             skip: 0,
             limit: -1,
-            falls: false,
+            is_descending: false,
             is_alpha: false,
             store: None,
         };
-        while let [word, rest @ ..] = words {
-            words = match rest {
-                rest if is_word(word, "asc") => {
-                    wish.falls = false;
+        while let [word, rest @ ..] = args {
+            args = match rest {
+                rest if is_keyword(word, "asc") => {
+                    options.is_descending = false;
                     rest
                 }
-                rest if is_word(word, "desc") => {
-                    wish.falls = true;
+                rest if is_keyword(word, "desc") => {
+                    options.is_descending = true;
                     rest
                 }
-                rest if is_word(word, "alpha") => {
-                    wish.is_alpha = true;
+                rest if is_keyword(word, "alpha") => {
+                    options.is_alpha = true;
                     rest
                 }
-                [skip, limit, rest @ ..] if is_word(word, "limit") => {
-                    (wish.skip, wish.limit) = (parse_integer(skip)?, parse_integer(limit)?);
+                [skip, limit, rest @ ..] if is_keyword(word, "limit") => {
+                    (options.skip, options.limit) = (parse_integer(skip)?, parse_integer(limit)?);
                     rest
                 }
-                [key, rest @ ..] if may_store && is_word(word, "store") => {
-                    wish.store = Some(key.to_vec());
+                [key, rest @ ..] if may_store && is_keyword(word, "store") => {
+                    options.store = Some(key.to_vec());
                     rest
                 }
-                [pattern, rest @ ..] if is_word(word, "by") => {
-                    wish.is_sorted = pattern.contains(&b'*');
-                    wish.by = wish.is_sorted.then(|| Pattern::parse(pattern));
+                [pattern, rest @ ..] if is_keyword(word, "by") => {
+                    options.is_sorted = pattern.contains(&b'*');
+                    options.by = options.is_sorted.then(|| Pattern::parse(pattern));
                     rest
                 }
-                [pattern, rest @ ..] if is_word(word, "get") => {
-                    wish.gets.push(Pattern::parse(pattern));
+                [pattern, rest @ ..] if is_keyword(word, "get") => {
+                    options.gets.push(Pattern::parse(pattern));
                     rest
                 }
                 _ => return Err(Refusal::Syntax),
             };
         }
-        Ok(wish)
+        Ok(options)
     }
 }
 
-fn sort(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    start(turn, true)
+fn sort(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    start(request, true)
 }
 
-fn sort_ro(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    start(turn, false)
+fn sort_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    start(request, false)
 }
 
-fn start(turn: &Turn<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
-    let [_, key, words @ ..] = turn.args else {
+fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
+    let [_, key, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let wish = Wish::parse(words, may_store)?;
-    let spot = Spot { keyspace: turn.session.database.keyspace(), key: key.to_vec() };
+    let options = SortOptions::parse(args, may_store)?;
+    let key_ref = KeyRef { keyspace: request.session.database.keyspace(), key: key.to_vec() };
     let all = ListOperation::Range { start: 0, stop: -1 };
     let parts = [
         Operation::Type,
@@ -171,27 +173,29 @@ fn start(turn: &Turn<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
         Operation::SetMembers,
         Operation::Zset(ZsetOperation::All),
     ];
-    let parts = parts.into_iter().map(|operation| spot.part(operation)).collect();
+    let parts = parts.into_iter().map(|operation| key_ref.part(operation)).collect();
     let batch = Operation::Batch(Batch::of(parts));
-    let then = Then::go(move |outcomes, writer| {
+    let then = Then::next(move |outcomes, writer| {
         let elements = elements(outcomes)?;
-        match wish.by.clone() {
+        match options.by.clone() {
             Some(by) => {
                 look_up(vec![by], elements, Vec::new(), move |elements, weights, writer| {
-                    finish(wish, elements, Some(weights), writer)
+                    finish(options, elements, Some(weights), writer)
                 })
                 .go(writer)
             }
-            None => finish(wish, elements, None, writer),
+            None => finish(options, elements, None, writer),
         }
     });
-    turn.ask(vec![(spot.key.clone(), batch)], then)
+    request.run_round(vec![(key_ref.key.clone(), batch)], then)
 }
 
-/// Reads what the key holds, in the order in which it holds it.
+/// Extracts the elements in their stored order.
 fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
-    let [Outcome::Batch(parts)] = outcomes else { return Err(misfit()) };
-    let [Outcome::Text(kind), list, set, zset] = parts.as_slice() else { return Err(misfit()) };
+    let [Outcome::Batch(parts)] = outcomes else { return Err(unexpected_outcome()) };
+    let [Outcome::Text(kind), list, set, zset] = parts.as_slice() else {
+        return Err(unexpected_outcome());
+    };
     match (*kind, list, set, zset) {
         ("none", ..) => Ok(Vec::new()),
         ("list", Outcome::Values(values), ..) | ("set", _, Outcome::Values(values), _) => {
@@ -210,13 +214,13 @@ fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
     }
 }
 
-/// What other keys say about elements: one entry for each pattern of each element.
+/// Lookup results: one for each pattern of each element.
 type Found = Vec<Option<Vec<u8>>>;
 
-/// What goes on once everything is looked up.
+/// The continuation after all lookups.
 type Go = Box<dyn FnOnce(Vec<Vec<u8>>, Found, &mut resp::Writer<'_>) -> Result<Next, Refusal>>;
 
-/// A look at other keys, in rounds of bounded size.
+/// The lookups of `BY` or `GET`, in rounds of bounded size.
 struct LookUp {
     patterns: Vec<Pattern>,
     elements: Vec<Vec<u8>>,
@@ -237,8 +241,8 @@ fn look_up(
 impl LookUp {
     fn go(mut self, writer: &mut resp::Writer<'_>) -> Result<Next, Refusal> {
         let total = self.elements.len() * self.patterns.len();
-        let (mut asked, mut places): (Asked, Vec<usize>) = (Vec::new(), Vec::new());
-        while self.found.len() < total && asked.len() < LOOKUPS_MAX {
+        let (mut operations, mut places): (Operations, Vec<usize>) = (Vec::new(), Vec::new());
+        while self.found.len() < total && operations.len() < LOOKUPS_MAX {
             let at = self.found.len();
             let element = &self.elements[at / self.patterns.len()];
             let pattern = &self.patterns[at % self.patterns.len()];
@@ -248,14 +252,14 @@ impl LookUp {
                 _ => None,
             });
             if let Some(one) = pattern.ask(element) {
-                asked.push(one);
+                operations.push(one);
                 places.push(at);
             }
         }
-        if asked.is_empty() {
+        if operations.is_empty() {
             return (self.go)(self.elements, self.found, writer);
         }
-        let then = Then::go_any(move |outcomes, writer| {
+        let then = Then::next_any(move |outcomes, writer| {
             for (place, outcome) in places.into_iter().zip(outcomes) {
                 self.size.add(outcome.size()).map_err(too_large)?;
                 self.found[place] = match outcome {
@@ -263,15 +267,15 @@ impl LookUp {
                     Outcome::Optionals(values) => values.first().cloned().flatten(),
                     Outcome::Nothing | Outcome::Failed(CallError::WrongType) => None,
                     Outcome::Failed(error) => {
-                        crate::assembly::write_failure(error, writer);
+                        crate::reply::write_failure(error, writer);
                         return Ok(Next::Answered);
                     }
-                    _ => return Err(misfit()),
+                    _ => return Err(unexpected_outcome()),
                 };
             }
             self.go(writer)
         });
-        Ok(Next::Ask(asked, then))
+        Ok(Next::Run(operations, then))
     }
 }
 
@@ -279,35 +283,35 @@ fn too_large(error: impl std::fmt::Display) -> Refusal {
     Refusal::owned(format!("ERR {error}"))
 }
 
-/// Orders and cuts the elements, and answers or stores what is wanted of them.
+/// Sorts, applies `LIMIT` and `GET`, and returns or stores the result.
 fn finish(
-    wish: Wish,
+    options: SortOptions,
     elements: Vec<Vec<u8>>,
     weights: Option<Found>,
     writer: &mut resp::Writer<'_>,
 ) -> Result<Next, Refusal> {
     let mut elements = elements;
-    if wish.is_sorted {
-        elements = order(&wish, elements, weights)?;
-    } else if wish.falls {
+    if options.is_sorted {
+        elements = order(&options, elements, weights)?;
+    } else if options.is_descending {
         elements.reverse();
     }
     let size = integer(elements.len());
-    let start = wish.skip.max(0).min(size);
-    let end = if wish.limit < 0 { size } else { start.saturating_add(wish.limit).min(size) };
+    let start = options.skip.max(0).min(size);
+    let end = if options.limit < 0 { size } else { start.saturating_add(options.limit).min(size) };
     let at = |index: i64| usize::try_from(index).unwrap_or(0);
     let elements = elements.drain(at(start)..at(end)).collect();
-    if wish.gets.is_empty() {
+    if options.gets.is_empty() {
         let found = |elements: Vec<Vec<u8>>| elements.into_iter().map(Some).collect();
-        return answer(wish.store, found(elements), writer);
+        return answer(options.store, found(elements), writer);
     }
-    let store = wish.store;
-    look_up(wish.gets, elements, Vec::new(), |_, found, writer| answer(store, found, writer))
+    let store = options.store;
+    look_up(options.gets, elements, Vec::new(), |_, found, writer| answer(store, found, writer))
         .go(writer)
 }
 
 fn order(
-    wish: &Wish,
+    options: &SortOptions,
     elements: Vec<Vec<u8>>,
     weights: Option<Found>,
 ) -> Result<Vec<Vec<u8>>, Refusal> {
@@ -315,16 +319,17 @@ fn order(
         Some(weights) => weights,
         None => elements.iter().cloned().map(Some).collect(),
     };
-    let direct = |ordering: Ordering| if wish.falls { ordering.reverse() } else { ordering };
-    if wish.is_alpha {
+    let direct =
+        |ordering: Ordering| if options.is_descending { ordering.reverse() } else { ordering };
+    if options.is_alpha {
         let mut both: Vec<_> = weights.into_iter().zip(elements).collect();
-        // What is alike stays in its order.
+        // The sort is stable.
         both.sort_by(|(one, _), (other, _)| direct(one.cmp(other)));
         return Ok(both.into_iter().map(|(_, element)| element).collect());
     }
     let number = |weight: Option<Vec<u8>>| match weight {
         None => Ok(0.0),
-        // Adding zero makes both zeros one.
+        // Adding zero turns -0 into 0.
         Some(text) => parse_float_leniently(&text, parse_float)
             .map(|number| number + 0.0)
             .ok_or(Refusal::text("ERR One or more scores can't be converted into double")),
@@ -351,13 +356,13 @@ fn answer(
         return Ok(Next::Answered);
     };
     let values = found.into_iter().map(Option::unwrap_or_default).collect();
-    let asked = vec![(key, Operation::List(ListOperation::Replace { values }))];
+    let operations = vec![(key, Operation::List(ListOperation::Replace { values }))];
     let then = Then::write(|outcomes, writer| match outcomes {
         [Outcome::Integer(count)] => {
             writer.integer(*count);
             Ok(())
         }
-        _ => Err(misfit()),
+        _ => Err(unexpected_outcome()),
     });
-    Ok(Next::Ask(asked, then))
+    Ok(Next::Run(operations, then))
 }

@@ -1,32 +1,21 @@
-//! `MULTI` and `EXEC`: commands are queued and carried out in order; `WATCH` makes that depend on
-//! keys being as they were.
+//! `MULTI`, `EXEC`, `DISCARD`, `WATCH`, `UNWATCH`.
 //!
-//! Single-round commands run in batches, one for each shard, with nothing between the operations of
-//! a batch at its coordinator. A command of several rounds ends a batch and begins the next.
-//! Watched keys are checked in the batch itself when everything is in one shard, and right before
-//! otherwise.
+//! If possible, the whole transaction is forwarded to the primary; see [`crate::atomic`]. Otherwise
+//! single-round commands run in one atomic batch per shard, and a multi-round command ends the
+//! batch. Watched keys are checked in the batch itself when everything is in one shard, and right
+//! before it otherwise.
 
-use std::cell::RefCell;
-use std::rc::Rc;
+use api::{Check, Operation, Outcome};
 
-use api::{ANSWER_SIZE_MAX, CallError, Check, Operation, Outcome, SHORT_ANSWER_SIZE_MAX};
-
-use crate::Step;
-use crate::assembly::write_failure;
-use crate::atomic;
-use crate::command::{Category, Command, Flag, Group, integer};
-use crate::families::running::{Planned, Run};
+use crate::command::{Category, Command, Flag, Group};
+use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::families::transaction_batches::{Planned, Run};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::session::Session;
-use crate::table;
-use crate::turn::Turn;
+use crate::reply::bound_reply;
+use crate::request::Request;
+use crate::{Step, atomic};
 
-/// Commands that one transaction holds at most.
-const COMMANDS_MAX: usize = 1 << 16;
-/// Bytes of arguments that one transaction holds at most.
-const SIZE_MAX: usize = 64 * 1024 * 1024;
 /// Keys that one connection watches at most.
 const WATCHED_MAX: usize = 1 << 12;
 
@@ -60,116 +49,61 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("unwatch", 1, "2.2.0", "Forget about all watched keys").run(unwatch),
 ];
 
-/// What a connection has queued and watches.
-#[derive(Debug, Default)]
-pub(crate) struct Transaction {
-    queue: Option<Queue>,
-    watched: Rc<RefCell<Vec<Check>>>,
-}
-
-#[derive(Debug, Default)]
-struct Queue {
-    commands: Vec<Vec<Vec<u8>>>,
-    size: usize,
-    /// A command was refused, so nothing will be carried out.
-    is_spoiled: bool,
-}
-
-impl Transaction {
-    /// Whether commands are queued.
-    pub(crate) const fn is_open(&self) -> bool {
-        self.queue.is_some()
-    }
-
-    /// How many commands are queued; nothing outside of a transaction.
-    pub(crate) fn count(&self) -> Option<usize> {
-        self.queue.as_ref().map(|queue| queue.commands.len())
-    }
-
-    /// Whether a command is the one that carries out queued ones, of which some write.
-    pub(crate) fn would_write(&self, command: &Command) -> bool {
-        let queued = self.queue.iter().flat_map(|queue| &queue.commands);
-        command.name == "exec"
-            && queued
-                .filter_map(|args| table::command(args.first()?))
-                .any(|queued| queued.flags.contains(&Flag::Write))
-    }
-
-    /// Notes that a command was refused before it could be queued.
-    pub(crate) fn spoil(&mut self) {
-        if let Some(queue) = &mut self.queue {
-            queue.is_spoiled = true;
-        }
-    }
-
-    /// Forgets everything.
-    pub(crate) fn end(&mut self) {
-        *self = Self::default();
-    }
-}
-
-/// Whether a command is carried out at once, also in a transaction.
+/// Whether a command runs immediately even inside `MULTI`.
 pub(crate) fn is_immediate(command: &Command) -> bool {
     command.container.is_none()
         && matches!(command.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
 }
 
-/// Queues the command of a turn.
-pub(crate) fn queue(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if !turn.command.takes(turn.args.len()) || turn.command.run.is_none() {
+pub(crate) fn queue(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if !request.command.takes(request.args.len()) || request.command.run.is_none() {
         return Err(Refusal::Arity);
     }
-    if turn.command.flags.contains(&Flag::NoMulti) {
+    if request.command.flags.contains(&Flag::NoMulti) {
         return Err(Refusal::text("ERR Command not allowed inside a transaction"));
     }
-    let Some(queue) = &mut turn.session.transaction.queue else { return Err(misfit()) };
-    queue.size += turn.args.iter().map(|arg| arg.len()).sum::<usize>();
-    if queue.commands.len() >= COMMANDS_MAX || queue.size > SIZE_MAX {
-        return Err(Refusal::text("ERR the transaction is too large"));
-    }
-    queue.commands.push(turn.args.iter().map(|arg| arg.to_vec()).collect());
-    turn.writer.simple("QUEUED");
+    request.session.transaction.push(request.args)?;
+    request.writer.simple("QUEUED");
     Ok(Step::Reply)
 }
 
-fn multi(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if turn.session.transaction.is_open() {
+fn multi(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR MULTI calls can not be nested"));
     }
-    turn.session.transaction.queue = Some(Queue::default());
-    turn.ok()
+    request.session.transaction.open();
+    request.ok()
 }
 
-fn discard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if !turn.session.transaction.is_open() {
+fn discard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if !request.session.transaction.is_open() {
         return Err(Refusal::text("ERR DISCARD without MULTI"));
     }
-    turn.session.transaction.end();
-    turn.ok()
+    request.session.transaction.end();
+    request.ok()
 }
 
-fn unwatch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    // A watch that is still being answered keeps the old list, which is no longer read.
-    turn.session.transaction.watched = Rc::default();
-    turn.ok()
+fn unwatch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.transaction.unwatch();
+    request.ok()
 }
 
-fn watch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if turn.session.transaction.is_open() {
+fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR WATCH inside MULTI is not allowed"));
     }
-    let keyspace = turn.session.database.keyspace();
-    let keys: Vec<Vec<u8>> = turn.args.iter().skip(1).map(|key| key.to_vec()).collect();
-    let watched = Rc::clone(&turn.session.transaction.watched);
+    let keyspace = request.session.database.keyspace();
+    let keys: Vec<Vec<u8>> = request.args.iter().skip(1).map(|key| key.to_vec()).collect();
+    let watched = request.session.transaction.watched();
     if watched.borrow().len() + keys.len() > WATCHED_MAX {
         return Err(Refusal::text("ERR too many watched keys"));
     }
-    let asked = keys.iter().map(|key| (key.clone(), Operation::Watch)).collect();
+    let operations = keys.iter().map(|key| (key.clone(), Operation::Watch)).collect();
     // No later command may begin before the versions are known, so this is a round of its own.
-    let then = Then::go(move |outcomes, writer| {
+    let then = Then::next(move |outcomes, writer| {
         let mut watched = watched.borrow_mut();
         for (key, outcome) in keys.into_iter().zip(outcomes) {
-            let Outcome::Integer(version) = outcome else { return Err(misfit()) };
+            let Outcome::Integer(version) = outcome else { return Err(unexpected_outcome()) };
             let is_held = watched.iter().any(|held| held.key == key && held.keyspace == keyspace);
             if !is_held {
                 watched.push(Check { keyspace, key, version: *version });
@@ -178,73 +112,52 @@ fn watch(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         writer.ok();
         Ok(Next::Answered)
     });
-    turn.ask(asked, then)
+    request.run_round(operations, then)
 }
 
-fn exec(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let Transaction { queue, watched } = std::mem::take(&mut turn.session.transaction);
-    let queue = queue.ok_or(Refusal::text("ERR EXEC without MULTI"))?;
-    if queue.is_spoiled {
-        let text = "EXECABORT Transaction discarded because of previous errors.";
-        return Err(Refusal::text(text));
-    }
-    if let Some(step) = atomic::transaction(turn, &queue.commands, &watched.borrow()) {
+fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let watched = request.session.transaction.watched();
+    let commands = request.session.transaction.take_commands()?;
+    if let Some(step) = atomic::transaction(request, &commands, &watched.borrow()) {
         return Ok(step);
     }
-    let caching = turn.session.caching;
-    let mut said_size = 0;
-    let planned = queue.commands.iter().map(|command| {
+    let caching = request.session.caching;
+    let mut replies_size = 0;
+    let planned = commands.iter().map(|command| {
         // `CLIENT CACHING` before a transaction holds for all of it.
-        turn.session.repeat_exception(caching);
-        let mut planned = plan(turn, command);
-        if let Planned::Said(reply) = &mut planned {
-            bound_reply(reply, 0, said_size);
+        request.session.repeat_caching_override(caching);
+        let mut planned = plan(request, command);
+        if let Planned::Replied(reply) = &mut planned {
+            bound_reply(reply, 0, replies_size);
             reply.shrink_to_fit();
-            said_size += reply.len();
+            replies_size += reply.len();
         }
         planned
     });
     let planned = planned.collect();
     // The calls of each command are checked as that command's.
-    turn.rights = None;
-    let shard_count = turn.view.shard_count;
-    let run = Run::new(planned, watched.take(), shard_count, turn.asker());
-    let next = run.start(turn.writer)?;
-    turn.go_on(next)
+    request.permissions = None;
+    let shard_count = request.view.shard_count;
+    let run = Run::new(planned, watched.take(), shard_count, request.caller());
+    let next = run.start(request.writer)?;
+    request.start(next)
 }
 
-/// Puts an error in place of the reply from `start` on, if it is long and those before it have
-/// reached the bound. Its command stays done: a transaction is not left half done.
-pub(crate) fn bound_reply(replies: &mut Vec<u8>, start: usize, size_before: usize) {
-    if size_before > ANSWER_SIZE_MAX && replies.len() - start > SHORT_ANSWER_SIZE_MAX {
-        replies.truncate(start);
-        let mut writer = resp::Writer::new(replies, resp::Protocol::Resp2);
-        write_failure(&CallError::AnswerNotKept, &mut writer);
-    }
-}
-
-/// Begins a queued command; what it says by itself is kept for later.
-fn plan(turn: &mut Turn<'_, '_>, command: &[Vec<u8>]) -> Planned {
+/// Starts a queued command, buffering any immediate reply.
+fn plan(request: &mut Request<'_, '_>, command: &[Vec<u8>]) -> Planned {
     let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
     let mut reply = Vec::new();
-    let mut writer = resp::Writer::new(&mut reply, turn.session.protocol);
-    match crate::begin(turn.session, &args, turn.now, turn.view, &mut writer) {
-        Step::Calls { calls, pending } => Planned::Asks(calls, pending),
-        Step::Reply | Step::Close => Planned::Said(reply),
+    let mut writer = resp::Writer::new(&mut reply, request.session.protocol);
+    match crate::begin(request.session, &args, request.now, request.view, &mut writer) {
+        Step::Calls { calls, pending } => Planned::Calls(calls, pending),
+        Step::Reply | Step::Close => Planned::Replied(reply),
         Step::Wait(blocked) => {
             blocked.skip_wait(&mut writer);
-            Planned::Said(reply)
+            Planned::Replied(reply)
         }
         Step::Ask(_) => {
             writer.error("ERR this command cannot be part of a transaction");
-            Planned::Said(reply)
+            Planned::Replied(reply)
         }
-    }
-}
-
-impl Session {
-    /// The state of the transaction as `CLIENT INFO` tells it.
-    pub(crate) fn multi_count(&self) -> i64 {
-        self.transaction.count().map_or(-1, integer)
     }
 }

@@ -1,4 +1,4 @@
-//! Redis's configuration parameters, by their own names, as `CONFIG` shows and takes them.
+//! Redis's configuration parameters, for `CONFIG GET` and `CONFIG SET`.
 //!
 //! Each is one line of `settings.txt`: name, kind, default. A value is checked as Redis checks it
 //! and kept in the form that Redis shows. What a parameter does, if anything, is documented where
@@ -22,7 +22,6 @@ static TABLE: LazyLock<BTreeMap<&'static str, Setting>> = LazyLock::new(|| {
     all.collect()
 });
 
-/// One parameter.
 #[derive(Debug)]
 struct Setting {
     kind: Kind,
@@ -33,25 +32,25 @@ struct Setting {
 #[derive(Debug)]
 enum Kind {
     Fixed,
-    /// That of the user `default`, which is no parameter of one node.
+    /// The default user's password. It is cluster-wide, so `CONFIG SET` refuses it.
     Password,
     YesNo,
     Text,
     Memory,
-    /// Which events are told.
+    /// Keyspace event classes.
     Events,
     Integer(i64, i64),
     One(Vec<&'static str>),
-    /// Another name of the same.
-    Same(&'static str),
+    /// An alias of another parameter.
+    Alias(&'static str),
 }
 
-/// Why a value was not taken, in Redis's words.
+/// Why a parameter could not be set.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SetError {
     /// There is no such parameter.
     Unknown,
-    /// The value is refused.
+    /// The value is invalid; holds Redis's error text.
     Refused(String),
 }
 
@@ -71,7 +70,7 @@ impl Kind {
             "memory" => Self::Memory,
             "events" => Self::Events,
             "one" => Self::One(rest.split(',').collect()),
-            "same" => Self::Same(rest),
+            "same" => Self::Alias(rest),
             "int" => {
                 let bounds = rest
                     .split_once(':')
@@ -83,10 +82,10 @@ impl Kind {
         }
     }
 
-    /// Checks a value, and returns it as it is shown.
-    fn take(&self, value: &str) -> Result<String, String> {
+    /// Validates and normalizes a value.
+    fn validate(&self, value: &str) -> Result<String, String> {
         match self {
-            Self::Fixed | Self::Same(_) => Err("can't set immutable config".to_owned()),
+            Self::Fixed | Self::Alias(_) => Err("can't set immutable config".to_owned()),
             Self::Password => {
                 Err("users belong to the cluster: use ACL SETUSER default".to_owned())
             }
@@ -132,41 +131,40 @@ impl Settings {
         TABLE.keys().copied()
     }
 
-    /// Checks that a value could be set, and returns where and how it would be kept.
+    /// Validates a value; returns the canonical name and the normalized value.
     pub(crate) fn check(name: &str, value: &str) -> Result<(&'static str, String), SetError> {
         let (name, setting) = resolve(name).ok_or(SetError::Unknown)?;
-        Ok((name, setting.kind.take(value).map_err(SetError::Refused)?))
+        Ok((name, setting.kind.validate(value).map_err(SetError::Refused)?))
     }
 
-    /// Keeps what [`Settings::check`] returned.
+    /// Stores the result of [`Settings::check`].
     pub(crate) fn keep(&mut self, (name, value): (&'static str, String)) {
         self.changed.insert(name, value);
     }
 
-    /// Returns a value as it is shown.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let (name, setting) = resolve(name)?;
         Some(self.changed.get(name).map_or(setting.default, String::as_str))
     }
 
-    /// Returns a number that a test knows to be one.
+    /// Returns a numeric parameter. Panics for any other name.
     pub(crate) fn number(&self, name: &'static str) -> i64 {
         let value = self.get(name).and_then(|value| value.parse().ok());
         value.expect("the parameter is in the table, and a number")
     }
 }
 
-/// Finds a parameter by any of its names, in any case.
+/// Finds a parameter by any of its names, ignoring case.
 fn resolve(name: &str) -> Option<(&'static str, &'static Setting)> {
     let lower = name.to_ascii_lowercase();
     let (name, setting) = TABLE.get_key_value(lower.as_str())?;
     match setting.kind {
-        Kind::Same(other) => TABLE.get_key_value(other).map(|(name, setting)| (*name, setting)),
+        Kind::Alias(other) => TABLE.get_key_value(other).map(|(name, setting)| (*name, setting)),
         _ => Some((name, setting)),
     }
 }
 
-/// Reads a number of bytes with its unit.
+/// Parses a number of bytes with its unit.
 fn parse_memory(text: &str) -> Option<u64> {
     let lower = text.to_ascii_lowercase();
     let at = lower.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(lower.len());
@@ -193,11 +191,11 @@ mod tests {
         assert!(TABLE.len() > 150);
         for (name, setting) in TABLE.iter() {
             match &setting.kind {
-                Kind::Same(other) => assert!(TABLE.contains_key(other), "{name}"),
+                Kind::Alias(other) => assert!(TABLE.contains_key(other), "{name}"),
                 Kind::Fixed | Kind::Password => {}
                 kind => {
                     assert_eq!(
-                        kind.take(setting.default),
+                        kind.validate(setting.default),
                         Ok(setting.default.to_owned()),
                         "{name}"
                     );

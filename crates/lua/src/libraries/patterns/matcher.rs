@@ -1,19 +1,18 @@
-//! Matching one text with one pattern, by trying and going back.
+//! A backtracking matcher for Lua patterns.
 
 use mlua::Lua;
 
-use crate::libraries::{Refused, may_go_on};
+use crate::libraries::{LibraryError, check_killed};
 
 const CAPTURES_COUNT_MAX: usize = 32;
-/// How deep matching goes: once for each repeated item and each capture.
+/// The recursion limit. Each repeated item and each capture takes one level.
 const DEPTH_MAX: usize = 4000;
-/// After so many steps it asks whether it may go on.
+/// The number of steps between yields.
 const STEPS_COUNT: u32 = 1_000_000;
 
-/// What is kept of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Capture {
-    /// It has begun.
+    /// Not closed yet.
     Open(usize),
     Text(usize, usize),
     Position(usize),
@@ -36,7 +35,7 @@ pub(super) struct Matcher<'a> {
 }
 
 /// Where a match ends, if there is one.
-type End = Result<Option<usize>, Refused>;
+type End = Result<Option<usize>, LibraryError>;
 
 impl<'a> Matcher<'a> {
     pub(super) const fn new(lua: &'a Lua, text: &'a [u8], pattern: &'a [u8]) -> Self {
@@ -45,7 +44,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// Matches from an offset on.
-    pub(super) fn matches(&mut self, start: usize) -> Result<Option<Matched>, Refused> {
+    pub(super) fn matches(&mut self, start: usize) -> Result<Option<Matched>, LibraryError> {
         self.captures.clear();
         let Some(end) = self.rest(start, 0)? else { return Ok(None) };
         let captures = std::mem::take(&mut self.captures);
@@ -55,11 +54,11 @@ impl<'a> Matcher<'a> {
         Ok(Some(Matched { start, end, captures }))
     }
 
-    fn step(&mut self) -> Result<(), Refused> {
+    fn step(&mut self) -> Result<(), LibraryError> {
         self.steps_left -= 1;
         if self.steps_left == 0 {
             self.steps_left = STEPS_COUNT;
-            may_go_on(self.lua)?;
+            check_killed(self.lua)?;
         }
         Ok(())
     }
@@ -109,7 +108,7 @@ impl<'a> Matcher<'a> {
                     continue;
                 }
                 Some(b'%') if next.is_some_and(|next| next.is_ascii_digit()) => {
-                    let Some(end) = self.repeated(at, next.unwrap_or(b'0'))? else {
+                    let Some(end) = self.back_reference(at, next.unwrap_or(b'0'))? else {
                         return Ok(None);
                     };
                     (at, item) = (end, item + 2);
@@ -126,9 +125,9 @@ impl<'a> Matcher<'a> {
                     }
                     item = end + 1;
                 }
-                Some(b'*') => return self.most(at, item, end),
-                Some(b'+') if is_matched => return self.most(at + 1, item, end),
-                Some(b'-') => return self.least(at, item, end),
+                Some(b'*') => return self.greedy(at, item, end),
+                Some(b'+') if is_matched => return self.greedy(at + 1, item, end),
+                Some(b'-') => return self.lazy(at, item, end),
                 Some(b'+') => return Ok(None),
                 _ if is_matched => (at, item) = (at + 1, end),
                 _ => return Ok(None),
@@ -163,8 +162,8 @@ impl<'a> Matcher<'a> {
         Ok(end)
     }
 
-    /// Matches what a capture has matched before.
-    fn repeated(&self, at: usize, digit: u8) -> End {
+    /// Matches a back reference.
+    fn back_reference(&self, at: usize, digit: u8) -> End {
         let index = usize::from(digit - b'0').checked_sub(1);
         let capture = index.and_then(|index| self.captures.get(index));
         let Some(Capture::Text(start, end)) = capture else {
@@ -174,7 +173,7 @@ impl<'a> Matcher<'a> {
         Ok(self.text[at..].starts_with(wanted).then_some(at + wanted.len()))
     }
 
-    /// Matches from an opening byte to the closing one that belongs to it.
+    /// Matches `%b`: a balanced pair of delimiters.
     fn balanced(&mut self, at: usize, item: usize) -> End {
         let (Some(open), Some(close)) = (self.pattern.get(item), self.pattern.get(item + 1)) else {
             return Err("unbalanced pattern".into());
@@ -197,8 +196,8 @@ impl<'a> Matcher<'a> {
         Ok(None)
     }
 
-    /// As many repetitions as the rest allows.
-    fn most(&mut self, at: usize, item: usize, end: usize) -> End {
+    /// Greedy repetition.
+    fn greedy(&mut self, at: usize, item: usize, end: usize) -> End {
         let mut count = 0;
         while self.is_matched(at + count, item, end) {
             self.step()?;
@@ -213,8 +212,8 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// As few repetitions as the rest allows.
-    fn least(&mut self, mut at: usize, item: usize, end: usize) -> End {
+    /// Lazy repetition.
+    fn lazy(&mut self, mut at: usize, item: usize, end: usize) -> End {
         loop {
             if let Some(found) = self.rest(at, end + 1)? {
                 return Ok(Some(found));
@@ -226,8 +225,8 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// Where an item that stands for one byte ends.
-    fn item_end(&self, item: usize) -> Result<usize, Refused> {
+    /// Returns the end of a single-byte pattern item.
+    fn item_end(&self, item: usize) -> Result<usize, LibraryError> {
         match self.pattern[item] {
             b'%' if item + 1 < self.pattern.len() => Ok(item + 2),
             b'%' => Err("malformed pattern (ends with '%')".into()),

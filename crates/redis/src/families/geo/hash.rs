@@ -1,9 +1,9 @@
 //! Geohashes: 52 bits, longitude and latitude interleaved, as Redis keeps them in the scores of a
 //! sorted set.
 
-/// Where a place is, in degrees.
+/// Coordinates in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Place {
+pub(super) struct Point {
     pub(super) longitude: f64,
     pub(super) latitude: f64,
 }
@@ -14,7 +14,7 @@ pub(super) const LATITUDE_MAX: f64 = 85.051_128_78;
 pub(super) const STEP_MAX: u32 = 26;
 
 const EARTH_RADIUS_METERS: f64 = 6_372_797.560_856;
-/// The digits of the usual text form.
+/// The geohash base-32 alphabet.
 const DIGITS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
 
 /// A cell of the grid that `step` bits of each coordinate make.
@@ -25,7 +25,7 @@ pub(super) struct Cell {
     pub(super) step: u32,
 }
 
-/// The ends of a cell, in degrees.
+/// A bounding box, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Area {
     pub(super) longitude: (f64, f64),
@@ -33,23 +33,23 @@ pub(super) struct Area {
 }
 
 impl Cell {
-    /// Returns the cell of a place.
-    pub(super) fn of(place: Place, step: u32) -> Self {
-        Self::within(place, step, LATITUDE_MAX)
+    /// Returns the cell that contains a point.
+    pub(super) fn of(point: Point, step: u32) -> Self {
+        Self::within(point, step, LATITUDE_MAX)
     }
 
-    fn within(place: Place, step: u32, latitude_max: f64) -> Self {
+    fn within(point: Point, step: u32, latitude_max: f64) -> Self {
         let index = |value: f64, max: f64| {
             let part = (value + max) / (2.0 * max);
             #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "floored")]
             let index = (part * f64::from(1u32 << step)) as u32;
             index
         };
-        let column = index(place.longitude, LONGITUDE_MAX);
-        Self { column, row: index(place.latitude, latitude_max), step }
+        let column = index(point.longitude, LONGITUDE_MAX);
+        Self { column, row: index(point.latitude, latitude_max), step }
     }
 
-    /// Returns the cell that a score of 52 bits names.
+    /// Decodes a 52-bit score.
     pub(super) fn of_score(score: f64) -> Self {
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "52 bits")]
         let bits = score as u64;
@@ -71,15 +71,15 @@ impl Cell {
         Area { longitude, latitude: ends(self.row, LATITUDE_MAX) }
     }
 
-    /// Returns the middle of the cell.
-    pub(super) fn place(self) -> Place {
+    /// Returns the center of the cell.
+    pub(super) fn point(self) -> Point {
         let Area { longitude, latitude } = self.area();
-        let middle = |(least, most): (f64, f64), max: f64| ((least + most) / 2.0).clamp(-max, max);
-        let longitude = middle(longitude, LONGITUDE_MAX);
-        Place { longitude, latitude: middle(latitude, LATITUDE_MAX) }
+        let center = |(least, most): (f64, f64), max: f64| ((least + most) / 2.0).clamp(-max, max);
+        let longitude = center(longitude, LONGITUDE_MAX);
+        Point { longitude, latitude: center(latitude, LATITUDE_MAX) }
     }
 
-    /// Returns the cell so many columns east and rows north, around the edges.
+    /// Returns the cell at an offset, wrapping around at the edges.
     pub(super) const fn beside(self, east: i32, north: i32) -> Self {
         let mask = (1u32 << self.step) - 1;
         let column = self.column.wrapping_add_signed(east) & mask;
@@ -87,9 +87,9 @@ impl Cell {
     }
 }
 
-/// Returns the usual text form of a place: eleven digits, of which the last is always 0.
-pub(super) fn text(place: Place) -> [u8; 11] {
-    let bits = Cell::within(place, STEP_MAX, 90.0).bits();
+/// Returns the standard geohash string: 11 characters, of which the last is always 0.
+pub(super) fn text(point: Point) -> [u8; 11] {
+    let bits = Cell::within(point, STEP_MAX, 90.0).bits();
     let mut text = [DIGITS[0]; 11];
     for (at, digit) in (1u32..).zip(&mut text[..10]) {
         *digit = DIGITS[usize::try_from(bits >> (52 - 5 * at) & 31).unwrap_or(0)];
@@ -97,8 +97,8 @@ pub(super) fn text(place: Place) -> [u8; 11] {
     text
 }
 
-/// Returns meters between two places.
-pub(super) fn distance(from: Place, to: Place) -> f64 {
+/// Returns the haversine distance in meters.
+pub(super) fn distance(from: Point, to: Point) -> f64 {
     let (from_longitude, to_longitude) = (from.longitude.to_radians(), to.longitude.to_radians());
     let v = ((to_longitude - from_longitude) / 2.0).sin();
     if v == 0.0 {
@@ -141,11 +141,11 @@ mod tests {
     fn places_come_back_from_their_cells() {
         let mut rng = fastrand::Rng::with_seed(8);
         for _ in 0..2_000 {
-            let place =
-                Place { longitude: (rng.f64() - 0.5) * 359.0, latitude: (rng.f64() - 0.5) * 170.0 };
-            let cell = Cell::of(place, STEP_MAX);
+            let point =
+                Point { longitude: (rng.f64() - 0.5) * 359.0, latitude: (rng.f64() - 0.5) * 170.0 };
+            let cell = Cell::of(point, STEP_MAX);
             assert_eq!(Cell::of_score(cell.bits() as f64), cell);
-            assert!(distance(cell.place(), place) < 1.0, "{place:?}");
+            assert!(distance(cell.point(), point) < 1.0, "{point:?}");
             assert_eq!(cell.beside(1, -1).beside(-1, 1), cell);
         }
     }

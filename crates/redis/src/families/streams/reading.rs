@@ -1,13 +1,13 @@
 //! `XREAD` and `XREADGROUP`: the next entries of several streams, or a wait for them.
 //!
-//! `XREAD` gives an entry only when none with a lower id can follow. Where the primary cannot tell
-//! that by itself, it takes three rounds:
+//! `XREAD` returns an entry only when none with a lower id can follow. If the primary cannot
+//! determine that alone, the read takes three rounds:
 //!
 //! ```text
 //! read -> a fence at the primary of each datacenter -> read up to the lowest fence
 //! ```
 //!
-//! When a fence fails, the reader gets what the first round found, and tries again by itself.
+//! If a fence fails, the client gets the result of the first round.
 
 use api::streams::{
     Consumer, Entry, Fences, ReadFrom, StreamError, StreamOperation, StreamOutcome, StreamReads,
@@ -16,17 +16,18 @@ use api::streams::{
 use api::{Call, CallError, CallOrder, Level, Outcome};
 use resp::{Protocol, Writer};
 
+use super::format::{Missing, of_stream, parse_id, write_entries};
 use super::row;
-use super::words::{Missing, of_stream, parse_id, write_entries};
 use crate::Step;
+use crate::args::{is_keyword, parse_integer};
 use crate::command::{Category, Command, Flag};
+use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::rounds::{Asker, Next, Then};
-use crate::turn::{Turn, is_word, parse_integer};
+use crate::request::Request;
 
-/// The most entries of a stream in one answer, whatever the count: a reader asks again.
+/// The limit on entries per stream in one reply, regardless of `COUNT`.
 const LIMIT_MAX: u64 = 100_000;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -42,9 +43,9 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(read),
 ];
 
-/// A read of several streams, through its rounds and its waits.
+/// The state of a read across its rounds and retries.
 struct Reading {
-    asker: Asker,
+    caller: Caller,
     sources: Vec<Source>,
     limit: u64,
     reads: StreamReads,
@@ -56,19 +57,20 @@ struct Reading {
 
 struct Source {
     key: Vec<u8>,
-    /// For a group, the end stands for what it has not delivered.
+    /// For a group, `End` means `>`: the entries not yet delivered.
     from: ReadFrom,
-    /// What it answers, if it has a part in the reply.
+    /// `None` if the stream is left out of the reply.
     entries: Option<Vec<Entry>>,
     fences: Option<Fences>,
 }
 
-fn read(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let asker = turn.asker();
-    // A transaction or a script is one moment, and cannot wait for other nodes.
-    let reads = if turn.session.is_atomic { StreamReads::Fast } else { asker.consistency.streams };
+fn read(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let caller = request.caller();
+    // An atomic transaction or script cannot wait for other nodes.
+    let reads =
+        if request.session.is_atomic { StreamReads::Fast } else { caller.consistency.streams };
     let mut reading = Reading {
-        asker,
+        caller,
         sources: Vec::new(),
         limit: LIMIT_MAX,
         reads,
@@ -77,53 +79,53 @@ fn read(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         blocking: None,
         has_waited: false,
     };
-    let words = reading.take_options(turn)?;
-    if !words.len().is_multiple_of(2) {
+    let args = reading.take_options(request)?;
+    if !args.len().is_multiple_of(2) {
         return Err(Refusal::text(
             "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be \
              specified.",
         ));
     }
-    if turn.command.name == "xreadgroup" && reading.consumer.is_none() {
+    if request.command.name == "xreadgroup" && reading.consumer.is_none() {
         return Err(Refusal::text("ERR Missing GROUP option for XREADGROUP"));
     }
-    let (keys, ids) = words.split_at(words.len() / 2);
+    let (keys, ids) = args.split_at(args.len() / 2);
     for (key, id) in keys.iter().zip(ids) {
         let from = reading.parse_from(id)?;
         reading.sources.push(Source { key: key.to_vec(), from, entries: None, fences: None });
     }
-    turn.go_on(reading.check_groups())
+    request.start(reading.check_groups())
 }
 
 impl Reading {
-    /// Reads the options; returns the keys and ids behind them.
-    fn take_options<'t>(&mut self, turn: &Turn<'t, '_>) -> Result<&'t [&'t [u8]], Refusal> {
-        let for_groups = |option: &str| match turn.command.name {
+    /// Parses the options; returns the keys and ids after `STREAMS`.
+    fn take_options<'t>(&mut self, request: &Request<'t, '_>) -> Result<&'t [&'t [u8]], Refusal> {
+        let for_groups = |option: &str| match request.command.name {
             "xreadgroup" => Ok(()),
             _ => Err(Refusal::owned(format!(
                 "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
             ))),
         };
-        let mut words = &turn.args[1..];
+        let mut args = &request.args[1..];
         loop {
-            words = match words {
-                [word, _, ..] if is_word(word, "streams") => return Ok(&words[1..]),
-                [word, millis, rest @ ..] if is_word(word, "block") => {
-                    self.blocking = Some(Blocking::parse_millis(turn, millis)?);
+            args = match args {
+                [word, _, ..] if is_keyword(word, "streams") => return Ok(&args[1..]),
+                [word, millis, rest @ ..] if is_keyword(word, "block") => {
+                    self.blocking = Some(Blocking::parse_millis(request, millis)?);
                     rest
                 }
-                [word, count, rest @ ..] if is_word(word, "count") => {
+                [word, count, rest @ ..] if is_keyword(word, "count") => {
                     let count = u64::try_from(parse_integer(count)?).ok();
                     self.limit =
                         count.filter(|one| (1..LIMIT_MAX).contains(one)).unwrap_or(LIMIT_MAX);
                     rest
                 }
-                [word, group, name, rest @ ..] if is_word(word, "group") => {
+                [word, group, name, rest @ ..] if is_keyword(word, "group") => {
                     for_groups("GROUP")?;
                     self.consumer = Some(Consumer { group: group.to_vec(), name: name.to_vec() });
                     rest
                 }
-                [word, rest @ ..] if is_word(word, "noack") => {
+                [word, rest @ ..] if is_keyword(word, "noack") => {
                     for_groups("NOACK")?;
                     self.needs_acknowledgement = false;
                     rest
@@ -150,28 +152,33 @@ impl Reading {
         }
     }
 
-    /// Nothing is taken from one stream when another lacks the group.
+    /// Checks that every stream has the group before anything is delivered.
     fn check_groups(self) -> Next {
         let Some(by) = self.consumer.as_ref().filter(|_| self.sources.len() > 1) else {
             return self.read();
         };
         let expected = || StreamOperation::ExpectGroup(by.group.clone()).into();
-        let asked = self.sources.iter().map(|source| (source.key.clone(), expected())).collect();
-        Next::Ask(asked, Then::go_any(|outcomes, _| self.check(outcomes).map(|()| self.read())))
+        let operations =
+            self.sources.iter().map(|source| (source.key.clone(), expected())).collect();
+        Next::Run(
+            operations,
+            Then::next_any(|outcomes, _| self.check(outcomes).map(|()| self.read())),
+        )
     }
 
     fn read(mut self) -> Next {
-        let asked = self.sources.iter().map(|one| (one.key.clone(), self.operation(one).into()));
-        let asked = asked.collect();
-        let then = Then::go_any(move |outcomes, writer| {
+        let operations =
+            self.sources.iter().map(|one| (one.key.clone(), self.operation(one).into()));
+        let operations = operations.collect();
+        let then = Then::next_any(move |outcomes, writer| {
             self.sources.iter_mut().zip(outcomes).for_each(|(source, found)| source.take(found));
-            // What a group has delivered reaches its consumer, whatever became of other streams.
+            // Entries marked as delivered must be returned, even if another stream failed.
             if self.consumer.is_none() || self.sources.iter().all(|one| one.entries.is_none()) {
                 self.check(outcomes)?;
             }
             Ok(self.fence(writer))
         });
-        Next::Ask(asked, then)
+        Next::Run(operations, then)
     }
 
     fn operation(&self, source: &Source) -> StreamOperation {
@@ -185,7 +192,7 @@ impl Reading {
         }
     }
 
-    /// Refuses with the first failure. A key that is waited for may have another type meanwhile.
+    /// Returns the first failure. A blocked `XREAD` ignores a key that has changed its type.
     fn check(&self, outcomes: &[Outcome]) -> Result<(), Refusal> {
         for (source, outcome) in self.sources.iter().zip(outcomes) {
             let Outcome::Failed(error) = outcome else { continue };
@@ -217,7 +224,7 @@ impl Reading {
         if calls.is_empty() {
             return self.answer(writer);
         }
-        Next::Call(calls, Then::go_any(|fenced, writer| Ok(self.read_fenced(fenced, writer))))
+        Next::Call(calls, Then::next_any(|fenced, writer| Ok(self.read_fenced(fenced, writer))))
     }
 
     fn read_fenced(mut self, mut fenced: &[Outcome], writer: &mut Writer<'_>) -> Next {
@@ -234,7 +241,7 @@ impl Reading {
         if calls.is_empty() {
             return self.answer(writer);
         }
-        let then = Then::go_any(move |outcomes, writer| {
+        let then = Then::next_any(move |outcomes, writer| {
             places.iter().zip(outcomes).for_each(|(at, found)| self.sources[*at].take(found));
             Ok(self.answer(writer))
         });
@@ -243,7 +250,7 @@ impl Reading {
 
     /// A call outside of the session, which would otherwise depend on other datacenters.
     fn bookkeeping(&self, source: &Source, write: Level, operation: StreamOperation) -> Call {
-        let call = self.asker.make(source.key.clone(), operation.into());
+        let call = self.caller.make(source.key.clone(), operation.into());
         let (read, order) = (Level::LocalOne, CallOrder::Primary);
         Call { read, write, order, session: None, staleness: None, ..call }
     }
@@ -253,7 +260,7 @@ impl Reading {
         let is_map = writer.protocol() == Protocol::Resp3;
         match (found.clone().count(), self.blocking.clone()) {
             (0, Some(blocking)) => {
-                let keys = self.sources.iter().map(|one| (self.asker.keyspace, one.key.clone()));
+                let keys = self.sources.iter().map(|one| (self.caller.keyspace, one.key.clone()));
                 let keys = keys.collect();
                 self.has_waited = true;
                 return blocking.wait(keys, move || self.read());
@@ -281,7 +288,7 @@ impl Source {
                 (self.from, self.fences) = (ReadFrom::After(*after), fences.clone());
                 self.entries = (!entries.is_empty()).then(|| entries.clone());
             }
-            // The history of a consumer is answered also when it is empty.
+            // A consumer's history is returned even when it is empty.
             Some(StreamOutcome::Entries(entries))
                 if !entries.is_empty() || self.from != ReadFrom::End =>
             {
@@ -292,7 +299,7 @@ impl Source {
     }
 }
 
-/// The watermark that fences come to; nothing when one of them failed.
+/// Combines the watermarks of all fences; `None` if one failed.
 fn watermark_of(fenced: &[Outcome]) -> Option<Watermark> {
     let mut each = fenced.iter().map(|outcome| match of_stream(outcome) {
         Some(StreamOutcome::Fenced(watermark)) => Some(watermark),

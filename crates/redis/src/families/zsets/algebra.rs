@@ -1,5 +1,5 @@
-//! Unions, intersections and differences of sorted sets, gathered from wherever their owners are.
-//! A set takes part as a sorted set with a score of one for each member.
+//! Unions, intersections and differences of sorted sets, which may be in different shards. A plain
+//! set counts as a sorted set whose scores are all 1.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,21 @@ use api::{Operation, Outcome, Score, ZsetOperation};
 use super::ranges::replace;
 use super::{Shown, row, write_members};
 use crate::Step;
-use crate::command::{Command, GROW, READ, integer};
+use crate::args::{KeysAndRest, counted_keys, is_keyword, parse_float};
+use crate::command::{Command, GROW, READ};
+use crate::continuation::{Operations, Then, unexpected_outcome};
 use crate::families::set_algebra::{parse_limit, read_inputs};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Asked, Then, misfit};
-use crate::turn::{KeysAndRest, Turn, counted_keys, is_word, parse_float};
+use crate::reply::integer;
+use crate::request::Request;
 
-/// A row of the commands that answer what they find.
+/// A row of the commands that return their result.
 const fn answering(command: Command) -> Command {
     command.flags(READ).keys(Keys::counted(1, &["RO", "access"]))
 }
 
-/// A row of the commands that store what they find.
+/// A row of the commands that store their result.
 const fn storing(command: Command) -> Command {
     command.flags(GROW).key(&["OW", "update"]).keys(Keys::counted(2, &["RO", "access"]))
 }
@@ -59,7 +61,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(zdiffstore),
 ];
 
-/// What is made of several sorted sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Algebra {
     Union,
@@ -67,7 +68,7 @@ enum Algebra {
     Difference,
 }
 
-/// What becomes of the scores of one member.
+/// The `AGGREGATE` option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Aggregate {
     Sum,
@@ -75,7 +76,7 @@ enum Aggregate {
     Max,
 }
 
-/// A command as it was typed.
+/// A parsed command.
 struct Plan {
     algebra: Algebra,
     weights: Vec<f64>,
@@ -96,13 +97,13 @@ impl Aggregate {
     }
 }
 
-/// Opposite infinities, and zero times infinity, come to zero.
+/// Maps NaN (from opposite infinities, or zero times infinity) to 0.
 const fn number(value: f64) -> f64 {
     if value.is_nan() { 0.0 } else { value }
 }
 
 impl Plan {
-    /// Reads the options behind the keys.
+    /// Parses the options after the keys.
     fn parse(
         algebra: Algebra,
         keys_count: usize,
@@ -117,7 +118,7 @@ impl Plan {
         };
         while let [word, rest @ ..] = words {
             let weighs = algebra != Algebra::Difference;
-            if weighs && is_word(word, "weights") && rest.len() >= keys_count {
+            if weighs && is_keyword(word, "weights") && rest.len() >= keys_count {
                 let (weights, rest) = rest.split_at(keys_count);
                 let weight = |text: &&[u8]| {
                     parse_float(text).ok_or(Refusal::text("ERR weight value is not a float"))
@@ -125,12 +126,12 @@ impl Plan {
                 plan.weights = weights.iter().map(weight).collect::<Result<_, _>>()?;
                 words = rest;
             } else if weighs
-                && is_word(word, "aggregate")
+                && is_keyword(word, "aggregate")
                 && let [aggregate, rest @ ..] = rest
             {
                 plan.aggregate = parse_aggregate(aggregate)?;
                 words = rest;
-            } else if stores == Stores::No && is_word(word, "withscores") {
+            } else if stores == Stores::No && is_keyword(word, "withscores") {
                 plan.shown = Shown::WithScores;
                 words = rest;
             } else {
@@ -140,12 +141,12 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Combines what was gathered, in the order of (score, member).
+    /// Combines the inputs, sorted by score and member.
     fn combine(&self, outcomes: &[Outcome]) -> Result<Members, Refusal> {
         let mut result: Option<BTreeMap<&[u8], f64>> = None;
         let mut inputs = Vec::new();
         for (outcome, weight) in outcomes.iter().zip(&self.weights) {
-            let Outcome::Scored(members) = outcome else { return Err(misfit()) };
+            let Outcome::Scored(members) = outcome else { return Err(unexpected_outcome()) };
             inputs.push((members, weight));
         }
         // Sums with infinities depend on their order, and Redis begins with the smallest set.
@@ -153,7 +154,7 @@ impl Plan {
             inputs.sort_by_key(|(members, _)| members.len());
         }
         for (members, weight) in inputs {
-            // Its intersection aggregates zero times infinity before it makes a number of it.
+            // Redis's intersection aggregates a NaN product before mapping it to 0.
             let is_raw = self.algebra == Algebra::Intersection && result.is_some();
             let weighed = |(_, score): &(Vec<u8>, Score)| {
                 if is_raw { score.get() * weight } else { number(score.get() * weight) }
@@ -207,53 +208,56 @@ enum Stores {
 
 fn parse_aggregate(word: &[u8]) -> Result<Aggregate, Refusal> {
     match () {
-        () if is_word(word, "sum") => Ok(Aggregate::Sum),
-        () if is_word(word, "min") => Ok(Aggregate::Min),
-        () if is_word(word, "max") => Ok(Aggregate::Max),
+        () if is_keyword(word, "sum") => Ok(Aggregate::Sum),
+        () if is_keyword(word, "min") => Ok(Aggregate::Min),
+        () if is_keyword(word, "max") => Ok(Aggregate::Max),
         () => Err(Refusal::Syntax),
     }
 }
 
-/// Reads the keys, and returns what is behind them.
-fn keys_of<'a>(turn: &Turn<'_, '_>, args: &'a [&'a [u8]]) -> Result<KeysAndRest<'a>, Refusal> {
-    let name = turn.command.name;
+/// Splits the keys from the remaining arguments.
+fn keys_of<'a>(
+    request: &Request<'_, '_>,
+    args: &'a [&'a [u8]],
+) -> Result<KeysAndRest<'a>, Refusal> {
+    let name = request.command.name;
     let least = format!("ERR at least 1 input key is needed for '{name}' command");
     counted_keys(args, [Refusal::NotAnInteger, Refusal::owned(least), Refusal::Syntax])
 }
 
-fn gather(keys: &[&[u8]]) -> Asked {
+fn gather(keys: &[&[u8]]) -> Operations {
     keys.iter().map(|key| (key.to_vec(), Operation::Zset(ZsetOperation::All))).collect()
 }
 
-fn zunion(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Union)
+fn zunion(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Union)
 }
 
-fn zinter(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Intersection)
+fn zinter(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Intersection)
 }
 
-fn zdiff(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, Algebra::Difference)
+fn zdiff(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, Algebra::Difference)
 }
 
-fn zunionstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Union)
+fn zunionstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Union)
 }
 
-fn zinterstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Intersection)
+fn zinterstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Intersection)
 }
 
-fn zdiffstore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    store(turn, Algebra::Difference)
+fn zdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    store(request, Algebra::Difference)
 }
 
-fn answer(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let (keys, words) = keys_of(turn, turn.args.get(1..).unwrap_or_default())?;
+fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
+    let (keys, words) = keys_of(request, request.args.get(1..).unwrap_or_default())?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::No)?;
     read_inputs(
-        turn,
+        request,
         gather(keys),
         Then::write(move |outcomes, writer| {
             let members = plan.combine(outcomes)?;
@@ -264,29 +268,29 @@ fn answer(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     )
 }
 
-fn store(turn: &Turn<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let [_, target, args @ ..] = turn.args else {
+fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
+    let [_, target, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let (keys, words) = keys_of(turn, args)?;
+    let (keys, words) = keys_of(request, args)?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::Yes)?;
     let target = target.to_vec();
     read_inputs(
-        turn,
+        request,
         gather(keys),
-        Then::go(move |outcomes, _| {
+        Then::next(move |outcomes, _| {
             let members = plan.combine(outcomes)?;
             Ok(replace(target, members.into_iter().map(|(member, score)| (score, member))))
         }),
     )
 }
 
-fn zintercard(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let (keys, words) = keys_of(turn, turn.args.get(1..).unwrap_or_default())?;
+fn zintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (keys, words) = keys_of(request, request.args.get(1..).unwrap_or_default())?;
     let limit = parse_limit(words)?;
     let plan = Plan::parse(Algebra::Intersection, keys.len(), &[], Stores::No)?;
     read_inputs(
-        turn,
+        request,
         gather(keys),
         Then::write(move |outcomes, writer| {
             writer.integer(integer(plan.combine(outcomes)?.len().min(limit)));

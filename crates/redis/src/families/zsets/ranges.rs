@@ -2,16 +2,17 @@
 
 use api::{Bound, LexBound, Operation, Order, Outcome, Score, ZsetOperation, ZsetRange};
 
-use super::{Shown, ask, row, write_scored};
+use super::{Shown, call, row, write_scored};
 use crate::Step;
-use crate::assembly::Assembly;
+use crate::args::{is_keyword, parse_float_leniently, parse_integer};
 use crate::command::{Command, GROW, READ, READ_FAST, WRITE};
+use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::rounds::{Next, Then, misfit};
-use crate::turn::{Turn, is_word, parse_float_leniently, parse_integer};
+use crate::reply::ReplyShape;
+use crate::request::Request;
 
-/// A row of the commands that answer a range.
+/// A row of the commands that return a range.
 const fn answering(command: Command) -> Command {
     command.flags(READ).key(&["RO", "access"])
 }
@@ -105,7 +106,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(zrangestore),
 ];
 
-/// What the two ends of a range are.
+/// The type of a range's bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum By {
     Rank,
@@ -113,7 +114,7 @@ enum By {
     Lex,
 }
 
-/// What a command says about its range beyond the two ends.
+/// The options of a range command.
 #[derive(Clone, Copy, Debug)]
 struct Options {
     by: Option<By>,
@@ -123,27 +124,27 @@ struct Options {
     limit: i64,
 }
 
-/// What a command leaves open to its arguments.
+/// The defaults for `ZRANGE`, whose arguments choose the bound type and the order.
 const OPEN: Options =
     Options { by: None, order: None, shown: Shown::Members, offset: 0, limit: -1 };
 
 impl Options {
-    /// Reads options; what is stored has no scores to be answered.
-    fn parse(mut self, mut words: &[&[u8]], to_be: Use) -> Result<Self, Refusal> {
-        while let [word, rest @ ..] = words {
-            words = rest;
-            if is_word(word, "withscores") && to_be == Use::Answered {
+    /// Parses the options. `WITHSCORES` is invalid when the result is stored.
+    fn parse(mut self, mut args: &[&[u8]], to_be: Use) -> Result<Self, Refusal> {
+        while let [word, rest @ ..] = args {
+            args = rest;
+            if is_keyword(word, "withscores") && to_be == Use::Answered {
                 self.shown = Shown::WithScores;
-            } else if is_word(word, "limit")
+            } else if is_keyword(word, "limit")
                 && let [offset, limit, rest @ ..] = rest
             {
                 (self.offset, self.limit) = (parse_integer(offset)?, parse_integer(limit)?);
-                words = rest;
-            } else if is_word(word, "rev") && self.order.is_none() {
+                args = rest;
+            } else if is_keyword(word, "rev") && self.order.is_none() {
                 self.order = Some(Order::Falling);
-            } else if is_word(word, "bylex") && self.by.is_none() {
+            } else if is_keyword(word, "bylex") && self.by.is_none() {
                 self.by = Some(By::Lex);
-            } else if is_word(word, "byscore") && self.by.is_none() {
+            } else if is_keyword(word, "byscore") && self.by.is_none() {
                 self.by = Some(By::Score);
             } else {
                 return Err(Refusal::Syntax);
@@ -167,7 +168,7 @@ impl Options {
         Ok(self)
     }
 
-    /// Reads the two ends, which come in the order of the answer.
+    /// Parses the bounds, which are given in reply order.
     fn range(self, first: &[u8], last: &[u8]) -> Result<ZsetOperation, Refusal> {
         let order = self.order.unwrap_or(Order::Rising);
         let by = self.by.unwrap_or(By::Rank);
@@ -178,7 +179,7 @@ impl Options {
         let range = parse_range(by, least, greatest)?;
         let limit = match u64::try_from(self.offset) {
             Ok(_) => u64::try_from(self.limit).unwrap_or(u64::MAX),
-            // Redis passes over members until there are none.
+            // As in Redis, a negative offset gives an empty result.
             Err(_) => 0,
         };
         let skip = u64::try_from(self.offset).unwrap_or(0);
@@ -226,96 +227,96 @@ fn parse_lex_bound(text: &[u8]) -> Result<LexBound, Refusal> {
     }
 }
 
-fn zrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, OPEN)
+fn zrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, OPEN)
 }
 
-fn zrevrange(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, fixed(By::Rank, Order::Falling))
+fn zrevrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, fixed(By::Rank, Order::Falling))
 }
 
-fn zrangebyscore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, fixed(By::Score, Order::Rising))
+fn zrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, fixed(By::Score, Order::Rising))
 }
 
-fn zrevrangebyscore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, fixed(By::Score, Order::Falling))
+fn zrevrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, fixed(By::Score, Order::Falling))
 }
 
-fn zrangebylex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, fixed(By::Lex, Order::Rising))
+fn zrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, fixed(By::Lex, Order::Rising))
 }
 
-fn zrevrangebylex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    answer(turn, fixed(By::Lex, Order::Falling))
+fn zrevrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    answer(request, fixed(By::Lex, Order::Falling))
 }
 
 const fn fixed(by: By, order: Order) -> Options {
     Options { by: Some(by), order: Some(order), ..OPEN }
 }
 
-fn answer(turn: &Turn<'_, '_>, open: Options) -> Result<Step, Refusal> {
-    let [_, key, first, last, words @ ..] = turn.args else {
+fn answer(request: &Request<'_, '_>, open: Options) -> Result<Step, Refusal> {
+    let [_, key, first, last, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let options = open.parse(words, Use::Answered)?;
-    ask(turn, key, options.range(first, last)?, write_scored(options.shown))
+    let options = open.parse(args, Use::Answered)?;
+    call(request, key, options.range(first, last)?, write_scored(options.shown))
 }
 
-fn zrangestore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let [_, target, source, first, last, words @ ..] = turn.args else {
+fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [_, target, source, first, last, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    let options = OPEN.parse(words, Use::Stored)?;
+    let options = OPEN.parse(args, Use::Stored)?;
     let target = target.to_vec();
-    let then = Then::go(move |outcomes, _| {
-        let [Outcome::Scored(members)] = outcomes else { return Err(misfit()) };
+    let then = Then::next(move |outcomes, _| {
+        let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
         Ok(replace(target, members.iter().map(|(member, score)| (*score, member.clone()))))
     });
-    ask(turn, source, options.range(first, last)?, then)
+    call(request, source, options.range(first, last)?, then)
 }
 
-/// Asks for the sorted set to be written, and answers its size.
+/// Overwrites `target` with the members, and replies with their count.
 pub(crate) fn replace(
     target: Vec<u8>,
     members: impl IntoIterator<Item = (Score, Vec<u8>)>,
 ) -> Next {
     let replace = ZsetOperation::Replace { members: members.into_iter().collect() };
-    Next::Ask(vec![(target, Operation::Zset(replace))], Then::Assemble(Assembly::Integer))
+    Next::Run(vec![(target, Operation::Zset(replace))], Then::Reply(ReplyShape::Integer))
 }
 
-fn zcount(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    count(turn, By::Score)
+fn zcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    count(request, By::Score)
 }
 
-fn zlexcount(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    count(turn, By::Lex)
+fn zlexcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    count(request, By::Lex)
 }
 
-fn count(turn: &Turn<'_, '_>, by: By) -> Result<Step, Refusal> {
-    let [_, key, least, greatest] = turn.args else {
+fn count(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
+    let [_, key, least, greatest] = request.args else {
         return Err(Refusal::Arity);
     };
     let range = parse_range(by, least, greatest)?;
-    ask(turn, key, ZsetOperation::CountIn { range }, Then::Assemble(Assembly::Integer))
+    call(request, key, ZsetOperation::CountIn { range }, Then::Reply(ReplyShape::Integer))
 }
 
-fn zremrangebyrank(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    remove(turn, By::Rank)
+fn zremrangebyrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    remove(request, By::Rank)
 }
 
-fn zremrangebyscore(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    remove(turn, By::Score)
+fn zremrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    remove(request, By::Score)
 }
 
-fn zremrangebylex(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    remove(turn, By::Lex)
+fn zremrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    remove(request, By::Lex)
 }
 
-fn remove(turn: &Turn<'_, '_>, by: By) -> Result<Step, Refusal> {
-    let [_, key, least, greatest] = turn.args else {
+fn remove(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
+    let [_, key, least, greatest] = request.args else {
         return Err(Refusal::Arity);
     };
     let range = parse_range(by, least, greatest)?;
-    ask(turn, key, ZsetOperation::RemoveIn { range }, Then::Assemble(Assembly::Integer))
+    call(request, key, ZsetOperation::RemoveIn { range }, Then::Reply(ReplyShape::Integer))
 }

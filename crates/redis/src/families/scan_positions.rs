@@ -4,27 +4,27 @@ use std::collections::VecDeque;
 
 use api::{Operation, Outcome, Position, ShardOperation};
 
+use crate::continuation::unexpected_outcome;
 use crate::refusal::Refusal;
-use crate::rounds::misfit;
 
-/// The most shards that one round asks.
+/// The most shards that one round reads.
 pub(super) const ROUND_SHARDS_MAX: u16 = 256;
 
-/// A place in a walk over a keyspace: a shard, and a place in it.
+/// A shard and a position in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ScanPosition {
     pub(super) shard: u16,
     pub(super) position: Position,
 }
 
-impl Place {
+impl ScanPosition {
     const POSITION_BITS: u32 = 48;
 
     pub(super) const fn start_of(shard: u16) -> Self {
         Self { shard, position: Position::START }
     }
 
-    /// Reads a cursor; numbers that no walk gives out are places too, at the end.
+    /// Decodes a cursor. Any number is accepted; the shard may be out of range.
     pub(super) fn of_cursor(cursor: u64) -> Self {
         let shard = u16::try_from(cursor >> Self::POSITION_BITS).unwrap_or(u16::MAX);
         let position = Position::new(cursor & ((1 << Self::POSITION_BITS) - 1));
@@ -35,46 +35,45 @@ impl Place {
         (u64::from(self.shard) << Self::POSITION_BITS) | self.position.number()
     }
 
-    pub(super) fn keys(self, count_max: u32) -> Asked {
+    pub(super) fn keys(self, count_max: u32) -> ShardRequest {
         let operation = ShardOperation::Keys { from: self.position, count_max };
         (Vec::new(), Operation::OnShard { shard: self.shard, operation })
     }
 }
 
-/// An operation on a shard, as commands ask for it: without a key.
-pub(super) type Asked = (Vec<u8>, Operation);
+/// A shard operation, paired with the empty key.
+pub(super) type ShardRequest = (Vec<u8>, Operation);
 
-/// Key and name of its type.
-pub(super) type Shown = (Vec<u8>, &'static str);
+/// A key and its type name.
+pub(super) type TypedKey = (Vec<u8>, &'static str);
 
-/// Keys of a shard, and where it goes on.
-pub(super) type Page<'o> = (&'o [Shown], Option<Position>);
+/// Keys of a shard, and the position of the next page.
+pub(super) type Page<'o> = (&'o [TypedKey], Option<Position>);
 
-/// Reads what a shard answered: its keys, and where it goes on.
 pub(super) fn page(outcome: &Outcome) -> Result<Page<'_>, Refusal> {
     match outcome {
         Outcome::Keys { keys, next } => Ok((keys, *next)),
-        _ => Err(misfit()),
+        _ => Err(unexpected_outcome()),
     }
 }
 
-/// Places of a walk that takes everything, in any order.
-pub(super) struct Everything {
-    pub(super) ahead: VecDeque<Place>,
+/// The remaining positions of a full scan.
+pub(super) struct FullScan {
+    pub(super) remaining: VecDeque<ScanPosition>,
 }
 
-impl Everything {
+impl FullScan {
     pub(super) fn of(shards: impl IntoIterator<Item = u16>) -> Self {
-        Self { ahead: shards.into_iter().map(Place::start_of).collect() }
+        Self { remaining: shards.into_iter().map(ScanPosition::start_of).collect() }
     }
 
-    /// Takes the places of one round.
-    pub(super) fn round(&mut self) -> Vec<Place> {
-        let count = self.ahead.len().min(usize::from(ROUND_SHARDS_MAX));
-        self.ahead.drain(..count).collect()
+    /// Takes the positions for one round.
+    pub(super) fn round(&mut self) -> Vec<ScanPosition> {
+        let count = self.remaining.len().min(usize::from(ROUND_SHARDS_MAX));
+        self.remaining.drain(..count).collect()
     }
 
-    pub(super) fn go_on(&mut self, place: Place, next: Option<Position>) {
-        self.ahead.extend(next.map(|position| Place { position, ..place }));
+    pub(super) fn requeue(&mut self, place: ScanPosition, next: Option<Position>) {
+        self.remaining.extend(next.map(|position| ScanPosition { position, ..place }));
     }
 }

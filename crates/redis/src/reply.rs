@@ -1,24 +1,23 @@
-//! Assembles the outcomes of calls into one reply.
+//! The common reply shapes, and the error replies of failed calls.
 //!
 //! Invariant: one reply whatever the outcomes are. A call that failed makes the whole reply its
 //! error, except where Redis answers otherwise (`MGET` over a key of another type).
 
-use api::{CallError, Outcome, Sibling, Siblings};
+use api::{ANSWER_SIZE_MAX, CallError, Outcome, SHORT_ANSWER_SIZE_MAX, Sibling, Siblings};
 use causality::Millis;
 use resp::Writer;
 
-use crate::command::integer;
-use crate::expiry::TimeForm;
-use crate::now::Now;
+use crate::clock::Now;
+use crate::expiry::TimeFormat;
 
 /// How the outcomes of a command's calls become its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Assembly {
+pub(crate) enum ReplyShape {
     /// `OK` once all are done.
     Ok,
-    /// `OK` whatever context is answered.
+    /// `OK`, ignoring the returned context.
     Resolved,
-    /// `OK` whatever was counted.
+    /// `OK`, ignoring the returned count.
     OkCounted,
     /// `OK`, or null when the condition failed.
     OkOrNull,
@@ -26,7 +25,7 @@ pub(crate) enum Assembly {
     DoneOrNot,
     /// The value or null.
     Value,
-    /// The value in a hash, whose errors name it.
+    /// Like `Value`, with the error text for a hash field.
     FieldValue,
     /// The size of the value in a hash; 0 for none.
     FieldSize,
@@ -34,11 +33,11 @@ pub(crate) enum Assembly {
     Size,
     /// Each value or null; keys of other types have none.
     EachValue,
-    /// A word.
+    /// A simple string.
     Word,
     /// The number.
     Integer,
-    /// The number in a hash, whose errors name it.
+    /// Like `Integer`, with the error text for a hash field.
     FieldInteger,
     /// The sum of all numbers.
     Sum,
@@ -62,21 +61,21 @@ pub(crate) enum Assembly {
     Names,
     /// The values of pairs.
     Values,
-    /// A moment as the client counts; -1 for never, -2 for no key.
+    /// An expiry in the command's time format; -1 for no expiry, -2 for no key.
     Expiry {
-        form: TimeForm,
-        /// When the command came.
+        form: TimeFormat,
+        /// When the command arrived.
         now: Now,
     },
-    /// A string with its versions, who wrote them and when, and the context that names them.
+    /// A string with its versions, their dots and timestamps, and its causal context.
     Siblings,
 }
 
-/// An outcome that no operation of the command can have: a mistake of ours, not the client's.
-pub(crate) const MISFIT: &str = "ERR internal error: the outcome does not fit the command";
+/// The reply to an outcome of the wrong type. It indicates a bug in the server.
+pub(crate) const UNEXPECTED_OUTCOME: &str =
+    "ERR internal error: the outcome does not fit the command";
 
-impl Assembly {
-    /// Writes the reply.
+impl ReplyShape {
     pub(crate) fn write(self, outcomes: &[Outcome], writer: &mut Writer<'_>) {
         if let Some(error) = outcomes.iter().find_map(|outcome| self.failure(outcome)) {
             return self.write_error(error, writer);
@@ -93,7 +92,7 @@ impl Assembly {
             _ => false,
         };
         if !is_written {
-            writer.error(MISFIT);
+            writer.error(UNEXPECTED_OUTCOME);
         }
     }
 
@@ -117,7 +116,7 @@ impl Assembly {
         }
     }
 
-    /// Writes the reply of a command with one call, unless the outcome does not fit it.
+    /// Writes the reply of a single-call command; returns false for an unexpected outcome.
     fn write_one(self, outcome: &Outcome, writer: &mut Writer<'_>) -> bool {
         match (self, outcome) {
             (Self::OkOrNull | Self::Resolved, Outcome::Done)
@@ -143,7 +142,7 @@ impl Assembly {
             (Self::Expiry { .. }, Outcome::Nothing) => writer.integer(-2),
             (Self::Expiry { .. }, Outcome::Expiry(None)) => writer.integer(-1),
             (Self::Expiry { form, now }, Outcome::Expiry(Some(moment))) => {
-                writer.integer(form.say(*moment, now));
+                writer.integer(form.to_reply(*moment, now));
             }
             _ => return self.write_collection(outcome, writer),
         }
@@ -282,4 +281,19 @@ fn write_sibling(sibling: &Sibling, writer: &mut Writer<'_>) {
     writer.bulk(sibling.time.to_string().as_bytes());
     writer.bulk(b"value");
     writer.bulk(&sibling.value);
+}
+
+/// Converts a count to a RESP integer, saturating.
+pub(crate) fn integer(count: impl TryInto<i64>) -> i64 {
+    count.try_into().unwrap_or(i64::MAX)
+}
+
+/// Replaces the reply at `start` with an error if it is long and the earlier replies already exceed
+/// the size limit. The command's effect is not undone.
+pub(crate) fn bound_reply(replies: &mut Vec<u8>, start: usize, size_before: usize) {
+    if size_before > ANSWER_SIZE_MAX && replies.len() - start > SHORT_ANSWER_SIZE_MAX {
+        replies.truncate(start);
+        let mut writer = Writer::new(replies, resp::Protocol::Resp2);
+        write_failure(&CallError::AnswerNotKept, &mut writer);
+    }
 }

@@ -9,29 +9,29 @@ use smallvec::SmallVec;
 
 use super::command::RunningCommand;
 use super::execution::World;
-use super::scripts::{Named, Way};
-use super::sending::arguments;
+use super::script_forwarding::arguments;
+use super::scripts::{RunOptions, ScriptRef};
+use crate::args::is_keyword;
 use crate::command::{Command, Flag};
 use crate::refusal::Refusal;
 use crate::session::{Database, Session};
 use crate::slot::shard_of;
-use crate::turn::is_word;
-use crate::users::{Denial, Rights};
+use crate::users::{Denial, Permissions};
 use crate::{ClusterView, Now, begin, table};
 
-/// After so many calls a script looks whether others should have a turn.
+/// A script checks whether to yield once per this many commands.
 const CALLS_COUNT: u32 = 4;
 
-/// Commands that write no data and are heard or kept elsewhere all the same.
-const MAY_SPREAD: [&str; 3] = ["publish", "spublish", "pfcount"];
+/// Commands without the write flag that Redis also forbids in read-only scripts.
+const MAY_REPLICATE: [&str; 3] = ["publish", "spublish", "pfcount"];
 
 const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 
-/// What a script does once it goes on.
+/// What a script does when it is resumed.
 #[derive(Debug)]
-enum Ahead {
+enum Resume {
     Begin(Run),
-    GoOn,
+    Continue,
     /// It waits for the reply to a command.
     Command(Vec<Vec<u8>>, Protocol),
     /// That command has paused; this much of its reply is written.
@@ -39,10 +39,10 @@ enum Ahead {
     End(&'static str),
 }
 
-/// A script or a function under way.
+/// A script or function in progress.
 #[derive(Debug)]
 pub struct RunningScript {
-    ahead: Ahead,
+    resume: Resume,
     /// The function, or the hash of the script.
     pub(super) name: String,
     is_readonly: bool,
@@ -56,7 +56,7 @@ pub struct RunningScript {
 impl RunningScript {
     pub(super) fn new(
         session: &mut Session,
-        Way { is_readonly, by }: Way,
+        RunOptions { is_readonly, by }: RunOptions,
         (callee, flags): (Callee, Option<Flags>),
         words: &[&[u8]],
     ) -> Result<Self, Refusal> {
@@ -84,17 +84,17 @@ impl RunningScript {
             seed: session.seed(),
         };
         Ok(Self {
-            ahead: Ahead::Begin(run),
+            resume: Resume::Begin(run),
             name,
             is_readonly: is_readonly || flags.is_some_and(|flags| flags.no_writes),
-            is_function: by == Named::Function,
+            is_function: by == ScriptRef::Function,
             has_written: false,
             calls_count: 0,
             database: session.database,
         })
     }
 
-    /// Runs on; returns the reply at the end, and nothing when others should have a turn.
+    /// Resumes the script. Returns the reply when done, or `None` when it yields.
     pub(super) fn go_on(
         &mut self,
         session: &mut Session,
@@ -103,38 +103,38 @@ impl RunningScript {
     ) -> Option<Vec<u8>> {
         let hub = Rc::clone(&session.hub);
         let interpreter = || RefMut::map(hub.scripts.borrow_mut(), |all| &mut all.interpreter);
-        let mut step = match std::mem::replace(&mut self.ahead, Ahead::GoOn) {
-            Ahead::Begin(run) => interpreter().begin(run),
-            Ahead::GoOn => interpreter().go_on(),
-            Ahead::Command(words, protocol) => Step::Called { words, protocol },
-            Ahead::Paused(command, protocol, mut reply) => {
+        let mut step = match std::mem::replace(&mut self.resume, Resume::Continue) {
+            Resume::Begin(run) => interpreter().begin(run),
+            Resume::Continue => interpreter().proceed(),
+            Resume::Command(words, protocol) => Step::Called { words, protocol },
+            Resume::Paused(command, protocol, mut reply) => {
                 let paused = command.resume(world, &mut Writer::new(&mut reply, protocol));
                 let reply = self.reply_unless_paused(paused, protocol, reply)?;
                 interpreter().answer(reply)
             }
-            Ahead::End(why) => interpreter().kill(why),
+            Resume::End(why) => interpreter().kill(why),
         };
         loop {
             step = match step {
                 Step::Called { words, protocol } => {
                     self.calls_count = self.calls_count.wrapping_add(1);
                     if self.calls_count.is_multiple_of(CALLS_COUNT) && world.is_late() {
-                        self.ahead = Ahead::Command(words, protocol);
+                        self.resume = Resume::Command(words, protocol);
                         return None;
                     }
                     let reply = self.reply_to(session, &words, protocol, surroundings, world)?;
                     interpreter().answer(reply)
                 }
-                Step::Asked(words) => {
+                Step::AclCheck(words) => {
                     let reply = may_run(session, &words);
                     interpreter().answer(reply)
                 }
                 Step::Logged { level, text } => {
                     world.log(level, &text);
-                    interpreter().go_on()
+                    interpreter().proceed()
                 }
                 Step::Paused if world.is_late() => return None,
-                Step::Paused => interpreter().go_on(),
+                Step::Paused => interpreter().proceed(),
                 Step::Done(reply) => {
                     session.database = self.database;
                     return Some(reply);
@@ -143,7 +143,7 @@ impl RunningScript {
         }
     }
 
-    /// Carries out what a script calls, if it may.
+    /// Checks and executes a command that the script calls.
     fn reply_to(
         &mut self,
         session: &mut Session,
@@ -178,7 +178,7 @@ impl RunningScript {
         reply: Vec<u8>,
     ) -> Option<Vec<u8>> {
         let Some(command) = paused else { return Some(reply) };
-        self.ahead = Ahead::Paused(command, protocol, reply);
+        self.resume = Resume::Paused(command, protocol, reply);
         None
     }
 
@@ -189,7 +189,7 @@ impl RunningScript {
         (now, view): (Now, &ClusterView),
     ) -> Result<&'static Command, Refusal> {
         let command = table::find(args).map_err(|_| {
-            // A container is there, and what it contains in Redis changes a server.
+            // An unknown subcommand of a known container is assumed to be administrative.
             let is_known = table::command(args[0]).is_some();
             Refusal::text(if is_known {
                 NOT_ALLOWED
@@ -205,14 +205,16 @@ impl RunningScript {
         if has(Flag::NoScript) {
             return Err(Refusal::text(NOT_ALLOWED));
         }
-        let mut options = args.iter().take_while(|word| !is_word(word, "streams"));
-        if command.name.starts_with("xread") && options.any(|word| is_word(word, "block")) {
+        let mut options = args.iter().take_while(|word| !is_keyword(word, "streams"));
+        if command.name.starts_with("xread") && options.any(|word| is_keyword(word, "block")) {
             let after = " command is not allowed with BLOCK option from scripts";
             return Err(Refusal::quoting("ERR ", args[0], after));
         }
         if let Some(denial) = denial(session, command, args) {
-            let rights = session.user().and_then(|name| session.guard.active(name));
-            rights.inspect(|user| _ = Rights::new(session, Rc::clone(user), now).refuse(&denial));
+            let permissions = session.user().and_then(|name| session.guard.active(name));
+            permissions.inspect(|user| {
+                _ = Permissions::new(session, Rc::clone(user), now).refuse(&denial);
+            });
             let what = match denial {
                 Denial::Command(_) | Denial::Database(_) => "run this command or subcommand",
                 Denial::Key(_) => {
@@ -222,7 +224,7 @@ impl RunningScript {
             };
             return Err(Refusal::owned(format!("ERR The user executing the script can't {what}")));
         }
-        let is_write = has(Flag::Write) || MAY_SPREAD.contains(&command.name);
+        let is_write = has(Flag::Write) || MAY_REPLICATE.contains(&command.name);
         if self.is_readonly && is_write {
             let text = "ERR Write commands are not allowed from read-only scripts.";
             return Err(Refusal::text(text));
@@ -238,7 +240,7 @@ impl RunningScript {
         Ok(command)
     }
 
-    /// Whether it has changed anything, so that it cannot be ended any more.
+    /// Whether it has written data, after which it cannot be killed.
     #[must_use]
     pub const fn has_written(&self) -> bool {
         self.has_written
@@ -251,11 +253,11 @@ impl RunningScript {
     }
 
     pub(super) fn kill(&mut self, why: &'static str) {
-        self.ahead = Ahead::End(why);
+        self.resume = Resume::End(why);
     }
 }
 
-/// What the user of a script may not do.
+/// Checks a command against the permissions of the script's user.
 fn denial(session: &Session, command: &Command, args: &[&[u8]]) -> Option<Denial> {
     let user = session.user().and_then(|name| session.guard.active(name));
     let Some(user) = user else { return Some(Denial::Command(command.full_name())) };

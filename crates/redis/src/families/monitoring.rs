@@ -1,25 +1,24 @@
-//! `MONITOR`, `SLOWLOG`, `LATENCY`: watching a node through its clients' protocol.
+//! `MONITOR`, `SLOWLOG`, `LATENCY`.
 //!
-//! What commands cost is measured in [`crate::hub::timing`]; it is forgotten when the node stops.
+//! The statistics are in [`crate::hub::command_stats`], and are not persisted.
 
 use std::rc::Rc;
 
-use crate::Step;
-use crate::command::{Command, Flag, Group, integer};
-use crate::families::documents::help_row;
+use crate::args::is_keyword;
+use crate::clock::Now;
+use crate::command::{ADMIN, Command, Group};
+use crate::command_timer::has_secret;
+use crate::continuation::Then;
+use crate::families::command_info::help_row;
 use crate::hub::{ClientAction, Push};
-use crate::meter::has_secret;
-use crate::now::Now;
 use crate::refusal::Refusal;
-use crate::rounds::Then;
+use crate::reply::integer;
+use crate::request::Request;
 use crate::session::Session;
-use crate::table;
-use crate::turn::{Turn, is_word};
+use crate::{Step, table};
 
-/// How many entries of the slow log are shown unless more are asked for.
+/// The default count of `SLOWLOG GET`.
 const SLOW_COUNT_USUAL: usize = 10;
-
-const OPERATOR: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];
 
 const fn row(
     container: &'static str,
@@ -28,12 +27,12 @@ const fn row(
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Server, name, arity, since, summary).within(container).flags(OPERATOR)
+    Command::new(Group::Server, name, arity, since, summary).within(container).flags(ADMIN)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command::new(Group::Server, "monitor", 1, "1.0.0", "Listen for all requests in real time")
-        .flags(OPERATOR)
+        .flags(ADMIN)
         .run(monitor),
     Command::new(Group::Server, "slowlog", -2, "2.2.12", "A container for slow log commands")
         .subcommands(&[
@@ -57,28 +56,27 @@ pub(crate) const COMMANDS: &[Command] = &[
         ]),
 ];
 
-/// From now on the client is told every command that the node begins.
-fn monitor(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    if turn.session.transaction.is_open() {
+fn monitor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR MONITOR isn't allowed in a transaction"));
     }
-    let (hub, id) = (Rc::clone(&turn.session.hub), turn.session.id);
+    let (hub, id) = (Rc::clone(&request.session.hub), request.session.id);
     let act = move |writer: &mut resp::Writer<'_>| {
         hub.monitors.borrow_mut().insert(id);
         writer.ok();
     };
-    turn.ask(Vec::new(), Then::act(act))
+    request.run_round(Vec::new(), Then::act(act))
 }
 
 /// Reports a command to `MONITOR` clients, unless it holds passwords.
-pub(crate) fn tell_monitors(session: &Session, args: &[&[u8]], now: Now) {
+pub(crate) fn feed_monitors(session: &Session, args: &[&[u8]], now: Now) {
     let monitors = session.hub.monitors.borrow();
-    let is_monitor = || args.first().is_some_and(|name| is_word(name, "monitor"));
+    let is_monitor = || args.first().is_some_and(|name| is_keyword(name, "monitor"));
     if monitors.is_empty() || has_secret(args) || is_monitor() {
         return;
     }
     let (seconds, micros) = (now.date.0 / 1000, now.date.0 % 1000 * 1000);
-    let (database, peer) = (session.database.0, &session.facts.peer);
+    let (database, peer) = (session.database.0, &session.info.peer);
     let mut line = format!("{seconds}.{micros:06} [{database} {peer}]").into_bytes();
     for arg in args {
         line.extend_from_slice(b" \"");
@@ -98,8 +96,8 @@ pub(crate) fn tell_monitors(session: &Session, args: &[&[u8]], now: Now) {
     }
 }
 
-fn slow_entries(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let wanted = match turn.args {
+fn slow_entries(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let wanted = match request.args {
         [_, _] => Some(SLOW_COUNT_USUAL),
         [_, _, count] => {
             let count = resp::parse_integer(count).filter(|count| *count >= -1);
@@ -112,15 +110,15 @@ fn slow_entries(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
             return Err(Refusal::text(text));
         }
     };
-    let timing = turn.session.hub.timing.borrow();
-    let wanted = wanted.unwrap_or(usize::MAX).min(timing.slow.len());
-    let writer = &mut *turn.writer;
+    let statistics = request.session.hub.statistics.borrow();
+    let wanted = wanted.unwrap_or(usize::MAX).min(statistics.slow.len());
+    let writer = &mut *request.writer;
     writer.array(wanted);
-    for entry in timing.slow.iter().take(wanted) {
+    for entry in statistics.slow.iter().take(wanted) {
         writer.array(6);
         writer.integer(entry.id);
-        writer.integer(signed(entry.at.0 / 1000));
-        writer.integer(signed(entry.micros));
+        writer.integer(integer(entry.at.0 / 1000));
+        writer.integer(integer(entry.micros));
         writer.array(entry.args.len());
         entry.args.iter().for_each(|arg| writer.bulk(arg));
         writer.bulk(entry.peer.as_bytes());
@@ -129,100 +127,100 @@ fn slow_entries(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-fn slow_count(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let count = turn.session.hub.timing.borrow().slow.len();
-    turn.writer.integer(integer(count));
+fn slow_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let count = request.session.hub.statistics.borrow().slow.len();
+    request.writer.integer(integer(count));
     Ok(Step::Reply)
 }
 
-fn slow_reset(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    turn.session.hub.timing.borrow_mut().slow.clear();
-    turn.ok()
+fn slow_reset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.hub.statistics.borrow_mut().slow.clear();
+    request.ok()
 }
 
-/// Each event with its last sample and its greatest.
-fn latest(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let timing = turn.session.hub.timing.borrow();
-    let writer = &mut *turn.writer;
-    writer.array(timing.events.len());
-    for (event, samples) in &timing.events {
+/// Replies with the latest and the maximum latency of each event.
+fn latest(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let statistics = request.session.hub.statistics.borrow();
+    let writer = &mut *request.writer;
+    writer.array(statistics.events.len());
+    for (event, samples) in &statistics.events {
         let (at, took_ms) = samples.all.back().copied().unwrap_or_default();
         writer.array(4);
         writer.bulk(event.as_bytes());
         for number in [at, took_ms, samples.greatest] {
-            writer.integer(signed(number));
+            writer.integer(integer(number));
         }
     }
     Ok(Step::Reply)
 }
 
-fn history(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let event = turn.only()?;
-    let timing = turn.session.hub.timing.borrow();
-    let found = timing.events.iter().find(|(name, _)| is_word(event, name));
-    let writer = &mut *turn.writer;
+fn history(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let event = request.only_arg()?;
+    let statistics = request.session.hub.statistics.borrow();
+    let found = statistics.events.iter().find(|(name, _)| is_keyword(event, name));
+    let writer = &mut *request.writer;
     writer.array(found.map_or(0, |(_, samples)| samples.all.len()));
     for (at, took_ms) in found.into_iter().flat_map(|(_, samples)| &samples.all) {
         writer.array(2);
-        writer.integer(signed(*at));
-        writer.integer(signed(*took_ms));
+        writer.integer(integer(*at));
+        writer.integer(integer(*took_ms));
     }
     Ok(Step::Reply)
 }
 
-fn reset_events(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let names = turn.args.get(2..).unwrap_or_default();
-    let mut timing = turn.session.hub.timing.borrow_mut();
-    let before = timing.events.len();
-    timing
+fn reset_events(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let names = request.args.get(2..).unwrap_or_default();
+    let mut statistics = request.session.hub.statistics.borrow_mut();
+    let before = statistics.events.len();
+    statistics
         .events
-        .retain(|event, _| !names.is_empty() && !names.iter().any(|name| is_word(name, event)));
-    turn.writer.integer(integer(before - timing.events.len()));
+        .retain(|event, _| !names.is_empty() && !names.iter().any(|name| is_keyword(name, event)));
+    request.writer.integer(integer(before - statistics.events.len()));
     Ok(Step::Reply)
 }
 
-fn doctor(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let timing = turn.session.hub.timing.borrow();
+fn doctor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let statistics = request.session.hub.statistics.borrow();
     let mut text = String::new();
-    let threshold_ms = timing.thresholds.event_ms;
+    let threshold_ms = statistics.thresholds.event_ms;
     if threshold_ms == 0 {
         text.push_str(
             "Nothing is watched: set latency-monitor-threshold to a number of milliseconds, from \
              which on a command is noted.\n",
         );
-    } else if timing.events.is_empty() {
+    } else if statistics.events.is_empty() {
         text = format!("No command has taken {threshold_ms} ms or longer since it was asked.\n");
     }
-    for (event, samples) in &timing.events {
+    for (event, samples) in &statistics.events {
         let (count, greatest) = (samples.all.len(), samples.greatest);
         text += &format!(
             "{event}: in {count} second(s) some took {threshold_ms} ms or longer; the longest took \
              {greatest} ms. SLOWLOG GET shows which.\n"
         );
     }
-    turn.writer.verbatim(*b"txt", text.as_bytes());
+    request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
-/// Of each command, how many took at most so many microseconds.
-fn histogram(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
-    let names = turn.command_names()?;
-    let timing = turn.session.hub.timing.borrow();
-    let mut asked = timing.measured();
+/// Replies with a cumulative latency histogram for each command.
+fn histogram(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let names = request.command_names()?;
+    let statistics = request.session.hub.statistics.borrow();
+    let mut commands = statistics.measured();
     if !names.is_empty() {
         let found = names.iter().filter_map(|name| table::by_full_name(name));
-        // The name of a container stands for all that it contains.
+        // A container's name includes its subcommands.
         let found = found.flat_map(|command| std::iter::once(command).chain(command.subcommands));
-        let measured = |command| Some((command, timing.measured_of(command)?));
-        asked = found.filter_map(measured).collect();
+        let measured = |command| Some((command, statistics.measured_of(command)?));
+        commands = found.filter_map(measured).collect();
     }
-    let writer = &mut *turn.writer;
-    writer.map(asked.len());
-    for (command, measured) in asked {
+    let writer = &mut *request.writer;
+    writer.map(commands.len());
+    for (command, measured) in commands {
         writer.bulk(command.full_name().as_bytes());
         writer.map(2);
         writer.bulk(b"calls");
-        writer.integer(signed(measured.count));
+        writer.integer(integer(measured.count));
         writer.bulk(b"histogram_usec");
         let held = measured.buckets.iter().filter(|count| **count > 0);
         writer.map(held.count());
@@ -230,12 +228,8 @@ fn histogram(turn: &mut Turn<'_, '_>) -> Result<Step, Refusal> {
         for (power, count) in measured.buckets.iter().enumerate().filter(|(_, count)| **count > 0) {
             sum += count;
             writer.integer(1 << power);
-            writer.integer(signed(sum));
+            writer.integer(integer(sum));
         }
     }
     Ok(Step::Reply)
-}
-
-fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
 }

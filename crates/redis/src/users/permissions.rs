@@ -1,7 +1,7 @@
 //! Permission checks on calls: every call made for a user passes here.
 //!
-//! Invariant: a call is checked as it will be carried out, with the keys, databases and operations
-//! that it names, so no form of a command bypasses the check.
+//! Invariant: the check uses a call's actual keys, databases and operations, so no command syntax
+//! can bypass it.
 
 use std::rc::Rc;
 
@@ -10,43 +10,43 @@ use cells::Keyspace;
 
 use super::{Denial, Entry, Guard, User};
 use crate::Session;
-use crate::facts::Facts;
-use crate::families::client;
+use crate::client_info::ClientInfo;
+use crate::clock::Now;
 use crate::hub::ClientHub;
-use crate::now::Now;
+use crate::hub::client_list::client_line;
 use crate::refusal::Refusal;
 
 /// A user with restrictions.
 #[derive(Debug)]
-pub(crate) struct Rights {
+pub(crate) struct Permissions {
     pub(crate) user: Rc<User>,
     denials: Denials,
 }
 
-/// Where the denials of one command are noted, for `ACL LOG`.
+/// The context for logging one command's denials to `ACL LOG`.
 #[derive(Debug)]
 pub(crate) struct Denials {
     guard: Rc<Guard>,
-    facts: Rc<Facts>,
+    info: Rc<ClientInfo>,
     hub: Rc<ClientHub>,
     is_in_transaction: bool,
     now: Now,
 }
 
-impl Rights {
+impl Permissions {
     pub(crate) fn new(session: &Session, user: Rc<User>, now: Now) -> Self {
         Self { user, denials: Denials::of(session, now) }
     }
 
-    /// Lets calls pass that the user may make.
+    /// Checks calls against the user's permissions.
     pub(crate) fn admit(&self, calls: &[Call]) -> Result<(), Refusal> {
         let checked = calls.iter().try_for_each(|call| self.user.check_call(call));
         checked.map_err(|denial| self.refuse(&denial))
     }
 
-    /// Remembers a denial, and says it.
+    /// Logs a denial and returns its error.
     pub(crate) fn refuse(&self, denial: &Denial) -> Refusal {
-        let user = self.denials.facts.user.borrow().clone().unwrap_or_default();
+        let user = self.denials.info.user.borrow().clone().unwrap_or_default();
         self.denials.note(denial.reason(), user.clone());
         denial.refusal(&user)
     }
@@ -56,7 +56,7 @@ impl Denials {
     pub(crate) fn of(session: &Session, now: Now) -> Self {
         Self {
             guard: Rc::clone(&session.guard),
-            facts: Rc::clone(&session.facts),
+            info: Rc::clone(&session.info),
             hub: Rc::clone(&session.hub),
             is_in_transaction: session.transaction.is_open(),
             now,
@@ -72,7 +72,7 @@ impl Denials {
             context: if self.is_in_transaction { "multi" } else { "toplevel" },
             object,
             user,
-            client: client::line_of(&self.facts, &self.hub, self.now.instant),
+            client: client_line(&self.info, &self.hub, self.now.instant),
             created: self.now.date,
             updated: self.now.date,
         };
@@ -84,7 +84,7 @@ impl User {
     /// Checks the keys and databases of a call.
     ///
     /// # Errors
-    /// Says what is not allowed.
+    /// A key or database is denied.
     pub fn check_call(&self, call: &Call) -> Result<(), Denial> {
         self.check_operation(call.keyspace, &call.key, &call.operation)
     }
@@ -117,7 +117,7 @@ impl User {
                     self.check_operation(part.keyspace, &part.key, &part.operation)
                 })
             }
-            // A reader's bookkeeping is written on its behalf.
+            // The internal writes of a stream read need only read permission.
             Operation::Stream(operation) if operation.awaited_clock().is_some() => {
                 self.check_operation(keyspace, key, &Operation::Get)
             }
@@ -129,9 +129,9 @@ impl User {
     }
 
     fn check_keyspace(&self, keyspace: Keyspace) -> Result<(), Denial> {
-        // Keyspace 0 is never a client's.
+        // Keyspace 0 is reserved for the system.
         match keyspace.0.checked_sub(1) {
-            Some(number) => self.enter(number),
+            Some(number) => self.check_database(number),
             None => Err(Denial::Database(0)),
         }
     }

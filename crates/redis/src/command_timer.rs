@@ -1,18 +1,17 @@
 //! How long the commands of one connection take, for `SLOWLOG`, `LATENCY` and `INFO`.
 //!
-//! The driver has the clock and the connection: it says how long a command took. While a command is
-//! open, the arguments that the slow log would show wait in one queue for each connection, so that
-//! nothing is allocated for commands that are fast.
+//! The driver measures the durations. The slow log arguments of in-flight commands are kept in one
+//! buffer per connection, so fast commands allocate nothing.
 
 use std::rc::Rc;
 
 use causality::Millis;
 
+use crate::args::is_keyword;
+use crate::client_info::ClientInfo;
 use crate::command::Command;
-use crate::facts::Facts;
 use crate::hub::ClientHub;
-use crate::hub::timing::{put_note, read_note, shown};
-use crate::turn::is_word;
+use crate::hub::command_stats::{decode_slow_args, encode_slow_args, shown};
 
 /// A row of the command table.
 #[derive(Clone, Copy, Debug)]
@@ -21,29 +20,29 @@ pub struct Named(pub(crate) &'static Command);
 /// Times the commands of one connection.
 #[derive(Clone, Debug)]
 pub struct Meter {
-    pub(crate) facts: Rc<Facts>,
+    pub(crate) info: Rc<ClientInfo>,
     pub(crate) hub: Rc<ClientHub>,
 }
 
-/// Notes that were dropped are kept up to this size before the others move to their place.
+/// The buffer is compacted when its consumed prefix exceeds this size.
 const DROPPED_SIZE_MAX: usize = 4096;
 
-/// What the slow log would show of the commands that are open, in order.
+/// A queue of the truncated arguments of in-flight commands, for the slow log.
 #[derive(Debug, Default)]
 pub struct Notes {
     bytes: Vec<u8>,
-    /// Where the first that is left begins.
+    /// The offset of the oldest entry.
     first: usize,
 }
 
 impl Meter {
-    /// Returns the command that began last; nothing if there is none by its name.
+    /// Returns the most recently started command; `None` if its name was unknown.
     #[must_use]
     pub fn last(&self) -> Option<Named> {
-        self.facts.command.get().map(Named)
+        self.info.command.get().map(Named)
     }
 
-    /// Notes that a command was answered at once, and how many microseconds it took.
+    /// Records the duration of a command that was answered immediately.
     pub fn answered(
         &self,
         command: Named,
@@ -53,7 +52,7 @@ impl Meter {
         self.settled(command, (micros, now), reply, || shown(without_secrets(args)));
     }
 
-    /// Notes that a command was answered whose note is the first.
+    /// Records the duration of the oldest in-flight command, and drops its queue entry.
     pub fn answered_later(
         &self,
         command: Named,
@@ -62,9 +61,9 @@ impl Meter {
         reply: &[u8],
     ) {
         self.settled(command, (micros, now), reply, || {
-            // Of a command that has waited, only the name is left.
+            // A command that blocked has no entry any more, so only its name is logged.
             let note = notes.bytes.get(notes.first..notes.first + size).filter(|_| size > 0);
-            note.map_or_else(|| vec![command.0.name.into()], read_note)
+            note.map_or_else(|| vec![command.0.name.into()], decode_slow_args)
         });
         notes.drop_first(size);
     }
@@ -77,25 +76,25 @@ impl Meter {
         args: impl FnOnce() -> Vec<Vec<u8>>,
     ) {
         let is_slow = {
-            let mut timing = self.hub.timing.borrow_mut();
-            timing.answered(command, micros, &now, reply);
-            timing.is_slow(micros)
+            let mut statistics = self.hub.statistics.borrow_mut();
+            statistics.answered(command, micros, &now, reply);
+            statistics.is_slow(micros)
         };
         if is_slow {
-            self.hub.note_slow(&self.facts, micros, now(), args());
+            self.hub.log_if_slow(&self.info, micros, now(), args());
         }
     }
 }
 
 impl Notes {
-    /// Keeps what the slow log would show of a command, behind the others; returns its size.
+    /// Queues a command's truncated arguments; returns the size of the entry.
     pub fn put(&mut self, args: &[&[u8]]) -> usize {
         let before = self.bytes.len();
-        put_note(without_secrets(args), &mut self.bytes);
+        encode_slow_args(without_secrets(args), &mut self.bytes);
         self.bytes.len() - before
     }
 
-    /// Drops the first note, of so many bytes.
+    /// Drops the oldest entry, which has `size` bytes.
     pub fn drop_first(&mut self, size: usize) {
         self.first += size;
         if self.first >= self.bytes.len() {
@@ -108,16 +107,17 @@ impl Notes {
     }
 }
 
-/// Says whether the arguments of a command may hold a password, or a proof of the cluster's secret.
+/// Returns whether the arguments of a command may hold a password, or a proof of the cluster's
+/// secret.
 pub(crate) fn has_secret(args: &[&[u8]]) -> bool {
     const PARAMETERS: &[&str] =
         &["masterauth", "requirepass", "tls-client-key-file-pass", "tls-key-file-pass"];
-    let is_among = |arg: &[u8], words: &[&str]| words.iter().any(|word| is_word(arg, word));
+    let is_among = |arg: &[u8], words: &[&str]| words.iter().any(|word| is_keyword(arg, word));
     match args {
-        [name, rest @ ..] if is_word(name, "config") => {
+        [name, rest @ ..] if is_keyword(name, "config") => {
             rest.iter().any(|arg| is_among(arg, PARAMETERS))
         }
-        [name, _, word, ..] if is_word(name, "starling") => is_word(word, "admit"),
+        [name, _, word, ..] if is_keyword(name, "starling") => is_keyword(word, "admit"),
         [name, ..] => is_among(name, &["auth", "hello", "acl"]),
         [] => false,
     }

@@ -1,0 +1,413 @@
+//! How a command continues once its calls complete: it replies, or starts another round.
+//!
+//! Invariant: a round starts when the previous one is complete. Rounds after the first also wait
+//! for the replies of all earlier commands, and no later command starts before the last round.
+//! Other clients may write between rounds.
+
+use std::cell::Cell;
+use std::fmt;
+use std::rc::Rc;
+
+use api::{Call, CallError, CallOrder, Consistency, Operation, Outcome, SessionId};
+use causality::{Instant, Millis};
+use cells::Keyspace;
+use resp::{Protocol, Writer};
+
+use crate::Step;
+use crate::command::{Command, Flag};
+use crate::command_timer::Named;
+use crate::hub::{Awaited, Unblocking};
+use crate::refusal::Refusal;
+use crate::reply::{ReplyShape, UNEXPECTED_OUTCOME, write_failure};
+use crate::users::Permissions;
+
+/// Writes the reply from a round's outcomes.
+type Write = Box<dyn FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal>>;
+
+/// Writes the reply from a round's outcomes, or returns the next round.
+type Continue = Box<dyn FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal>>;
+
+/// Writes a reply that needs no outcomes.
+type Act = Box<dyn FnOnce(&mut Writer<'_>)>;
+
+/// The operations of one round, each with its key.
+pub(crate) type Operations = Vec<(Vec<u8>, Operation)>;
+
+/// What a command does with the outcomes of a round.
+pub(crate) enum Then {
+    /// Writes a common reply shape.
+    Reply(ReplyShape),
+    /// Writes a custom reply.
+    Write(Receives, Write),
+    /// Writes a reply or starts another round.
+    Continue(Receives, Continue),
+    /// Makes no calls; runs once all earlier commands are answered.
+    Act(Act),
+}
+
+/// Which outcomes are passed to a continuation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Receives {
+    /// If a call failed, its error is the reply and the continuation is skipped.
+    Successes,
+    /// Failures too.
+    All,
+}
+
+/// What a command does after a round.
+pub(crate) enum Next {
+    /// Its reply is written.
+    Answered,
+    /// It runs these operations with the session's settings.
+    Run(Operations, Then),
+    /// It makes these prebuilt calls.
+    Call(Vec<Call>, Then),
+    /// It blocks.
+    Wait(Wait),
+}
+
+/// What a blocked command waits for, and how it continues.
+pub(crate) struct Wait {
+    /// Empty if no key can wake it.
+    pub(crate) keys: Vec<Awaited>,
+    /// When it first blocked.
+    pub(crate) since: Millis,
+    /// The deadline, if any.
+    pub(crate) until: Option<Instant>,
+    /// Retries the command.
+    pub(crate) retry: Box<dyn FnOnce() -> Next>,
+    /// Writes the timeout reply.
+    pub(crate) on_timeout: Act,
+    /// Set by `WAIT` and `WAITAOF`, which the driver completes.
+    pub(crate) spread: Option<SpreadWanted>,
+}
+
+/// How many owners must have the writes of a connection, and how many do.
+///
+/// The node counts them. The driver sets `reached`, and ends the wait when that is enough.
+#[derive(Clone, Debug)]
+pub struct SpreadWanted {
+    /// The required number of owners, including the one that accepted the write.
+    pub count: u64,
+    /// Whether the writes must be on disk.
+    pub is_durable: bool,
+    /// How many owners have acknowledged so far.
+    pub reached: Rc<Cell<u64>>,
+}
+
+/// A blocked command. The driver decides when it is retried or times out.
+#[must_use = "the client waits for its reply"]
+pub struct Blocked {
+    pub(crate) wait: Wait,
+    pub(crate) caller: Caller,
+    pub(crate) command: &'static Command,
+    pub(crate) protocol: Protocol,
+    /// The client wants no reply.
+    pub(crate) is_silent: bool,
+}
+
+impl Blocked {
+    /// Returns the keys that it is blocked on.
+    #[must_use]
+    pub fn keys(&self) -> &[Awaited] {
+        &self.wait.keys
+    }
+
+    /// Returns when it first blocked.
+    #[must_use]
+    pub const fn since(&self) -> Millis {
+        self.wait.since
+    }
+
+    /// Returns the deadline, if any.
+    #[must_use]
+    pub const fn until(&self) -> Option<Instant> {
+        self.wait.until
+    }
+
+    /// Returns the acknowledgements that `WAIT` or `WAITAOF` requires.
+    #[must_use]
+    pub const fn spread(&self) -> Option<&SpreadWanted> {
+        self.wait.spread.as_ref()
+    }
+
+    /// Retries the command.
+    pub fn retry(self) -> Step {
+        let Self { wait, caller, command, protocol, is_silent } = self;
+        match into_step((wait.retry)(), caller, command, protocol) {
+            Ok(step) if is_silent => silenced(step),
+            Ok(step) => step,
+            Err(_) => unreachable!("it has asked the same before"),
+        }
+    }
+
+    /// Writes the timeout reply.
+    pub fn give_up(self, writer: &mut Writer<'_>) {
+        writer.set_protocol(self.protocol);
+        if self.is_silent {
+            (self.wait.on_timeout)(&mut Writer::new(&mut Vec::new(), self.protocol));
+        } else {
+            (self.wait.on_timeout)(writer);
+        }
+    }
+
+    /// Writes the empty reply inside a transaction or script, where commands cannot block.
+    pub(crate) fn skip_wait(mut self, writer: &mut Writer<'_>) {
+        // There these answer as `LMOVE` does.
+        if matches!(self.command.name, "blmove" | "brpoplpush") {
+            self.wait.on_timeout = Box::new(|writer: &mut Writer<'_>| writer.null());
+        }
+        self.give_up(writer);
+    }
+
+    /// Replies that another client has unblocked it.
+    pub fn unblock(self, how: Unblocking, writer: &mut Writer<'_>) {
+        match how {
+            Unblocking::Timeout => self.give_up(writer),
+            Unblocking::Error if self.is_silent => {}
+            Unblocking::Error => {
+                writer.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Blocked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Blocked").field("keys", &self.wait.keys).finish_non_exhaustive()
+    }
+}
+
+/// The session settings that apply to all calls of a command.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    /// Its permissions; `None` if unrestricted.
+    pub(crate) permissions: Option<Rc<Permissions>>,
+    pub(crate) keyspace: Keyspace,
+    pub(crate) consistency: Consistency,
+    pub(crate) reads_near: bool,
+    pub(crate) session: SessionId,
+}
+
+impl Then {
+    /// Writes a custom reply if all calls succeeded.
+    pub(crate) fn write(
+        write: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal> + 'static,
+    ) -> Self {
+        Self::Write(Receives::Successes, Box::new(write))
+    }
+
+    /// Like [`Self::write`], but also receives failures.
+    pub(crate) fn write_any(
+        write: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal> + 'static,
+    ) -> Self {
+        Self::Write(Receives::All, Box::new(write))
+    }
+
+    pub(crate) fn act(act: impl FnOnce(&mut Writer<'_>) + 'static) -> Self {
+        Self::Act(Box::new(act))
+    }
+
+    /// Replies or starts another round if all calls succeeded.
+    pub(crate) fn next(
+        next: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
+    ) -> Self {
+        Self::Continue(Receives::Successes, Box::new(next))
+    }
+
+    /// Like [`Self::next`], but also receives failures.
+    pub(crate) fn next_any(
+        next: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
+    ) -> Self {
+        Self::Continue(Receives::All, Box::new(next))
+    }
+
+    /// Returns whether no other round can follow.
+    pub(crate) const fn is_last(&self) -> bool {
+        !matches!(self, Self::Continue(..))
+    }
+
+    /// Runs the continuation on a round's outcomes.
+    pub(crate) fn run(
+        self,
+        outcomes: &[Outcome],
+        writer: &mut Writer<'_>,
+    ) -> Result<Next, Refusal> {
+        let (receives, next): (_, Continue) = match self {
+            Self::Reply(shape) => {
+                shape.write(outcomes, writer);
+                return Ok(Next::Answered);
+            }
+            Self::Write(receives, write) => {
+                let next: Continue = Box::new(|outcomes, writer| {
+                    write(outcomes, writer)?;
+                    Ok(Next::Answered)
+                });
+                (receives, next)
+            }
+            Self::Continue(receives, next) => (receives, next),
+            Self::Act(act) => {
+                act(writer);
+                return Ok(Next::Answered);
+            }
+        };
+        if receives == Receives::Successes
+            && let Some(error) = outcomes.iter().find_map(failure)
+        {
+            write_failure(error, writer);
+            return Ok(Next::Answered);
+        }
+        if outcomes.is_empty() {
+            return Err(Refusal::text(UNEXPECTED_OUTCOME));
+        }
+        next(outcomes, writer)
+    }
+}
+
+/// The error for an outcome of the wrong type.
+pub(crate) const fn unexpected_outcome() -> Refusal {
+    Refusal::text(UNEXPECTED_OUTCOME)
+}
+
+const fn failure(outcome: &Outcome) -> Option<&CallError> {
+    match outcome {
+        Outcome::Failed(error) => Some(error),
+        _ => None,
+    }
+}
+
+impl Caller {
+    /// Builds a call, rejecting the empty key.
+    pub(crate) fn call(&self, key: Vec<u8>, operation: Operation) -> Result<Call, Refusal> {
+        if key.is_empty() && !matches!(operation, Operation::OnShard { .. }) {
+            return Err(Refusal::EmptyKey);
+        }
+        Ok(self.make(key, operation))
+    }
+
+    /// Builds a call without checking the key.
+    pub(crate) fn make(&self, key: Vec<u8>, operation: Operation) -> Call {
+        let Self { keyspace, consistency, session, .. } = *self;
+        let Consistency { read, write, staleness, order, .. } = consistency;
+        let order = if self.reads_near && !operation.is_write() { CallOrder::Near } else { order };
+        let session = Some(session);
+        Call { keyspace, key, read, write, session, staleness, order, operation }
+    }
+}
+
+impl fmt::Debug for Then {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Reply(shape) => shape.fmt(f),
+            Self::Write(..) => f.write_str("Write"),
+            Self::Continue(..) => f.write_str("Go"),
+            Self::Act(..) => f.write_str("Act"),
+        }
+    }
+}
+
+/// A command whose calls are in flight.
+#[derive(Debug)]
+#[must_use = "the client waits for its reply"]
+pub struct Pending {
+    pub(crate) then: Then,
+    pub(crate) caller: Caller,
+    pub(crate) command: &'static Command,
+    pub(crate) protocol: Protocol,
+    /// The client wants no reply.
+    pub(crate) is_silent: bool,
+}
+
+impl Pending {
+    /// Returns whether the reply follows these calls. If not, another round may follow, and later
+    /// commands of the connection must wait.
+    #[must_use]
+    pub const fn is_last_round(&self) -> bool {
+        self.then.is_last()
+    }
+
+    /// Returns whether to close the connection instead of replying: a blocking write has lost its
+    /// primary, so its result is unknown. Many queue workers exit on an error reply, but reconnect
+    /// after a closed connection.
+    #[must_use]
+    pub fn is_lost(&self, outcomes: &[Outcome]) -> bool {
+        matches!(outcomes, [Outcome::Failed(CallError::Unanswered)])
+            && [Flag::Blocking, Flag::Write].iter().all(|flag| self.command.flags.contains(flag))
+    }
+
+    /// Returns the command's table row.
+    #[must_use]
+    pub const fn command(&self) -> Named {
+        Named(self.command)
+    }
+
+    fn run_round(self, operations: Operations) -> Result<Step, Refusal> {
+        let is_turn_only = matches!(self.then, Then::Act(_));
+        assert!(is_turn_only || !operations.is_empty(), "a command that asks nothing is answered");
+        let calls = operations.into_iter().map(|(key, operation)| self.caller.call(key, operation));
+        let calls = calls.collect::<Result<Vec<_>, _>>()?;
+        self.make(calls)
+    }
+
+    /// Checks the calls against the user's permissions.
+    fn make(self, calls: Vec<Call>) -> Result<Step, Refusal> {
+        if let Some(permissions) = &self.caller.permissions {
+            permissions.admit(&calls)?;
+        }
+        Ok(Step::Calls { calls, pending: self })
+    }
+}
+
+/// Continues a command with the outcomes of its calls, in call order: writes its reply, or returns
+/// the next step.
+pub fn finish(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
+    if !pending.is_silent {
+        return run_continuation(pending, outcomes, writer);
+    }
+    let mut unread = Vec::new();
+    silenced(run_continuation(pending, outcomes, &mut Writer::new(&mut unread, writer.protocol())))
+}
+
+fn run_continuation(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
+    let Pending { then, caller, command, protocol, .. } = pending;
+    writer.set_protocol(protocol);
+    let next = then.run(outcomes, writer);
+    let step = next.and_then(|next| into_step(next, caller, command, protocol));
+    step.unwrap_or_else(|refusal| {
+        refusal.write(&command.full_name(), writer);
+        Step::Reply
+    })
+}
+
+/// Converts a handler's result into a step for the driver.
+pub(crate) fn into_step(
+    next: Next,
+    caller: Caller,
+    command: &'static Command,
+    protocol: Protocol,
+) -> Result<Step, Refusal> {
+    match next {
+        Next::Answered => Ok(Step::Reply),
+        Next::Run(operations, then) => {
+            Pending { then, caller, command, protocol, is_silent: false }.run_round(operations)
+        }
+        Next::Call(calls, then) => {
+            assert!(!calls.is_empty(), "a command that asks nothing is answered at once");
+            Pending { then, caller, command, protocol, is_silent: false }.make(calls)
+        }
+        Next::Wait(wait) => {
+            Ok(Step::Wait(Blocked { wait, caller, command, protocol, is_silent: false }))
+        }
+    }
+}
+
+/// Marks a step so that its eventual reply is discarded.
+pub(crate) fn silenced(step: Step) -> Step {
+    match step {
+        Step::Calls { calls, pending } => {
+            Step::Calls { calls, pending: Pending { is_silent: true, ..pending } }
+        }
+        Step::Wait(blocked) => Step::Wait(Blocked { is_silent: true, ..blocked }),
+        step => step,
+    }
+}

@@ -1,0 +1,135 @@
+//! The request that a command handler receives.
+
+use std::rc::Rc;
+
+use api::{Operation, Outcome};
+use resp::Writer;
+
+use crate::clock::Now;
+use crate::command::Command;
+use crate::continuation::{Caller, Next, Operations, Then};
+use crate::refusal::Refusal;
+use crate::reply::ReplyShape;
+use crate::users::Permissions;
+use crate::{ClusterView, Session, Step};
+
+/// One command with its arguments, session and reply writer.
+pub(crate) struct Request<'t, 'w> {
+    pub(crate) session: &'t mut Session,
+    pub(crate) command: &'static Command,
+    /// The name, then the arguments.
+    pub(crate) args: &'t [&'t [u8]],
+    pub(crate) now: Now,
+    pub(crate) view: &'t ClusterView,
+    pub(crate) writer: &'t mut Writer<'w>,
+    /// The user's permissions; `None` if unrestricted.
+    pub(crate) permissions: Option<Rc<Permissions>>,
+}
+
+impl<'t> Request<'t, '_> {
+    /// Checks the arity and calls the handler.
+    pub(crate) fn run(&mut self) -> Result<Step, Refusal> {
+        let run = self.command.run.filter(|_| self.command.takes(self.args.len()));
+        run.ok_or(Refusal::Arity)?(self)
+    }
+
+    /// Runs one operation and replies in a common shape.
+    pub(crate) fn call(
+        &self,
+        key: &[u8],
+        operation: Operation,
+        shape: ReplyShape,
+    ) -> Result<Step, Refusal> {
+        let call = self.caller().call(key.to_vec(), operation)?;
+        self.start(Next::Call(vec![call], Then::Reply(shape)))
+    }
+
+    /// Runs one operation and continues with `then`.
+    pub(crate) fn call_then(
+        &self,
+        key: &[u8],
+        operation: Operation,
+        then: Then,
+    ) -> Result<Step, Refusal> {
+        self.run_round(vec![(key.to_vec(), operation)], then)
+    }
+
+    /// Rejects an argument that Redis parses only after finding the key. `probe` must fail for a
+    /// wrong type and return `Nothing` for a missing key, in which case the reply is `absent`, or
+    /// null.
+    pub(crate) fn refuse_if_present(
+        &self,
+        (key, probe): (&[u8], Operation),
+        refusal: Refusal,
+        absent: Option<Refusal>,
+    ) -> Result<Step, Refusal> {
+        let then = Then::write(move |outcomes, writer| match (outcomes, absent) {
+            ([Outcome::Nothing], None) => {
+                writer.null();
+                Ok(())
+            }
+            ([Outcome::Nothing], Some(absent)) => Err(absent),
+            _ => Err(refusal),
+        });
+        self.call_then(key, probe, then)
+    }
+
+    /// Returns the command names after a subcommand. Their number is limited to bound the reply.
+    pub(crate) fn command_names(&self) -> Result<&'t [&'t [u8]], Refusal> {
+        const COUNT_MAX: usize = 1024;
+        let names = self.args.get(2..).filter(|names| names.len() <= COUNT_MAX);
+        names.ok_or(Refusal::text("ERR at most 1024 commands can be named"))
+    }
+
+    /// Runs several operations and replies in a common shape.
+    pub(crate) fn calls<'k>(
+        &self,
+        operations: impl IntoIterator<Item = (&'k [u8], Operation)>,
+        shape: ReplyShape,
+    ) -> Result<Step, Refusal> {
+        let operations = operations.into_iter().map(|(key, operation)| (key.to_vec(), operation));
+        self.run_round(operations.collect(), Then::Reply(shape))
+    }
+
+    /// Runs several operations and continues with `then`.
+    pub(crate) fn run_round(&self, operations: Operations, then: Then) -> Result<Step, Refusal> {
+        self.start(Next::Run(operations, then))
+    }
+
+    /// Starts the command's first round.
+    pub(crate) fn start(&self, next: Next) -> Result<Step, Refusal> {
+        let (caller, protocol) = (self.caller(), self.session.protocol);
+        crate::continuation::into_step(next, caller, self.command, protocol)
+    }
+
+    pub(crate) fn caller(&self) -> Caller {
+        Caller {
+            permissions: self.permissions.clone(),
+            keyspace: self.session.database.keyspace(),
+            consistency: self.session.consistency(),
+            reads_near: self.session.reads_near && !self.session.is_caching(),
+            session: self.session.at_node(),
+        }
+    }
+
+    /// Returns the one argument, or the one after a subcommand's name.
+    pub(crate) fn only_arg(&self) -> Result<&'t [u8], Refusal> {
+        match (self.command.container, self.args) {
+            (None, [_, only]) | (Some(_), [_, _, only]) => Ok(only),
+            _ => Err(Refusal::Arity),
+        }
+    }
+
+    /// Redis's error for a subcommand with invalid arguments.
+    pub(crate) fn subcommand_syntax(&self) -> Refusal {
+        let container = self.command.container.unwrap_or(self.command.name).to_ascii_uppercase();
+        let before = "ERR unknown subcommand or wrong number of arguments for '";
+        Refusal::quoting(before, self.args[1], &format!("'. Try {container} HELP."))
+    }
+
+    /// Answers `OK`.
+    pub(crate) fn ok(&mut self) -> Result<Step, Refusal> {
+        self.writer.ok();
+        Ok(Step::Reply)
+    }
+}
