@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use storage::{
-    DurableStore, EntryId, FlushPace, FlushPolicy, Millis, Options, RealDisk, Row, ScanControl,
+    DurableStore, EntryId, GroupCommit, FlushPolicy, Millis, Options, RealDisk, Row, ScanControl,
     Store,
 };
 
@@ -123,7 +123,7 @@ impl Engine for Ours {
             }
             drop(ask);
             let mut load = Workload::new(writers * turns);
-            let (mut pace, mut waiting) = (FlushPace::default(), Vec::new());
+            let (mut pace, mut waiting) = (GroupCommit::default(), Vec::new());
             loop {
                 if waiting.is_empty() {
                     let Ok(first) = asked.recv() else { break };

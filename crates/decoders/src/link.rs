@@ -4,7 +4,9 @@ use std::num::NonZeroUsize;
 
 use cells::OwnedOp;
 use merkle::{Ask, ChildSums, Depth, Digest, FANOUT, Fingerprint, NodeRef, Tell, Tree, Walk};
-use wire::{Decoder, Encoder, Frame, FrameLimit, Kind, Message, News, ProtocolVersion, Scan, scan};
+use wire::{
+    ControlMessage, Decoder, Encoder, Frame, FrameLimit, Kind, Message, ProtocolVersion, Scan, scan,
+};
 
 use crate::script::Script;
 
@@ -69,8 +71,8 @@ pub(crate) fn wire_message(input: &[u8]) {
 
 /// Control messages must survive a round trip.
 pub(crate) fn wire_news(input: &[u8]) {
-    if let Ok(news) = News::decode(input) {
-        assert_eq!(News::decode(&news.encode()), Ok(news));
+    if let Ok(news) = ControlMessage::decode(input) {
+        assert_eq!(ControlMessage::decode(&news.encode()), Ok(news));
     }
 }
 

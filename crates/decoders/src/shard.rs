@@ -2,9 +2,9 @@
 
 use causality::{Dots, Millis};
 use cells::{Change, Family};
-use replica::{EVERY_KEY, Replica, ReplicaError, StateTaking};
+use replica::{EVERY_KEY, Replica, ReplicaError, StagedSnapshot};
 use storage::MemoryStore;
-use wire::shard::{Detail, GroupsGiven, StateCellsWanted, StateSession};
+use wire::shard::{Detail, OpsResponse, StateCellsWanted, StateSession};
 use wire::{Kind, Message};
 
 use crate::link::decode;
@@ -32,7 +32,7 @@ pub(crate) fn replica_peer(input: &[u8]) {
 fn take(
     replica: &mut Replica,
     store: &mut MemoryStore,
-    taking: &mut Option<StateTaking>,
+    taking: &mut Option<StagedSnapshot>,
     message: Message,
 ) -> Result<(), ReplicaError> {
     match message {
@@ -41,11 +41,11 @@ fn take(
                 let _ = replica.apply(store, NOW, &op.borrow());
             }
         }
-        Message::Wanted { wanted, .. } => drop(replica.give_groups(store, &wanted)?),
+        Message::Wanted { wanted, .. } => drop(replica.serve_groups(store, &wanted)?),
         Message::KeysWanted { keys, wanted, .. } => {
-            drop(replica.give_key_groups(store, &wanted, &keys)?);
+            drop(replica.serve_key_groups(store, &wanted, &keys)?);
         }
-        Message::Given { given: GroupsGiven::Groups { groups, horizon, sealed, .. }, .. } => {
+        Message::Given { given: OpsResponse::Groups { groups, horizon, sealed, .. }, .. } => {
             if let Some(sealed) = sealed {
                 replica.learn_sealed(store, &sealed)?;
             }
@@ -87,11 +87,11 @@ fn take(
         }
         Message::Tell { tell, .. } => {
             let mut walk = replica.start_walk();
-            replica.walk_take(&mut walk, &tell)?;
+            replica.walk_reply(&mut walk, &tell)?;
         }
         Message::Summary { summary, .. } => _ = replica.confirm(&summary),
         Message::Reinstate { reinstate, .. } => replica.reinstate(store, &reinstate)?,
-        Message::Sealing { sealing, .. } => drop(replica.take_sealing(store, &sealing)?),
+        Message::Sealing { sealing, .. } => drop(replica.handle_sealing(store, &sealing)?),
         Message::RootDigest { handed_over, .. } => {
             replica.adopt_horizon(store, NOW, handed_over)?;
         }

@@ -12,7 +12,7 @@ use cells::{
 };
 use replica::{Condition, Replica, ReplicaError, SealedDetail, Settings};
 use storage::{Entry, EntryId, MemoryStore, Row, Store};
-use wire::shard::{Detail, GroupsWanted, SealedPart, Sealing, StateCellsWanted};
+use wire::shard::{Detail, OpsRequest, SealedPart, Sealing, StateCellsWanted};
 
 use crate::script::Script;
 
@@ -151,8 +151,8 @@ fn change_everything(replica: &mut Replica, store: &mut MemoryStore) -> Result<(
     }
     for actor in [2, 3].map(|node| Actor::new(NodeId(node), Incarnation(1))) {
         let counters = replica.clock().get(actor).cloned().unwrap_or_default();
-        ignore_refusal(replica.take_sealing(store, &Sealing::Freeze { actor, ballot: 1 }))?;
-        ignore_refusal(replica.take_sealing(store, &Sealing::Seal { actor, counters }))?;
+        ignore_refusal(replica.handle_sealing(store, &Sealing::Freeze { actor, ballot: 1 }))?;
+        ignore_refusal(replica.handle_sealing(store, &Sealing::Seal { actor, counters }))?;
     }
     ignore_refusal(replica.expire(store, NOW.plus(1 << 20)))?;
     ignore_refusal(replica.prune_log(store, &[me().node()]))?;
@@ -171,12 +171,12 @@ fn give_everything(replica: &Replica, store: &mut MemoryStore) {
     if replica.condition() == Condition::Fetching {
         return;
     }
-    let whole = replica.want_groups(1000, SealedDetail::Whole);
-    let hash = replica.want_groups(1000, SealedDetail::Hash);
+    let whole = replica.groups_request(1000, SealedDetail::Whole);
+    let hash = replica.groups_request(1000, SealedDetail::Hash);
     for sealed in [whole.sealed, hash.sealed, SealedPart::Hash(0)] {
         let (applied, horizon) = (Clock::new(), replica.horizon());
-        let wanted = GroupsWanted { applied, sealed, horizon, budget: 100_000 };
-        let _ = replica.give_groups(store, &wanted);
+        let wanted = OpsRequest { applied, sealed, horizon, budget: 100_000 };
+        let _ = replica.serve_groups(store, &wanted);
     }
 }
 

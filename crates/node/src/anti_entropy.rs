@@ -10,7 +10,7 @@ pub(crate) mod snapshot_sync;
 pub(crate) mod verification;
 
 use causality::NodeId;
-use wire::shard::{GroupsGiven, Rest, StateSession};
+use wire::shard::{OpsResponse, Rest, StateSession};
 use wire::{Batch, Message};
 
 use crate::cluster::retired::learn_sealed;
@@ -104,18 +104,18 @@ impl AntiEntropy {
         cx: &mut Context,
         primaries: &mut Primaries,
         fetch: Fetch,
-        given: GroupsGiven,
+        given: OpsResponse,
     ) -> Option<(Fetched, u64)> {
         let Fetch { peer, shard, request, .. } = fetch;
         cx.replicas.get(shard)?;
         let (groups, rest, horizon) = match given {
-            GroupsGiven::SealedNeeded => return Some((Fetched::Partly, 0)),
-            GroupsGiven::StateNeeded => {
+            OpsResponse::SealedNeeded => return Some((Fetched::Partly, 0)),
+            OpsResponse::StateNeeded => {
                 self.exchange.fetches.forget_shard(shard);
                 self.snapshot_syncs.request_snapshot(cx, shard, peer);
                 return Some((Fetched::SnapshotNeeded, 0));
             }
-            GroupsGiven::Groups { groups, rest, horizon, sealed } => {
+            OpsResponse::Groups { groups, rest, horizon, sealed } => {
                 if let Some(sealed) = &sealed {
                     learn_sealed(cx, peer, shard, sealed);
                 }

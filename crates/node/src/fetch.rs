@@ -54,7 +54,7 @@ pub(crate) fn fetch_shard(cx: &mut Context, fetch: Fetch) {
     let Fetch { peer, shard, request, sealed } = fetch;
     let Some(replica) = cx.replicas.get(shard) else { return };
     let budget = if request == UNAWAITED { EXCHANGE_BUDGET } else { CALL_BUDGET };
-    let wanted = replica.want_groups(budget, sealed);
+    let wanted = replica.groups_request(budget, sealed);
     cx.send(peer, Message::Wanted { shard: ShardId(shard), request, wanted });
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn fetch_keys(
 ) {
     let Fetch { peer, shard, request, sealed } = fetch;
     let Some(replica) = cx.replicas.get(shard) else { return };
-    let wanted = replica.want_groups(CALL_BUDGET, sealed);
+    let wanted = replica.groups_request(CALL_BUDGET, sealed);
     let (shard, timeout_ms) = (ShardId(shard), deadline.since(cx.now));
     let message = Message::KeysWanted { shard, request, repair, timeout_ms, keys, wanted };
     cx.send(peer, message);

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use api::{Call, CallError};
 use causality::{Clock, Incarnation, Instant, NodeId};
-use wire::{Message, MintedIn, News, ShardId};
+use wire::{ControlMessage, Message, MintedIn, ShardId};
 
 use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
 use crate::config::Origin;
@@ -83,7 +83,7 @@ impl Startup {
 
     pub(crate) fn request_history(&self, cx: &mut Context, peer: NodeId) {
         if cx.is_starting() && !self.heard.contains(&peer) {
-            let news = News::KnownWanted { incarnation: cx.config.incarnation.0 };
+            let news = ControlMessage::KnownWanted { incarnation: cx.config.incarnation.0 };
             cx.send(peer, Message::Gossip(news.encode()));
         }
     }
@@ -147,7 +147,7 @@ pub(crate) fn on_known_wanted(cx: &mut Context, waiting_ops: &WaitingOps, from: 
     let held = cx.replicas.iter().map(|(shard, replica)| (shard, replica.whole_clock()));
     let known = held.chain(cx.fallbacks.clocks()).chain(waiting_ops.clocks());
     let (incarnation, minted) = (cx.incarnation_of(from).0, known.filter_map(minted).collect());
-    cx.send(from, Message::Gossip(News::Known { incarnation, minted }.encode()));
+    cx.send(from, Message::Gossip(ControlMessage::Known { incarnation, minted }.encode()));
 }
 
 /// Returns a notice if a peer has dots of this node that the local replica lacks.

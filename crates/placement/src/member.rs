@@ -98,7 +98,7 @@ impl MemberState {
 
     /// Whether the member is joining or leaving.
     #[must_use]
-    pub const fn is_on_its_way(self) -> bool {
+    pub const fn is_joining_or_leaving(self) -> bool {
         self.owns_now() != self.owns_in_future()
     }
 

@@ -194,7 +194,7 @@ impl View {
     /// Returns whether no member is joining or leaving.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
-        !self.members.values().any(|member| member.state.is_on_its_way())
+        !self.members.values().any(|member| member.state.is_joining_or_leaving())
     }
 
     /// Returns whether any member owns shards after all joins and leaves.

@@ -16,7 +16,7 @@ use resp::{Protocol, Writer};
 use crate::Step;
 use crate::command::{Command, Flag};
 use crate::command_timer::Named;
-use crate::hub::{Awaited, Unblocking};
+use crate::hub::{BlockedKey, UnblockReason};
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, UNEXPECTED_OUTCOME, write_failure};
 use crate::users::Permissions;
@@ -69,7 +69,7 @@ pub(crate) enum Next {
 /// What a blocked command waits for, and how it continues.
 pub(crate) struct Wait {
     /// Empty if no key can wake it.
-    pub(crate) keys: Vec<Awaited>,
+    pub(crate) keys: Vec<BlockedKey>,
     /// When it first blocked.
     pub(crate) since: Millis,
     /// The deadline, if any.
@@ -79,14 +79,14 @@ pub(crate) struct Wait {
     /// Writes the timeout reply.
     pub(crate) on_timeout: Act,
     /// Set by `WAIT` and `WAITAOF`, which the driver completes.
-    pub(crate) spread: Option<SpreadWanted>,
+    pub(crate) spread: Option<AcksWanted>,
 }
 
 /// How many owners must have the writes of a connection, and how many do.
 ///
 /// The node counts them. The driver sets `reached`, and ends the wait when that is enough.
 #[derive(Clone, Debug)]
-pub struct SpreadWanted {
+pub struct AcksWanted {
     /// The required number of owners, including the one that accepted the write.
     pub count: u64,
     /// Whether the writes must be on disk.
@@ -109,7 +109,7 @@ pub struct Blocked {
 impl Blocked {
     /// Returns the keys that it is blocked on.
     #[must_use]
-    pub fn keys(&self) -> &[Awaited] {
+    pub fn keys(&self) -> &[BlockedKey] {
         &self.wait.keys
     }
 
@@ -127,7 +127,7 @@ impl Blocked {
 
     /// Returns the acknowledgements that `WAIT` or `WAITAOF` requires.
     #[must_use]
-    pub const fn spread(&self) -> Option<&SpreadWanted> {
+    pub const fn spread(&self) -> Option<&AcksWanted> {
         self.wait.spread.as_ref()
     }
 
@@ -161,11 +161,11 @@ impl Blocked {
     }
 
     /// Replies that another client has unblocked it.
-    pub fn unblock(self, how: Unblocking, writer: &mut Writer<'_>) {
+    pub fn unblock(self, how: UnblockReason, writer: &mut Writer<'_>) {
         match how {
-            Unblocking::Timeout => self.give_up(writer),
-            Unblocking::Error if self.is_silent => {}
-            Unblocking::Error => {
+            UnblockReason::Timeout => self.give_up(writer),
+            UnblockReason::Error if self.is_silent => {}
+            UnblockReason::Error => {
                 writer.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
             }
         }

@@ -28,13 +28,13 @@ use channels::Channels;
 pub use channels::{Kind, Push, Said};
 use command_stats::{Runner, Statistics, Thresholds};
 pub(crate) use cursors::{Cursors, cursor_of};
-pub use events::{Classes, KeyEvent, events_of};
+pub use events::{EventClasses, KeyEvent, events_of};
 pub(crate) use settings::{SetError, Settings};
 use usage::Usage;
 pub use usage::{CpuTime, Eviction, ExpirySample};
 use waiters::Waiters;
 use waiters::Wake;
-pub use waiters::{Awaited, Fed, Wakes, fed_by};
+pub use waiters::{BlockedKey, ReadyKey, Wakes, ready_keys_of};
 
 /// An effect on other clients or nodes, performed by the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,11 +46,11 @@ pub enum ClientAction {
     /// Retry the command of a blocked client.
     Retry(ClientId),
     /// Wake the clients of another node that are blocked on the key.
-    RetryAt(NodeId, Fed),
+    RetryAt(NodeId, ReadyKey),
     /// Wake the next waiter: the key may have more elements.
-    Feed(Fed),
+    Feed(ReadyKey),
     /// Unblock a client without data.
-    Unblock(ClientId, Unblocking),
+    Unblock(ClientId, UnblockReason),
     /// Close a connection once its replies are sent.
     Close(ClientId),
     /// Resume all paused clients.
@@ -61,7 +61,7 @@ pub enum ClientAction {
 
 /// How `CLIENT UNBLOCK` ends a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unblocking {
+pub enum UnblockReason {
     /// As if it had timed out.
     Timeout,
     /// With an error.
@@ -115,7 +115,7 @@ pub struct ClientHub {
     busy_until: Cell<Option<Instant>>,
     busy: RefCell<Option<(BusyScript, Instant)>>,
     /// The enabled classes of keyspace events.
-    pub(crate) classes: Cell<Classes>,
+    pub(crate) classes: Cell<EventClasses>,
     actions: RefCell<Vec<ClientAction>>,
 }
 
@@ -138,7 +138,7 @@ impl ClientHub {
     }
 
     /// Queues a wake-up for clients blocked on a key; the driver performs it.
-    pub fn feed_later(&self, key: Fed) {
+    pub fn wake_later(&self, key: ReadyKey) {
         self.add_action(ClientAction::Feed(key));
     }
 
@@ -156,7 +156,7 @@ impl ClientHub {
     }
 
     /// Registers a client as blocked on keys.
-    pub fn wait(&self, client: ClientId, keys: &[Awaited], since: Millis) {
+    pub fn wait(&self, client: ClientId, keys: &[BlockedKey], since: Millis) {
         self.waiters.borrow_mut().wait(client, keys, since);
     }
 
@@ -179,7 +179,7 @@ impl ClientHub {
     }
 
     /// Returns which keys a client waits for, and since when.
-    pub fn awaited_by(&self, client: ClientId) -> Vec<(Awaited, Millis)> {
+    pub fn awaited_by(&self, client: ClientId) -> Vec<(BlockedKey, Millis)> {
         self.waiters.borrow().awaited_by(client)
     }
 
@@ -190,21 +190,21 @@ impl ClientHub {
 
     /// Unblocks a client as if it had timed out.
     pub fn unblock(&self, client: ClientId) {
-        self.add_action(ClientAction::Unblock(client, Unblocking::Timeout));
+        self.add_action(ClientAction::Unblock(client, UnblockReason::Timeout));
     }
 
     /// Returns whether a client on any node is known to be blocked.
-    pub fn is_anything_awaited(&self) -> bool {
+    pub fn has_waiters(&self) -> bool {
         !self.waiters.borrow().is_empty()
     }
 
     /// Records that another node has a client blocked on a key.
-    pub fn hear_awaited(&self, node: NodeId, key: Awaited, since: Millis, now: Instant) {
+    pub fn add_remote_waiter(&self, node: NodeId, key: BlockedKey, since: Millis, now: Instant) {
         self.waiters.borrow_mut().hear(node, key, since, now);
     }
 
     /// Wakes clients blocked on a key that may now have data.
-    pub fn feed(&self, me: NodeId, (key, wakes): &Fed, now: Instant) {
+    pub fn feed(&self, me: NodeId, (key, wakes): &ReadyKey, now: Instant) {
         let mut waiters = self.waiters.borrow_mut();
         let (woken, there) = match wakes {
             Wakes::First => (Vec::from_iter(waiters.choose(me, key, now)), Wakes::First),
@@ -273,7 +273,7 @@ impl ClientHub {
             event_ms: size("latency-monitor-threshold") as u64,
         };
         self.statistics.borrow_mut().set_thresholds(thresholds);
-        let classes = settings.get("notify-keyspace-events").and_then(Classes::parse);
+        let classes = settings.get("notify-keyspace-events").and_then(EventClasses::parse);
         self.classes.set(classes.unwrap_or_default());
         self.limit_tracking();
     }

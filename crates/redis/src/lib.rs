@@ -45,14 +45,14 @@ pub use atomic::{Execution, RunningScript, World, script_operation};
 pub use clock::Now;
 pub use cluster_view::{ClusterNode, ClusterView, Liveness, SlotRange};
 pub use command_timer::{Meter, Named, Notes};
-pub use continuation::{Blocked, Pending, SpreadWanted, finish};
+pub use continuation::{AcksWanted, Blocked, Pending, finish};
 pub use dispatch::begin;
 pub use hub::tracking::Origin;
 pub use hub::{
-    Awaited, BusyScript, Classes, ClientAction, ClientHub, CpuTime, Eviction, ExpirySample, Fed,
-    KeyEvent, Kind, Push, Said, Unblocking, Wakes, events_of, fed_by,
+    BlockedKey, BusyScript, ClientAction, ClientHub, CpuTime, EventClasses, Eviction, ExpirySample,
+    KeyEvent, Kind, Push, ReadyKey, Said, UnblockReason, Wakes, events_of, ready_keys_of,
 };
-pub use point_commands::{PointCommand, item_ahead};
+pub use point_commands::{PointCommand, prefetch_target};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT};
 pub use session::login::finish_login;
 pub use session::{ClientId, Session};

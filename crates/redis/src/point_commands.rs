@@ -27,7 +27,7 @@ pub struct PointCommand<'a> {
 /// Guesses from a command's name and first two arguments which item to prefetch, and whether the
 /// command writes it.
 #[must_use]
-pub fn item_ahead<'a>(
+pub fn prefetch_target<'a>(
     keyspace: Keyspace,
     [name, key, next]: [&'a [u8]; 3],
 ) -> (KeyAddress<'a>, Item<'a>, bool) {
@@ -76,7 +76,7 @@ impl Session {
         if self.reads_near && !operation.is_write() {
             consistency.order = CallOrder::Near;
         }
-        let call = PointCall { key, operation, consistency, session: self.at_node() };
+        let call = PointCall { key, operation, consistency, session: self.session_id() };
         Some(PointCommand { call, command })
     }
 
@@ -106,7 +106,7 @@ impl Session {
 
     /// Whether no session or hub state requires the full dispatch path.
     fn allows_fast_path(&self, is_write: bool) -> bool {
-        let is_noticed = || self.hub.is_anything_awaited() || self.hub.publishes_events();
+        let is_noticed = || self.hub.has_waiters() || self.hub.publishes_events();
         self.reply_mode == ReplyMode::On
             && !self.is_caching()
             && !self.transaction.is_open()

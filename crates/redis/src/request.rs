@@ -108,7 +108,7 @@ impl<'t> Request<'t, '_> {
             keyspace: self.session.database.keyspace(),
             consistency: self.session.consistency(),
             reads_near: self.session.reads_near && !self.session.is_caching(),
-            session: self.session.at_node(),
+            session: self.session.session_id(),
         }
     }
 

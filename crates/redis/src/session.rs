@@ -226,9 +226,9 @@ impl Session {
 
     /// Returns whether the user is still permitted to receive a push message.
     #[must_use]
-    pub fn may_hear(&self, push: &Push) -> bool {
+    pub fn may_receive(&self, push: &Push) -> bool {
         let user = self.user().and_then(|name| self.guard.active(name));
-        user.is_some_and(|user| user.may_hear(push))
+        user.is_some_and(|user| user.may_receive(push))
     }
 
     /// Returns whether the user is still permitted to run its blocked command.
@@ -259,7 +259,7 @@ impl Session {
     }
 
     /// Writes the reply of `STARLING LAST` and resets its counter.
-    pub fn tell_last(&mut self, writer: &mut Writer<'_>) {
+    pub fn write_last(&mut self, writer: &mut Writer<'_>) {
         writer.set_protocol(self.protocol);
         writer.map(1);
         writer.bulk(b"sloppy");
@@ -277,7 +277,7 @@ impl Session {
 
     /// Returns the session's id in calls to the node.
     #[must_use]
-    pub const fn at_node(&self) -> SessionId {
+    pub const fn session_id(&self) -> SessionId {
         SessionId(self.id.0)
     }
 

@@ -47,7 +47,7 @@ pub enum Question {
     /// A membership command, as the arguments of `STARLING NODE`: a bulk string of JSON, or an
     /// error.
     Members(Vec<String>),
-    /// `STARLING LAST`, answered with [`crate::Session::tell_last`].
+    /// `STARLING LAST`, answered with [`crate::Session::write_last`].
     Last,
     /// Merge a token into the session: `OK`, or an error.
     AdoptToken(Token),
@@ -70,7 +70,7 @@ pub enum Question {
     /// Change the users: `OK` or a number, or an error.
     ChangeUsers(UsersChange),
     /// Kill the busy script or function, on whichever node it runs: `OK`, or an error.
-    EndScript {
+    KillScript {
         /// True for `FUNCTION KILL`, false for `SCRIPT KILL`.
         is_function: bool,
     },

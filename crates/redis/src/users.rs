@@ -35,7 +35,7 @@ impl Users {
     /// Only the default user, who may do everything without a password.
     #[must_use]
     pub fn open() -> Self {
-        Self(BTreeMap::from([(DEFAULT_USER.to_owned(), Rc::new(User::unbound()))]))
+        Self(BTreeMap::from([(DEFAULT_USER.to_owned(), Rc::new(User::unrestricted()))]))
     }
 
     /// Collects `users`, adding `default` unless they include a default user.

@@ -276,14 +276,14 @@ impl Replica {
 
     /// Like [`Self::covers`], but ignores missing dots of retired actors, which can never arrive.
     #[must_use]
-    pub fn covers_what_counts(&self, clock: &Clock) -> bool {
+    pub fn covers_except_retired(&self, clock: &Clock) -> bool {
         let missing = clock.difference(&self.state.whole_clock());
         missing.iter().all(|(actor, _)| self.state.sealed.is_retired(*actor))
     }
 
     /// Returns whether an operation is unapplied and would still be accepted.
     #[must_use]
-    pub fn may_come(&self, dot: Dot) -> bool {
+    pub fn may_arrive(&self, dot: Dot) -> bool {
         let is_refused = |freeze: &Freeze| !freeze.allows(dot.counter);
         !self.state.is_applied(dot)
             && !self.state.sealed.is_retired(dot.actor)

@@ -142,7 +142,7 @@ impl Replica {
     ///
     /// # Errors
     /// Retiring this replica's own actor, or sealing without completeness: nothing was changed.
-    pub fn take_sealing(
+    pub fn handle_sealing(
         &mut self,
         store: &mut dyn Store,
         step: &Sealing,

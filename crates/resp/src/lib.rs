@@ -25,5 +25,5 @@ pub use encode::encode_command;
 pub use limits::{Limits, ReplyLimits, Trust};
 pub use number::parse_integer;
 pub use reply::{ParsedReply, Replies, Reply, ReplyError, ReplyParser};
-pub use request::{ArgRange, Command, Parsed, Parser, ProtocolError, commands_ahead};
+pub use request::{ArgRange, Command, Parsed, Parser, ProtocolError, peek_commands};
 pub use writer::{Aggregate, Deferred, Protocol, Writer};

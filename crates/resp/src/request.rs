@@ -14,7 +14,7 @@ mod inline;
 use memchr::memchr;
 
 use crate::limits::{Limits, Trust};
-pub use ahead::commands_ahead;
+pub use ahead::peek_commands;
 pub use command::{ArgRange, Command};
 pub use error::ProtocolError;
 use header::{LINE_END_SIZE, bulk_size, multibulk_count, short_header};

@@ -28,7 +28,7 @@ use std::time::Duration;
 use api::{Call, Outcome};
 use causality::NodeId;
 use node::{Event, Micros, RequestId, WaitProgress};
-use redis::{Blocked, ClientAction, ClientHub, ClientId, ClusterView, Fed, Liveness};
+use redis::{Blocked, ClientAction, ClientHub, ClientId, ClusterView, Liveness, ReadyKey};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -288,7 +288,7 @@ impl Clients {
                 None
             }
             ClientAction::RetryAt(node, key) => {
-                self.send_to_peers(Some(node), &PeerMessage::Fed(key));
+                self.send_to_peers(Some(node), &PeerMessage::ReadyKey(key));
                 None
             }
             ClientAction::Tell(said) => {
@@ -299,7 +299,7 @@ impl Clients {
     }
 
     /// Wakes the client that has waited longest for a key.
-    fn feed(&self, key: &Fed) {
+    fn feed(&self, key: &ReadyKey) {
         self.hub.feed(self.view().me, key, clock::now());
     }
 
@@ -337,7 +337,7 @@ impl Clients {
     /// Announces to the other nodes which keys a client is blocked on.
     pub(crate) fn announce(&self, client: &Client) {
         for (key, since) in self.hub.awaited_by(client.id) {
-            self.send_to_peers(None, &PeerMessage::Awaited(key, since));
+            self.send_to_peers(None, &PeerMessage::BlockedKey(key, since));
         }
     }
 
@@ -359,10 +359,10 @@ impl Clients {
             Some(PeerMessage::Said(said)) => {
                 self.hub.hear(&said);
             }
-            Some(PeerMessage::Awaited(key, since)) => {
-                self.hub.hear_awaited(from, key, since, clock::now());
+            Some(PeerMessage::BlockedKey(key, since)) => {
+                self.hub.add_remote_waiter(from, key, since, clock::now());
             }
-            Some(PeerMessage::Fed(key)) => self.feed(&key),
+            Some(PeerMessage::ReadyKey(key)) => self.feed(&key),
             Some(PeerMessage::Busy(script, took)) => {
                 self.hub.set_busy((took.0 > 0).then_some(script), took, clock::now());
             }
@@ -463,11 +463,11 @@ impl Clients {
 
     /// Puts the calls of one command into the inbox.
     fn ask(&self, client: &Rc<Client>, ticket: Ticket, calls: Vec<Call>, arrived: Micros) {
-        let is_awaited = self.hub.is_anything_awaited();
+        let is_awaited = self.hub.has_waiters();
         let publishes_events = self.hub.publishes_events();
         let mut open_calls = self.open_calls.borrow_mut();
         for (index, call) in calls.into_iter().enumerate() {
-            let fed = if is_awaited { redis::fed_by(&call) } else { Vec::new() };
+            let fed = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
             let events = if publishes_events { redis::events_of(&call) } else { Vec::new() };
             let client = Rc::clone(client);
             let work = Span::default();

@@ -25,7 +25,7 @@ use std::time::Duration;
 use causality::{Instant, NodeId};
 use node::{Event, Micros, Node, Outbox};
 use redis::Liveness;
-use storage::{EndedFlush, FlushPace, PendingFlush, StoreError};
+use storage::{FlushResult, GroupCommit, PendingFlush, StoreError};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 use wire::Message;
@@ -64,7 +64,7 @@ const FULL_PAUSE: Duration = Duration::from_millis(200);
 /// A completed flush.
 #[derive(Debug)]
 struct Flushed {
-    ended: EndedFlush,
+    ended: FlushResult,
     took: Duration,
 }
 
@@ -87,13 +87,13 @@ pub(crate) struct Turns {
     held: RefCell<Held<(Outbox, Served)>>,
     flushing: RefCell<Option<JoinHandle<Flushed>>>,
     /// The group commit delay.
-    pace: Cell<FlushPace>,
+    pace: Cell<GroupCommit>,
     /// The last turn could not be written, because the disk is full.
     is_disk_full: Cell<bool>,
     /// Held output depends on a checkpoint that is not written yet.
     owes_checkpoint: Cell<bool>,
     /// A write stall: the memtable must be written to tables first.
-    is_crowded: Cell<bool>,
+    is_write_stalled: Cell<bool>,
     /// The buffers of a finished turn, for reuse.
     spare: RefCell<(Arrivals, Outbox)>,
     log: Log,
@@ -131,7 +131,7 @@ impl Turns {
             pace: Cell::default(),
             is_disk_full: Cell::new(false),
             owes_checkpoint: Cell::new(false),
-            is_crowded: Cell::new(false),
+            is_write_stalled: Cell::new(false),
             spare: RefCell::default(),
             log,
         }
@@ -175,18 +175,18 @@ impl Turns {
 
     /// Whether the node may take more input; false under backpressure.
     fn may_take(&self) -> bool {
-        !self.is_disk_full.get() && !self.held.borrow().is_full() && !self.is_crowded.get()
+        !self.is_disk_full.get() && !self.held.borrow().is_full() && !self.is_write_stalled.get()
     }
 
     /// Whether there is work in the background. Under backpressure the node takes no events, not
     /// even timers, so nothing else would wake it.
     fn has_work(&self) -> bool {
-        self.is_crowded.get() || self.upkeep.borrow().is_more()
+        self.is_write_stalled.get() || self.upkeep.borrow().is_more()
     }
 
     /// The idle time before background work runs.
     fn rest(&self) -> Duration {
-        if self.is_crowded.get() { Duration::ZERO } else { REST }
+        if self.is_write_stalled.get() { Duration::ZERO } else { REST }
     }
 
     /// Waits for the end of the flush that is under way; for ever when there is none.
@@ -226,7 +226,7 @@ impl Turns {
             let mut events = arrivals.drain(..);
             let until = Micros(clock::steady().0 + TURN_MICROS);
             while !events.as_slice().is_empty() {
-                if clock::steady() >= until || node.store_mut().is_crowded() {
+                if clock::steady() >= until || node.store_mut().is_write_stalled() {
                     self.inbox.put_back(events.by_ref());
                     break;
                 }
@@ -433,7 +433,7 @@ impl Turns {
             }
         }
         upkeep.work(node.store_mut(), is_idle);
-        self.is_crowded.set(!upkeep.is_paused() && node.store_mut().is_crowded());
+        self.is_write_stalled.set(!upkeep.is_paused() && node.store_mut().is_write_stalled());
     }
 
     /// Updates the links and the clients' view when members or primaries have changed.

@@ -4,7 +4,7 @@ use causality::{Actor, Clock, Counters};
 use cells::OwnedOp;
 use node::{Event, Outbox};
 use wire::Message;
-use wire::shard::GroupsGiven;
+use wire::shard::OpsResponse;
 
 /// A tag for the kind of event, for the trace hash.
 pub(crate) const fn number(event: &Event) -> u64 {
@@ -77,15 +77,15 @@ fn dots(ops: &[OwnedOp]) -> String {
     dots.join(" ")
 }
 
-fn groups(given: &GroupsGiven) -> String {
+fn groups(given: &OpsResponse) -> String {
     match given {
-        GroupsGiven::Groups { groups, rest, .. } => {
+        OpsResponse::Groups { groups, rest, .. } => {
             let members = groups.iter().flat_map(|group| &group.members);
             let dots: Vec<String> = members.map(|member| member.dot.to_string()).collect();
             format!("{}, then {rest:?}", dots.join(" "))
         }
-        GroupsGiven::StateNeeded => "state needed".into(),
-        GroupsGiven::SealedNeeded => "sealed needed".into(),
+        OpsResponse::StateNeeded => "state needed".into(),
+        OpsResponse::SealedNeeded => "sealed needed".into(),
     }
 }
 

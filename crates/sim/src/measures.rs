@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::Outcome;
 use causality::{Dot, Millis};
 use node::{Event, Introspection};
-use wire::shard::GroupsGiven;
+use wire::shard::OpsResponse;
 use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion};
 
 use crate::history::Record;
@@ -179,7 +179,7 @@ impl Meter {
             Message::Keep { shard, ops, .. } => {
                 ops.iter().map(|op| ((shard.0, op.dot), Path::Hint)).collect()
             }
-            Message::Given { shard, request, given: GroupsGiven::Groups { groups, .. } } => {
+            Message::Given { shard, request, given: OpsResponse::Groups { groups, .. } } => {
                 let path = if request.0 == 0 { Path::Exchange } else { Path::Read };
                 let members = groups.iter().flat_map(|group| &group.members);
                 members.map(|member| ((shard.0, member.dot), path)).collect()

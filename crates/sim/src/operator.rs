@@ -175,7 +175,9 @@ impl World<'_> {
         for machine in &self.machines {
             let Some(process) = &machine.process else { continue };
             let (id, progress) = (machine.id.0, process.progress());
-            if let Some(member) = process.members().iter().find(|one| one.state.is_on_its_way()) {
+            if let Some(member) =
+                process.members().iter().find(|one| one.state.is_joining_or_leaving())
+            {
                 return Some(format!("n{} is {:?} to n{id}", member.id.0, member.state));
             }
             if progress.shards_done < progress.shards_total || progress.shards_to_drop > 0 {

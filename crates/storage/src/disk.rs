@@ -16,7 +16,7 @@ mod tests;
 
 use std::io;
 
-pub use real::{Chore, RealDisk};
+pub use real::{BackgroundTask, RealDisk};
 pub use reserve::give_back;
 pub(crate) use reserve::{WithReserve, reserve_space, reserved_bytes};
 pub use simulated::{Crash, SimDisk, SyncFault};

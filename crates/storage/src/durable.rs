@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use crate::disk::Disk;
 use crate::identity::Identity;
-use crate::log::{EndedFlush, Log, PendingFlush, Replay};
+use crate::log::{FlushResult, Log, PendingFlush, Replay};
 use crate::manifest::Manifest;
 use crate::memtable::{HashSeed, Hashed, InTables, Memtable, RowLookup};
 use crate::options::{Millis, Options};
@@ -156,7 +156,7 @@ impl DurableStore {
     ///
     /// # Errors
     /// As [`DurableStore::commit_turn`]: a flush that failed cannot be retried.
-    pub fn end_flush(&mut self, ended: EndedFlush) -> Result<(), StoreError> {
+    pub fn end_flush(&mut self, ended: FlushResult) -> Result<(), StoreError> {
         self.log.end_flush(&mut *self.disk, ended)
     }
 

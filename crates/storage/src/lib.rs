@@ -56,10 +56,10 @@ mod table;
 
 pub use by_shard::ByShard;
 pub use disk::{
-    Chore, Crash, Disk, LockOutcome, RealDisk, SimDisk, SyncFault, SyncTask, give_back,
+    BackgroundTask, Crash, Disk, LockOutcome, RealDisk, SimDisk, SyncFault, SyncTask, give_back,
 };
 pub use durable::{DurableStore, Recovery, Ticket, Usage, Work};
-pub use log::{EndedFlush, FlushPace, PendingFlush};
+pub use log::{FlushResult, GroupCommit, PendingFlush};
 pub use memory::MemoryStore;
 pub use options::{FlushPolicy, Millis, Options};
 pub use report::{Affected, Cut, Damage, Report};

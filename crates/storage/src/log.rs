@@ -30,8 +30,8 @@ use index::ShardIndex;
 use record::{Body, HEADER_BYTES, Record};
 
 use flushing::WrittenOffset;
-pub use flushing::{EndedFlush, PendingFlush};
-pub use group_commit::FlushPace;
+pub use flushing::{FlushResult, PendingFlush};
+pub use group_commit::GroupCommit;
 use preallocation::Preallocation;
 pub(crate) use record::Position;
 pub(crate) use recover::{Checkpoint, ShardMarks};

@@ -23,21 +23,23 @@
 #[macro_use]
 mod numbered;
 
+mod control;
 mod frame;
 mod ids;
 mod layout;
 mod link;
 mod message;
-mod news;
 mod ops;
 pub mod shard;
 mod version;
 
+pub use control::{
+    Contact, ControlMessage, MintedIn, NEWS_SIZE_MAX, Roster, RosterHash, ShardReport, Standing,
+};
 pub use frame::{Frame, FrameLimit, HEADER_SIZE, Scan, TooLong, WireError, scan};
 pub use ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 pub use link::{Batch, Decoder, Encoder};
 pub use message::{Hello, Kind, Message, Outcome, Reason, ShardHash, ShardOps, TEXT_SIZE_MAX};
-pub use news::{Contact, MintedIn, NEWS_SIZE_MAX, News, Roster, RosterHash, ShardReport, Standing};
 pub use ops::Ops;
 pub use shard::Repair;
 pub use version::{ProtocolRange, ProtocolVersion, VersionError};

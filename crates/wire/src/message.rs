@@ -10,7 +10,7 @@ use merkle::{Ask, Tell};
 use crate::ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 use crate::ops::Ops;
 use crate::shard::{
-    Comparison, GroupsGiven, GroupsWanted, KeySum, LostVersion, Names, Reinstate, Repair, Sealing,
+    Comparison, KeySum, LostVersion, Names, OpsRequest, OpsResponse, Reinstate, Repair, Sealing,
     StateCells, StateCellsWanted, StateOpened, StateSession, Summary,
 };
 use crate::version::ProtocolRange;
@@ -29,7 +29,7 @@ pub enum Message {
         /// The human-readable reason, truncated to [`TEXT_SIZE_MAX`] when sent.
         text: String,
     },
-    /// An encoded [`News`](crate::News): membership, liveness and other control traffic.
+    /// An encoded [`ControlMessage`](crate::News): membership, liveness and other control traffic.
     Gossip(Box<[u8]>),
     /// The primaries of shards, in the node's own encoding.
     Primaries(Box<[u8]>),
@@ -97,7 +97,7 @@ pub enum Message {
         /// Identifies the request.
         request: RequestId,
         /// What the sender has.
-        wanted: GroupsWanted,
+        wanted: OpsRequest,
     },
     /// Asks for the operations on some keys that the sender misses, ahead of all others; answered
     /// like [`Message::Wanted`].
@@ -113,7 +113,7 @@ pub enum Message {
         /// The keys.
         keys: Vec<KeySum>,
         /// What the sender has.
-        wanted: GroupsWanted,
+        wanted: OpsRequest,
     },
     /// The answer to [`Message::Wanted`].
     Given {
@@ -122,7 +122,7 @@ pub enum Message {
         /// The request that this answers.
         request: RequestId,
         /// What it misses.
-        given: GroupsGiven,
+        given: OpsResponse,
     },
     /// Asks the receiver to freeze a snapshot of its state.
     StateWanted {

@@ -5,7 +5,7 @@ use cells::{KeyAddress, Keyspace, OwnedBody, OwnedCellAddress};
 
 /// Asks a replica for the operations that the sender misses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupsWanted {
+pub struct OpsRequest {
     /// What the sender has applied, retired actors apart.
     pub applied: Clock,
     /// What it has applied of retired actors.
@@ -59,9 +59,9 @@ numbered! {
     }
 }
 
-/// The answer to [`GroupsWanted`].
+/// The answer to [`OpsRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GroupsGiven {
+pub enum OpsResponse {
     /// Operations, grouped by cell; clears come first.
     Groups {
         /// One group per cell; each holds every missing operation on its cell.

@@ -137,7 +137,7 @@ pub fn kinds<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<
 ///
 /// # Errors
 /// Reading failed.
-pub fn is_at_most<R: ReadCells>(
+pub fn is_absent_or_kind<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     kind: Kind,
@@ -172,7 +172,7 @@ pub fn exists<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, 
 ///
 /// # Errors
 /// Reading failed.
-pub fn written_about<R: ReadCells>(
+pub fn approximate_write_time<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
 ) -> Result<HybridTime, TypeError> {

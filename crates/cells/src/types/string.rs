@@ -131,7 +131,7 @@ pub fn resolve<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn remove_shown<R: ReadCells>(
+pub fn remove_observed<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
     seen: &Seen,

@@ -81,7 +81,7 @@ pub(crate) fn pair(rng: &mut Rng) -> (Honest, Honest) {
     }
     if rng.bool() {
         let freeze = Sealing::Freeze { actor: one.replica.actor(), ballot: 2 };
-        other.replica.take_sealing(&mut other.store, &freeze).unwrap();
+        other.replica.handle_sealing(&mut other.store, &freeze).unwrap();
     }
     (one, other)
 }
@@ -90,8 +90,8 @@ pub(crate) fn pair(rng: &mut Rng) -> (Honest, Honest) {
 pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
     let (one, mut other) = pair(rng);
     let (shard, request, actor) = (ShardId(SHARD), REQUEST, other.replica.actor());
-    let wanted = one.replica.want_groups(10_000, SealedDetail::Whole);
-    let given = other.replica.give_groups(&mut other.store, &wanted).unwrap();
+    let wanted = one.replica.groups_request(10_000, SealedDetail::Whole);
+    let given = other.replica.serve_groups(&mut other.store, &wanted).unwrap();
     let keys = one.replica.key_sums([KEY]);
     let opened = other.replica.open_snapshot(&mut other.store, NOW, Millis(0)).unwrap();
     let (session, after, budget) = (opened.session, None, 10_000);
@@ -99,7 +99,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
     let cells_wanted = StateCellsWanted { session, first, last, after, detail, budget };
     let cells = other.replica.snapshot_cells(&mut other.store, &cells_wanted).unwrap();
     let walk = one.replica.start_walk();
-    let ask = one.replica.walk_ask(&walk).unwrap();
+    let ask = one.replica.walk_request(&walk).unwrap();
     let tell = other.replica.walk_answer(&ask).unwrap();
     let counters = other.replica.clock().get(actor).cloned().unwrap_or_default();
     let sealing = match rng.u8(..3) {

@@ -13,7 +13,8 @@ use placement::{
 };
 use storage::{EntryId, ScanControl, Store};
 use wire::{
-    Contact, Kind, MintedIn, News, ProtocolVersion, Roster, ShardId, ShardReport, Standing,
+    Contact, ControlMessage, Kind, MintedIn, ProtocolVersion, Roster, ShardId, ShardReport,
+    Standing,
 };
 
 use crate::honest::{self, Honest, SHARD};
@@ -147,30 +148,30 @@ fn wire_news(rng: &mut Rng) -> Vec<u8> {
     }
     said.sort_by_key(|message| std::cmp::Reverse(message.size_estimate()));
     said.truncate(12);
-    News::Rumours(rng.choice(said.iter()).unwrap().clone()).encode().into()
+    ControlMessage::Rumours(rng.choice(said.iter()).unwrap().clone()).encode().into()
 }
 
 /// What nodes say about members and moving shards.
 fn views(rng: &mut Rng) -> Vec<u8> {
     let (shard, view) = (ShardId(SHARD), ViewHash(rng.u64(..)));
     let news = match rng.u8(..7) {
-        0 => News::Roster(roster(rng)),
-        1 => News::ReportsWanted { view, shards: vec![shard; rng.usize(..5)] },
-        5 => News::KnownWanted { incarnation: rng.u32(..) },
+        0 => ControlMessage::Roster(roster(rng)),
+        1 => ControlMessage::ReportsWanted { view, shards: vec![shard; rng.usize(..5)] },
+        5 => ControlMessage::KnownWanted { incarnation: rng.u32(..) },
         6 => {
             let minted = MintedIn { shard, clock: told(rng).replica.whole_clock() };
-            News::Known { incarnation: rng.u32(..), minted: vec![minted; rng.usize(..4)] }
+            ControlMessage::Known { incarnation: rng.u32(..), minted: vec![minted; rng.usize(..4)] }
         }
-        2 => News::ClockWanted { asked: rng.u64(..) },
+        2 => ControlMessage::ClockWanted { asked: rng.u64(..) },
         3 => {
             let [asked, time, wall] = [(); 3].map(|()| rng.u64(..));
-            News::Clock { asked, time, wall, trust: rng.u32(..3) }
+            ControlMessage::Clock { asked, time, wall, trust: rng.u32(..3) }
         }
         _ => {
             let replica = told(rng).replica;
             let (clock, element_count) = (replica.whole_clock(), rng.u64(..900));
             let report = ShardReport { shard, standing: Standing::Ready, clock, element_count };
-            News::Reports { view, reports: vec![report; rng.usize(..4)] }
+            ControlMessage::Reports { view, reports: vec![report; rng.usize(..4)] }
         }
     };
     news.encode().into()

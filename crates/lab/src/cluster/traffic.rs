@@ -1,7 +1,7 @@
 //! What is sent, in the bytes that the wire would carry: the encoded message and its frame.
 
 use gossip::{Body, Message};
-use wire::{HEADER_SIZE, News};
+use wire::{ControlMessage, HEADER_SIZE};
 
 /// Messages and bytes so far.
 #[derive(Clone, Copy, Debug, Default)]
@@ -65,10 +65,10 @@ const fn is_exchange(body: &Body) -> bool {
 }
 
 fn measured(message: Message) -> (Message, u64) {
-    let news = News::Rumours(message);
+    let news = ControlMessage::Rumours(message);
     let bytes = HEADER_SIZE + news.encode().len();
     match news {
-        News::Rumours(message) => (message, bytes as u64),
+        ControlMessage::Rumours(message) => (message, bytes as u64),
         _ => unreachable!("it was put there above"),
     }
 }

@@ -3,9 +3,9 @@
 use causality::{Actor, Dot, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
 use merkle::HashRange;
-use replica::{EVERY_KEY, Replica, SealedDetail, Settings, StateTaking};
+use replica::{EVERY_KEY, Replica, SealedDetail, Settings, StagedSnapshot};
 use storage::MemoryStore;
-use wire::shard::{Detail, GroupsGiven, Rest, StateCellsWanted};
+use wire::shard::{Detail, OpsResponse, Rest, StateCellsWanted};
 use wire::{Encoder, FrameLimit, Message, ProtocolVersion, RequestId, ShardId};
 
 use super::Cost;
@@ -76,12 +76,12 @@ impl Pair {
         self.start();
         let mut applied = 0;
         loop {
-            let wanted = self.receiver.replica.want_groups(BUDGET, SealedDetail::Hash);
+            let wanted = self.receiver.replica.groups_request(BUDGET, SealedDetail::Hash);
             self.receiver.send(&Message::Wanted { shard, request, wanted: wanted.clone() });
             let Side { replica, store, .. } = &mut self.source;
-            let given = replica.give_groups(store, &wanted).expect("the giver serves");
+            let given = replica.serve_groups(store, &wanted).expect("the giver serves");
             self.source.send(&Message::Given { shard, request, given: given.clone() });
-            let GroupsGiven::Groups { groups, rest, horizon, .. } = given else {
+            let OpsResponse::Groups { groups, rest, horizon, .. } = given else {
                 panic!("the log has everything: {given:?}")
             };
             let Side { replica, store, .. } = &mut self.receiver;
@@ -118,7 +118,7 @@ impl Pair {
         self.close(&taking)
     }
 
-    fn open(&mut self) -> StateTaking {
+    fn open(&mut self) -> StagedSnapshot {
         let (shard, request, horizon) = (SHARD, REQUEST, Millis(0));
         self.receiver.send(&Message::StateWanted { shard, request, horizon });
         let Side { replica, store, .. } = &mut self.source;
@@ -128,19 +128,19 @@ impl Pair {
         replica.begin_taking(store, NOW, opened).expect("nothing forbids it")
     }
 
-    fn walk(&mut self, taking: &StateTaking) -> Vec<HashRange> {
+    fn walk(&mut self, taking: &StagedSnapshot) -> Vec<HashRange> {
         let (shard, request, session) = (SHARD, REQUEST, taking.opened().session);
         let mut walk = self.receiver.replica.start_walk();
-        while let Some(ask) = self.receiver.replica.walk_ask(&walk) {
+        while let Some(ask) = self.receiver.replica.walk_request(&walk) {
             self.receiver.send(&Message::Ask { shard, request, session, ask: ask.clone() });
             let tell = self.source.replica.snapshot_answer(session, &ask).expect("it is open");
             self.source.send(&Message::Tell { shard, request, session, tell: tell.clone() });
-            self.receiver.replica.walk_take(&mut walk, &tell).expect("it answers the ask");
+            self.receiver.replica.walk_reply(&mut walk, &tell).expect("it answers the ask");
         }
         walk.take_ranges()
     }
 
-    fn fetch(&mut self, taking: &mut StateTaking, range: HashRange) {
+    fn fetch(&mut self, taking: &mut StagedSnapshot, range: HashRange) {
         let (shard, request, session) = (SHARD, REQUEST, taking.opened().session);
         let mut after = None;
         loop {
@@ -164,11 +164,11 @@ impl Pair {
         }
     }
 
-    fn close(&mut self, taking: &StateTaking) -> Cost {
+    fn close(&mut self, taking: &StagedSnapshot) -> Cost {
         let session = taking.opened().session;
         self.receiver.send(&Message::StateClosed { shard: SHARD, session });
         self.source.replica.close_snapshot(session);
-        self.receiver.replica.give_up_taking();
+        self.receiver.replica.abort_snapshot_sync();
         self.cost()
     }
 

@@ -15,7 +15,7 @@ mod unlinked;
 
 use causality::{HybridTime, Millis, NodeId};
 use replica::Condition;
-use wire::shard::{GroupsGiven, GroupsWanted, SealedPart};
+use wire::shard::{OpsRequest, OpsResponse, SealedPart};
 use wire::{Batch, ClockHash, Message, RootHash, ShardHash, ShardId};
 
 use super::snapshot_sync::SnapshotSyncs;
@@ -102,7 +102,7 @@ impl Exchange {
         cx: &mut Context,
         from: NodeId,
         Batch { shard, request }: Batch,
-        wanted: &GroupsWanted,
+        wanted: &OpsRequest,
     ) {
         // A read must not count an owner that is still bootstrapping.
         if request.0 != 0 && cx.transfers.is_bootstrapping(shard.0) {
@@ -121,15 +121,15 @@ impl Exchange {
         // The request's clock shows what the peer has; the log is pruned by it.
         replica.report(from, wanted.applied.clone());
         if request == UNAWAITED && self.offers_snapshot(cx, from, shard.0, wanted) {
-            let given = GroupsGiven::StateNeeded;
+            let given = OpsResponse::StateNeeded;
             cx.send(from, Message::Given { shard, request, given });
             return;
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
         let given = if request == UNAWAITED {
-            replica.give_settled_groups(&mut cx.store, wanted, moment)
+            replica.serve_settled_groups(&mut cx.store, wanted, moment)
         } else {
-            replica.give_groups(&mut cx.store, wanted)
+            replica.serve_groups(&mut cx.store, wanted)
         };
         match given {
             Ok(given) => cx.send(from, Message::Given { shard, request, given }),
@@ -144,7 +144,7 @@ impl Exchange {
         cx: &Context,
         peer: NodeId,
         shard: u16,
-        wanted: &GroupsWanted,
+        wanted: &OpsRequest,
     ) -> bool {
         let Some(replica) = cx.replicas.get(shard) else { return false };
         let missing_count = replica.clock().count_beyond(&wanted.applied);

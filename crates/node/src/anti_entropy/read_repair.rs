@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Instant, NodeId};
 use cells::{KeyAddress, OwnedOp};
-use wire::shard::{GroupsGiven, GroupsWanted, KeySum};
+use wire::shard::{KeySum, OpsRequest, OpsResponse};
 use wire::{Message, Repair, RequestId, ShardId};
 
 use super::exchange::Exchange;
@@ -67,7 +67,7 @@ struct DeferredAnswer {
     to: NodeId,
     shard: ShardId,
     request: RequestId,
-    given: GroupsGiven,
+    given: OpsResponse,
 }
 
 /// A peer's request for some keys.
@@ -79,7 +79,7 @@ pub(crate) struct KeyRequest<'a> {
     pub(crate) repair: Repair,
     pub(crate) timeout_ms: u64,
     pub(crate) keys: &'a [KeySum],
-    pub(crate) wanted: &'a GroupsWanted,
+    pub(crate) wanted: &'a OpsRequest,
 }
 
 impl ReadRepairs {
@@ -109,13 +109,13 @@ impl ReadRepairs {
         note_covered(cx, from, shard.0, &wanted.applied);
         // Finding a key's operations would read the peer's whole backlog from the log.
         if exchange.offers_snapshot(cx, from, shard.0, wanted) {
-            let given = GroupsGiven::StateNeeded;
+            let given = OpsResponse::StateNeeded;
             cx.send(from, Message::Given { shard, request, given });
             return;
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-        let Ok(given) = replica.give_key_groups(&mut cx.store, wanted, keys) else { return };
-        let is_whole = matches!(given, GroupsGiven::Groups { .. });
+        let Ok(given) = replica.serve_key_groups(&mut cx.store, wanted, keys) else { return };
+        let is_whole = matches!(given, OpsResponse::Groups { .. });
         let is_behind = is_whole && asked.repair != Repair::No && replica.is_behind(wanted, keys);
         let is_first = asked.repair == Repair::First && !cx.is_mutated(Mutation::RepairedLater);
         if !is_behind || !is_first && self.open.len() >= REPAIRS_MAX {

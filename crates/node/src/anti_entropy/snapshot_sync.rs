@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
 use merkle::{HashRange, Walk};
-use replica::{Condition, EVERY_KEY, Replica, StateTaking};
+use replica::{Condition, EVERY_KEY, Replica, StagedSnapshot};
 use wire::shard::{Detail, StateCell, StateCells, StateCellsWanted, StateOpened, StateSession};
 use wire::{Message, RequestId, ShardId};
 
@@ -65,11 +65,11 @@ enum Step {
     /// The source was asked for a snapshot.
     Asked,
     /// The trees are walked.
-    Walking { taking: StateTaking, walk: Walk },
+    Walking { taking: StagedSnapshot, walk: Walk },
     /// Cells are fetched, range by range.
-    Fetching { taking: StateTaking, ranges: Vec<HashRange> },
+    Fetching { taking: StagedSnapshot, ranges: Vec<HashRange> },
     /// Everything is here, to be published.
-    Complete { taking: StateTaking },
+    Complete { taking: StagedSnapshot },
 }
 
 impl SnapshotSync {
@@ -231,7 +231,7 @@ impl SnapshotSyncs {
             return;
         };
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        if replica.walk_take(&mut walk, tell).is_err() {
+        if replica.walk_reply(&mut walk, tell).is_err() {
             self.give_up(cx, shard);
             return;
         }
@@ -280,7 +280,7 @@ impl SnapshotSyncs {
                 self.fetch(cx, shard, taking, ranges, None);
             }
             Step::Walking { taking, walk } => {
-                let ask = cx.replicas[shard].walk_ask(&walk);
+                let ask = cx.replicas[shard].walk_request(&walk);
                 let session = taking.opened().session;
                 self.keep(cx.now, shard, Step::Walking { taking, walk });
                 if let Some(ask) = ask {
@@ -297,7 +297,7 @@ impl SnapshotSyncs {
         &mut self,
         cx: &mut Context,
         shard: u16,
-        taking: StateTaking,
+        taking: StagedSnapshot,
         ranges: Vec<HashRange>,
         after: Option<cells::OwnedCellAddress>,
     ) {
@@ -395,7 +395,7 @@ impl SnapshotSyncs {
     fn give_up(&mut self, cx: &mut Context, shard: u16) {
         self.open.remove(&shard);
         if let Some(replica) = cx.replicas.get_mut(shard) {
-            replica.give_up_taking();
+            replica.abort_snapshot_sync();
         }
     }
 
@@ -440,7 +440,7 @@ fn may_be_source(cx: &Context, shard: u16, source: NodeId) -> bool {
         || cx.is_mutated(Mutation::BegunWithAnything)
 }
 
-fn publish(cx: &mut Context, shard: u16, taking: StateTaking) {
+fn publish(cx: &mut Context, shard: u16, taking: StagedSnapshot) {
     let Some(replica) = cx.replicas.get_mut(shard) else { return };
     let published =
         replica.publish(&mut cx.store, taking).and_then(|()| replica.save_state(&mut cx.store));

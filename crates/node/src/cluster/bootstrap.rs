@@ -172,11 +172,11 @@ fn is_bootstrapped(cx: &Context, shard: u16) -> bool {
         || (missing.all(|node| is_long_absent(cx, *node)) && are_most(cx, &heard, &sources));
     let is_awaited = |(dot, since): &(Dot, Instant)| {
         cx.now.since(*since) < cx.rounds_ms(DEPENDENCY_ROUNDS)
-            && (replica.may_come(*dot) || replica.has_gap_before(*dot))
+            && (replica.may_arrive(*dot) || replica.has_gap_before(*dot))
     };
     are_enough
         && !bootstrapping.dependencies.values().any(is_awaited)
-        && told.clone().all(|clock| replica.covers_what_counts(clock))
+        && told.clone().all(|clock| replica.covers_except_retired(clock))
 }
 
 fn trusts_an_empty_store(cx: &Context) -> bool {

@@ -1,7 +1,7 @@
 //! Reads the clocks of other nodes with one round trip, half of which counts as the delay.
 
 use causality::{Instant, NodeId};
-use wire::{Message, News};
+use wire::{ControlMessage, Message};
 
 use super::incarnations::{check_horizons, check_write_times};
 use crate::context::Context;
@@ -35,13 +35,13 @@ pub(crate) fn sync_time(cx: &mut Context) {
 }
 
 pub(crate) fn request_time(cx: &mut Context, peer: NodeId) {
-    cx.send(peer, Message::Gossip(News::ClockWanted { asked: cx.now.0 }.encode()));
+    cx.send(peer, Message::Gossip(ControlMessage::ClockWanted { asked: cx.now.0 }.encode()));
 }
 
 pub(crate) fn on_clock_wanted(cx: &mut Context, from: NodeId, asked: u64) {
     let time = cx.time().0;
     let wall = time.saturating_add_signed(cx.clock.wall_ahead_ms());
-    let news = News::Clock { asked, time, wall, trust: cx.clock.trust() as u32 };
+    let news = ControlMessage::Clock { asked, time, wall, trust: cx.clock.trust() as u32 };
     cx.send(from, Message::Gossip(news.encode()));
 }
 

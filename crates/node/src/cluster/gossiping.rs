@@ -6,7 +6,7 @@
 use causality::{Instant, NodeId};
 use gossip::{Identity, Outbox as GossipOutbox, Output};
 use placement::ViewHash;
-use wire::{Message, News, RosterHash};
+use wire::{ControlMessage, Message, RosterHash};
 
 use super::membership::{LOAD_KEY, identity, peers_of, start};
 use super::roster::Known;
@@ -67,7 +67,7 @@ pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
     for output in outputs.drain() {
         match output {
             Output::Send { to, message } => {
-                let news = News::Rumours(message).encode();
+                let news = ControlMessage::Rumours(message).encode();
                 cx.send(NodeId(to.0), Message::Gossip(news));
             }
             Output::IdentityTaken { seen } => outlive(cx, seen),
@@ -160,7 +160,7 @@ pub(crate) fn keeps_retired_ops(cx: &Context) -> bool {
 }
 
 /// Sends a control message, through another member if there is no direct link.
-pub(crate) fn send_news(cx: &mut Context, to: NodeId, news: &News) {
+pub(crate) fn send_news(cx: &mut Context, to: NodeId, news: &ControlMessage) {
     let news = news.encode();
     if cx.is_reachable(to) {
         cx.send(to, Message::Gossip(news));
@@ -170,7 +170,7 @@ pub(crate) fn send_news(cx: &mut Context, to: NodeId, news: &News) {
     let linked: Vec<NodeId> = cx.peers.keys().copied().filter(linked).collect();
     let turn = cx.new_request().0 % linked.len().max(1) as u64;
     if let Some(by) = linked.get(usize::try_from(turn).expect("less than a length")) {
-        let passed = News::Passed { from: cx.config.me.0, to: to.0, news };
+        let passed = ControlMessage::Passed { from: cx.config.me.0, to: to.0, news };
         cx.send(*by, Message::Gossip(passed.encode()));
     }
 }

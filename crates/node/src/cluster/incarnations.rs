@@ -94,7 +94,7 @@ pub(super) fn check_horizons(cx: &mut Context) {
         return;
     }
     let time = cx.time();
-    let ahead = cx.replicas.iter_mut().filter_map(|(_, replica)| replica.take_back_horizon(time));
+    let ahead = cx.replicas.iter_mut().filter_map(|(_, replica)| replica.rewind_horizon(time));
     let ahead_ms = ahead.max().unwrap_or_default();
     if ahead_ms > 0 {
         cx.out.notices.push(Notice::Clock(ClockNotice::RemovedAhead { ahead_ms }));

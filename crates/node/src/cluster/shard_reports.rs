@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use causality::NodeId;
 use placement::ViewHash;
 use replica::Replica;
-use wire::{Message, News, ShardId, ShardReport, Standing};
+use wire::{ControlMessage, Message, ShardId, ShardReport, Standing};
 
 use super::bootstrap::{
     drop_handed_off, finish_bootstrap, forget_old_answers, note_absences, sources,
@@ -37,7 +37,7 @@ pub(crate) fn request_reports(cx: &mut Context, questions: BTreeMap<NodeId, Vec<
     let view = cx.view_hash();
     for (node, mut shards) in questions {
         shards.truncate(SHARDS_PER_REQUEST);
-        let news = News::ReportsWanted { view, shards };
+        let news = ControlMessage::ReportsWanted { view, shards };
         cx.send(node, Message::Gossip(news.encode()));
     }
 }
@@ -68,7 +68,7 @@ pub(crate) fn on_reports_wanted(
         }
     };
     let reports = shards.iter().take(SHARDS_PER_REQUEST).map(report).collect();
-    send_news(cx, from, &News::Reports { view, reports });
+    send_news(cx, from, &ControlMessage::Reports { view, reports });
 }
 
 /// Handles a peer's reports on shards that this node bootstraps, hands off or has written to.

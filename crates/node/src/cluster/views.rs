@@ -11,7 +11,7 @@
 
 use causality::{Actor, Incarnation, NodeId};
 use placement::{Change, Member, MemberId, MemberState, View, ViewHash};
-use wire::{Message, News, Roster, RosterHash};
+use wire::{ControlMessage, Message, Roster, RosterHash};
 
 use super::bootstrap::{begin_bootstrap, is_long_absent, shards_changed};
 use super::gossiping::{SETTLE_ROUNDS, gossip_event, has_view, is_view_settled, published};
@@ -37,7 +37,7 @@ const TOLD_MAX: u32 = 8;
 /// Announces this node's view to a peer. It must precede every message under that view.
 pub(crate) fn send_view(cx: &mut Context, peer: NodeId) {
     let (view, roster) = (cx.membership.view_hash, cx.membership.roster_hash);
-    cx.send(peer, Message::Gossip(News::Views { view, roster }.encode()));
+    cx.send(peer, Message::Gossip(ControlMessage::Views { view, roster }.encode()));
 }
 
 /// Announces this node's view and roster hashes to every linked peer.
@@ -121,7 +121,7 @@ fn send_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
         }
         cx.membership.told_count += 1;
     }
-    let news = News::Roster(cx.membership.roster.clone());
+    let news = ControlMessage::Roster(cx.membership.roster.clone());
     cx.send(peer, Message::Gossip(news.encode()));
 }
 

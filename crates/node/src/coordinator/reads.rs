@@ -6,7 +6,7 @@
 
 use api::{Call, CallError, Level, Operation};
 use causality::NodeId;
-use wire::shard::GroupsGiven;
+use wire::shard::OpsResponse;
 
 use super::Coordinator;
 use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
@@ -135,10 +135,10 @@ impl Coordinator {
         &self,
         cx: &mut Context,
         request: wire::RequestId,
-        given: &GroupsGiven,
+        given: &OpsResponse,
     ) {
         if let Some(CatchingUp { call, is_exact: false, .. }) = self.calls.catching_up(request)
-            && let GroupsGiven::Groups { groups, .. } = given
+            && let OpsResponse::Groups { groups, .. } = given
         {
             cx.ledger.reads.compared(cx.time(), &call.key, groups);
         }

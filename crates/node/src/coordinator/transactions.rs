@@ -25,7 +25,8 @@ use crate::fallbacks::ReplicaKind;
 /// as much.
 const WRITTEN_SIZE_MAX: usize = 256 << 20;
 
-/// The largest transaction that is replicated as one message. An owner applies a message in one turn.
+/// The largest transaction that is replicated as one message. An owner applies a message in one
+/// turn.
 const MESSAGE_SIZE_MAX: usize = 16 << 20;
 
 impl Coordinator {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use api::SessionId;
 use causality::{Clock, Instant, NodeId};
 use storage::LogPosition;
-use wire::{Message, MintedIn, News, RequestId, ShardId};
+use wire::{ControlMessage, Message, MintedIn, RequestId, ShardId};
 
 use super::sessions::Sessions;
 use crate::cluster::levels::Nodes;
@@ -154,7 +154,7 @@ impl Wait {
         for (owner, clocks) in by_owner {
             self.unanswered.insert(owner, cx.now);
             for clocks in clocks.chunks(SHARDS_PER_REQUEST) {
-                let news = News::AppliedWanted { request, clocks: clocks.to_vec() };
+                let news = ControlMessage::AppliedWanted { request, clocks: clocks.to_vec() };
                 cx.send(owner, Message::Gossip(news.encode()));
             }
         }
@@ -204,7 +204,7 @@ impl Wait {
 /// Answers a peer that counts for a wait.
 pub(crate) fn on_applied_wanted(cx: &mut Context, from: NodeId, request: u64, clocks: &[MintedIn]) {
     let LogPosition { end, synced } = cx.store.log_position();
-    let news = News::Applied { request, shards: applied(cx, clocks), end, synced };
+    let news = ControlMessage::Applied { request, shards: applied(cx, clocks), end, synced };
     cx.send(from, Message::Gossip(news.encode()));
 }
 

@@ -61,7 +61,7 @@ pub(super) fn expect_kind<R: ReadCells>(
     key: KeyAddress<'_>,
     kind: Kind,
 ) -> Result<(), Stop> {
-    if key::is_at_most(cells, key, kind)? {
+    if key::is_absent_or_kind(cells, key, kind)? {
         return Ok(());
     }
     match key::kinds(cells, key)? {

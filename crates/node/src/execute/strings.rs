@@ -59,7 +59,7 @@ pub(super) fn resolve<R: ReadCells>(
     let has_ended = expiry.is_some_and(|expiry| expiry <= cells.now());
     match value.filter(|_| !has_ended) {
         Some(value) => _ = string::resolve(cells, key, (value, expiry), shown, draft)?,
-        None => string::remove_shown(cells, key, shown, draft)?,
+        None => string::remove_observed(cells, key, shown, draft)?,
     }
     Ok(Outcome::Done)
 }
@@ -98,7 +98,7 @@ fn write<R: ReadCells>(
     draft: &mut Draft,
 ) -> Evaluated {
     let knows_own_votes =
-        condition == SetCondition::Always && key::is_at_most(cells, key, Kind::String)?;
+        condition == SetCondition::Always && key::is_absent_or_kind(cells, key, Kind::String)?;
     let kinds = if knows_own_votes { None } else { key::kinds(cells, key)? };
     if !condition.holds(kinds.is_some()) {
         return Ok(Outcome::Nothing);

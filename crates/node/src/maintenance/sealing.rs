@@ -71,7 +71,7 @@ impl SealingRounds {
             Sealing::Freeze { .. } | Sealing::Allow { .. } | Sealing::Seal { .. } => {
                 let Some(replica) = cx.replicas.get_mut(shard) else { return };
                 // A replica that cannot follow now is asked again, or learns it by exchange.
-                let answer = replica.take_sealing(&mut cx.store, step).ok().flatten();
+                let answer = replica.handle_sealing(&mut cx.store, step).ok().flatten();
                 cx.out.is_checkpoint_due = true;
                 if let Some(answer) = answer {
                     self.tell(cx, shard, from, answer);

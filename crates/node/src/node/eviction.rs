@@ -86,10 +86,11 @@ impl Node<dyn Store> {
         let tries = 0..count + shards.len();
         let chosen = tries.filter_map(|_| {
             let replica = self.cx.replicas.get(*rng.choice(&shards)?)?;
-            let found = replica.some_keys(&mut self.cx.store, time, rng.u64(..), looks).ok()?;
+            let found = replica.random_keys(&mut self.cx.store, time, rng.u64(..), looks).ok()?;
             let mut reader = replica.reader(&mut self.cx.store, time);
             found.into_iter().min_by_key(|(keyspace, key)| {
-                key::written_about(&mut reader, KeyAddress { keyspace: *keyspace, key }).ok()
+                key::approximate_write_time(&mut reader, KeyAddress { keyspace: *keyspace, key })
+                    .ok()
             })
         });
         chosen.take(count).collect()

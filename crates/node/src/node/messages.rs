@@ -3,8 +3,8 @@
 use causality::{Incarnation, Instant, NodeId};
 use replica::SealedDetail;
 use storage::{LogPosition, Store};
-use wire::shard::GroupsGiven;
-use wire::{Batch, Message, News, Outcome};
+use wire::shard::OpsResponse;
+use wire::{Batch, ControlMessage, Message, Outcome};
 
 use super::Node;
 use crate::anti_entropy::exchange::send_digest;
@@ -94,7 +94,7 @@ impl Node<dyn Store> {
     }
 
     /// Applies the response to a fetch, and notifies the component that sent it.
-    fn on_given(&mut self, from: NodeId, Batch { shard, request }: Batch, given: GroupsGiven) {
+    fn on_given(&mut self, from: NodeId, Batch { shard, request }: Batch, given: OpsResponse) {
         let fetch = Fetch { peer: from, shard: shard.0, request, sealed: SealedDetail::Whole };
         self.coordinator.measure_staleness(&mut self.cx, request, &given);
         let Some((fetched, count)) = self.anti_entropy.apply_given(
@@ -120,40 +120,42 @@ impl Node<dyn Store> {
     /// Routes a peer's news. Malformed news is dropped: gossip tolerates loss.
     fn on_news(&mut self, from: NodeId, bytes: &[u8]) {
         let Self { coordinator, replication, anti_entropy, startup, cx, .. } = self;
-        let Ok(news) = News::decode(bytes) else { return };
+        let Ok(news) = ControlMessage::decode(bytes) else { return };
         match news {
-            News::Rumours(message) => {
+            ControlMessage::Rumours(message) => {
                 if message.sender.node.0 == from.0 {
                     gossip_event(cx, gossip::Event::Received(message));
                 }
             }
-            News::Views { view, roster } => on_views(cx, from, view, roster),
-            News::Roster(roster) => on_roster(cx, from, &roster),
-            News::ReportsWanted { view, shards } => {
+            ControlMessage::Views { view, roster } => on_views(cx, from, view, roster),
+            ControlMessage::Roster(roster) => on_roster(cx, from, &roster),
+            ControlMessage::ReportsWanted { view, shards } => {
                 on_reports_wanted(cx, from, view, &shards);
             }
-            News::Reports { view, reports } if view == cx.view_hash() => {
+            ControlMessage::Reports { view, reports } if view == cx.view_hash() => {
                 anti_entropy.verification.note_standing(cx, from, &reports);
                 on_reports(cx, from, reports);
             }
-            News::Reports { .. } => {}
-            News::ClockWanted { asked } => on_clock_wanted(cx, from, asked),
-            News::Clock { asked, time, wall, trust } => {
+            ControlMessage::Reports { .. } => {}
+            ControlMessage::ClockWanted { asked } => on_clock_wanted(cx, from, asked),
+            ControlMessage::Clock { asked, time, wall, trust } => {
                 let told = PeerClock { asked: Instant(asked), time, wall, trust };
                 on_clock(cx, from, told);
             }
-            News::KnownWanted { .. } => on_known_wanted(cx, &replication.waiting_ops, from),
-            News::Known { incarnation, minted } => {
+            ControlMessage::KnownWanted { .. } => {
+                on_known_wanted(cx, &replication.waiting_ops, from);
+            }
+            ControlMessage::Known { incarnation, minted } => {
                 startup.on_known(cx, from, Incarnation(incarnation), &minted);
             }
-            News::AppliedWanted { request, clocks } => {
+            ControlMessage::AppliedWanted { request, clocks } => {
                 on_applied_wanted(cx, from, request, &clocks);
             }
-            News::Applied { request, shards, end, synced } => {
+            ControlMessage::Applied { request, shards, end, synced } => {
                 let (request, log) = (wire::RequestId(request), LogPosition { end, synced });
                 coordinator.waits.on_applied(cx.now, from, request, &shards, log);
             }
-            News::Passed { from, to, news } => {
+            ControlMessage::Passed { from, to, news } => {
                 self.on_passed(NodeId(from), NodeId(to), news);
             }
         }
@@ -162,12 +164,14 @@ impl Node<dyn Store> {
     /// Handles news that another node has relayed, or relays it to its target.
     fn on_passed(&mut self, from: NodeId, to: NodeId, news: Box<[u8]>) {
         if to != self.cx.config.me {
-            let passed = News::Passed { from: from.0, to: to.0, news };
+            let passed = ControlMessage::Passed { from: from.0, to: to.0, news };
             self.cx.send(to, Message::Gossip(passed.encode()));
             return;
         }
         // All other news is valid only on a direct link.
-        if let Ok(News::ReportsWanted { .. } | News::Reports { .. }) = News::decode(&news) {
+        if let Ok(ControlMessage::ReportsWanted { .. } | ControlMessage::Reports { .. }) =
+            ControlMessage::decode(&news)
+        {
             self.on_news(from, &news);
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use causality::{Actor, Instant, Millis, NodeId};
-use replica::{ENTRIES_AHEAD, Replica, ReplicaError, Settings, prefetch_entries};
+use replica::{PREFETCH_ENTRIES, Replica, ReplicaError, Settings, prefetch_entries};
 use storage::{ByShard, Entry, Store};
 
 use super::Node;
@@ -133,7 +133,7 @@ fn replay(
 ) -> Result<Vec<Entry>, OpenError> {
     let (mut part, mut fallback) = (Vec::new(), Vec::new());
     while store.replay(&mut part)? {
-        for entries in part.chunks(ENTRIES_AHEAD) {
+        for entries in part.chunks(PREFETCH_ENTRIES) {
             prefetch_entries(store, replicas, entries);
             for entry in entries {
                 let shard = entry.shard;

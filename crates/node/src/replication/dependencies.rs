@@ -89,7 +89,7 @@ impl WaitingOps {
             && let Some(replica) = cx.replicas.get(shard)
         {
             let missing =
-                ops.iter().flat_map(|op| &op.removed).filter(|dot| replica.may_come(**dot));
+                ops.iter().flat_map(|op| &op.removed).filter(|dot| replica.may_arrive(**dot));
             missing.for_each(|dot| cx.transfers.depend_on(cx.now, shard, *dot));
         }
         if !lacks_dependencies(cx, shard, ops) {
@@ -154,7 +154,7 @@ fn lacks_dependencies(cx: &Context, shard: u16, ops: &[OwnedOp]) -> bool {
         if ops.len() > 1 {
             with.insert(op.dot);
         }
-        let is_missing = |dot: &Dot| !with.contains(dot) && replica.may_come(*dot);
+        let is_missing = |dot: &Dot| !with.contains(dot) && replica.may_arrive(*dot);
         !replica.is_applied(op.dot) && op.removed.iter().any(is_missing)
     })
 }

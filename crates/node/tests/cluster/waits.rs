@@ -2,7 +2,7 @@
 
 use api::{Call, CallOrder, Level, Operation, Outcome, SessionId};
 use node::Event;
-use wire::{Message, News};
+use wire::{ControlMessage, Message};
 
 use crate::net::{Net, call, id};
 
@@ -104,7 +104,9 @@ fn an_owner_is_not_asked_again_while_its_answer_is_outstanding() {
     node.begin_wait(SESSION, 3, false);
     (0..500).for_each(|ms| node.handle(now.plus(ms), Event::Woken, &mut out));
     let is_request = |message: &Message| match message {
-        Message::Gossip(bytes) => matches!(News::decode(bytes), Ok(News::AppliedWanted { .. })),
+        Message::Gossip(bytes) => {
+            matches!(ControlMessage::decode(bytes), Ok(ControlMessage::AppliedWanted { .. }))
+        }
         _ => false,
     };
     assert_eq!(out.sends.iter().filter(|(_, message)| is_request(message)).count(), 2);

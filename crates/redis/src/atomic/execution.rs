@@ -10,7 +10,7 @@ use super::command::RunningCommand;
 use super::format::ForwardedCommand;
 use super::running_script::RunningScript;
 use crate::command::Flag;
-use crate::hub::{BusyScript, Classes, ClientHub};
+use crate::hub::{BusyScript, ClientHub, EventClasses};
 use crate::keyspec::Keys;
 use crate::reply::{bound_reply, write_failure};
 use crate::session::{ClientId, Session};
@@ -36,7 +36,7 @@ pub trait World {
 pub struct Execution {
     session: Session,
     origin: Option<Origin>,
-    event_classes: Classes,
+    event_classes: EventClasses,
     libraries: Vec<Vec<u8>>,
     checks: Vec<Check>,
     queued: VecDeque<Vec<Vec<u8>>>,
@@ -80,7 +80,7 @@ impl Execution {
         Some(Self {
             session,
             origin: forwarded.origin,
-            event_classes: forwarded.event_classes.map_or(hub.classes.get(), Classes),
+            event_classes: forwarded.event_classes.map_or(hub.classes.get(), EventClasses),
             libraries: forwarded.libraries,
             checks: forwarded.checks,
             queued,
@@ -95,7 +95,7 @@ impl Execution {
 
     /// Returns the keyspace event classes enabled on the client's node.
     #[must_use]
-    pub const fn event_classes(&self) -> Classes {
+    pub const fn event_classes(&self) -> EventClasses {
         self.event_classes
     }
 

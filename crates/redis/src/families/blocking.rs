@@ -17,7 +17,7 @@ use crate::args::{counted_keys, is_keyword, parse_float, parse_timeout_ms};
 use crate::command::{Category, Command, Flag, Group};
 use crate::continuation::{Next, Then, Wait, unexpected_outcome};
 use crate::families::lists::moves::{self, parse_end};
-use crate::hub::{Awaited, ClientAction, ClientHub, Wakes};
+use crate::hub::{BlockedKey, ClientAction, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::write_failure;
@@ -183,14 +183,18 @@ impl Blocking {
     }
 
     /// Blocks on `keys`; `retry` builds the retry.
-    pub(crate) fn wait(&self, keys: Vec<Awaited>, retry: impl FnOnce() -> Next + 'static) -> Next {
+    pub(crate) fn wait(
+        &self,
+        keys: Vec<BlockedKey>,
+        retry: impl FnOnce() -> Next + 'static,
+    ) -> Next {
         let on_timeout = Box::new(|writer: &mut Writer<'_>| writer.null_array());
         let (since, until) = (self.since, self.until);
         Next::Wait(Wait { keys, since, until, retry: Box::new(retry), on_timeout, spread: None })
     }
 
     /// Wakes the next waiter after a pop, because the key may have more elements.
-    pub(crate) fn wake_next(&self, key: Awaited) {
+    pub(crate) fn wake_next(&self, key: BlockedKey) {
         self.hub.add_action(ClientAction::Feed((key, Wakes::First)));
     }
 }
@@ -204,7 +208,7 @@ pub(crate) fn millis_of(seconds: f64) -> Option<u64> {
 
 /// A pop from the first non-empty key.
 struct Pop {
-    keys: Vec<Awaited>,
+    keys: Vec<BlockedKey>,
     kind: PopKind,
     blocking: Option<Blocking>,
 }

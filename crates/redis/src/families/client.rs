@@ -9,7 +9,7 @@ use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, Group};
 use crate::families::command_info::help_row;
 use crate::families::tracking;
 use crate::hub::client_list::client_line;
-use crate::hub::{ClientAction, ClientHub, Pause, Unblocking};
+use crate::hub::{ClientAction, ClientHub, Pause, UnblockReason};
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
@@ -285,9 +285,9 @@ fn unblock(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::Arity);
     };
     let how = match args {
-        [] => Unblocking::Timeout,
-        [word] if is_keyword(word, "timeout") => Unblocking::Timeout,
-        [word] if is_keyword(word, "error") => Unblocking::Error,
+        [] => UnblockReason::Timeout,
+        [word] if is_keyword(word, "timeout") => UnblockReason::Timeout,
+        [word] if is_keyword(word, "error") => UnblockReason::Error,
         _ => {
             return Err(Refusal::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
         }

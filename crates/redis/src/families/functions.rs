@@ -46,7 +46,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             row("kill", 2, "Kill the function currently in execution.")
                 .flags(&[Flag::NoScript, Flag::AllowBusy])
                 .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
-                .run(|_| Ok(Step::Ask(Question::EndScript { is_function: true }))),
+                .run(|_| Ok(Step::Ask(Question::KillScript { is_function: true }))),
             row("list", -2, "List information about all the functions")
                 .run(|request| manage(request, list)),
             writing_row(

@@ -1,7 +1,7 @@
 //! `WAIT`, `WAITAOF`: block until enough owners have this connection's writes.
 //!
 //! The owner that accepted a write counts as Redis's master and the others as its replicas. The
-//! node counts the acknowledgements; see [`SpreadWanted`].
+//! node counts the acknowledgements; see [`AcksWanted`].
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use resp::Writer;
 use crate::Step;
 use crate::args::{parse_integer, parse_timeout_ms};
 use crate::command::{Category, Command, Flag, Group};
-use crate::continuation::{Next, SpreadWanted, Wait};
+use crate::continuation::{AcksWanted, Next, Wait};
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
@@ -76,11 +76,11 @@ fn start(
 ) -> Result<Step, Refusal> {
     let timeout = parse_timeout_ms(timeout)?;
     let until = (timeout > 0).then(|| request.now.instant.plus(timeout));
-    let wanted = SpreadWanted { count, is_durable, reached: Rc::new(Cell::new(0)) };
+    let wanted = AcksWanted { count, is_durable, reached: Rc::new(Cell::new(0)) };
     request.start(block(request.now.time, until, wanted, write))
 }
 
-fn block(since: Millis, until: Option<Instant>, wanted: SpreadWanted, write: Write) -> Next {
+fn block(since: Millis, until: Option<Instant>, wanted: AcksWanted, write: Write) -> Next {
     let (retry, reached) = (wanted.clone(), Rc::clone(&wanted.reached));
     let on_timeout = Box::new(move |writer: &mut Writer<'_>| write(reached.get(), writer));
     let retry = Box::new(move || block(since, until, retry, write));

@@ -24,7 +24,7 @@ const CHANNELS: u16 = bit(b'K') | bit(b'E');
 
 /// The keyspace events that are published: a value of `notify-keyspace-events`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Classes(pub(crate) u16);
+pub struct EventClasses(pub(crate) u16);
 
 /// A possible keyspace event. The call's outcome decides whether it is published.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ const fn bit(letter: u8) -> u16 {
     0
 }
 
-impl Classes {
+impl EventClasses {
     /// Parses the parameter; `None` if a character is unknown.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let bit = |letter: char| match letter {
@@ -315,12 +315,12 @@ mod tests {
             ("nKE", "nKE"),
             ("mE", "Em"),
         ] {
-            assert_eq!(Classes::parse(typed).unwrap().show(), shown, "{typed}");
+            assert_eq!(EventClasses::parse(typed).unwrap().show(), shown, "{typed}");
         }
-        assert_eq!(Classes::parse("KQ"), None);
-        assert!(!Classes::parse("KE").unwrap().is_enabled());
-        assert!(!Classes::parse("A").unwrap().is_enabled());
-        assert!(Classes::parse("Es").unwrap().is_enabled());
+        assert_eq!(EventClasses::parse("KQ"), None);
+        assert!(!EventClasses::parse("KE").unwrap().is_enabled());
+        assert!(!EventClasses::parse("A").unwrap().is_enabled());
+        assert!(EventClasses::parse("Es").unwrap().is_enabled());
     }
 
     #[test]
@@ -330,7 +330,7 @@ mod tests {
             panic!("one event")
         };
         let message = |classes: &str| -> Vec<String> {
-            let message = Classes::parse(classes).unwrap().messages_of(event);
+            let message = EventClasses::parse(classes).unwrap().messages_of(event);
             let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
             message
                 .map(|message| format!("{} {}", text(message.channel), text(message.payload)))

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::Classes;
+use super::EventClasses;
 
 /// The parameters, one a line.
 const TEXT: &str = include_str!("../settings.txt");
@@ -104,7 +104,7 @@ impl Kind {
             }
             Self::Events => {
                 let text = "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";
-                Classes::parse(value).map(Classes::show).ok_or(text.to_owned())
+                EventClasses::parse(value).map(EventClasses::show).ok_or(text.to_owned())
             }
             Self::Integer(least, most) => {
                 let number: i64 =

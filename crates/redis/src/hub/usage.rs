@@ -67,7 +67,7 @@ impl ClientHub {
     }
 
     /// Records the node's key counts and data size.
-    pub fn set_held(&self, key_count: impl Fn(cells::Keyspace) -> u64, bytes: u64) {
+    pub fn set_usage(&self, key_count: impl Fn(cells::Keyspace) -> u64, bytes: u64) {
         for (count, (keyspace, _)) in self.usage.key_counts.iter().zip(api::keyspaces()) {
             count.set(key_count(keyspace));
         }

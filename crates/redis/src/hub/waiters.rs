@@ -16,10 +16,10 @@ use cells::Keyspace;
 use crate::session::ClientId;
 
 /// A key that a client is blocked on.
-pub type Awaited = (Keyspace, Vec<u8>);
+pub type BlockedKey = (Keyspace, Vec<u8>);
 
 /// A key that may now have data, and which waiters to wake.
-pub type Fed = (Awaited, Wakes);
+pub type ReadyKey = (BlockedKey, Wakes);
 
 /// Which waiters a key wakes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub enum Wakes {
 
 /// Returns the keys on which a call may unblock clients.
 #[must_use]
-pub fn fed_by(call: &Call) -> Vec<Fed> {
+pub fn ready_keys_of(call: &Call) -> Vec<ReadyKey> {
     let fed = |keyspace, key: &[u8], operation| {
         wakes(operation).map(|whom| ((keyspace, key.to_vec()), whom))
     };
@@ -95,15 +95,15 @@ struct Remote {
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     /// Local waiters by key, ordered by start time and then by arrival.
-    local: BTreeMap<Awaited, BTreeMap<(Millis, u64), ClientId>>,
-    of_client: BTreeMap<ClientId, (Vec<Awaited>, (Millis, u64))>,
-    remote: BTreeMap<Awaited, BTreeMap<NodeId, Remote>>,
+    local: BTreeMap<BlockedKey, BTreeMap<(Millis, u64), ClientId>>,
+    of_client: BTreeMap<ClientId, (Vec<BlockedKey>, (Millis, u64))>,
+    remote: BTreeMap<BlockedKey, BTreeMap<NodeId, Remote>>,
     last: u64,
 }
 
 impl Waiters {
     /// Registers a blocked client. Its queue position follows from `since`, so a retry keeps it.
-    pub(crate) fn wait(&mut self, client: ClientId, keys: &[Awaited], since: Millis) {
+    pub(crate) fn wait(&mut self, client: ClientId, keys: &[BlockedKey], since: Millis) {
         self.leave(client);
         self.last += 1;
         let place = (since, self.last);
@@ -147,13 +147,13 @@ impl Waiters {
     }
 
     /// Returns what a client waits for, and since when.
-    pub(crate) fn awaited_by(&self, client: ClientId) -> Vec<(Awaited, Millis)> {
+    pub(crate) fn awaited_by(&self, client: ClientId) -> Vec<(BlockedKey, Millis)> {
         let held = self.of_client.get(&client).into_iter();
         held.flat_map(|(keys, (since, _))| keys.iter().map(|key| (key.clone(), *since))).collect()
     }
 
     /// Records a waiter on another node.
-    pub(crate) fn hear(&mut self, node: NodeId, key: Awaited, since: Millis, now: Instant) {
+    pub(crate) fn hear(&mut self, node: NodeId, key: BlockedKey, since: Millis, now: Instant) {
         self.remote.retain(|_, nodes| {
             nodes.retain(|_, remote| remote.until > now);
             !nodes.is_empty()
@@ -165,7 +165,7 @@ impl Waiters {
     }
 
     /// Returns all waiters for a key; those of this node in their order.
-    pub(crate) fn all(&self, key: &Awaited, now: Instant) -> Vec<Wake> {
+    pub(crate) fn all(&self, key: &BlockedKey, now: Instant) -> Vec<Wake> {
         let local =
             self.local.get(key).into_iter().flatten().map(|(_, client)| Wake::Here(*client));
         let nodes = self.remote.get(key).into_iter().flatten();
@@ -174,7 +174,7 @@ impl Waiters {
     }
 
     /// Chooses the waiter to wake now that a key has data: the oldest.
-    pub(crate) fn choose(&mut self, me: NodeId, key: &Awaited, now: Instant) -> Option<Wake> {
+    pub(crate) fn choose(&mut self, me: NodeId, key: &BlockedKey, now: Instant) -> Option<Wake> {
         let local = self.local.get(key).and_then(|waiting| waiting.first_key_value());
         let local = local.map(|((since, _), client)| ((*since, me), Wake::Here(*client)));
         let nodes = self.remote.get(key).into_iter().flatten();
@@ -200,7 +200,7 @@ mod tests {
 
     const ME: NodeId = NodeId(1);
 
-    fn key(name: &str) -> Awaited {
+    fn key(name: &str) -> BlockedKey {
         (Keyspace(1), name.into())
     }
 

@@ -100,7 +100,7 @@ impl User {
     ///
     /// # Panics
     /// The command is not in the table.
-    pub fn check_wish(&self, wish: Wish<'_>) -> Result<(), Denial> {
+    pub fn check_access(&self, wish: Wish<'_>) -> Result<(), Denial> {
         let command = crate::table::by_full_name(wish.command.as_bytes());
         let command = command.expect("surfaces name commands that there are");
         if !self.may_run(command) {
@@ -141,7 +141,7 @@ impl User {
     }
 
     /// Whether the user may still receive a push message that it subscribed to.
-    pub(crate) fn may_hear(&self, push: &Push) -> bool {
+    pub(crate) fn may_receive(&self, push: &Push) -> bool {
         match push {
             Push::Message { pattern: Some(pattern), .. } => {
                 self.may_use(ChannelArgs::Patterns, pattern)

@@ -331,9 +331,9 @@ mod tests {
             ("!short", RuleError::NoSuchPassword),
             ("(+get ~a)", RuleError::Selector),
         ] {
-            let mut user = User::unbound();
+            let mut user = User::unrestricted();
             assert_eq!(user.apply(word), Err(error), "{word}");
-            assert_eq!(user, User::unbound(), "{word}");
+            assert_eq!(user, User::unrestricted(), "{word}");
         }
     }
 }

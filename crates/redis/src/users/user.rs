@@ -58,7 +58,7 @@ pub(super) enum Databases {
 impl User {
     /// An unrestricted user without a password.
     #[must_use]
-    pub fn unbound() -> Self {
+    pub fn unrestricted() -> Self {
         Self {
             is_on: true,
             is_open: true,
@@ -73,7 +73,7 @@ impl User {
     /// An unrestricted user with a password in the driver's format.
     #[must_use]
     pub fn with_password(stored: String) -> Self {
-        Self { is_open: false, passwords: vec![stored], ..Self::unbound() }
+        Self { is_open: false, passwords: vec![stored], ..Self::unrestricted() }
     }
 
     /// Returns whether the user may log in.

@@ -224,17 +224,18 @@ fn whoever_listens_is_told_nothing_any_more_that_it_may_not_hear() {
     let direct = Push::Message { said: said("news"), pattern: None };
     let fitting = Push::Message { said: said("news"), pattern: Some(b"n*".to_vec()) };
     let monitored = Push::Command(b"1.0 get".to_vec());
-    let may_hear =
-        |client: &Client| [&direct, &fitting, &monitored].map(|push| client.session.may_hear(push));
-    assert_eq!(may_hear(&client), [true; 3]);
+    let may_receive = |client: &Client| {
+        [&direct, &fitting, &monitored].map(|push| client.session.may_receive(push))
+    };
+    assert_eq!(may_receive(&client), [true; 3]);
     let less = User::parse(&format!("on #{HASH} +@all -@dangerous ~* &n*")).unwrap();
-    guard.set(Users::new([("u".to_owned(), less)], User::unbound()));
-    assert_eq!(may_hear(&client), [true, true, false]);
+    guard.set(Users::new([("u".to_owned(), less)], User::unrestricted()));
+    assert_eq!(may_receive(&client), [true, true, false]);
     let less = User::parse(&format!("on #{HASH} +@all ~* &news")).unwrap();
-    guard.set(Users::new([("u".to_owned(), less)], User::unbound()));
-    assert_eq!(may_hear(&client), [true, false, true]);
+    guard.set(Users::new([("u".to_owned(), less)], User::unrestricted()));
+    assert_eq!(may_receive(&client), [true, false, true]);
     guard.set(Users::open());
-    assert_eq!(may_hear(&client), [false; 3], "the user is gone");
+    assert_eq!(may_receive(&client), [false; 3], "the user is gone");
 }
 
 #[test]
@@ -259,7 +260,7 @@ fn transactions_are_looked_at_twice() {
     assert_eq!(client.local("MULTI"), "+OK\\r\\n");
     assert_eq!(client.local("SET k v"), "+QUEUED\\r\\n");
     let less = User::parse(&format!("on #{HASH} +@all -set ~*")).unwrap();
-    guard.set(Users::new([("u".to_owned(), less)], User::unbound()));
+    guard.set(Users::new([("u".to_owned(), less)], User::unrestricted()));
     let reply = client.local("EXEC");
     assert!(
         reply.starts_with("*1\\r\\n-NOPERM User u has no permissions to run the 'set'"),

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use causality::{Actor, Clock, Dot, Dots, Millis, Run, Sealed};
 use cells::{Cell, CellAddress, Family, OwnedBody, OwnedCellAddress, OwnedOp};
 use storage::{EntryId, Row, Store};
-use wire::shard::{Group, GroupsGiven, GroupsWanted, Member, Rest, SealedPart};
+use wire::shard::{Group, Member, OpsRequest, OpsResponse, Rest, SealedPart};
 
 use crate::anti_entropy::clock_hash::sealed_hash;
 use crate::error::ReplicaError;
@@ -53,12 +53,12 @@ pub(crate) enum Order {
 impl Replica {
     /// Asks for everything missing here.
     #[must_use]
-    pub fn want_groups(&self, budget: u32, sealed: SealedDetail) -> GroupsWanted {
+    pub fn groups_request(&self, budget: u32, sealed: SealedDetail) -> OpsRequest {
         let sealed = match sealed {
             SealedDetail::Hash => SealedPart::Hash(sealed_hash(&self.state.sealed)),
             SealedDetail::Whole => SealedPart::Whole(self.state.sealed.clone()),
         };
-        GroupsWanted {
+        OpsRequest {
             applied: self.state.applied.clone(),
             sealed,
             horizon: self.state.horizon,
@@ -72,47 +72,47 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed, or this replica is in a snapshot sync.
-    pub fn give_groups(
+    pub fn serve_groups(
         &self,
         store: &mut dyn Store,
-        wanted: &GroupsWanted,
-    ) -> Result<GroupsGiven, ReplicaError> {
+        wanted: &OpsRequest,
+    ) -> Result<OpsResponse, ReplicaError> {
         self.give(store, wanted, None)
     }
 
-    /// Answers like [`Replica::give_groups`], but leaves out the cells on which only operations
+    /// Answers like [`Replica::serve_groups`], but leaves out the cells on which only operations
     /// minted since a moment are missing: those are probably in flight. A cell that is sent is sent
     /// with all that is missing on it, or its dead versions would come without evidence.
     ///
     /// # Errors
-    /// As [`Replica::give_groups`].
-    pub fn give_settled_groups(
+    /// As [`Replica::serve_groups`].
+    pub fn serve_settled_groups(
         &self,
         store: &mut dyn Store,
-        wanted: &GroupsWanted,
+        wanted: &OpsRequest,
         moment: Millis,
-    ) -> Result<GroupsGiven, ReplicaError> {
+    ) -> Result<OpsResponse, ReplicaError> {
         self.give(store, wanted, Some(moment))
     }
 
     fn give(
         &self,
         store: &mut dyn Store,
-        wanted: &GroupsWanted,
+        wanted: &OpsRequest,
         moment: Option<Millis>,
-    ) -> Result<GroupsGiven, ReplicaError> {
+    ) -> Result<OpsResponse, ReplicaError> {
         if self.condition == Condition::Fetching {
             return Err(ReplicaError::Fetching);
         }
         let (missing_dots, sealed_here) = match self.missed(wanted) {
-            Missed::Unknown => return Ok(GroupsGiven::SealedNeeded),
+            Missed::Unknown => return Ok(OpsResponse::SealedNeeded),
             Missed::These { dots, sealed } => (dots, sealed),
         };
         let is_settled = |dot: Dot| moment.is_none_or(|moment| self.is_before(dot, moment));
         let mut missing = Missing::new();
         if missing_dots.iter().any(|(actor, runs)| is_settled(Dot::new(*actor, runs[0].first))) {
             let Some(found) = self.group_by_cell(store, &missing_dots, |_| true)? else {
-                return Ok(GroupsGiven::StateNeeded);
+                return Ok(OpsResponse::StateNeeded);
             };
             missing = found;
             // Clears are always sent: they are the only evidence for the versions they removed.
@@ -122,11 +122,11 @@ impl Replica {
         }
         let (groups, rest) = self.build_groups(store, missing, wanted.budget)?;
         let horizon = self.state.horizon;
-        Ok(GroupsGiven::Groups { groups, rest, horizon, sealed: sealed_here })
+        Ok(OpsResponse::Groups { groups, rest, horizon, sealed: sealed_here })
     }
 
     /// Computes the dots that a requester has not applied.
-    pub(crate) fn missed(&self, wanted: &GroupsWanted) -> Missed {
+    pub(crate) fn missed(&self, wanted: &OpsRequest) -> Missed {
         match &wanted.sealed {
             SealedPart::Hash(hash) if *hash == sealed_hash(&self.state.sealed) => {
                 let dots = self.state.applied.difference(&wanted.applied);

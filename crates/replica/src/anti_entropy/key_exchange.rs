@@ -14,7 +14,7 @@ use causality::{Actor, Clock, Counters, Dot, Run};
 use cells::{CellAddress, Family, KeyAddress};
 use merkle::Depth;
 use storage::{EntryId, Store};
-use wire::shard::{GroupsGiven, GroupsWanted, KeySum, Rest};
+use wire::shard::{KeySum, OpsRequest, OpsResponse, Rest};
 
 use crate::anti_entropy::exchange::{Missed, Missing};
 use crate::error::ReplicaError;
@@ -113,16 +113,16 @@ impl Replica {
         digests.fold(u128::from(depth.get()), |sum, one| sum.rotate_left(1).wrapping_add(one.0))
     }
 
-    /// Answers like [`Replica::give_groups`], but only with what touches some keys.
+    /// Answers like [`Replica::serve_groups`], but only with what touches some keys.
     ///
     /// # Errors
-    /// As [`Replica::give_groups`].
-    pub fn give_key_groups(
+    /// As [`Replica::serve_groups`].
+    pub fn serve_key_groups(
         &mut self,
         store: &mut dyn Store,
-        wanted: &GroupsWanted,
+        wanted: &OpsRequest,
         keys: &[KeySum],
-    ) -> Result<GroupsGiven, ReplicaError> {
+    ) -> Result<OpsResponse, ReplicaError> {
         if self.condition == Condition::Fetching {
             return Err(ReplicaError::Fetching);
         }
@@ -131,22 +131,22 @@ impl Replica {
             keys.iter().filter(|key| !self.is_equal_near(key)).map(KeySum::address).collect();
         if differing.is_empty() {
             let (groups, rest, sealed) = (Vec::new(), Rest::Nothing, None);
-            return Ok(GroupsGiven::Groups { groups, rest, horizon, sealed });
+            return Ok(OpsResponse::Groups { groups, rest, horizon, sealed });
         }
         let (missing, sealed) = match self.missed(wanted) {
-            Missed::Unknown => return Ok(GroupsGiven::SealedNeeded),
+            Missed::Unknown => return Ok(OpsResponse::SealedNeeded),
             Missed::These { dots, sealed } => (dots, sealed),
         };
         let Some(found) = self.group_by_key(store, &missing, &differing)? else {
-            return Ok(GroupsGiven::StateNeeded);
+            return Ok(OpsResponse::StateNeeded);
         };
         let (groups, rest) = self.build_groups(store, found, wanted.budget)?;
-        Ok(GroupsGiven::Groups { groups, rest, horizon, sealed })
+        Ok(OpsResponse::Groups { groups, rest, horizon, sealed })
     }
 
     /// Returns whether the requester may have operations on the keys that are missing here.
     #[must_use]
-    pub fn is_behind(&self, wanted: &GroupsWanted, keys: &[KeySum]) -> bool {
+    pub fn is_behind(&self, wanted: &OpsRequest, keys: &[KeySum]) -> bool {
         !self.covers(&wanted.applied) && keys.iter().any(|key| !self.is_equal_near(key))
     }
 

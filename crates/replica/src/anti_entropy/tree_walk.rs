@@ -20,7 +20,7 @@ impl Replica {
 
     /// Returns the next request of a walk, or `None` when it is finished.
     #[must_use]
-    pub fn walk_ask(&self, walk: &Walk) -> Option<Ask> {
+    pub fn walk_request(&self, walk: &Walk) -> Option<Ask> {
         walk.ask(&self.tree)
     }
 
@@ -28,7 +28,7 @@ impl Replica {
     ///
     /// # Errors
     /// The answer does not fit the request; the walk has not moved.
-    pub fn walk_take(&mut self, walk: &mut Walk, tell: &Tell) -> Result<(), ReplicaError> {
+    pub fn walk_reply(&mut self, walk: &mut Walk, tell: &Tell) -> Result<(), ReplicaError> {
         walk.take(&mut self.tree, tell).map_err(|_| ReplicaError::Unexpected("answer to a walk"))
     }
 

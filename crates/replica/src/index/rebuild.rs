@@ -1,5 +1,5 @@
-//! Rebuilds key metadata and score indexes after rows were lost: they still count the lost cells, and
-//! would count them twice once those are reinstated.
+//! Rebuilds key metadata and score indexes after rows were lost: they still count the lost cells,
+//! and would count them twice once those are reinstated.
 
 use std::collections::BTreeMap;
 

@@ -13,7 +13,7 @@ use crate::replica::Replica;
 const ROWS_MAX: usize = 32;
 
 /// How many log entries to prefetch at a time during replay.
-pub const ENTRIES_AHEAD: usize = 16;
+pub const PREFETCH_ENTRIES: usize = 16;
 
 /// An upcoming access.
 #[derive(Clone, Copy, Debug)]

@@ -393,7 +393,7 @@ impl ReadCells for Reader<'_> {
     }
 
     fn has_all(&self, clock: &Clock) -> bool {
-        self.replica.covers(clock) || self.replica.covers_what_counts(clock)
+        self.replica.covers(clock) || self.replica.covers_except_retired(clock)
     }
 
     fn now(&self) -> Millis {

@@ -17,7 +17,7 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed.
-    pub fn some_keys(
+    pub fn random_keys(
         &self,
         store: &mut dyn Store,
         now: Millis,

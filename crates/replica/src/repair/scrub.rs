@@ -100,7 +100,7 @@ impl Replica {
 
     /// Marks all losses as repaired: a peer without losses equals this replica, or no other owner
     /// holds more.
-    pub const fn all_is_back(&mut self) {
+    pub const fn mark_losses_repaired(&mut self) {
         self.state.has_losses = false;
     }
 

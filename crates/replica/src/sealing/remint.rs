@@ -72,7 +72,7 @@ impl Replica {
                 renamed.count += 1;
                 match name(dot) {
                     Some(known) if self.state.is_applied(known) => {}
-                    Some(dot) if self.may_come(dot) => {
+                    Some(dot) if self.may_arrive(dot) => {
                         self.apply_new(store, now, &Op { dot, ..old.borrow() })?;
                     }
                     _ => {

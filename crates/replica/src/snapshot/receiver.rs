@@ -23,7 +23,7 @@ use crate::write::pending_clears::Clear;
 
 /// The staged data of a snapshot sync.
 #[derive(Debug)]
-pub struct StateTaking {
+pub struct StagedSnapshot {
     opened: StateOpened,
     /// The completed ranges, disjoint: first hash to last hash.
     ranges: BTreeMap<u64, u64>,
@@ -34,7 +34,7 @@ pub struct StateTaking {
 /// Every key.
 pub const EVERY_KEY: HashRange = HashRange { first: 0, last: u64::MAX };
 
-impl StateTaking {
+impl StagedSnapshot {
     /// Adds cells of the snapshot, with their values; the last ones of a range complete it: what is
     /// not staged there is absent at the source.
     ///
@@ -116,7 +116,7 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         opened: StateOpened,
-    ) -> Result<StateTaking, ReplicaError> {
+    ) -> Result<StagedSnapshot, ReplicaError> {
         match self.check_serving() {
             // An earlier sync was dropped without an abort; this one replaces it.
             Err(ReplicaError::Fetching) => {}
@@ -130,11 +130,11 @@ impl Replica {
             return Err(ReplicaError::Sealed { dot });
         }
         self.condition = Condition::Fetching;
-        Ok(StateTaking { opened, ranges: BTreeMap::new(), staged: BTreeMap::new() })
+        Ok(StagedSnapshot { opened, ranges: BTreeMap::new(), staged: BTreeMap::new() })
     }
 
     /// Aborts a snapshot sync and leaves the replica unchanged.
-    pub fn give_up_taking(&mut self) {
+    pub fn abort_snapshot_sync(&mut self) {
         if self.condition == Condition::Fetching {
             self.condition = Condition::Serving;
         }
@@ -149,7 +149,7 @@ impl Replica {
     pub fn publish(
         &mut self,
         store: &mut dyn Store,
-        taking: StateTaking,
+        taking: StagedSnapshot,
     ) -> Result<(), ReplicaError> {
         assert_eq!(self.condition, Condition::Fetching, "published without taking");
         let mut theirs = taking.opened.applied.clone();
@@ -194,7 +194,7 @@ impl Replica {
     fn cells_to_join(
         &self,
         store: &mut dyn Store,
-        taking: &StateTaking,
+        taking: &StagedSnapshot,
     ) -> Result<BTreeMap<OwnedCellAddress, Vec<u8>>, ReplicaError> {
         let absent = || vec![0];
         let mut rows: BTreeMap<OwnedCellAddress, Vec<u8>> =
@@ -311,7 +311,7 @@ mod tests {
                 element_count: 0,
             };
             let mut taking =
-                StateTaking { opened, ranges: BTreeMap::new(), staged: BTreeMap::new() };
+                StagedSnapshot { opened, ranges: BTreeMap::new(), staged: BTreeMap::new() };
             let mut added = Vec::new();
             for _ in 0..rng.usize(0..8) {
                 let first = rng.u64(0..60);

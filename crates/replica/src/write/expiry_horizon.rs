@@ -53,7 +53,7 @@ impl Replica {
 
     /// Rewinds a horizon that is in the future because the clocks were ahead. Other replicas may
     /// still have the versions it dropped. Returns how far ahead it was.
-    pub fn take_back_horizon(&mut self, now: Millis) -> Option<u64> {
+    pub fn rewind_horizon(&mut self, now: Millis) -> Option<u64> {
         let ahead_ms = self.state.horizon.minus(now.0).0;
         if ahead_ms == 0 {
             return None;

@@ -5,7 +5,7 @@ use cells::types::string;
 use cells::{KeyAddress, Keyspace, OwnedOp, types::Draft};
 use replica::{CUT_GRID_MS, Mutation, Replica, SealedDetail, Settings};
 use storage::MemoryStore;
-use wire::shard::GroupsGiven;
+use wire::shard::OpsResponse;
 
 const KEY_COUNT: u64 = 50;
 
@@ -77,10 +77,10 @@ fn exchange(sides: &mut [Side; 2], now: Millis, moment: Millis, compared: &mut C
     }
     compared.differing += 1;
     for (to, from) in [(0, 1), (1, 0)] {
-        let wanted = sides[to].replica.want_groups(u32::MAX, SealedDetail::Hash);
+        let wanted = sides[to].replica.groups_request(u32::MAX, SealedDetail::Hash);
         let giver = &mut sides[from];
-        let given = giver.replica.give_settled_groups(&mut giver.store, &wanted, moment);
-        let GroupsGiven::Groups { groups, horizon, .. } = given.unwrap() else { panic!("groups") };
+        let given = giver.replica.serve_settled_groups(&mut giver.store, &wanted, moment);
+        let OpsResponse::Groups { groups, horizon, .. } = given.unwrap() else { panic!("groups") };
         let taker = &mut sides[to];
         let taken = taker.replica.take_groups(&mut taker.store, now, horizon, &groups).unwrap();
         compared.shipped_known += taken.known_count;

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use causality::{Actor, Counters, Dot, Dots, Millis, NodeId};
 use cells::{Family, Keyspace, OwnedCellAddress, OwnedOp};
 use merkle::HashRange;
-use replica::{Mutation, SealingRound, StateTaking};
+use replica::{Mutation, SealingRound, StagedSnapshot};
 
 pub use node::Node;
 pub use profile::{Profile, Step};
@@ -26,7 +26,7 @@ pub type Found = Result<(), String>;
 pub struct Taking {
     pub taker: usize,
     pub source: usize,
-    pub staged: StateTaking,
+    pub staged: StagedSnapshot,
     pub after: Option<OwnedCellAddress>,
     /// What is still to be fetched, the present range last.
     pub ranges: Vec<HashRange>,

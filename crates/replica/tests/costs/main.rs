@@ -6,7 +6,7 @@ use causality::{Actor, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
 use replica::{EVERY_KEY, Replica, SealedDetail, Settings};
 use storage::MemoryStore;
-use wire::shard::{Detail, GroupsGiven, Rest, StateCellsWanted};
+use wire::shard::{Detail, OpsResponse, Rest, StateCellsWanted};
 use wire::{Encoder, FrameLimit, Message, ProtocolVersion, RequestId, ShardId};
 
 const NOW: Millis = Millis(1_700_000_000_000);
@@ -55,12 +55,12 @@ fn key(number: u64) -> Vec<u8> {
 fn pull(taker: &mut Side, giver: &mut Side) -> (usize, usize, usize) {
     let (mut bytes, mut applied, mut known) = (0, 0, 0);
     loop {
-        let wanted = taker.replica.want_groups(1 << 20, SealedDetail::Hash);
+        let wanted = taker.replica.groups_request(1 << 20, SealedDetail::Hash);
         let (shard, request) = (SHARD, REQUEST);
         bytes += taker.send(&Message::Wanted { shard, request, wanted: wanted.clone() });
-        let given = giver.replica.give_groups(&mut giver.store, &wanted).unwrap();
+        let given = giver.replica.serve_groups(&mut giver.store, &wanted).unwrap();
         bytes += giver.send(&Message::Given { shard, request, given: given.clone() });
-        let GroupsGiven::Groups { groups, rest, horizon, .. } = given else { panic!("{given:?}") };
+        let OpsResponse::Groups { groups, rest, horizon, .. } = given else { panic!("{given:?}") };
         let store = &mut taker.store;
         let taken = taker.replica.take_groups(store, NOW, horizon, &groups).unwrap();
         applied += taken.applied.len();
@@ -114,7 +114,7 @@ fn nothing_missing_costs_one_question() {
     assert!(bytes <= 100, "{bytes} bytes");
 
     let walk = taker.replica.start_walk();
-    let ask = taker.replica.walk_ask(&walk).unwrap();
+    let ask = taker.replica.walk_request(&walk).unwrap();
     let tell = giver.replica.walk_answer(&ask).unwrap();
     assert_eq!(tell, merkle::Tell::Same, "equal roots end a walk with its first message");
 }
@@ -174,9 +174,9 @@ fn a_stale_replica_takes_over_what_differs() {
     let mut taking = taker.replica.begin_taking(&mut taker.store, NOW, opened).unwrap();
     let mut walk = taker.replica.start_walk();
     let mut rounds = 0;
-    while let Some(ask) = taker.replica.walk_ask(&walk) {
+    while let Some(ask) = taker.replica.walk_request(&walk) {
         let tell = source.replica.snapshot_answer(session, &ask).unwrap();
-        taker.replica.walk_take(&mut walk, &tell).unwrap();
+        taker.replica.walk_reply(&mut walk, &tell).unwrap();
         rounds += 1;
     }
     let mut cell_count = 0;

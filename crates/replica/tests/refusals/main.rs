@@ -8,7 +8,7 @@ use causality::{
 use cells::{Change, Family, KeyAddress, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use replica::{Applied, Ballot, Replica, ReplicaError, SealedDetail, Settings};
 use storage::{EntryId, MemoryStore, Row, Store};
-use wire::shard::{Group, GroupsGiven, Member, Reinstate, Sealing, StateVersion};
+use wire::shard::{Group, Member, OpsResponse, Reinstate, Sealing, StateVersion};
 
 const NOW: Millis = Millis(1_700_000_000_000);
 const SHARD: u16 = 3;
@@ -129,14 +129,14 @@ fn dots_of_retired_actors_are_told_apart() {
     let retired = actor(2);
     assert_eq!(side.apply(&write(Dot::new(retired, 1), b"a")).unwrap(), Applied::Now);
     let freeze = Sealing::Freeze { actor: retired, ballot: 1 };
-    side.replica.take_sealing(&mut side.store, &freeze).unwrap();
+    side.replica.handle_sealing(&mut side.store, &freeze).unwrap();
     let new = write(Dot::new(retired, 2), b"b");
     let error = side.is_unchanged_by(|side| side.apply(&new).unwrap_err());
     assert!(matches!(error, ReplicaError::Frozen { .. }));
 
     let counters = Counters::up_to(1);
     let seal = Sealing::Seal { actor: retired, counters };
-    side.replica.take_sealing(&mut side.store, &seal).unwrap();
+    side.replica.handle_sealing(&mut side.store, &seal).unwrap();
     let error = side.is_unchanged_by(|side| side.apply(&new).unwrap_err());
     assert!(matches!(error, ReplicaError::Sealed { .. }));
     // It is not lost: it gets another name.
@@ -171,10 +171,10 @@ fn no_state_is_taken_over_while_one_side_has_what_the_other_has_retired_without(
 fn a_replica_does_not_retire_itself_or_seal_what_is_incomplete() {
     let mut side = Side::new();
     let own = Sealing::Freeze { actor: actor(1), ballot: Ballot(1).0 };
-    let error = side.replica.take_sealing(&mut side.store, &own).unwrap_err();
+    let error = side.replica.handle_sealing(&mut side.store, &own).unwrap_err();
     assert!(matches!(error, ReplicaError::OwnActor(_)));
     let seal = Sealing::Seal { actor: actor(2), counters: Counters::up_to(5) };
-    let error = side.replica.take_sealing(&mut side.store, &seal).unwrap_err();
+    let error = side.replica.handle_sealing(&mut side.store, &seal).unwrap_err();
     assert!(matches!(error, ReplicaError::Unexpected(_)));
     let mut sealed = Sealed::default();
     sealed.insert(actor(1), Counters::default());
@@ -285,9 +285,9 @@ fn a_replica_whose_rows_rot_gives_its_log_away_and_does_nothing_else() {
     side.replica.scrub(&mut side.store).unwrap_err();
 
     let mut other = Side::new();
-    let wanted = other.replica.want_groups(u32::MAX, SealedDetail::Whole);
-    let given = side.replica.give_groups(&mut side.store, &wanted).unwrap();
-    let GroupsGiven::Groups { groups, .. } = given else { panic!("the log is whole: {given:?}") };
+    let wanted = other.replica.groups_request(u32::MAX, SealedDetail::Whole);
+    let given = side.replica.serve_groups(&mut side.store, &wanted).unwrap();
+    let OpsResponse::Groups { groups, .. } = given else { panic!("the log is whole: {given:?}") };
     assert_eq!(other.groups(&groups).unwrap(), 2);
     assert!(other.replica.covers(&side.replica.whole_clock()));
 

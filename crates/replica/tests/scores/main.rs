@@ -8,7 +8,7 @@ use cells::types::{Draft, key};
 use cells::{KeyAddress, Keyspace, ReadCells as _, ReadControl};
 use replica::{Reader, Replica, SealedDetail, Settings};
 use storage::MemoryStore;
-use wire::shard::GroupsGiven;
+use wire::shard::OpsResponse;
 
 const KEY: KeyAddress<'_> = KeyAddress { keyspace: Keyspace(1), key: b"board" };
 
@@ -46,9 +46,9 @@ impl Side {
     }
 
     fn pull(&mut self, now: Millis, from: &mut Self) {
-        let wanted = self.replica.want_groups(u32::MAX, SealedDetail::Hash);
-        let given = from.replica.give_groups(&mut from.store, &wanted).unwrap();
-        let GroupsGiven::Groups { groups, horizon, .. } = given else { panic!("{given:?}") };
+        let wanted = self.replica.groups_request(u32::MAX, SealedDetail::Hash);
+        let given = from.replica.serve_groups(&mut from.store, &wanted).unwrap();
+        let OpsResponse::Groups { groups, horizon, .. } = given else { panic!("{given:?}") };
         self.replica.take_groups(&mut self.store, now, horizon, &groups).unwrap();
     }
 

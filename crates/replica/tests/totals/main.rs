@@ -10,7 +10,7 @@ use cells::{KeyAddress, Keyspace, ReadCells};
 use fastrand::Rng;
 use replica::{Replica, SealedDetail, Settings};
 use storage::{MemoryStore, Row, ScanControl, Store as _};
-use wire::shard::GroupsGiven;
+use wire::shard::OpsResponse;
 
 const KEYSPACES: [Keyspace; 3] = [Keyspace::OWN, Keyspace(1), Keyspace(2)];
 const KEYS: [&[u8]; 4] = [b"a", b"b", b"c", b"d"];
@@ -50,9 +50,9 @@ impl Side {
     }
 
     fn pull(&mut self, now: Millis, from: &mut Self) {
-        let wanted = self.replica.want_groups(u32::MAX, SealedDetail::Hash);
-        let given = from.replica.give_groups(&mut from.store, &wanted).unwrap();
-        let GroupsGiven::Groups { groups, horizon, .. } = given else { panic!("{given:?}") };
+        let wanted = self.replica.groups_request(u32::MAX, SealedDetail::Hash);
+        let given = from.replica.serve_groups(&mut from.store, &wanted).unwrap();
+        let OpsResponse::Groups { groups, horizon, .. } = given else { panic!("{given:?}") };
         self.replica.take_groups(&mut self.store, now, horizon, &groups).unwrap();
     }
 
@@ -95,7 +95,7 @@ impl Side {
             assert_eq!(counted, expected, "{context}: {shown:?}");
         }
         // What has to go to make room is a client's.
-        let some = self.replica.some_keys(&mut self.store, now, now.0, 4).unwrap();
+        let some = self.replica.random_keys(&mut self.store, now, now.0, 4).unwrap();
         assert!(some.iter().all(|(keyspace, _)| *keyspace != Keyspace::OWN), "{context}: {some:?}");
     }
 }

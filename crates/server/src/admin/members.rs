@@ -135,7 +135,7 @@ impl Shared {
                 |id| owners.iter().filter(|owners: &&Vec<NodeId>| owners.contains(&id)).count();
             members.iter().map(|member| count(member.id)).collect()
         };
-        let is_at_rest = !members.iter().any(|one| one.state.is_on_its_way());
+        let is_at_rest = !members.iter().any(|one| one.state.is_joining_or_leaving());
         let members = members.iter().zip(shards).map(|(one, shards)| member(one, shards));
         json!({
             "node": self.config.me.0,

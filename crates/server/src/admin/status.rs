@@ -58,7 +58,7 @@ impl Shared {
             | Question::ChangeUsers(_)
             | Question::AwaitConverged(_)
             | Question::ChangeConsistency { .. }
-            | Question::EndScript { .. }
+            | Question::KillScript { .. }
             | Question::Password { .. }
             | Question::Trace { .. } => writer.error("ERR this request cannot be answered here"),
         }

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use api::{Call, Outcome, SessionId};
-use redis::{ClientHub, ClientId, Guard, Push, Question, Session, Unblocking};
+use redis::{ClientHub, ClientId, Guard, Push, Question, Session, UnblockReason};
 use tokio::task::spawn_local;
 use tokio::time::Instant;
 
@@ -179,7 +179,7 @@ impl Client {
 
     /// Returns the id of its session in the node.
     pub(crate) fn session(&self) -> SessionId {
-        self.state.borrow().session.at_node()
+        self.state.borrow().session.session_id()
     }
 
     /// Wakes the task after `CLIENT PAUSE` has ended.
@@ -203,7 +203,7 @@ impl Client {
     /// has lost the permission to receive it.
     pub(crate) fn push(&self, push: &Push) {
         let state = &mut *self.state.borrow_mut();
-        if !state.session.may_hear(push) {
+        if !state.session.may_receive(push) {
             state.close();
             return;
         }
@@ -227,7 +227,7 @@ impl Client {
         state.replies.retry()
     }
 
-    pub(crate) fn unblock(&self, how: Unblocking) {
+    pub(crate) fn unblock(&self, how: UnblockReason) {
         self.state.borrow_mut().replies.unblock(how);
     }
 
@@ -276,7 +276,7 @@ impl Client {
     fn retry_or_time_out(self: &Rc<Self>, clients: &Clients) {
         let until = self.state.borrow().replies.blocked().and_then(redis::Blocked::until);
         if until.is_some_and(|until| until <= clock::now()) {
-            self.unblock(Unblocking::Timeout);
+            self.unblock(UnblockReason::Timeout);
         } else if clients.hub.is_queued(self.id)
             && let Some(waiting) = &mut self.state.borrow_mut().waiting
         {
@@ -368,7 +368,7 @@ impl Client {
                     let timeout = Duration::from_millis(ms);
                     Answer::Count(wait_converged::converged(&peer_queries, timeout).await.into())
                 }
-                (Question::EndScript { is_function }, Some(peer_queries)) => {
+                (Question::KillScript { is_function }, Some(peer_queries)) => {
                     peer_queries.end_script(is_function).await
                 }
                 (Question::Login { user, password }, _) => {

@@ -37,7 +37,7 @@ pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
         }
         clients.maintain_subscriptions(&mut node.borrow_mut(), clock::now(), (from, until));
         from = until.max(from);
-        hub.set_held(
+        hub.set_usage(
             |keyspace| node.borrow().key_count_of(keyspace),
             node.borrow().holding().bytes,
         );

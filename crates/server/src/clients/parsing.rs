@@ -124,7 +124,7 @@ impl Clients {
             .map(|client| (client.state.borrow().prefetched_in(), client.arrived.borrow()))
             .collect();
         let items = arrived.iter().filter_map(|(keyspace, arrived)| {
-            Some(redis::item_ahead((*keyspace)?, resp::commands_ahead(&arrived.input).next()?))
+            Some(redis::prefetch_target((*keyspace)?, resp::peek_commands(&arrived.input).next()?))
         });
         self.shared.node.borrow().prefetch_items(items);
     }

@@ -11,7 +11,7 @@
 use causality::Millis;
 use cells::Keyspace;
 use codec::Coded;
-use redis::{Awaited, BusyScript, Fed, Kind, Said, Wakes};
+use redis::{BlockedKey, BusyScript, Kind, ReadyKey, Said, Wakes};
 use wire::{Message, RequestId};
 
 use super::invalidations::Invalidation;
@@ -26,9 +26,9 @@ pub(crate) enum PeerMessage {
     /// A Pub/Sub message.
     Said(Said),
     /// A client of the sender has been blocked on a key since the given time.
-    Awaited(Awaited, Millis),
+    BlockedKey(BlockedKey, Millis),
     /// The receiver's clients blocked on a key may retry.
-    Fed(Fed),
+    ReadyKey(ReadyKey),
     /// A script has run at the sender for this many milliseconds, so commands on its keys are
     /// refused. 0 means that it has finished.
     Busy(BusyScript, Millis),
@@ -60,9 +60,9 @@ impl PeerMessage {
                 coded = notice.to_bytes();
                 (7, 0, 0, &coded, none)
             }
-            Self::Awaited((keyspace, key), since) => (2, keyspace.0, since.0, key, none),
-            Self::Fed(((keyspace, key), Wakes::First)) => (3, keyspace.0, 0, key, none),
-            Self::Fed(((keyspace, key), _)) => (5, keyspace.0, 0, key, none),
+            Self::BlockedKey((keyspace, key), since) => (2, keyspace.0, since.0, key, none),
+            Self::ReadyKey(((keyspace, key), Wakes::First)) => (3, keyspace.0, 0, key, none),
+            Self::ReadyKey(((keyspace, key), _)) => (5, keyspace.0, 0, key, none),
             Self::Busy(BusyScript { name, command, is_function }, took) => {
                 (4, u32::from(*is_function), took.0, name, command.as_slice())
             }
@@ -96,9 +96,9 @@ impl PeerMessage {
         match kind {
             0 => Some(Self::Said(Said { kind: Kind::Channel, channel: name, payload })),
             1 => Some(Self::Said(Said { kind: Kind::Shard, channel: name, payload })),
-            2 => Some(Self::Awaited(key, Millis(u64::from_le_bytes(*moment)))),
-            3 => Some(Self::Fed((key, Wakes::First))),
-            5 => Some(Self::Fed((key, Wakes::AllHere))),
+            2 => Some(Self::BlockedKey(key, Millis(u64::from_le_bytes(*moment)))),
+            3 => Some(Self::ReadyKey((key, Wakes::First))),
+            5 => Some(Self::ReadyKey((key, Wakes::AllHere))),
             4 => {
                 let is_function = key.0.0 > 0;
                 let script = BusyScript { name, command: payload, is_function };
@@ -122,9 +122,9 @@ mod tests {
         let all = [
             PeerMessage::Said(Said { kind: Kind::Channel, channel: channel.clone(), payload }),
             PeerMessage::Said(Said { kind: Kind::Shard, channel, payload: Vec::new() }),
-            PeerMessage::Awaited(key.clone(), Millis(7)),
-            PeerMessage::Fed((key.clone(), Wakes::First)),
-            PeerMessage::Fed((key, Wakes::AllHere)),
+            PeerMessage::BlockedKey(key.clone(), Millis(7)),
+            PeerMessage::ReadyKey((key.clone(), Wakes::First)),
+            PeerMessage::ReadyKey((key, Wakes::AllHere)),
             PeerMessage::Busy(
                 BusyScript { name: b"f".to_vec(), command: b"fcall f".to_vec(), is_function: true },
                 Millis(8),

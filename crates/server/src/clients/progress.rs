@@ -2,7 +2,7 @@
 
 use api::Call;
 use causality::{Instant, Millis};
-use redis::{Awaited, Question};
+use redis::{BlockedKey, Question};
 
 use super::replies::Ticket;
 
@@ -11,7 +11,7 @@ use super::replies::Ticket;
 pub(super) enum BlockingChange {
     Same,
     /// The client has blocked on these keys at this time.
-    Began(Vec<Awaited>, Millis),
+    Began(Vec<BlockedKey>, Millis),
     /// A wake-up came while its keys were checked, so they must be checked again.
     Retry,
     /// The client is no longer blocked.

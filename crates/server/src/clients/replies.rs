@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 use api::{ANSWER_SIZE_MAX, Call, CallError, Outcome};
 use node::Micros;
-use redis::{Blocked, Meter, Named, Notes, Pending, Push, Step, Unblocking};
+use redis::{Blocked, Meter, Named, Notes, Pending, Push, Step, UnblockReason};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
@@ -238,7 +238,7 @@ impl Replies {
     }
 
     /// Answers the blocked command; false if there is none.
-    pub(crate) fn unblock(&mut self, how: Unblocking) -> bool {
+    pub(crate) fn unblock(&mut self, how: UnblockReason) -> bool {
         let Some(blocked) = self.blocked.take() else { return false };
         blocked.unblock(how, &mut Writer::new(&mut self.output, Protocol::Resp2));
         true

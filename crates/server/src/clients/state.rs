@@ -6,7 +6,7 @@ use api::{Call, PointResult};
 use cells::Keyspace;
 use node::{Event, Micros};
 use redis::PointCommand;
-use redis::{Now, Pending, Question, Session, SpreadWanted, Step};
+use redis::{AcksWanted, Now, Pending, Question, Session, Step};
 use resp::{ProtocolError, Trust, Writer};
 use tokio::time::Instant;
 
@@ -85,7 +85,7 @@ impl State {
     /// Stops counting replicas for a `WAIT` that is answered.
     pub(super) fn end_wait(&mut self, clients: &Clients) {
         if self.wait.take().is_some() {
-            clients.shared.node.borrow_mut().end_wait(self.session.at_node());
+            clients.shared.node.borrow_mut().end_wait(self.session.session_id());
         }
     }
 
@@ -129,8 +129,8 @@ impl State {
     /// path.
     pub(super) fn prefetch(&self, clients: &Clients, input: &[u8]) {
         let Some(keyspace) = self.prefetched_in() else { return };
-        let commands = resp::commands_ahead(input).take(PREFETCH_COUNT);
-        let mut items = commands.map(|command| redis::item_ahead(keyspace, command));
+        let commands = resp::peek_commands(input).take(PREFETCH_COUNT);
+        let mut items = commands.map(|command| redis::prefetch_target(keyspace, command));
         // A single item needs no prefetch, however often it repeats.
         if let (Some(first), Some(second)) = (items.next(), items.next())
             && first != second
@@ -177,7 +177,7 @@ impl State {
             && self.replies.is_settled()
             && !self.session.is_caching()
             && pending.is_last_round()
-            && !clients.hub.is_anything_awaited()
+            && !clients.hub.has_waiters()
             && !clients.hub.publishes_events();
         let ([call], true) = (&calls[..], is_alone) else { return Some((pending, calls)) };
         let Some(outcome) = clients.shared.node.borrow_mut().run_unreplicated(now.instant, call)
@@ -255,9 +255,10 @@ impl State {
             }
             Step::Wait(_) | Step::Ask(_) if !self.replies.is_settled() => Begun::Later,
             Step::Wait(blocked) => {
-                if let Some(SpreadWanted { count, is_durable, .. }) = blocked.spread() {
+                if let Some(AcksWanted { count, is_durable, .. }) = blocked.spread() {
                     let mut node = clients.shared.node.borrow_mut();
-                    self.wait = Some(node.begin_wait(self.session.at_node(), *count, *is_durable));
+                    self.wait =
+                        Some(node.begin_wait(self.session.session_id(), *count, *is_durable));
                     clients.inbox.push_at(*at, Event::Woken);
                 }
                 self.replies.block(blocked);
@@ -276,14 +277,14 @@ impl State {
         match question {
             Question::Last => {
                 let session = &mut self.session;
-                self.replies.write(|writer| session.tell_last(writer));
+                self.replies.write(|writer| session.write_last(writer));
                 Begun::Now
             }
             Question::Login { .. }
             | Question::ChangeUsers(_)
             | Question::AwaitConverged(_)
             | Question::ChangeConsistency { .. }
-            | Question::EndScript { .. }
+            | Question::KillScript { .. }
             | Question::Trace { .. }
             | Question::Password { .. } => {
                 self.has_slow_request = true;
@@ -293,7 +294,7 @@ impl State {
                 let protocol = self.session.protocol();
                 self.replies.write(|writer| {
                     writer.set_protocol(protocol);
-                    clients.shared.answer(self.session.at_node(), &question, writer);
+                    clients.shared.answer(self.session.session_id(), &question, writer);
                 });
                 Begun::Now
             }

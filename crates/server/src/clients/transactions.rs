@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use api::{Call, Outcome};
 use causality::Millis;
 use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
-use redis::{BUSY_FUNCTION, BUSY_SCRIPT, Classes, Execution, Fed, Now, Said, World};
+use redis::{BUSY_FUNCTION, BUSY_SCRIPT, EventClasses, Execution, Now, ReadyKey, Said, World};
 
 use super::{Clients, PeerMessage};
 use crate::clock;
@@ -47,7 +47,7 @@ pub(super) struct Running {
 pub(super) struct Notifications {
     events: Vec<Said>,
     /// Keys that blocked clients may wait for.
-    fed: Vec<Fed>,
+    fed: Vec<ReadyKey>,
 }
 
 /// The first transaction is running; the others wait for it.
@@ -60,15 +60,15 @@ struct NodeWorld<'a> {
     now: causality::Instant,
     until: Micros,
     id: RequestId,
-    event_classes: Classes,
+    event_classes: EventClasses,
 }
 
 impl World for NodeWorld<'_> {
     fn call(&mut self, call: Call) -> Outcome {
         let outcome = self.node.run_in_transaction(self.now, &call);
         if !matches!(outcome, Outcome::Failed(_)) {
-            let is_awaited = self.clients.hub.is_anything_awaited();
-            let fed = if is_awaited { redis::fed_by(&call) } else { Vec::new() };
+            let is_awaited = self.clients.hub.has_waiters();
+            let fed = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
             let events = self.event_classes.messages(&call, &outcome);
             if !fed.is_empty() || !events.is_empty() {
                 let mut all = self.clients.notifications.borrow_mut();
@@ -195,7 +195,7 @@ impl Clients {
         if is_done {
             self.hub.publish_events(held.events);
         }
-        held.fed.into_iter().for_each(|key| self.hub.feed_later(key));
+        held.fed.into_iter().for_each(|key| self.hub.wake_later(key));
     }
 
     /// Announces a busy script, so that every node refuses the commands that it blocks; a `took` of

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use storage::{
-    Chore, DurableStore, FlushPolicy, Millis, Options, RealDisk, Recovery, Report, Work,
+    BackgroundTask, DurableStore, FlushPolicy, Millis, Options, RealDisk, Recovery, Report, Work,
 };
 use tokio::time::Instant;
 
@@ -32,7 +32,7 @@ pub(crate) fn open(config: &Config) -> Result<Store, ServeError> {
     let path = config.data.join("store");
     let helper = start_helper();
     let opened = || RealDisk::open(&path).map_err(identity::unusable(&path));
-    let disk = || opened().map(|disk| disk.with_helper(helper.clone()));
+    let disk = || opened().map(|disk| disk.with_background_thread(helper.clone()));
     let (store, Recovery { report, .. }) = DurableStore::open(disk()?, disk()?, options(config))?;
     refuse_damage(config, &report)?;
     Ok(store)
@@ -40,8 +40,8 @@ pub(crate) fn open(config: &Config) -> Result<Store, ServeError> {
 
 /// Starts a thread for slow background system calls. It ends with the store.
 #[expect(clippy::disallowed_methods, reason = "a thread of its own that only serves the disk")]
-fn start_helper() -> Sender<Chore> {
-    let (helper, chores) = channel::<Chore>();
+fn start_helper() -> Sender<BackgroundTask> {
+    let (helper, chores) = channel::<BackgroundTask>();
     thread::spawn(move || chores.into_iter().for_each(|chore| chore()));
     helper
 }

@@ -36,7 +36,7 @@ impl Http {
         let user = self.metadata.accounts.guard().active(&name);
         let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
         let check = |user: &User, wish: Wish<'_>| {
-            let checked = user.check_wish(wish);
+            let checked = user.check_access(wish);
             checked.map_err(|denial| Problem::forbidden(&denial.text(&name)))
         };
         match step {

@@ -42,7 +42,7 @@ pub(crate) struct Accounts {
 impl Accounts {
     pub(super) fn new(config: &Config, record: Record) -> Self {
         let password = config.password.as_ref();
-        let default = password.map_or_else(User::unbound, |password| {
+        let default = password.map_or_else(User::unrestricted, |password| {
             User::with_password(passwords::hash(password.bytes()))
         });
         let accounts = Self {
@@ -80,7 +80,7 @@ impl Accounts {
             | Question::Last
             | Question::AwaitConverged(_)
             | Question::ChangeConsistency { .. }
-            | Question::EndScript { .. }
+            | Question::KillScript { .. }
             | Question::Members(_)
             | Question::AdoptToken(_) => Answer::Refused("ERR nobody to ask".into()),
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Dot, HybridTime};
 use cells::{OwnedBody, OwnedCellAddress};
-use wire::shard::GroupsGiven;
+use wire::shard::OpsResponse;
 use wire::{Message, ShardId};
 
 use super::Checker;
@@ -78,7 +78,7 @@ impl Checker for UniqueDots {
                 let header = (op.time, op.cell.clone(), op.removed.to_vec());
                 self.check(*shard, op.dot, (header, &op.body), holders)
             }),
-            Message::Given { shard, given: GroupsGiven::Groups { groups, .. }, .. } => {
+            Message::Given { shard, given: OpsResponse::Groups { groups, .. }, .. } => {
                 let mut members = groups
                     .iter()
                     .flat_map(|group| group.members.iter().map(move |one| (group, one)));

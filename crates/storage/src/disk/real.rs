@@ -21,7 +21,7 @@ pub struct RealDisk {
     directory: PathBuf,
     files: BTreeMap<String, Opened>,
     lock: Option<File>,
-    helper: Option<Sender<Chore>>,
+    helper: Option<Sender<BackgroundTask>>,
 }
 
 /// Bytes written back at a time ahead of a sync, to keep the sync short.
@@ -35,7 +35,7 @@ struct Opened {
 }
 
 /// A slow system call that can run in the background.
-pub type Chore = Box<dyn FnOnce() + Send>;
+pub type BackgroundTask = Box<dyn FnOnce() + Send>;
 
 impl RealDisk {
     /// Opens a directory, creating it and its parents when they are not there.
@@ -50,7 +50,7 @@ impl RealDisk {
 
     /// Hands background work to a thread that runs it in order.
     #[must_use]
-    pub fn with_helper(self, helper: Sender<Chore>) -> Self {
+    pub fn with_background_thread(self, helper: Sender<BackgroundTask>) -> Self {
         Self { helper: Some(helper), ..self }
     }
 

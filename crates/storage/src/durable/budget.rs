@@ -1,8 +1,8 @@
 //! Memory and disk budgets: eviction, write stalls and refusals.
 //!
 //! Lack of memory never refuses a write: changes go to tables in the background, and while that
-//! lags, the owner accepts no input ([`DurableStore::is_crowded`]). A store with nothing to write
-//! out never stalls. When the disk is low, ordinary writes are refused, before they begin
+//! lags, the owner accepts no input ([`DurableStore::is_write_stalled`]). A store with nothing to
+//! write out never stalls. When the disk is low, ordinary writes are refused, before they begin
 //! ([`crate::Store::admit`]), so that no operation stops half way.
 
 use super::checkpoint::Checkpointing;
@@ -56,7 +56,7 @@ impl DurableStore {
     /// Returns whether writes should stall because dirty rows exceed the memory budget.
     /// [`DurableStore::due_work`] then returns more work.
     #[must_use]
-    pub fn is_crowded(&self) -> bool {
+    pub fn is_write_stalled(&self) -> bool {
         let is_behind = self.checkpointing.is_some() || self.memtable.changed_count() > 0;
         let reserve = self.options.memory_bytes / RESERVE_PART;
         is_behind && self.memtable.bytes() > self.rows_bytes_max + reserve / 2

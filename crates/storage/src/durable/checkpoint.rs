@@ -66,7 +66,7 @@ impl DurableStore {
         let log_bytes = self.log.bytes_since(self.manifest.log.position);
         self.checkpointing.is_none()
             && (self.is_checkpoint_asked
-                || self.is_crowded()
+                || self.is_write_stalled()
                 || self.is_disk_low()
                     && (self.has_new_range_tombstone
                         || self.memtable.changed_count() >= ROWS_ON_LOW_DISK
@@ -110,7 +110,7 @@ impl DurableStore {
         let by_changes = all * self.memtable.changed_bytes() as u128 / changed_max;
         let due = usize::try_from(by_log.max(by_changes)).unwrap_or(usize::MAX);
         let late = due.saturating_sub(self.worked_bytes);
-        if self.is_crowded() || self.is_disk_low() {
+        if self.is_write_stalled() || self.is_disk_low() {
             return late.max(URGENT_BYTES);
         }
         if late < SLICE_BYTES { 0 } else { late }

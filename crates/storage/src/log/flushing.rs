@@ -42,7 +42,7 @@ pub struct PendingFlush {
 
 /// The result of a flush, to be passed back to the store.
 #[derive(Debug)]
-pub struct EndedFlush {
+pub struct FlushResult {
     outcome: io::Result<()>,
     through: Position,
 }
@@ -50,10 +50,10 @@ pub struct EndedFlush {
 impl PendingFlush {
     /// Runs the flush, blocking until it is done.
     #[must_use]
-    pub fn run(self) -> EndedFlush {
+    pub fn run(self) -> FlushResult {
         // Read before the flush begins: what is written while it runs may not be in it.
         let through = Position::new(self.segment, self.written_offset.get());
-        EndedFlush { outcome: (self.task)(), through }
+        FlushResult { outcome: (self.task)(), through }
     }
 }
 
@@ -99,7 +99,7 @@ impl Log {
     pub(crate) fn end_flush(
         &mut self,
         disk: &mut dyn Disk,
-        ended: EndedFlush,
+        ended: FlushResult,
     ) -> Result<(), StoreError> {
         self.check_usable()?;
         self.is_flushing = false;

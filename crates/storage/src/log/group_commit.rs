@@ -13,12 +13,12 @@ const TIMEOUT_MAX: Duration = Duration::from_millis(1);
 
 /// Derives the next flush's delay from the last flush.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct FlushPace {
+pub struct GroupCommit {
     expected_count: usize,
     delay: Duration,
 }
 
-impl FlushPace {
+impl GroupCommit {
     /// Records a flush: its duration, and how many writers it served or are already waiting.
     pub fn ended(&mut self, took: Duration, count: usize) {
         self.expected_count = count;
@@ -34,14 +34,14 @@ impl FlushPace {
 
 #[cfg(test)]
 mod tests {
-    use super::FlushPace;
+    use super::GroupCommit;
     use std::time::Duration;
 
     const TOOK: Duration = Duration::from_micros(400);
 
     #[test]
     fn waits_a_quarter_for_as_many_as_there_were() {
-        let mut pace = FlushPace::default();
+        let mut pace = GroupCommit::default();
         assert_eq!(pace.delay(1), Duration::ZERO, "nothing is known yet");
         pace.ended(TOOK, 16);
         assert_eq!(pace.delay(15), TOOK / 4);

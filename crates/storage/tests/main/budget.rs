@@ -107,7 +107,7 @@ fn check_larger_than_memory(group_len: usize) {
 fn put_patiently(store: &mut DurableStore, mut put: impl FnMut(&mut DurableStore) -> bool) -> u32 {
     let (mut waited, mut longest) = (0, 0);
     loop {
-        if store.is_crowded() {
+        if store.is_write_stalled() {
             waited += 1;
             longest = longest.max(waited);
         } else {
@@ -186,7 +186,7 @@ fn an_owner_that_never_waited_is_told_to_and_nothing_is_lost() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk);
     let mut count = 0;
-    while !store.is_crowded() {
+    while !store.is_write_stalled() {
         put(&mut store, row(&key(count), PLAIN), count).unwrap();
         count += 1;
         assert!(count < ROWS, "never crowded");
@@ -196,7 +196,7 @@ fn an_owner_that_never_waited_is_told_to_and_nothing_is_lost() {
     let turns = (0..1000).take_while(|_| {
         store.maintain(store.due_work()).unwrap();
         store.commit_turn(Millis(0)).unwrap();
-        store.is_crowded()
+        store.is_write_stalled()
     });
     assert!(turns.count() < 100, "nobody else asks for the work");
     for number in 0..count {

@@ -12,7 +12,7 @@ use cells::Keyspace;
 use codec::DecodeError;
 
 use super::{BodyReader, BodyWriter, Layout, fields};
-use crate::shard::{GroupsGiven, GroupsWanted, KeySum, Rest, SealedPart};
+use crate::shard::{KeySum, OpsRequest, OpsResponse, Rest, SealedPart};
 
 const SEALED_HASH: u8 = 0;
 const SEALED_WHOLE: u8 = 1;
@@ -23,7 +23,7 @@ const SEALED_NEEDED: u8 = 2;
 const HAS_MORE: u8 = 1 << 2;
 const HAS_SEALED: u8 = 1 << 3;
 
-fields!(GroupsWanted { sealed, horizon, budget, applied });
+fields!(OpsRequest { sealed, horizon, budget, applied });
 
 impl Layout for KeySum {
     const SIZE_MIN: usize = 20;
@@ -69,7 +69,7 @@ impl Layout for SealedPart {
     }
 }
 
-impl Layout for GroupsGiven {
+impl Layout for OpsResponse {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         match self {
             Self::Groups { groups, rest, horizon, sealed } => {

@@ -5,7 +5,7 @@
 
 use causality::{Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Run};
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedOp};
-use wire::shard::{Group, GroupsGiven, GroupsWanted, Member, Rest, SealedPart};
+use wire::shard::{Group, Member, OpsRequest, OpsResponse, Rest, SealedPart};
 use wire::{Batch, ClockHash, Encoder, Message, Outcome, RequestId, RootHash, ShardHash, ShardId};
 
 use crate::links::{encoded, encoder};
@@ -234,13 +234,13 @@ fn wanted(budget: u32) -> Message {
         applied.insert_all(actor(index), &Counters::up_to(base));
     }
     let (sealed, horizon) = (SealedPart::Hash(u64::MAX), Millis(NOW));
-    let wanted = GroupsWanted { applied, sealed, horizon, budget };
+    let wanted = OpsRequest { applied, sealed, horizon, budget };
     Message::Wanted { shard: SHARD, request: REQUEST, wanted }
 }
 
 fn given(groups: Vec<Group>) -> Message {
     let (rest, horizon) = (Rest::More, Millis(NOW));
-    let given = GroupsGiven::Groups { groups, rest, horizon, sealed: None };
+    let given = OpsResponse::Groups { groups, rest, horizon, sealed: None };
     Message::Given { shard: SHARD, request: REQUEST, given }
 }
 

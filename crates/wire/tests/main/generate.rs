@@ -6,7 +6,7 @@ use causality::{
 use cells::{Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use merkle::{Ask, Depth, Digest, FANOUT, Fingerprint, NodeRef, Tell};
 use wire::shard::{
-    Comparison, Detail, Group, GroupsGiven, GroupsWanted, KeySum, LostVersion, Member, Names,
+    Comparison, Detail, Group, KeySum, LostVersion, Member, Names, OpsRequest, OpsResponse,
     Reinstate, Rest, SealedPart, Sealing, StateCell, StateCells, StateCellsWanted, StateClear,
     StateOpened, StateSession, StateVersion, Summary,
 };
@@ -166,21 +166,21 @@ impl Generator {
         shards.into_iter().map(hash).collect()
     }
 
-    fn groups_wanted(&mut self) -> GroupsWanted {
+    fn groups_wanted(&mut self) -> OpsRequest {
         let sealed = if self.rng.bool() {
             SealedPart::Hash(self.rng.u64(..))
         } else {
             SealedPart::Whole(self.sealed())
         };
         let (applied, horizon) = (self.clock(), self.millis());
-        GroupsWanted { applied, sealed, horizon, budget: self.rng.u32(..) }
+        OpsRequest { applied, sealed, horizon, budget: self.rng.u32(..) }
     }
 
-    fn groups_given(&mut self) -> GroupsGiven {
+    fn groups_given(&mut self) -> OpsResponse {
         match self.rng.u8(..8) {
-            0 => GroupsGiven::StateNeeded,
-            1 => GroupsGiven::SealedNeeded,
-            _ => GroupsGiven::Groups {
+            0 => OpsResponse::StateNeeded,
+            1 => OpsResponse::SealedNeeded,
+            _ => OpsResponse::Groups {
                 groups: (0..self.small()).map(|_| self.group()).collect(),
                 rest: if self.rng.bool() { Rest::Nothing } else { Rest::More },
                 horizon: self.millis(),

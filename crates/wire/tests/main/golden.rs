@@ -11,7 +11,7 @@ use causality::{
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use merkle::{Ask, Depth, Digest, FANOUT, Fingerprint, NodeRef, Tell};
 use wire::shard::{
-    Comparison, Detail, Group, GroupsGiven, GroupsWanted, KeySum, LostVersion, Member, Names,
+    Comparison, Detail, Group, KeySum, LostVersion, Member, Names, OpsRequest, OpsResponse,
     Reinstate, Rest, SealedPart, Sealing, StateCell, StateCells, StateCellsWanted, StateClear,
     StateOpened, StateSession, StateVersion, Summary,
 };
@@ -135,12 +135,12 @@ fn sample(kind: Kind) -> Message {
         }
         Kind::Wanted => {
             let sealed = SealedPart::Hash(0x0102_0304_0506_0708);
-            let wanted = GroupsWanted { applied: clock(), sealed, horizon, budget: 1 << 20 };
+            let wanted = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
             Message::Wanted { shard, request, wanted }
         }
         Kind::KeysWanted => {
             let sealed = SealedPart::Hash(0x0102_0304_0506_0708);
-            let wanted = GroupsWanted { applied: clock(), sealed, horizon, budget: 1 << 20 };
+            let wanted = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
             let (keyspace, key) = (Keyspace(1), b"key".as_slice().into());
             let keys = vec![KeySum { keyspace, key, depth: 2, digest }];
             let (repair, timeout_ms) = (Repair::First, 2_000);
@@ -148,7 +148,7 @@ fn sample(kind: Kind) -> Message {
         }
         Kind::Given => {
             let (groups, rest, sealed) = (groups(), Rest::More, Some(sealed()));
-            let given = GroupsGiven::Groups { groups, rest, horizon, sealed };
+            let given = OpsResponse::Groups { groups, rest, horizon, sealed };
             Message::Given { shard, request, given }
         }
         Kind::StateWanted => Message::StateWanted { shard, request, horizon },
@@ -254,8 +254,8 @@ fn rarer_forms_stay_what_they_are_too() {
     };
     let (shard, request, session) = (ShardId(1), RequestId(2), StateSession(3));
     let given = |given| Message::Given { shard, request, given };
-    check(given(GroupsGiven::StateNeeded), "010201");
-    check(given(GroupsGiven::SealedNeeded), "010202");
+    check(given(OpsResponse::StateNeeded), "010201");
+    check(given(OpsResponse::SealedNeeded), "010202");
     let ask = Ask::Open { root: Digest(DIGEST), count: 300 };
     let digest = "000102030405060708090a0b0c0d0e0f";
     check(Message::Ask { shard, request, session, ask }, &format!("01020300{digest}ac02"));
@@ -270,7 +270,7 @@ fn rarer_forms_stay_what_they_are_too() {
     check(sealing(frozen), &format!("010201{spelled}0518"));
     check(sealing(Sealing::Complete { actor, ballot }), &format!("010203{spelled}05"));
     check(sealing(Sealing::Seal { actor, counters }), &format!("010204{spelled}18"));
-    let wanted = GroupsWanted {
+    let wanted = OpsRequest {
         applied: Clock::new(),
         sealed: SealedPart::Whole(Sealed::default()),
         horizon: Millis(300),

@@ -5,7 +5,7 @@
 //! down.
 
 use causality::NodeId;
-use wire::{News, ShardId};
+use wire::{ControlMessage, ShardId};
 
 use crate::cluster::gossiping::send_news;
 use crate::cluster::shard_reports::SHARDS_PER_REQUEST;
@@ -32,6 +32,6 @@ pub(super) fn probe_unlinked(cx: &mut Context) {
     let view = cx.view_hash();
     for (peer, mut shards) in questions {
         shards.truncate(SHARDS_PER_REQUEST);
-        send_news(cx, peer, &News::ReportsWanted { view, shards });
+        send_news(cx, peer, &ControlMessage::ReportsWanted { view, shards });
     }
 }

@@ -135,7 +135,7 @@ impl Verification {
         let alone = cx.replicas.shards().filter(|shard| has_losses(*shard)).filter(is_alone);
         let complete: Vec<u16> = self.schedule.complete_again().into_iter().chain(alone).collect();
         for shard in complete {
-            cx.replicas.get_mut(shard).into_iter().for_each(replica::Replica::all_is_back);
+            cx.replicas.get_mut(shard).into_iter().for_each(replica::Replica::mark_losses_repaired);
         }
     }
 
@@ -214,7 +214,7 @@ impl Verification {
                 Message::Summary { shard: at, request, summary }
             }
             Step::Walk(walk) => {
-                let ask = replica.walk_ask(walk)?;
+                let ask = replica.walk_request(walk)?;
                 self.charge(ENVELOPE_SIZE);
                 Message::Ask { shard: at, request, session: StateSession::PRESENT, ask }
             }
@@ -254,7 +254,7 @@ impl Verification {
                 if comparison == Comparison::Equal
                     && let Some(replica) = cx.replicas.get_mut(shard)
                 {
-                    replica.all_is_back();
+                    replica.mark_losses_repaired();
                 }
                 self.end_check(cx, shard, Verdict::Verified);
             }
@@ -327,7 +327,7 @@ impl Verification {
         let Step::Walk(walk) = &mut check.step else { return };
         check.at = At::Due(cx.now);
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        if replica.walk_take(walk, tell).is_err() {
+        if replica.walk_reply(walk, tell).is_err() {
             self.end_check(cx, shard, Verdict::Unknown);
             return;
         }

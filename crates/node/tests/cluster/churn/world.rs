@@ -236,7 +236,7 @@ impl World {
             let mut states = members.iter().map(|member| member.state);
             let progress = node.progress();
             let is_done = progress.shards_done == progress.shards_total;
-            let is_resting = !states.any(MemberState::is_on_its_way);
+            let is_resting = !states.any(MemberState::is_joining_or_leaving);
             let mut held = node.shard_summaries().into_iter();
             let is_equal = held.all(|(shard, summary)| {
                 let first = summaries.entry(shard).or_insert_with(|| summary.clone());
@@ -401,7 +401,7 @@ impl World {
     fn is_under_way(&self) -> bool {
         let nodes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let mut states = nodes.flat_map(|node| node.members()).map(|member| member.state);
-        states.any(MemberState::is_on_its_way)
+        states.any(MemberState::is_joining_or_leaving)
     }
 
     fn cut_at_random(&mut self) {

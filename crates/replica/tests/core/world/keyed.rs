@@ -3,7 +3,7 @@
 use causality::{Clock, Dot};
 use cells::KeyAddress;
 use replica::{Condition, ReplicaError, SealedDetail};
-use wire::shard::{GroupsGiven, Rest};
+use wire::shard::{OpsResponse, Rest};
 
 use super::{Found, World};
 use crate::checks::{Live, live_by_history, touches};
@@ -15,7 +15,7 @@ impl World {
         let key = cell.borrow().key;
         let before = self.nodes[taker].replica.whole_clock();
         let Some(given) = self.ask_for_key(taker, giver, key)? else { return Ok(()) };
-        let GroupsGiven::Groups { mut groups, rest, horizon, sealed } = given else {
+        let OpsResponse::Groups { mut groups, rest, horizon, sealed } = given else {
             return Ok(());
         };
         if groups.iter().any(|group| !touches(group.cell.borrow(), key)) {
@@ -45,13 +45,13 @@ impl World {
         taker: usize,
         giver: usize,
         key: KeyAddress<'_>,
-    ) -> Result<Option<GroupsGiven>, String> {
+    ) -> Result<Option<OpsResponse>, String> {
         for detail in [SealedDetail::Hash, SealedDetail::Whole] {
             let asker = &self.nodes[taker].replica;
-            let (wanted, keys) = (asker.want_groups(1 << 20, detail), asker.key_sums([key]));
+            let (wanted, keys) = (asker.groups_request(1 << 20, detail), asker.key_sums([key]));
             let node = &mut self.nodes[giver];
-            match node.replica.give_key_groups(&mut node.store, &wanted, &keys) {
-                Ok(GroupsGiven::SealedNeeded) => {}
+            match node.replica.serve_key_groups(&mut node.store, &wanted, &keys) {
+                Ok(OpsResponse::SealedNeeded) => {}
                 Ok(given) => return Ok(Some(given)),
                 Err(ReplicaError::Fetching) => return Ok(None),
                 Err(error) => return Err(format!("give for a key: {error}")),

@@ -70,7 +70,7 @@ impl World {
             self.note(|| format!("sealing: {step:?}"));
             for at in self.alive() {
                 let node = &mut self.nodes[at];
-                let answer = match node.replica.take_sealing(&mut node.store, &step) {
+                let answer = match node.replica.handle_sealing(&mut node.store, &step) {
                     Ok(answer) => answer,
                     Err(ReplicaError::Fetching | ReplicaError::Quarantined) => return Ok(()),
                     Err(error) => return Err(format!("seal: {error}")),

@@ -4,7 +4,7 @@ use causality::{Actor, Clock, Dot, Dots, Millis, Sealed};
 use cells::{Change, KeyAddress, OwnedBody};
 use merkle::HashRange;
 use replica::{Condition, EVERY_KEY, Mutation, ReplicaError, Scrubbed, SealedDetail};
-use wire::shard::{Detail, Group, GroupsGiven, StateCellsWanted, StateSession};
+use wire::shard::{Detail, Group, OpsResponse, StateCellsWanted, StateSession};
 
 use super::{Found, Step, Taking, World};
 
@@ -174,14 +174,14 @@ impl World {
     /// One request and its answer; true when the receiver needs a snapshot sync instead.
     pub fn exchange(&mut self, taker: usize, giver: usize, is_cut: bool) -> Result<bool, String> {
         let budget = if is_cut { 1 } else { 1 << 20 };
-        let mut wanted = self.nodes[taker].replica.want_groups(budget, SealedDetail::Hash);
+        let mut wanted = self.nodes[taker].replica.groups_request(budget, SealedDetail::Hash);
         let mut given = self.give(giver, &wanted)?;
-        if given == Some(GroupsGiven::SealedNeeded) {
-            wanted = self.nodes[taker].replica.want_groups(budget, SealedDetail::Whole);
+        if given == Some(OpsResponse::SealedNeeded) {
+            wanted = self.nodes[taker].replica.groups_request(budget, SealedDetail::Whole);
             given = self.give(giver, &wanted)?;
         }
         let Some(given) = given else { return Ok(false) };
-        let GroupsGiven::Groups { mut groups, horizon, sealed, .. } = given else {
+        let OpsResponse::Groups { mut groups, horizon, sealed, .. } = given else {
             return Ok(true);
         };
         if let Some(sealed) = sealed {
@@ -198,10 +198,10 @@ impl World {
     fn give(
         &mut self,
         giver: usize,
-        wanted: &wire::shard::GroupsWanted,
-    ) -> Result<Option<GroupsGiven>, String> {
+        wanted: &wire::shard::OpsRequest,
+    ) -> Result<Option<OpsResponse>, String> {
         let node = &mut self.nodes[giver];
-        match node.replica.give_groups(&mut node.store, wanted) {
+        match node.replica.serve_groups(&mut node.store, wanted) {
             Ok(given) => Ok(Some(given)),
             Err(ReplicaError::Fetching) => Ok(None),
             Err(error) => Err(format!("give: {error}")),
@@ -324,10 +324,10 @@ impl World {
         session: StateSession,
     ) -> Result<Vec<HashRange>, String> {
         let mut walk = self.nodes[taker].replica.start_walk();
-        while let Some(ask) = self.nodes[taker].replica.walk_ask(&walk) {
+        while let Some(ask) = self.nodes[taker].replica.walk_request(&walk) {
             let told = self.nodes[source].replica.snapshot_answer(session, &ask);
             let told = told.map_err(|error| format!("walk over a snapshot: {error}"))?;
-            let taken = self.nodes[taker].replica.walk_take(&mut walk, &told);
+            let taken = self.nodes[taker].replica.walk_reply(&mut walk, &told);
             taken.map_err(|error| format!("walk: {error}"))?;
         }
         Ok(walk.take_ranges())
@@ -385,7 +385,7 @@ impl World {
 
     pub fn drop_taking(&mut self, at: usize) {
         let taking = self.takings.remove(at);
-        self.nodes[taking.taker].replica.give_up_taking();
+        self.nodes[taking.taker].replica.abort_snapshot_sync();
         let session = taking.staged.opened().session;
         self.nodes[taking.source].replica.close_snapshot(session);
     }

@@ -28,12 +28,12 @@ macro_rules! news {
     ) => {
         /// A control message.
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub enum News {
+        pub enum ControlMessage {
             $($(#[$whole_doc])* $whole($value),)+
             $($(#[$doc])* $name { $($(#[$field_doc])* $field: $kind),+ },)+
         }
 
-        impl News {
+        impl ControlMessage {
             /// Writes the news.
             #[must_use]
             pub fn encode(&self) -> Box<[u8]> {
@@ -145,7 +145,7 @@ news! {
     }
 }
 
-impl News {
+impl ControlMessage {
     /// Reads news.
     ///
     /// # Errors

@@ -177,7 +177,7 @@ mod tests {
     use causality::{Actor, Counters, NodeId};
 
     use super::*;
-    use crate::news::News;
+    use crate::control::ControlMessage;
 
     fn roster() -> Roster {
         let member = |id: u32, state| Member {
@@ -195,11 +195,11 @@ mod tests {
         Roster { view, contacts: vec![(MemberId(1), contact)] }
     }
 
-    fn check(news: &News) {
+    fn check(news: &ControlMessage) {
         let bytes = news.encode();
-        assert_eq!(News::decode(&bytes).as_ref(), Ok(news));
+        assert_eq!(ControlMessage::decode(&bytes).as_ref(), Ok(news));
         for end in 0..bytes.len() {
-            assert!(News::decode(&bytes[..end]).is_err(), "{end} bytes of {news:?}");
+            assert!(ControlMessage::decode(&bytes[..end]).is_err(), "{end} bytes of {news:?}");
         }
     }
 
@@ -211,16 +211,16 @@ mod tests {
         clock.insert_all(actor, &Counters::up_to(900));
         let (shard, standing) = (ShardId(1023), Standing::Bootstrap);
         let report = ShardReport { shard, standing, clock, element_count: 5 };
-        check(&News::Views { view, roster: RosterHash(1) });
-        check(&News::Roster(roster()));
-        check(&News::ReportsWanted { view, shards: vec![ShardId(0), ShardId(1023)] });
-        check(&News::Reports { view, reports: vec![report] });
-        check(&News::Passed { from: 1, to: 2, news: Box::from(*b"news") });
-        check(&News::AppliedWanted {
+        check(&ControlMessage::Views { view, roster: RosterHash(1) });
+        check(&ControlMessage::Roster(roster()));
+        check(&ControlMessage::ReportsWanted { view, shards: vec![ShardId(0), ShardId(1023)] });
+        check(&ControlMessage::Reports { view, reports: vec![report] });
+        check(&ControlMessage::Passed { from: 1, to: 2, news: Box::from(*b"news") });
+        check(&ControlMessage::AppliedWanted {
             request: 7,
             clocks: vec![MintedIn { shard: ShardId(3), clock: Clock::new() }],
         });
-        check(&News::Applied { request: 7, shards: vec![ShardId(3)], end: 9, synced: 8 });
+        check(&ControlMessage::Applied { request: 7, shards: vec![ShardId(3)], end: 9, synced: 8 });
     }
 
     #[test]
@@ -229,6 +229,6 @@ mod tests {
         let mut out = vec![3];
         vec![one.clone(), one.clone()].put(&mut out);
         out.extend_from_slice(&[1, 0, 0]);
-        assert_eq!(News::decode(&out), Err(DecodeError::Inconsistent("members")));
+        assert_eq!(ControlMessage::decode(&out), Err(DecodeError::Inconsistent("members")));
     }
 }

@@ -142,7 +142,7 @@ bodies! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::news::News;
+    use crate::control::ControlMessage;
 
     fn identity(rng: &mut fastrand::Rng) -> Identity {
         Identity { node: NodeId(rng.u32(..)), generation: Generation(rng.u64(..)) }
@@ -218,11 +218,11 @@ mod tests {
     #[test]
     fn every_message_comes_back_and_no_part_of_one_does() {
         for seed in 0..2_000 {
-            let news = News::Rumours(message(&mut fastrand::Rng::with_seed(seed)));
+            let news = ControlMessage::Rumours(message(&mut fastrand::Rng::with_seed(seed)));
             let bytes = news.encode();
-            assert_eq!(News::decode(&bytes).as_ref(), Ok(&news), "seed {seed}");
+            assert_eq!(ControlMessage::decode(&bytes).as_ref(), Ok(&news), "seed {seed}");
             for end in 0..bytes.len() {
-                assert!(News::decode(&bytes[..end]).is_err(), "seed {seed}, {end} bytes");
+                assert!(ControlMessage::decode(&bytes[..end]).is_err(), "seed {seed}, {end} bytes");
             }
         }
     }
@@ -233,8 +233,8 @@ mod tests {
         let claim = Claim::Suspect { accusers: vec![NodeId(1); ACCUSER_COUNT_MAX + 1] };
         let subject = identity(&mut rng);
         let rumors = vec![Rumor { subject, incarnation: Incarnation(0), claim }];
-        let news = News::Rumours(Message { rumors, ..message(&mut rng) });
-        assert_eq!(News::decode(&news.encode()), Err(DecodeError::Limit("accusers")));
+        let news = ControlMessage::Rumours(Message { rumors, ..message(&mut rng) });
+        assert_eq!(ControlMessage::decode(&news.encode()), Err(DecodeError::Limit("accusers")));
     }
 
     #[test]
@@ -243,7 +243,7 @@ mod tests {
         for seed in 0..500 {
             let message = message(&mut fastrand::Rng::with_seed(seed));
             let estimate = message.size_estimate();
-            let size = News::Rumours(message).encode().len();
+            let size = ControlMessage::Rumours(message).encode().len();
             assert!(size <= estimate * 5 / 4 + 1, "seed {seed}: {size} of {estimate}");
         }
     }
