@@ -171,5 +171,6 @@ pub(crate) fn replace_file(disk: &mut dyn Disk, name: &str, bytes: &[u8]) -> io:
     disk.append(&draft, bytes)?;
     disk.sync(&draft)?;
     disk.rename(&draft, name)?;
-    disk.sync_names()
+    // Never `StorageFull`: callers take that to mean that the old file is still in place.
+    disk.sync_names().map_err(io::Error::other)
 }

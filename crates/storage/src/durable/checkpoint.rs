@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::DurableStore;
 use crate::log;
+use crate::manifest::Manifest;
 use crate::memtable::Slice;
 use crate::range_tombstones::Ranges;
 use crate::store::StoreError;
@@ -215,19 +216,24 @@ impl DurableStore {
         // The tables may contain the effects of anything logged so far.
         self.flush()?;
         let oldest = tables.last().map_or(u64::MAX, |table| table.info.age);
-        self.range_tombstones.forget(oldest);
-        self.manifest.log = log;
-        self.manifest.states = states;
-        self.manifest.run = self.identity.run;
-        self.manifest.tables = tables.iter().map(|table| table.info).collect();
+        // Nothing changes in memory until the manifest is written, since that may fail.
+        let mut manifest = Manifest {
+            log,
+            states,
+            run: self.identity.run,
+            tables: tables.iter().map(|table| table.info).collect(),
+            range_tombstones: self.range_tombstones.clone(),
+            next_table: self.next_table,
+            next_age: self.next_age,
+            ..self.manifest
+        };
         // Dropped ranges must be as of the checkpoint, like rows and states. Dropped shards are in
         // the log, so they may be newer.
-        self.manifest.range_tombstones.clone_from(&self.range_tombstones);
-        self.manifest.range_tombstones.ranges = ranges;
-        self.manifest.range_tombstones.forget(oldest);
-        self.manifest.next_table = self.next_table;
-        self.manifest.next_age = self.next_age;
-        self.manifest.write(&mut *self.disk)?;
+        manifest.range_tombstones.ranges = ranges;
+        manifest.range_tombstones.forget(oldest);
+        manifest.write(&mut *self.disk)?;
+        self.manifest = manifest;
+        self.range_tombstones.forget(oldest);
         self.tables = tables;
         self.dropped_bytes = None;
         self.identity.durable = self.log.synced();

@@ -159,7 +159,7 @@ impl DurableStore {
         if compaction.has_all_rows {
             return compaction.writer.write_footer_some(&mut *self.disk, bytes);
         }
-        let end = compaction.writer.len().saturating_add(bytes as u64);
+        let mut end = compaction.writer.len().saturating_add(bytes as u64);
         while compaction.writer.len() < end {
             let Some((row, value)) = compaction.merge.row() else {
                 compaction.has_all_rows = true;
@@ -169,6 +169,10 @@ impl DurableStore {
             let is_dropped = compaction.merge.age().is_some_and(|age| age < age_min);
             if !is_dropped && (value.is_some() || !compaction.is_oldest) {
                 compaction.writer.add(&mut *self.disk, row, value)?;
+            } else {
+                // Reading a row costs about a quarter of rewriting it.
+                let size = row.group.len() + row.column.len() + value.map_or(0, <[u8]>::len);
+                end = end.saturating_sub(size as u64 / 4 + 1);
             }
             let mut blocks = Blocks { disk: &mut *self.disk, cache: None };
             compaction.merge.step(&mut blocks)?;

@@ -113,3 +113,29 @@ fn a_crash_at_any_change_of_the_disk_keeps_what_was_promised() {
     }
     assert!(places > 30 * 3 * seeds(40), "the lives change the disk often enough to be worth it");
 }
+
+#[test]
+fn a_checkpoint_or_compaction_that_runs_out_of_space_changes_nothing() {
+    for seed in 0..400 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let (data, identity, options) = (SimDisk::new(seed), SimDisk::new(seed), options(&mut rng));
+        let open = || Owner::open(data.process(), identity.process(), &options).unwrap();
+        let (mut owner, mut history) = (open(), History::new());
+        for _ in 0..3 {
+            owner.live(&mut history, &mut rng, 15).unwrap();
+            owner.store.checkpoint().unwrap();
+        }
+        owner.live(&mut history, &mut rng, 8).unwrap();
+        owner.store.flush().unwrap();
+        // Often enough for the table, and not for the manifest.
+        data.set_capacity(data.used() + rng.u64(..1_500));
+        let _ = if seed % 2 == 0 { owner.store.checkpoint() } else { owner.store.compact_all() };
+        data.set_capacity(u64::MAX);
+        assert!(owner.content(&history).unwrap() == *history.last(), "seed {seed}");
+
+        owner.store.compact_all().unwrap();
+        drop(owner);
+        [&data, &identity].iter().for_each(|disk| disk.crash(Crash::Process));
+        assert!(open().content(&history).unwrap() == *history.last(), "seed {seed}, reopened");
+    }
+}

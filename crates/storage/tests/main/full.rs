@@ -111,3 +111,15 @@ fn a_disk_that_others_fill_holds_nobody_up_and_a_store_opens_on_it() {
     }
     store.admit().unwrap();
 }
+
+#[test]
+fn a_compaction_of_dropped_rows_runs_in_slices() {
+    let disk = SimDisk::new(1);
+    let mut store = open(&disk);
+    (0..4_000_u32).for_each(|number| store.put(row(&number.to_be_bytes()), &[7; 500]).unwrap());
+    store.checkpoint().unwrap();
+    store.drop_groups(1, &[0; 4], &[255; 5]).unwrap();
+    store.checkpoint().unwrap();
+    let slices = (0..).take_while(|_| store.maintain(32 << 10).unwrap() == storage::Work::More);
+    assert!(slices.count() > 10);
+}
