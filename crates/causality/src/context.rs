@@ -21,14 +21,14 @@ use crate::{Actor, Dot, Incarnation, NodeId};
 
 const FORMAT: u8 = 1;
 const MAC_SIZE: usize = 8;
-const ADDITIONS_SIZE_MAX: usize = 64;
+const ADDITIONS_SIZE_MAX: usize = 64 << 10;
 
 /// What a client has read of one key: the dots of the versions it was shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Context {
     /// The dots, ascending, each once.
     pub dots: Vec<Dot>,
-    /// The encoded sum of the counter increments that the client read; empty if there were none.
+    /// The encoded counter increments that the client read; empty if there were none.
     pub additions: Vec<u8>,
 }
 

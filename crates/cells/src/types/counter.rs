@@ -77,6 +77,52 @@ pub struct Tally {
     entries: SmallVec<[(Dot, Entry); 1]>,
 }
 
+/// The amounts that a client has read of a counter's entries, by birth.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Observed(Vec<(Dot, Amounts)>);
+
+impl Observed {
+    /// Encodes each birth as two varints, followed by its amounts.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        for (birth, amounts) in &self.0 {
+            put_varint(&mut out, birth.actor.bits());
+            put_varint(&mut out, birth.counter);
+            out.extend(amounts.encode());
+        }
+        out
+    }
+
+    /// Decodes what [`Self::encode`] wrote.
+    ///
+    /// # Errors
+    /// The bytes are malformed.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (reader, mut entries) = (&mut Reader::new(bytes), Vec::new());
+        while !reader.is_empty() {
+            let birth = Dot::new(Actor::from_bits(reader.varint()?), reader.varint()?);
+            entries.push((birth, Amounts { plus: amount(reader)?, minus: amount(reader)? }));
+        }
+        Ok(Self(entries))
+    }
+
+    /// Raises a string's floors to these amounts, also where the entries have not arrived yet.
+    pub(crate) fn reset<R: ReadCells>(
+        &self,
+        cells: &mut R,
+        key: KeyAddress<'_>,
+        draft: &mut Draft,
+    ) -> Result<(), TypeError> {
+        for &(birth, counted) in &self.0 {
+            let column = column(Part::String.floor(), &[], birth);
+            let entry = sweep::read_entry(cells, key, Part::String, &column[1..])?;
+            Entry { counted, ..entry }.reset(column, draft);
+        }
+        Ok(())
+    }
+}
+
 impl Part {
     /// All of them.
     pub const ALL: [Self; 3] = [Self::String, Self::Map, Self::Zset];
@@ -194,6 +240,11 @@ impl Tally {
         excesses.peek()?;
         let differences = excesses.map(|(_, entry)| entry.excess().difference());
         Some(Fixed::of_sum(differences))
+    }
+
+    pub(crate) fn observed(&self) -> Observed {
+        let entries = self.entries.iter().filter(|(_, entry)| !entry.is_reset());
+        Observed(entries.map(|(birth, entry)| (*birth, entry.counted)).collect())
     }
 
     /// Adds to the counter through the minter's own entry, or a new one.

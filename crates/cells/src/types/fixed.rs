@@ -91,12 +91,6 @@ impl Fixed {
         Self(self.0.saturating_add(other.0)).clamp(Self::MIN, Self::MAX)
     }
 
-    /// Subtracts, saturating at the bounds.
-    #[must_use]
-    pub fn saturating_sub(self, other: Self) -> Self {
-        Self(self.0.saturating_sub(other.0)).clamp(Self::MIN, Self::MAX)
-    }
-
     /// Converts to an integer; `None` if there is a fraction.
     #[must_use]
     pub fn to_integer(self) -> Option<i64> {

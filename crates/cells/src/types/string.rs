@@ -6,10 +6,10 @@
 
 use causality::{Dot, HybridTime, Millis};
 
-use super::counter::Part;
+use super::counter::{Observed, Part};
 use super::number::{Number, ValueAddress};
 use super::register::SiblingCount;
-use super::{Draft, Fixed, KeyExpiry, TypeError, counter, register};
+use super::{Draft, KeyExpiry, TypeError, counter, register};
 use crate::{Family, KeyAddress, ReadCells};
 
 /// The longest string: what one operation carries.
@@ -98,16 +98,16 @@ pub fn set<R: ReadCells>(
 pub struct Seen {
     /// The siblings.
     pub dots: Vec<Dot>,
-    /// The sum of the increments.
-    pub added: Fixed,
+    /// The increments.
+    pub added: Observed,
 }
 
-/// Returns the sum of the increments that were not reset, if there are any.
+/// Returns the increments that were not reset.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn added<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Fixed>, TypeError> {
-    Ok(counter::tally(cells, key, Part::String, &[])?.total())
+pub fn added<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Observed, TypeError> {
+    Ok(counter::tally(cells, key, Part::String, &[])?.observed())
 }
 
 /// Overwrites exactly the versions that the client has read. Later increments are kept.
@@ -123,7 +123,7 @@ pub fn resolve<R: ReadCells>(
 ) -> Result<SiblingCount, TypeError> {
     check_size(value.0.len())?;
     let crowd = register::resolve(cells, key, &ADDRESS.column(), value, &seen.dots, draft)?;
-    reset_seen(cells, key, seen.added, draft)?;
+    reset_seen(cells, key, &seen.added, draft)?;
     Ok(crowd)
 }
 
@@ -138,21 +138,19 @@ pub fn remove_observed<R: ReadCells>(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     draft.remove(ADDRESS.column(), register::context_dots(&seen.dots));
-    reset_seen(cells, key, seen.added, draft)
+    reset_seen(cells, key, &seen.added, draft)
 }
 
-/// Resets the increments, then adds back the difference between their sum and `seen`.
+/// Resets exactly the increments that the client has read.
 fn reset_seen<R: ReadCells>(
     cells: &mut R,
     key: KeyAddress<'_>,
-    seen: Fixed,
+    seen: &Observed,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let tally = counter::tally(cells, key, Part::String, &[])?;
-    reset(cells, key, draft)?;
-    let late = tally.total().unwrap_or(Fixed::ZERO).saturating_sub(seen);
-    if late != Fixed::ZERO {
-        tally.add(Part::String, &[], late, draft);
+    seen.reset(cells, key, draft)?;
+    if counter::tally(cells, key, Part::String, &[])?.total().is_some() {
+        remove_counter_expiry(cells, key, draft)?;
     }
     Ok(())
 }
@@ -298,6 +296,14 @@ fn reset<R: ReadCells>(
         return Ok(());
     }
     tally.reset(Part::String, &[], draft);
+    remove_counter_expiry(cells, key, draft)
+}
+
+fn remove_counter_expiry<R: ReadCells>(
+    cells: &mut R,
+    key: KeyAddress<'_>,
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
     let now = cells.now();
     let record = KeyExpiry::read(cells, key)?;
     if record.expiry(now).is_some() {

@@ -3,7 +3,7 @@
 use causality::Dot;
 use cells::types::map::{self, Path};
 use cells::types::register::{SIBLING_COUNT_MAX, SIBLING_COUNT_WARN, SiblingCount};
-use cells::types::{Fixed, TypeError, string};
+use cells::types::{TypeError, string};
 
 use crate::world::{KEY, World};
 
@@ -164,20 +164,41 @@ fn a_context_supersedes_what_it_names_and_nothing_else() {
     assert_eq!(values, [b"a+b".to_vec(), b"c".to_vec()]);
 }
 
+fn read_context(world: &World) -> string::Seen {
+    string::Seen {
+        dots: world.see(0, |v| string::siblings(v, KEY)).iter().map(|one| one.dot).collect(),
+        added: world.see(0, |v| string::added(v, KEY)),
+    }
+}
+
+#[test]
+fn a_context_resets_its_increments_once_wherever_and_however_often_it_is_used() {
+    for (replicas, is_delivered) in [([0, 0], true), ([0, 1], true), ([1, 1], false)] {
+        let mut world = World::new(2);
+        world.run(0, |v, d| string::increment(v, KEY, 5, d)).unwrap();
+        let seen = read_context(&world);
+        world.run(0, |v, d| string::increment(v, KEY, 2, d)).unwrap();
+        if is_delivered {
+            world.send(0, 1);
+        }
+        for at in replicas {
+            world.run(at, |v, d| string::remove_observed(v, KEY, &seen, d)).unwrap();
+        }
+        world.settle(&mut fastrand::Rng::with_seed(0));
+        assert_eq!(get(&world), "2", "{replicas:?}");
+    }
+}
+
 #[test]
 fn what_was_added_since_the_reading_stays_added() {
     let mut world = World::new(2);
     world.run(0, |v, d| string::set(v, KEY, b"10", None, d)).unwrap();
     world.run(0, |v, d| string::increment(v, KEY, 2, d)).unwrap();
-    let read = |world: &World| string::Seen {
-        dots: world.see(0, |v| string::siblings(v, KEY)).iter().map(|one| one.dot).collect(),
-        added: world.see(0, |v| string::added(v, KEY)).unwrap_or(Fixed::ZERO),
-    };
-    let seen = read(&world);
+    let seen = read_context(&world);
     world.run(0, |v, d| string::increment(v, KEY, 5, d)).unwrap();
     world.send(0, 1);
     for expected in ["25", "20"] {
-        let seen = if expected == "25" { seen.clone() } else { read(&world) };
+        let seen = if expected == "25" { seen.clone() } else { read_context(&world) };
         world.run(0, |v, d| string::resolve(v, KEY, (b"20", None), &seen, d)).unwrap();
         assert_eq!(get(&world), expected);
     }

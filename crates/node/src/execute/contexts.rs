@@ -6,7 +6,7 @@
 use api::{CallError, SealedContext};
 use causality::{Context, ContextKey, ContextScope, Dot};
 use cells::KeyAddress;
-use cells::types::Fixed;
+use cells::types::counter::Observed;
 use cells::types::string::Seen;
 
 /// Seals and opens the contexts of one key. Most calls have none, so the key is hashed only then.
@@ -23,10 +23,9 @@ impl Contexts<'_> {
     pub(crate) fn seal(
         self,
         dots: impl IntoIterator<Item = Dot>,
-        added: Option<Fixed>,
+        added: &Observed,
     ) -> SealedContext {
-        let additions = added.map_or_else(Vec::new, |added| added.to_string().into_bytes());
-        let context = Context { additions, ..Context::new(dots) };
+        let context = Context { additions: added.encode(), ..Context::new(dots) };
         SealedContext(context.seal(self.secret, self.scope()))
     }
 
@@ -37,7 +36,7 @@ impl Contexts<'_> {
     pub(crate) fn open(self, sealed: &SealedContext) -> Result<Seen, CallError> {
         let context = Context::open(&sealed.0, self.secret, self.scope());
         let Context { dots, additions } = context.map_err(|_| CallError::BadContext)?;
-        Ok(Seen { dots, added: Fixed::parse(&additions).unwrap_or(Fixed::ZERO) })
+        Ok(Seen { dots, added: Observed::decode(&additions).map_err(|_| CallError::BadContext)? })
     }
 
     fn scope(self) -> ContextScope {

@@ -2,6 +2,7 @@
 
 use api::{Lifetime, Operation, Outcome, SetCondition, Sibling, Siblings, StringOperation};
 use causality::Millis;
+use cells::types::counter::Observed;
 use cells::types::key::Kind;
 use cells::types::{Draft, key, string};
 use cells::{Family, KeyAddress, OwnedBody, OwnedOp, ReadCells};
@@ -39,7 +40,7 @@ pub(super) fn siblings<R: ReadCells>(
     let (value, expiry) = shown.map_or((None, None), |shown| (Some(shown.value), shown.expiry));
     let versions = string::siblings(cells, key)?;
     let context =
-        contexts.seal(versions.iter().map(|version| version.dot), string::added(cells, key)?);
+        contexts.seal(versions.iter().map(|version| version.dot), &string::added(cells, key)?);
     let own =
         |held: string::OwnedSibling| Sibling { dot: held.dot, time: held.time, value: held.value };
     let versions = versions.into_iter().map(own).collect();
@@ -75,7 +76,7 @@ pub(super) fn next_context(
     let is_value = |op: &&OwnedOp| {
         *op.cell.column == [Family::Register as u8] && matches!(op.body, OwnedBody::Insert { .. })
     };
-    Some(Outcome::Value(contexts.seal([minted.iter().find(is_value)?.dot], None).0))
+    Some(Outcome::Value(contexts.seal([minted.iter().find(is_value)?.dot], &Observed::default()).0))
 }
 
 fn expiry_after<R: ReadCells>(

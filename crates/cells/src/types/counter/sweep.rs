@@ -83,7 +83,7 @@ pub(crate) fn reset_entry<R: ReadCells>(
     Ok(())
 }
 
-fn read_entry<R: ReadCells>(
+pub(super) fn read_entry<R: ReadCells>(
     stored: &mut R,
     key: KeyAddress<'_>,
     part: Part,
