@@ -137,14 +137,7 @@ impl Meter {
 
     /// A node sends a message.
     pub(crate) fn sent(&mut self, now: Millis, at: usize, link: Link, message: &Message) {
-        if let Message::Replicate { shard, ops, .. }
-        | Message::Relay { shard, ops, .. }
-        | Message::Keep { shard, ops, .. } = message
-        {
-            for op in ops.iter() {
-                self.minted(now, at, (shard.0, op.dot));
-            }
-        }
+        message.ops().for_each(|(shard, op)| self.minted(now, at, (shard.0, op.dot)));
         let encoder = self
             .encoders
             .entry(link)
@@ -169,16 +162,13 @@ impl Meter {
     /// The operations that an event may bring, and how.
     pub(crate) fn brought(&self, at: usize, event: &Event) -> Vec<(Name, Path)> {
         let Event::Received { message, .. } = event else { return Vec::new() };
+        let by = |path| message.ops().map(|(shard, op)| ((shard.0, op.dot), path)).collect();
         match message {
-            Message::Replicate { shard, ops, .. } | Message::Relay { shard, ops, .. } => {
-                ops.iter().map(|op| ((shard.0, op.dot), Path::Write)).collect()
+            Message::Replicate { .. } | Message::Transaction { .. } | Message::Relay { .. } => {
+                by(Path::Write)
             }
-            Message::Relayed { shard, ops, .. } => {
-                ops.iter().map(|op| ((shard.0, op.dot), Path::Relay)).collect()
-            }
-            Message::Keep { shard, ops, .. } => {
-                ops.iter().map(|op| ((shard.0, op.dot), Path::Hint)).collect()
-            }
+            Message::Relayed { .. } => by(Path::Relay),
+            Message::Keep { .. } => by(Path::Hint),
             Message::Given { shard, request, given: OpsResponse::Groups { groups, .. } } => {
                 let path = if request.0 == 0 { Path::Exchange } else { Path::Read };
                 let members = groups.iter().flat_map(|group| &group.members);

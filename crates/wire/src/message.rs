@@ -424,6 +424,20 @@ numbered! {
 }
 
 impl Message {
+    /// The operations that a write or a hint carries, each with its shard.
+    pub fn ops(&self) -> impl Iterator<Item = (ShardId, &cells::OwnedOp)> {
+        let (one, parts) = match self {
+            Self::Replicate { shard, ops, .. }
+            | Self::Relay { shard, ops, .. }
+            | Self::Relayed { shard, ops, .. }
+            | Self::Keep { shard, ops, .. } => (Some((*shard, ops)), &[][..]),
+            Self::Transaction { parts } => (None, &parts[..]),
+            _ => (None, &[][..]),
+        };
+        let all = one.into_iter().chain(parts.iter().map(|part| (part.shard, &part.ops)));
+        all.flat_map(|(shard, ops)| ops.iter().map(move |op| (shard, op)))
+    }
+
     /// Returns the kind.
     #[must_use]
     pub const fn kind(&self) -> Kind {

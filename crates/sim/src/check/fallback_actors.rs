@@ -13,7 +13,7 @@ pub(super) struct FallbackActors;
 
 impl Checker for FallbackActors {
     fn name(&self) -> &'static str {
-        "fallback leave no trace"
+        "fallback replicas leave no trace"
     }
 
     fn end(&mut self, world: &World<'_>, shown: &Shown) -> Result<(), String> {

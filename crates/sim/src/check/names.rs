@@ -70,14 +70,11 @@ impl Checker for UniqueDots {
             }
             _ => return Ok(()),
         };
+        for (shard, op) in message.ops() {
+            let header = (op.time, op.cell.clone(), op.removed.to_vec());
+            self.check(shard, op.dot, (header, &op.body), holders)?;
+        }
         match message {
-            Message::Replicate { shard, ops, .. }
-            | Message::Relay { shard, ops, .. }
-            | Message::Relayed { shard, ops, .. }
-            | Message::Keep { shard, ops, .. } => ops.iter().try_for_each(|op| {
-                let header = (op.time, op.cell.clone(), op.removed.to_vec());
-                self.check(*shard, op.dot, (header, &op.body), holders)
-            }),
             Message::Given { shard, given: OpsResponse::Groups { groups, .. }, .. } => {
                 let mut members = groups
                     .iter()
