@@ -273,3 +273,15 @@ fn rules_that_are_wrong_on_purpose_are_noticed() {
         println!("{mutation:?}: {}", noticed.expect("a wrong rule is noticed"));
     }
 }
+
+#[test]
+fn a_deleted_hash_of_many_counters_leaves_no_rows() {
+    let mut net = slow(1, None);
+    for field in 0..9_000 {
+        let increment = Operation::MapIncrement { field: field.to_string().into(), by: 1 };
+        net.ask(id(1), at(Level::One, "h", increment));
+    }
+    assert_eq!(net.ask(id(1), call("h", Operation::Delete)), Outcome::Integer(1));
+    net.run(HOUR_MS);
+    assert_eq!(rows(&mut net), 0);
+}

@@ -184,3 +184,20 @@ pub fn who_holds_as_little_is_asked_again(
         other => Err(format!("{other:?} was removed")),
     }
 }
+
+#[test]
+fn a_burst_of_quorum_reads_repairs_every_key() {
+    let mut net = ahead(1, ReadRepair::Blocking, 0);
+    let of =
+        |key: u32, level, operation| Call { key: key.to_string().into(), ..at(level, operation) };
+    net.isolate(id(3));
+    net.mute(id(2));
+    (0..1_500).for_each(|key| _ = net.ask(id(1), of(key, Level::One, set("new"))));
+    net.unmute_all();
+    (0..1_500).for_each(|key| _ = net.ask_later(id(1), of(key, Level::Quorum, Operation::Get)));
+    net.run(100);
+    assert_eq!(net.take_replies().len(), 1_500);
+    for key in 0..1_500 {
+        assert_eq!(net.ask(id(2), of(key, Level::One, Operation::Get)), value("new"), "{key}");
+    }
+}
