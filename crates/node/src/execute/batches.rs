@@ -1,8 +1,8 @@
 //! Batches: several operations on keys of one shard, with nothing between them.
 //!
 //! A batch runs in one turn of its coordinator. An operation that fails changes nothing by itself
-//! and does not undo the others. No write runs after one that has failed, so a rename never removes
-//! a source that it could not copy.
+//! and does not undo the others. No write runs after one that the node has refused, at a limit for
+//! example, so a rename never removes a source that it could not copy.
 
 use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome};
 use cells::types::key;
@@ -75,7 +75,7 @@ pub(super) fn execute_batch(
                 if is_dropped { Outcome::Failed(CallError::AnswerNotKept) } else { outcome }
             }
             Err(error) => {
-                if part.operation.is_write() {
+                if part.operation.is_write() && !is_command_error(&error) {
                     failure = Some(error.clone());
                 }
                 Outcome::Failed(error)
@@ -83,6 +83,24 @@ pub(super) fn execute_batch(
         });
     }
     Ok((Outcome::Batch(outcomes), ops))
+}
+
+/// Whether an operation does not fit the key's value. A transaction goes on then, as in Redis.
+const fn is_command_error(error: &CallError) -> bool {
+    matches!(
+        error,
+        CallError::WrongType
+            | CallError::NotAnInteger
+            | CallError::Overflow
+            | CallError::NotANumber
+            | CallError::NotAScore
+            | CallError::NotASketch
+            | CallError::NoSuchKey
+            | CallError::Stream(_)
+            | CallError::StringTooLong
+            | CallError::NotFinite
+            | CallError::NoSuchIndex
+    )
 }
 
 /// Checks in advance, since a hash is replaced by a deletion and a write.
