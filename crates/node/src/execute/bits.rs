@@ -1,7 +1,7 @@
 //! Bitmap operations on strings, most significant bit first.
 
 use api::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Outcome, Sign, StringOperation};
-use cells::types::{Draft, string};
+use cells::types::{Draft, TypeError, string};
 use cells::{KeyAddress, ReadCells};
 
 use super::outcomes::{Evaluated, count};
@@ -40,7 +40,7 @@ pub(super) fn set<R: ReadCells>(
 ) -> Evaluated {
     let mut before = 0;
     let change = |bytes: &mut Vec<u8>| {
-        grow(bytes, offset + 1);
+        grow(bytes, offset + 1)?;
         before = bit_at(bytes, offset);
         put_bit(bytes, offset, bit == Bit::Set);
         Ok(())
@@ -65,7 +65,7 @@ pub(super) fn fields<R: ReadCells>(
                 Some(field.offset + u64::from(field.width))
             }
         });
-        grow(bytes, ends.max().unwrap_or(0));
+        grow(bytes, ends.max().unwrap_or(0))?;
         found.extend(steps.iter().map(|step| take(bytes, *step)));
         Ok(())
     };
@@ -73,11 +73,15 @@ pub(super) fn fields<R: ReadCells>(
     Ok(Outcome::Fields(found))
 }
 
-fn grow(bytes: &mut Vec<u8>, bits: u64) {
+fn grow(bytes: &mut Vec<u8>, bits: u64) -> Result<(), TypeError> {
     let size = usize::try_from(bits.div_ceil(8)).unwrap_or(usize::MAX);
+    if size > string::STRING_SIZE_MAX {
+        return Err(TypeError::TooLong);
+    }
     if bytes.len() < size {
         bytes.resize(size, 0);
     }
+    Ok(())
 }
 
 fn bit_at(bytes: &[u8], offset: u64) -> u8 {
