@@ -200,14 +200,22 @@ impl Search {
                     self.order = Some(Order::Falling);
                     rest
                 }
-                () => return self.parse_more(args, dialect, name),
+                () => {
+                    let rest;
+                    (self, rest) = self.parse_option(args, dialect)?;
+                    rest
+                }
             };
         }
         self.check(dialect, name)
     }
 
-    /// Parses an option with arguments, then the others.
-    fn parse_more(mut self, args: &[&[u8]], dialect: Dialect, name: &str) -> Result<Self, Refusal> {
+    /// Parses an option with arguments, and returns the words after it.
+    fn parse_option<'a, 'w>(
+        mut self,
+        args: &'a [&'w [u8]],
+        dialect: Dialect,
+    ) -> Result<(Self, &'a [&'w [u8]]), Refusal> {
         let searches = matches!(dialect, Dialect::Search | Dialect::SearchStore);
         let rest = match args {
             [word, count, rest @ ..] if is_keyword(word, "count") => {
@@ -257,7 +265,7 @@ impl Search {
             }
             _ => return Err(Refusal::Syntax),
         };
-        self.parse(rest, dialect, name)
+        Ok((self, rest))
     }
 
     fn check(mut self, dialect: Dialect, name: &str) -> Result<Self, Refusal> {
