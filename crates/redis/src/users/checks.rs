@@ -2,6 +2,7 @@
 
 use super::User;
 use super::user::Databases;
+use crate::args::is_keyword;
 use crate::command::Command;
 use crate::continuation::Blocked;
 use crate::glob;
@@ -189,10 +190,10 @@ impl User {
     }
 }
 
-/// Whether this is `SET` without `GET`, which needs no read permission.
+/// Whether this is `SET` without `GET` or `IFEQ`, which needs no read permission.
 fn is_blind(command: &Command, args: &[&[u8]]) -> bool {
     let mut options = args.iter().skip(3);
-    let reads = |word: &&[u8]| word.eq_ignore_ascii_case(b"get");
+    let reads = |word: &&[u8]| is_keyword(word, "get") || is_keyword(word, "ifeq");
     command.container.is_none() && command.name == "set" && !options.any(reads)
 }
 

@@ -12,7 +12,8 @@ use super::user::{Commands, Databases, KeyPattern, Target, User, Verdict};
 use crate::command::{Category, Command};
 use crate::table;
 
-/// How many rules, patterns and passwords one user may have, each.
+/// How many key patterns, channel patterns and passwords one user may have, each. Command rules
+/// need no limit: there is at most one for each command and category.
 const RULES_COUNT_MAX: usize = 1024;
 
 /// Why an ACL rule is invalid. The texts match Redis.
@@ -59,11 +60,6 @@ impl User {
     /// # Errors
     /// The rule is invalid; the user is unchanged.
     pub fn apply(&mut self, word: &str) -> Result<(), RuleError> {
-        if self.passwords.len().max(self.keys.len()).max(self.channels.len()) >= RULES_COUNT_MAX
-            || self.commands.rules.len() >= RULES_COUNT_MAX
-        {
-            return Err(RuleError::TooMany);
-        }
         // Rules are stored separated by spaces, so they cannot contain any.
         let is_selector = word.starts_with('(');
         if !is_selector
@@ -126,10 +122,8 @@ impl User {
         if !is_stored_form(stored) {
             return Err(RuleError::Hash);
         }
+        add_once(&mut self.passwords, stored.into())?;
         self.is_open = false;
-        if !self.passwords.iter().any(|one| one == stored) {
-            self.passwords.push(stored.into());
-        }
         Ok(())
     }
 
@@ -147,10 +141,7 @@ impl User {
             let is_all = added.pattern == b"*";
             return if is_all { Ok(()) } else { Err(RuleError::AllKeys) };
         }
-        if !self.keys.contains(&added) {
-            self.keys.push(added);
-        }
-        Ok(())
+        add_once(&mut self.keys, added)
     }
 
     fn add_channel(&mut self, pattern: &str) -> Result<(), RuleError> {
@@ -158,10 +149,7 @@ impl User {
         if self.channels.iter().any(|one| one == b"*") && pattern != b"*" {
             return Err(RuleError::AllChannels);
         }
-        if !self.channels.contains(&pattern) {
-            self.channels.push(pattern);
-        }
-        Ok(())
+        add_once(&mut self.channels, pattern)
     }
 
     fn databases(&mut self, numbers: &str) -> Result<(), RuleError> {
@@ -258,6 +246,17 @@ impl fmt::Display for KeyPattern {
         })?;
         write!(f, "~{}", String::from_utf8_lossy(&self.pattern))
     }
+}
+
+fn add_once<T: PartialEq>(held: &mut Vec<T>, added: T) -> Result<(), RuleError> {
+    if held.contains(&added) {
+        return Ok(());
+    }
+    if held.len() >= RULES_COUNT_MAX {
+        return Err(RuleError::TooMany);
+    }
+    held.push(added);
+    Ok(())
 }
 
 /// Whether this is a password hash: hexadecimal SHA-256 as in Redis, or the driver's PBKDF2 format.

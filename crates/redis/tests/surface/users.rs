@@ -317,3 +317,28 @@ fn users_are_shown_and_changes_are_checked() {
     let UsersChange::Set { words, .. } = change else { panic!("a change") };
     assert_eq!(words, [">secret", "+get"]);
 }
+
+#[test]
+fn comparing_a_value_needs_read_permission() {
+    let mut client = speaking_as("writer", &format!("on #{HASH} %W~* +@all"));
+    for (before, what) in [("PING", "run"), ("MULTI", "queued")] {
+        client.local(before);
+        for line in ["SET k v IFEQ guess", "SET k v GET", "DELIFEQ k guess"] {
+            assert!(client.local(line).starts_with("-NOPERM"), "{line} is {what}");
+        }
+    }
+}
+
+#[test]
+fn a_user_at_a_limit_is_refused_only_what_exceeds_it() {
+    for mark in ['~', '&', '#'] {
+        let rule = |number: usize| format!("{mark}{number:064}");
+        let mut user = User::default();
+        (0..1024).for_each(|number| user.apply(&rule(number)).unwrap());
+        assert_eq!(user.apply(&rule(1024)), Err(redis::RuleError::TooMany));
+        assert!(User::parse(&user.rules()).is_ok_and(|stored| stored == user));
+        for word in [&rule(0), "off", "-get", "reset"] {
+            assert_eq!(user.apply(word), Ok(()), "{word}");
+        }
+    }
+}
