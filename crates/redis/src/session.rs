@@ -14,7 +14,7 @@ use resp::{Protocol, Writer};
 
 use crate::atomic::ScriptCommand;
 use crate::client_info::ClientInfo;
-use crate::command::{Command, Flag};
+use crate::command::Command;
 use crate::command_timer::Meter;
 use crate::continuation::Blocked;
 use crate::hub::{ClientHub, Push};
@@ -23,9 +23,6 @@ use crate::session::tracking::Caching;
 use crate::session::transaction::Transaction;
 use crate::table;
 use crate::users::Guard;
-
-/// Commands without the write flag that `CLIENT PAUSE WRITE` also pauses.
-const MAY_REPLICATE: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
 
 /// Identifies a connection to this node; never reused while the node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -144,9 +141,7 @@ impl Session {
         if command.full_name() == "client|unpause" {
             return None;
         }
-        let is_written =
-            command.flags.contains(&Flag::Write) || self.transaction.would_write(command);
-        self.hub.paused(is_written || MAY_REPLICATE.contains(&command.name), now)
+        self.hub.paused(self.transaction.would_write(command), now)
     }
 
     /// Whether the client is in RESP2 subscriber mode.

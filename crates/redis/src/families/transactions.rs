@@ -5,6 +5,8 @@
 //! batch. Watched keys are checked in the batch itself when everything is in one shard, and right
 //! before it otherwise.
 
+use std::collections::BTreeSet;
+
 use api::{Check, Operation, Outcome};
 
 use crate::command::{Category, Command, Flag, Group};
@@ -62,7 +64,7 @@ pub(crate) fn queue(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if request.command.flags.contains(&Flag::NoMulti) {
         return Err(Refusal::text("ERR Command not allowed inside a transaction"));
     }
-    request.session.transaction.push(request.args)?;
+    request.session.transaction.push(request.command, request.args)?;
     request.writer.simple("QUEUED");
     Ok(Step::Reply)
 }
@@ -102,11 +104,14 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     // No later command may begin before the versions are known, so this is a round of its own.
     let then = Then::next(move |outcomes, writer| {
         let mut watched = watched.borrow_mut();
-        for (key, outcome) in keys.into_iter().zip(outcomes) {
+        let mut new: BTreeSet<&Vec<u8>> = keys.iter().collect();
+        for held in watched.iter().filter(|held| held.keyspace == keyspace) {
+            new.remove(&held.key);
+        }
+        for (key, outcome) in keys.iter().zip(outcomes) {
             let Outcome::Integer(version) = outcome else { return Err(unexpected_outcome()) };
-            let is_held = watched.iter().any(|held| held.key == key && held.keyspace == keyspace);
-            if !is_held {
-                watched.push(Check { keyspace, key, version: *version });
+            if new.remove(key) {
+                watched.push(Check { keyspace, key: key.clone(), version: *version });
             }
         }
         writer.ok();

@@ -10,13 +10,15 @@ use crate::continuation::unexpected_outcome;
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::session::Session;
-use crate::table;
 
 /// Commands that one transaction holds at most.
 const COMMANDS_MAX: usize = 1 << 16;
 
 /// Bytes of arguments that one transaction holds at most.
 const SIZE_MAX: usize = 64 * 1024 * 1024;
+
+/// Commands without the write flag that `CLIENT PAUSE WRITE` also pauses.
+const MAY_REPLICATE: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
 
 /// A connection's queued commands and watched keys.
 #[derive(Debug, Default)]
@@ -29,6 +31,7 @@ pub(crate) struct Transaction {
 struct Queue {
     commands: Vec<Vec<Vec<u8>>>,
     size: usize,
+    may_write: bool,
     /// A command was rejected, so `EXEC` will abort.
     has_failed: bool,
 }
@@ -40,19 +43,21 @@ impl Transaction {
     }
 
     /// Queues a command, unless the transaction would grow too large.
-    pub(crate) fn push(&mut self, args: &[&[u8]]) -> Result<(), Refusal> {
+    pub(crate) fn push(&mut self, command: &Command, args: &[&[u8]]) -> Result<(), Refusal> {
         let Some(queue) = &mut self.queue else { return Err(unexpected_outcome()) };
         queue.size += args.iter().map(|arg| arg.len()).sum::<usize>();
         if queue.commands.len() >= COMMANDS_MAX || queue.size > SIZE_MAX {
             return Err(Refusal::text("ERR the transaction is too large"));
         }
+        queue.may_write |= may_write(command);
         queue.commands.push(args.iter().map(|arg| arg.to_vec()).collect());
         Ok(())
     }
 
     /// Ends the transaction for `EXEC`, and returns the commands to run.
     pub(crate) fn take_commands(&mut self) -> Result<Vec<Vec<Vec<u8>>>, Refusal> {
-        let queue = std::mem::take(self).queue.ok_or(Refusal::text("ERR EXEC without MULTI"))?;
+        let queue = self.queue.take().ok_or(Refusal::text("ERR EXEC without MULTI"))?;
+        self.unwatch();
         if queue.has_failed {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return Err(Refusal::text(text));
@@ -80,13 +85,10 @@ impl Transaction {
         self.queue.as_ref().map(|queue| queue.commands.len())
     }
 
-    /// Whether `command` is an `EXEC` with queued writes.
+    /// Whether `command` may write, or is an `EXEC` of a command that may.
     pub(crate) fn would_write(&self, command: &Command) -> bool {
-        let queued = self.queue.iter().flat_map(|queue| &queue.commands);
-        command.name == "exec"
-            && queued
-                .filter_map(|args| table::command(args.first()?))
-                .any(|queued| queued.flags.contains(&Flag::Write))
+        may_write(command)
+            || command.name == "exec" && self.queue.as_ref().is_some_and(|queue| queue.may_write)
     }
 
     /// Makes `EXEC` abort, because a command could not be queued.
@@ -107,4 +109,8 @@ impl Session {
     pub(crate) fn multi_count(&self) -> i64 {
         self.transaction.count().map_or(-1, integer)
     }
+}
+
+fn may_write(command: &Command) -> bool {
+    command.flags.contains(&Flag::Write) || MAY_REPLICATE.contains(&command.name)
 }
