@@ -1,5 +1,6 @@
 //! `CLIENT`: inspects and configures connections.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::Step;
@@ -179,9 +180,9 @@ fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             wanted.retain(|info| is_of_type(info, &hub, kind) == Ok(true));
         }
         [word, ids @ ..] if is_keyword(word, "id") && !ids.is_empty() => {
-            let mut named_ids = Vec::with_capacity(ids.len());
+            let mut named_ids = BTreeSet::new();
             for id in ids {
-                named_ids.push(parse_id(id).ok_or(Refusal::text("ERR Invalid client ID"))?);
+                named_ids.insert(parse_id(id).ok_or(Refusal::text("ERR Invalid client ID"))?);
             }
             wanted.retain(|info| named_ids.contains(&info.id));
         }

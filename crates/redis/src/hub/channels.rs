@@ -93,14 +93,13 @@ impl Push {
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
     subscribers: BTreeMap<(Kind, Vec<u8>), BTreeSet<ClientId>>,
-    of_client: BTreeMap<ClientId, BTreeSet<(Kind, Vec<u8>)>>,
+    of_client: BTreeMap<(ClientId, Kind), BTreeSet<Vec<u8>>>,
 }
 
 impl Channels {
     pub(crate) fn subscribe(&mut self, client: ClientId, kind: Kind, name: &[u8]) {
-        let subscription = (kind, name.to_vec());
-        self.subscribers.entry(subscription.clone()).or_default().insert(client);
-        self.of_client.entry(client).or_default().insert(subscription);
+        self.subscribers.entry((kind, name.to_vec())).or_default().insert(client);
+        self.of_client.entry((client, kind)).or_default().insert(name.to_vec());
     }
 
     pub(crate) fn unsubscribe(&mut self, client: ClientId, kind: Kind, name: &[u8]) {
@@ -111,31 +110,35 @@ impl Channels {
                 self.subscribers.remove(&subscription);
             }
         }
-        if let Some(subscriptions) = self.of_client.get_mut(&client) {
-            subscriptions.remove(&subscription);
+        if let Some(subscriptions) = self.of_client.get_mut(&(client, kind)) {
+            subscriptions.remove(name);
             if subscriptions.is_empty() {
-                self.of_client.remove(&client);
+                self.of_client.remove(&(client, kind));
             }
         }
     }
 
     /// Removes all subscriptions of a client.
     pub(crate) fn leave(&mut self, client: ClientId) {
-        for (kind, name) in self.of_client.get(&client).cloned().unwrap_or_default() {
-            self.unsubscribe(client, kind, &name);
+        for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
+            for name in self.names(client, kind) {
+                self.unsubscribe(client, kind, &name);
+            }
         }
     }
 
     /// Returns a client's subscriptions of one kind.
     pub(crate) fn names(&self, client: ClientId, kind: Kind) -> Vec<Vec<u8>> {
-        let all = self.of_client.get(&client).into_iter().flatten();
-        all.filter(|(held, _)| *held == kind).map(|(_, name)| name.clone()).collect()
+        self.of_client.get(&(client, kind)).into_iter().flatten().cloned().collect()
     }
 
     /// Counts a client's subscriptions of the given kinds.
     pub(crate) fn count(&self, client: ClientId, kinds: &[Kind]) -> usize {
-        let all = self.of_client.get(&client).into_iter().flatten();
-        all.filter(|(kind, _)| kinds.contains(kind)).count()
+        kinds
+            .iter()
+            .filter_map(|kind| self.of_client.get(&(client, *kind)))
+            .map(BTreeSet::len)
+            .sum()
     }
 
     /// Returns the active subscriptions with their subscriber counts.
@@ -156,8 +159,9 @@ impl Channels {
         let direct = direct.map(|client| (*client, None));
         let mut recipients: Vec<(ClientId, Option<Vec<u8>>)> = direct.collect();
         if said.kind == Kind::Channel {
-            for ((kind, pattern), clients) in &self.subscribers {
-                if *kind == Kind::Pattern && glob::matches_exactly(pattern, &said.channel) {
+            let patterns = (Kind::Pattern, Vec::new())..(Kind::Shard, Vec::new());
+            for ((_, pattern), clients) in self.subscribers.range(patterns) {
+                if glob::matches_exactly(pattern, &said.channel) {
                     recipients
                         .extend(clients.iter().map(|client| (*client, Some(pattern.clone()))));
                 }
