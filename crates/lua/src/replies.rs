@@ -218,3 +218,21 @@ pub(crate) fn argument(value: &Value) -> Option<Vec<u8>> {
         _ => None,
     }
 }
+
+/// Writes why a script has failed, and where.
+pub(crate) fn write_problem(problem: &Value, name: &str, writer: &mut Writer<'_>) {
+    let field = |field: &str| {
+        let value = problem.as_table()?.raw_get::<Value>(field).ok()?;
+        argument(&value)
+    };
+    // An out-of-memory error is a string, not a table.
+    let plain = argument(problem).map(|text| [b"ERR ", &text[..]].concat());
+    let text = field("err").or(plain);
+    let mut text = text.unwrap_or_else(|| b"ERR execution failure".to_vec());
+    if let (Some(source), Some(line)) = (field("source"), field("line")) {
+        text.extend_from_slice(format!(" script: {name}, on ").as_bytes());
+        text.extend_from_slice(&[&source[..], b":", &line, b"."].concat());
+    }
+    text.iter_mut().filter(|byte| matches!(byte, b'\r' | b'\n')).for_each(|byte| *byte = b' ');
+    writer.error(text);
+}

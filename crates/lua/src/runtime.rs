@@ -18,7 +18,7 @@ use crate::header::check_name;
 use crate::interpreter::{Input, Output, Step};
 use crate::libraries::{self, JsonSettings, LibraryError, Raised, Shape, host_function, raise};
 use crate::number::whole;
-use crate::replies::{self, Answer};
+use crate::replies::{self, Answer, write_problem};
 use crate::{Callee, ErrorText, Flags, Function, Run, Sha};
 
 /// The number of instructions between yields. It is small because one instruction may copy a string
@@ -82,13 +82,11 @@ fn try_serve(channel: Channel<'_>, first: Input) -> mlua::Result<()> {
         redis.set("pcall", returning)?;
         redis.set(
             "acl_check_cmd",
-            scope.create_function(|lua, args| may_run(channel, lua, &args))?,
+            scope.create_function(|lua, args| may_run(channel, lua, &shared, &args))?,
         )?;
-        redis.set("log", scope.create_function(|lua, args| log(channel, lua, &args))?)?;
+        redis.set("log", scope.create_function(|lua, args| log(channel, lua, &shared, &args))?)?;
         let pause = scope.create_function(|lua, ()| {
-            if let Input::Kill(why) = channel.suspend(Output::Step(Step::Paused)) {
-                kill(lua, &shared, why)?;
-            }
+            suspend(channel, lua, &shared, Step::Paused)?;
             Ok(shared.killed.get().is_none())
         })?;
         host.set("pause", &pause)?;
@@ -98,10 +96,20 @@ fn try_serve(channel: Channel<'_>, first: Input) -> mlua::Result<()> {
     })
 }
 
-/// Kills the running script. Every further instruction raises an error, so `pcall` cannot help it.
-fn kill(lua: &Lua, shared: &Rc<Shared>, why: &'static str) -> mlua::Result<()> {
-    shared.killed.set(Some(why));
-    set_hook(lua, shared, 1)
+/// Yields a step to the caller, which may kill the script. Then every further instruction raises an
+/// error, so `pcall` cannot help it.
+fn suspend(
+    channel: Channel<'_>,
+    lua: &Lua,
+    shared: &Rc<Shared>,
+    step: Step,
+) -> mlua::Result<Input> {
+    let input = channel.suspend(Output::Step(step));
+    if let Input::Kill(why) = input {
+        shared.killed.set(Some(why));
+        set_hook(lua, shared, 1)?;
+    }
+    Ok(input)
 }
 
 /// Installs the hook that yields and checks for a kill; it runs every `count` instructions.
@@ -139,17 +147,14 @@ fn call(
         Err(problem) => return Ok(Answer::Error(problem.into())),
     };
     let protocol = shared.protocol.get();
-    match channel.suspend(Output::Step(Step::Called { words, protocol })) {
+    match suspend(channel, lua, shared, Step::Called { words, protocol })? {
         Input::Answer(reply) => {
             lua.set_memory_limit(0)?;
             let answer = replies::read(lua, &reply, protocol);
             lua.set_memory_limit(MEMORY_MAX)?;
             check_size(lua.used_memory()).and(answer)
         }
-        Input::Kill(why) => {
-            kill(lua, shared, why)?;
-            Ok(Answer::Error(why.into()))
-        }
+        Input::Kill(why) => Ok(Answer::Error(why.into())),
         _ => Ok(Answer::Error("ERR the command was not answered".into())),
     }
 }
@@ -164,9 +169,14 @@ fn words(args: &MultiValue) -> Result<Vec<Vec<u8>>, &'static str> {
 }
 
 /// Whether the user of a script may run a command.
-fn may_run(channel: Channel<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<bool> {
+fn may_run(
+    channel: Channel<'_>,
+    lua: &Lua,
+    shared: &Rc<Shared>,
+    args: &MultiValue,
+) -> mlua::Result<bool> {
     let words = words(args).map_err(|text| raise(lua, text.as_bytes(), Shape::Reply))?;
-    match channel.suspend(Output::Step(Step::AclCheck(words))) {
+    match suspend(channel, lua, shared, Step::AclCheck(words))? {
         Input::Answer(reply) if reply.starts_with(b":") => Ok(reply.starts_with(b":1")),
         Input::Answer(reply) => {
             let text = reply.strip_prefix(b"-").unwrap_or(&reply).trim_ascii();
@@ -176,7 +186,12 @@ fn may_run(channel: Channel<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<b
     }
 }
 
-fn log(channel: Channel<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<()> {
+fn log(
+    channel: Channel<'_>,
+    lua: &Lua,
+    shared: &Rc<Shared>,
+    args: &MultiValue,
+) -> mlua::Result<()> {
     let refused = |text: &str| Err(raise(lua, text.as_bytes(), Shape::Reply));
     if args.len() < 2 {
         return refused("ERR redis.log() requires two arguments or more.");
@@ -191,7 +206,7 @@ fn log(channel: Channel<'_>, lua: &Lua, args: &MultiValue) -> mlua::Result<()> {
     };
     check_arguments(args)?;
     let words: Vec<Vec<u8>> = args.iter().skip(1).filter_map(replies::argument).collect();
-    channel.suspend(Output::Step(Step::Logged { level, text: words.join(&b' ') }));
+    suspend(channel, lua, shared, Step::Logged { level, text: words.join(&b' ') })?;
     Ok(())
 }
 
@@ -474,24 +489,6 @@ impl<'a> Runtime<'a> {
         };
         Ok((table(keys)?, table(arguments)?))
     }
-}
-
-/// Writes why a script has failed, and where.
-fn write_problem(problem: &Value, name: &str, writer: &mut Writer<'_>) {
-    let field = |field: &str| {
-        let value = problem.as_table()?.raw_get::<Value>(field).ok()?;
-        replies::argument(&value)
-    };
-    // An out-of-memory error is a string, not a table.
-    let plain = replies::argument(problem).map(|text| [b"ERR ", &text[..]].concat());
-    let text = field("err").or(plain);
-    let mut text = text.unwrap_or_else(|| b"ERR execution failure".to_vec());
-    if let (Some(source), Some(line)) = (field("source"), field("line")) {
-        text.extend_from_slice(format!(" script: {name}, on ").as_bytes());
-        text.extend_from_slice(&[&source[..], b":", &line, b"."].concat());
-    }
-    text.iter_mut().filter(|byte| matches!(byte, b'\r' | b'\n')).for_each(|byte| *byte = b' ');
-    writer.error(text);
 }
 
 fn one_line(error: &mlua::Error) -> String {

@@ -280,3 +280,17 @@ fn a_late_turn_ends_no_load_and_an_ended_load_harms_no_function() {
     };
     assert_eq!(interpreter.begin(run), Step::Done(b":7\r\n".to_vec()));
 }
+
+#[test]
+fn one_kill_ends_a_script_wherever_it_waits() {
+    for call in ["redis.call, 'ping'", "redis.log, 0, 'x'", "redis.acl_check_cmd, 'ping'"] {
+        let body = format!("pcall({call}) return 1");
+        let (mut interpreter, sha) = (Interpreter::default(), Sha::of(body.as_bytes()));
+        interpreter.compile(&sha, body.as_bytes()).unwrap();
+        let (callee, keys, arguments) = (Callee::Script(sha), Vec::new(), Vec::new());
+        let step =
+            interpreter.begin(Run { callee, keys, arguments, protocol: Protocol::Resp2, seed: 1 });
+        assert!(!matches!(step, Step::Done(_) | Step::Paused), "{body}: {step:?}");
+        assert_eq!(interpreter.kill("killed"), Step::Done(b"-ERR killed\r\n".to_vec()), "{body}");
+    }
+}

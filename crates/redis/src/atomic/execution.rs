@@ -125,7 +125,9 @@ impl Execution {
                 return Some(std::mem::take(&mut self.reply));
             }
             bound_reply(&mut self.reply, self.reply_start, self.reply_start);
-            if self.paused.is_some() || !self.queued.is_empty() && world.is_late() {
+            // A script must begin before it pauses, or there would be nothing to kill.
+            let is_between_commands = self.script.is_none() && !self.queued.is_empty();
+            if self.paused.is_some() || is_between_commands && world.is_late() {
                 return None;
             }
         }

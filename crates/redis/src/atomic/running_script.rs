@@ -131,7 +131,7 @@ impl RunningScript {
                 }
                 Step::Logged { level, text } => {
                     world.log(level, &text);
-                    interpreter().proceed()
+                    Step::Paused
                 }
                 Step::Paused if world.is_late() => return None,
                 Step::Paused => interpreter().proceed(),
