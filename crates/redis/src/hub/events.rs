@@ -234,17 +234,9 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
         Operation::Stream(operation) => {
             names_on_stream(operation).iter().map(|name| ('t', *name)).collect()
         }
-        Operation::List(operation) => match operation {
-            ListOperation::Push { end: ListEnd::Front, .. } => one('l', "lpush"),
-            ListOperation::Push { .. } | ListOperation::Replace { .. } => one('l', "rpush"),
-            ListOperation::Pop { end: ListEnd::Front, .. } => one('l', "lpop"),
-            ListOperation::Pop { .. } => one('l', "rpop"),
-            ListOperation::Set { .. } => one('l', "lset"),
-            ListOperation::Remove { .. } => one('l', "lrem"),
-            ListOperation::Insert { .. } => one('l', "linsert"),
-            ListOperation::Trim { .. } => one('l', "ltrim"),
-            _ => Vec::new(),
-        },
+        Operation::List(operation) => {
+            names_on_list(operation).into_iter().map(|name| ('l', name)).collect()
+        }
         Operation::Zset(operation) => match operation {
             ZsetOperation::Add { .. } | ZsetOperation::Replace { .. } => one('z', "zadd"),
             ZsetOperation::Increment { .. } => one('z', "zincr"),
@@ -254,6 +246,26 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
             _ => Vec::new(),
         },
         _ => Vec::new(),
+    }
+}
+
+fn names_on_list(operation: &ListOperation) -> Vec<&'static str> {
+    let push = |end| if end == ListEnd::Front { "lpush" } else { "rpush" };
+    let pop = |end| if end == ListEnd::Front { "lpop" } else { "rpop" };
+    match operation {
+        ListOperation::Push { end, values, .. } if !values.is_empty() => vec![push(*end)],
+        ListOperation::Pop { end, .. } => vec![pop(*end)],
+        ListOperation::Rotate { from, to } => vec![push(*to), pop(*from)],
+        ListOperation::Replace { .. } => vec!["rpush"],
+        ListOperation::Set { .. } => vec!["lset"],
+        ListOperation::Remove { .. } => vec!["lrem"],
+        ListOperation::Insert { .. } => vec!["linsert"],
+        ListOperation::Trim { .. } => vec!["ltrim"],
+        ListOperation::Push { .. }
+        | ListOperation::Count
+        | ListOperation::Range { .. }
+        | ListOperation::Get { .. }
+        | ListOperation::Find { .. } => Vec::new(),
     }
 }
 
@@ -302,6 +314,15 @@ mod tests {
             order: api::CallOrder::Primary,
             operation,
         }
+    }
+
+    #[test]
+    fn a_rotation_is_a_push_and_a_pop_and_an_empty_push_is_nothing() {
+        let (from, to) = (ListEnd::Front, ListEnd::Back);
+        let rotate = Operation::List(ListOperation::Rotate { from, to });
+        assert_eq!(names(&rotate), [('l', "rpush"), ('l', "lpop")]);
+        let push = ListOperation::Push { end: to, values: Vec::new(), rule: api::PushRule::Always };
+        assert_eq!(names(&Operation::List(push)), []);
     }
 
     #[test]

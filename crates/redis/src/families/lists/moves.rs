@@ -1,6 +1,6 @@
 //! `LMPOP`, `LMOVE`, `RPOPLPUSH`: list commands on several keys.
 
-use api::{ListEnd, ListOperation, Operation, Outcome, PushRule};
+use api::{CallError, ListEnd, ListOperation, Operation, Outcome, PushRule};
 use cells::Keyspace;
 use resp::Writer;
 
@@ -14,6 +14,9 @@ use crate::refusal::Refusal;
 use crate::reply::write_failure;
 use crate::request::Request;
 use crate::{Step, atomic};
+
+/// How often a move tries to return an element that it could not push.
+const PUT_BACK_TRIES: u32 = 3;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("lmpop", -4, "7.0.0", "Pop elements from a list")
@@ -71,12 +74,15 @@ struct Move {
     from: ListEnd,
     target: Vec<u8>,
     to: ListEnd,
+    /// No other client comes between its calls.
+    is_atomic: bool,
     /// Waits for an element if there is none.
     blocking: Option<Blocking>,
 }
 
-/// A move within one list is one operation. Between two lists it checks both types, pops, and
-/// pushes; if the push fails, the element is put back.
+/// A move within one list is one operation. Between two lists an atomic move pushes before it pops,
+/// so that no failure loses the element. Any other move must pop first, or two clients would move
+/// the same element; if its push fails, it puts the element back.
 pub(crate) fn start(
     request: &Request<'_, '_>,
     (source, from): KeyEnd<'_>,
@@ -88,7 +94,8 @@ pub(crate) fn start(
     }
     let keyspace = request.session.database.keyspace();
     let (source, target) = (source.to_vec(), target.to_vec());
-    request.start(Move { keyspace, source, from, target, to, blocking }.check_lists())
+    let is_atomic = request.session.is_atomic;
+    request.start(Move { keyspace, source, from, target, to, is_atomic, blocking }.check_lists())
 }
 
 impl Move {
@@ -96,12 +103,17 @@ impl Move {
         if self.source == self.target {
             return self.rotate();
         }
+        if self.is_atomic {
+            return self.copy_element();
+        }
         let operations = vec![(self.source.clone(), Operation::List(ListOperation::Count))];
         let then = Then::next(move |outcomes, writer| match outcomes {
             [Outcome::Integer(0)] => Ok(self.handle_empty(writer)),
             _ => {
-                let count = Operation::List(ListOperation::Count);
-                let look = vec![(self.target.clone(), count)];
+                // Pushing nothing checks the target's type, its owners and their room.
+                let (values, rule) = (Vec::new(), PushRule::IfPresent);
+                let probe = Operation::List(ListOperation::Push { end: self.to, values, rule });
+                let look = vec![(self.target.clone(), probe)];
                 Ok(Next::Run(look, Then::next(move |_, _| Ok(self.pop_source()))))
             }
         });
@@ -132,6 +144,43 @@ impl Move {
         blocking.wait(keys, move || self.check_lists())
     }
 
+    fn copy_element(self) -> Next {
+        let index = if self.from == ListEnd::Front { 0 } else { -1 };
+        let operations = vec![(self.source.clone(), Operation::List(ListOperation::Get { index }))];
+        let then = Then::next(move |outcomes, writer| match outcomes {
+            [Outcome::Nothing] => Ok(self.handle_empty(writer)),
+            [Outcome::Value(value)] => {
+                let value = value.clone();
+                let operations = vec![(self.target.clone(), push(self.to, value.clone()))];
+                Ok(Next::Run(operations, Then::next(move |_, _| Ok(self.pop_copied(value)))))
+            }
+            _ => Err(unexpected_outcome()),
+        });
+        Next::Run(operations, then)
+    }
+
+    fn pop_copied(self, value: Vec<u8>) -> Next {
+        let pop = ListOperation::Pop { end: self.from, limit: 1 };
+        let operations = vec![(self.source.clone(), Operation::List(pop))];
+        let then = Then::next(move |outcomes, writer| match outcomes {
+            // A write from another datacenter arrived while the execution was paused.
+            [Outcome::Values(popped)]
+                if let [other] = &popped[..]
+                    && *other != value =>
+            {
+                Ok(self.put_back(other.clone(), CallError::Busy, PUT_BACK_TRIES))
+            }
+            _ => {
+                if let Some(blocking) = &self.blocking {
+                    blocking.wake_next((self.keyspace, self.source));
+                }
+                writer.bulk(&value);
+                Ok(Next::Answered)
+            }
+        });
+        Next::Run(operations, then)
+    }
+
     fn pop_source(self) -> Next {
         let pop = ListOperation::Pop { end: self.from, limit: 1 };
         let operations = vec![(self.source.clone(), Operation::List(pop))];
@@ -156,15 +205,27 @@ impl Move {
                 writer.bulk(&value);
                 Ok(Next::Answered)
             }
-            [Outcome::Failed(error)] => {
-                let (error, back) = (error.clone(), vec![(self.source, push(self.from, value))]);
-                let then = Then::write_any(move |_, writer| {
-                    write_failure(&error, writer);
-                    Ok(())
-                });
-                Ok(Next::Run(back, then))
-            }
+            // The push may have been done all the same; a duplicate is better than a loss.
+            [Outcome::Failed(error)] => Ok(self.put_back(value, error.clone(), PUT_BACK_TRIES)),
             _ => Err(unexpected_outcome()),
+        });
+        Next::Run(operations, then)
+    }
+
+    /// Returns an element to the source, and replies with `error`.
+    fn put_back(self, value: Vec<u8>, error: CallError, tries_left: u32) -> Next {
+        let operations = vec![(self.source.clone(), push(self.from, value.clone()))];
+        let then = Then::next_any(move |outcomes, writer| match outcomes {
+            [Outcome::Failed(_)] if tries_left > 1 => {
+                Ok(self.put_back(value, error, tries_left - 1))
+            }
+            [Outcome::Failed(_)] => Err(Refusal::owned(format!(
+                "ERR the element could not be put back and may be lost: {error}"
+            ))),
+            _ => {
+                write_failure(&error, writer);
+                Ok(Next::Answered)
+            }
         });
         Next::Run(operations, then)
     }
