@@ -6,7 +6,8 @@
 
 use std::rc::Rc;
 
-use api::{Batch, ListOperation, Operation, Outcome, ZsetOperation};
+use api::streams::{IdRange, StreamOperation, StreamOutcome};
+use api::{Batch, CallError, ListOperation, Operation, Outcome, Paged, ZsetOperation};
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
@@ -26,6 +27,9 @@ const EMBEDDED_SIZE_MAX: usize = 44;
 const SHARED_BELOW: i64 = 10_000;
 /// The reference count that Redis reports for shared objects.
 const SHARED_COUNT: i64 = i32::MAX as i64;
+/// How many elements `MEMORY USAGE` reads by default, and at most.
+const SAMPLES_COUNT: u64 = 32;
+const SAMPLES_COUNT_MAX: u64 = 1024;
 
 const fn object_row(name: &'static str, since: &'static str, summary: &'static str) -> Command {
     Command::new(Group::Generic, name, 3, since, summary)
@@ -279,42 +283,71 @@ fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// Reports the size of the key and its elements, without storage overhead.
+/// Estimates the size of the key and its elements, without storage overhead.
 fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [_, _, key, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };
-    match args {
-        [] => {}
-        [word, count] if is_keyword(word, "samples") => {
-            if parse_integer(count)? < 0 {
-                return Err(Refusal::Syntax);
-            }
-        }
+    let limit = match args {
+        [] => SAMPLES_COUNT,
+        [word, count] if is_keyword(word, "samples") => match parse_integer(count)? {
+            ..0 => return Err(Refusal::Syntax),
+            0 => SAMPLES_COUNT_MAX,
+            count => count.unsigned_abs().min(SAMPLES_COUNT_MAX),
+        },
         _ => return Err(Refusal::Syntax),
-    }
-    let key_ref = key_ref(request, key);
-    let size = key.len();
+    };
+    let key_size = integer(key.len());
     let then = Then::write(move |outcomes, writer| {
-        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
-        match StoredValue::read(outcome) {
-            Ok(None) => writer.null(),
-            Ok(Some(held)) => writer.integer(integer(size_of(&held.content) + size)),
-            Err(error) => write_failure(&error, writer),
+        let [Outcome::Batch(parts)] = outcomes else { return Err(unexpected_outcome()) };
+        let is_other_type = |part: &Outcome| {
+            matches!(part, Outcome::Failed(CallError::WrongType | CallError::NotASketch))
+        };
+        match parts.chunks(2).find(|pair| !pair.iter().any(is_other_type)) {
+            Some([Outcome::Failed(error), _] | [_, Outcome::Failed(error)]) => {
+                write_failure(error, writer)
+            }
+            Some([_, Outcome::Nothing]) => writer.null(),
+            Some([Outcome::Integer(count), sample]) => {
+                let sizes = element_sizes(sample);
+                let scaled = integer(sizes.iter().sum::<usize>()).saturating_mul(*count);
+                writer.integer(key_size.saturating_add(scaled / integer(sizes.len().max(1))));
+            }
+            _ => return Err(unexpected_outcome()),
         }
         Ok(())
     });
-    request.run_round(vec![(key_ref.key.clone(), key_ref.read_all())], then)
+    request.call_then(key, read_sample(&key_ref(request, key), limit), then)
 }
 
-fn size_of(content: &WholeValue) -> usize {
-    match content {
-        WholeValue::String(value) | WholeValue::Sketch(value) => value.len(),
-        WholeValue::List(values) | WholeValue::Set(values) => values.iter().map(Vec::len).sum(),
-        WholeValue::Map(pairs, _) => {
-            pairs.iter().map(|(field, value)| field.len() + value.len()).sum()
+/// Builds a batch with two parts for each type: the number of elements, and the first `limit`.
+fn read_sample(key_ref: &KeyRef, limit: u64) -> Operation {
+    let page = |of| Operation::Page { of, after: None, limit };
+    let elements = ListOperation::Range { start: 0, stop: limit.cast_signed() - 1 };
+    let entries = StreamOperation::Range { range: IdRange::ALL, is_reversed: false, limit };
+    let pairs = [
+        [Operation::Exists, Operation::Get],
+        [Operation::Exists, Operation::SketchGet],
+        [Operation::List(ListOperation::Count), Operation::List(elements)],
+        [Operation::SetCount, page(Paged::Set)],
+        [Operation::MapCount, page(Paged::Map)],
+        [Operation::Zset(ZsetOperation::Count), page(Paged::Zset)],
+        [StreamOperation::Length.into(), entries.into()],
+    ];
+    Operation::Batch(Batch::of(pairs.into_iter().flatten().map(|one| key_ref.part(one)).collect()))
+}
+
+fn element_sizes(sample: &Outcome) -> Vec<usize> {
+    match sample {
+        Outcome::Value(value) => vec![value.len()],
+        Outcome::Values(values) => values.iter().map(Vec::len).collect(),
+        Outcome::Pairs(pairs) => {
+            pairs.iter().map(|(field, value)| field.len() + value.len()).collect()
         }
-        WholeValue::Stream(copy) => copy.entries().flat_map(|one| &one.fields).map(Vec::len).sum(),
-        WholeValue::Zset(scored) => scored.iter().map(|(member, _)| member.len() + 8).sum(),
+        Outcome::Scored(scored) => scored.iter().map(|(member, _)| member.len() + 8).collect(),
+        Outcome::Stream(found) if let StreamOutcome::Entries(entries) = &**found => {
+            entries.iter().map(|entry| entry.fields.iter().map(Vec::len).sum()).collect()
+        }
+        _ => Vec::new(),
     }
 }
