@@ -181,3 +181,47 @@ fn a_key_stays_when_its_new_name_is_refused() {
     let rename = format!("RENAME k {{k}}{}", "x".repeat(70_000));
     assert_eq!(end_of_reply(&["SET k v", &rename], "GET k"), "$1\r\nv\r\n");
 }
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "what is measured is real time")]
+fn subscriptions_are_not_recounted_for_each_channel() {
+    let begun = Instant::now();
+    let reply = end_of_reply(&[&format!("SUBSCRIBE{}", numbers(65_000))], "UNSUBSCRIBE");
+    assert!(reply.ends_with(":0\r\n"), "{reply}");
+    assert!(begun.elapsed() < 5 * TIMEOUT, "it took {:?}", begun.elapsed());
+}
+
+#[test]
+fn the_size_of_a_large_collection_is_estimated_from_a_sample() {
+    let limits = node::CoordinationConfig { command_reads_max: 200, ..Default::default() };
+    let (mut client, mut node) = (Client::new(), Lone::with_limits(NOW, limits));
+    for (shape, size) in [
+        ("RPUSH k #", 3),
+        ("SADD k #", 3),
+        ("HSET k # v", 4),
+        ("ZADD k 1 #", 11),
+        ("XADD k # f v", 2),
+    ] {
+        let key = &shape[..1];
+        for number in 100..400 {
+            client.reply_to(&shape.replace('k', key).replace('#', &number.to_string()), &mut node);
+        }
+        let reply = client.carry_out(&format!("MEMORY USAGE {key}"), &mut node);
+        assert_eq!(reply, format!(":{}\\r\\n", 1 + 300 * size), "{shape}");
+    }
+    let uneven = ["RPUSH k a bbbbb"];
+    assert_eq!(end_of_reply(&uneven, "MEMORY USAGE k SAMPLES 1"), ":3\r\n");
+    assert_eq!(end_of_reply(&uneven, "MEMORY USAGE k SAMPLES 0"), ":7\r\n");
+    assert_eq!(end_of_reply(&["SET k abc"], "MEMORY USAGE k"), ":4\r\n");
+    assert_eq!(end_of_reply(&["XGROUP CREATE k g 0 MKSTREAM"], "MEMORY USAGE k"), ":1\r\n");
+    assert!(end_of_reply(&["PFADD k a"], "MEMORY USAGE k").starts_with(':'));
+}
+
+#[test]
+fn a_key_stays_when_it_is_too_large_to_rename() {
+    let limits = node::CoordinationConfig { command_writes_max: 10, ..Default::default() };
+    let (mut client, mut node) = (Client::new(), Lone::with_limits(NOW, limits));
+    (0..20).for_each(|number| drop(client.reply_to(&format!("SADD k {number}"), &mut node)));
+    assert!(client.carry_out("RENAME k {k}2", &mut node).contains("command_writes_max"));
+    assert_eq!(client.reply_to("SCARD k", &mut node), b":20\r\n");
+}

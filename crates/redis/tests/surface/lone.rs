@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use api::{Call, Operation, Outcome, PointCall, PointResult};
+use api::{Call, CallError, Operation, Outcome, PointCall, PointResult};
 use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
 use cells::Keyspace;
 use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Node, Outbox, RequestId};
@@ -18,6 +18,13 @@ pub(crate) struct Lone {
     guard: Rc<Guard>,
     /// What the calls have touched since this was last taken.
     pub(crate) touched: Vec<Touched>,
+    /// An execution pauses once in this many opportunities.
+    pub(crate) pause_period: u64,
+    opportunities_count: u64,
+    /// The index of the pause at which an execution times out.
+    pub(crate) time_out_at: Option<usize>,
+    /// Calls that need room are refused.
+    pub(crate) is_full: bool,
 }
 
 /// What was done with one key.
@@ -32,6 +39,10 @@ pub(crate) struct Touched {
 impl Lone {
     /// Starts with nothing, at a moment.
     pub(crate) fn start(now: Millis) -> Self {
+        Self::with_limits(now, node::CoordinationConfig::default())
+    }
+
+    pub(crate) fn with_limits(now: Millis, coordination: node::CoordinationConfig) -> Self {
         let me = NodeId(1);
         let member = MemberConfig { id: me, datacenter: "d".into(), rack: "r".into() };
         let config = Config {
@@ -46,7 +57,7 @@ impl Lone {
             request_timeout_ms: 500,
             exchange_interval_ms: 1_000,
             gossip: GossipConfig::default(),
-            coordination: node::CoordinationConfig::default(),
+            coordination,
             verification: node::VerificationConfig::default(),
         };
         let started = now.minus(5_000);
@@ -57,7 +68,18 @@ impl Lone {
             node.handle(Instant(now), Event::Woken, &mut Outbox::default());
         }
         let now = Instant(now.0);
-        Self { node, now, asked: 0, hub: Rc::default(), guard: Rc::default(), touched: Vec::new() }
+        Self {
+            node,
+            now,
+            asked: 0,
+            hub: Rc::default(),
+            guard: Rc::default(),
+            touched: Vec::new(),
+            pause_period: 2,
+            opportunities_count: 0,
+            time_out_at: None,
+            is_full: false,
+        }
     }
 
     /// Moves the clock on.
@@ -86,8 +108,17 @@ impl Lone {
         self.touched.push(Touched { keyspace, key: key.to_vec(), is_read, is_written });
     }
 
+    fn lack_of_room(&self, call: &Call) -> Option<Outcome> {
+        let is_atomic = matches!(call.operation, Operation::Atomic { .. });
+        (self.is_full && !is_atomic && call.operation.needs_room())
+            .then(|| Outcome::Failed(CallError::Full { what: "memory".into() }))
+    }
+
     /// Carries a call out.
     pub(crate) fn carry_out(&mut self, call: Call) -> Outcome {
+        if let Some(refused) = self.lack_of_room(&call) {
+            return refused;
+        }
         self.asked += 1;
         self.note(call.keyspace, &call.key, &call.operation);
         let request = RequestId(self.asked);
@@ -98,7 +129,14 @@ impl Lone {
             let shared = (&self.hub, &self.guard);
             let mut carried =
                 Execution::read(&command.command, shared, now).expect("it was written here");
-            let reply = carried.go_on(now, &view, self).expect("nobody else wants a turn");
+            let mut pauses = 0..;
+            let reply = loop {
+                match carried.go_on(now, &view, self) {
+                    Some(reply) => break reply,
+                    None if pauses.next() == self.time_out_at => carried.time_out(),
+                    None => {}
+                }
+            };
             self.node.finish_transaction(self.now, command, reply, &mut out);
         }
         let answered = out.replies.into_iter().find(|(replied, _)| *replied == request);
@@ -110,11 +148,12 @@ impl Lone {
 impl World for Lone {
     fn call(&mut self, call: Call) -> Outcome {
         self.note(call.keyspace, &call.key, &call.operation);
-        self.node.run_in_transaction(self.now, &call)
+        self.lack_of_room(&call).unwrap_or_else(|| self.node.run_in_transaction(self.now, &call))
     }
 
     fn is_late(&mut self) -> bool {
-        false
+        self.opportunities_count += 1;
+        self.opportunities_count.is_multiple_of(self.pause_period)
     }
 
     fn log(&mut self, _: u8, _: &[u8]) {}

@@ -48,7 +48,7 @@ pub(crate) const ALL: &[(&str, &str)] = &[
 ];
 
 /// Recorded with a later release than the one that the others are checked against.
-const LATER: (&str, &str) = ("later", include_str!("transcripts/later.txt"));
+pub(crate) const LATER: (&str, &str) = ("later", include_str!("transcripts/later.txt"));
 
 /// A command and what it is answered.
 pub(crate) struct Exchange<'a> {
