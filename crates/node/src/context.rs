@@ -64,6 +64,8 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
 pub(crate) struct Counts {
     pub(crate) delivered: Delivered,
     pub(crate) leftovers: LeftoverCounts,
+    /// Elements that calls have scanned or written.
+    pub(crate) elements: u64,
     /// Requests of peers that were dropped, because they had timed out in the queue.
     pub(crate) late_count: u64,
     /// Incarnations begun since startup because peers knew more of the previous one than this node.

@@ -109,12 +109,15 @@ fn execute_on_key(
         Some(operation) => streams::run(&mut reader, key, operation, &mut draft),
         None => run(&mut reader, key, &call.operation, &mut draft, contexts),
     };
-    if draft.changes().len() > limits.command_writes_max {
-        return Err(CallError::TooManyWrites);
-    }
+    let written = draft.changes().len();
     let begun = key::begin(&mut reader, key, &mut draft);
-    if reader.is_over_budget() {
+    let read = (limits.command_reads_max as u64).saturating_sub(reader.budget_left().unwrap_or(0));
+    cx.counts.elements += read + written as u64;
+    if reader.budget_left().is_none() {
         return Err(CallError::TooManyReads);
+    }
+    if written > limits.command_writes_max {
+        return Err(CallError::TooManyWrites);
     }
     let outcome = outcome.map_err(call_error)?;
     begun.map_err(|error| call_error(error.into()))?;

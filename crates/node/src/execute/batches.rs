@@ -21,6 +21,9 @@ const CELLS_MAX: usize = 4_096;
 /// After this many written bytes a batch may add no more data; it travels as one message.
 const WRITTEN_SIZE_MAX: usize = 64 << 20;
 
+/// A batch runs in one turn, so it may read and write only this many times what one command may.
+const LIMITS_FACTOR: usize = 3;
+
 /// Runs a batch; the outcome is `Nothing` if a checked key has changed.
 pub(super) fn execute_batch(
     cx: &mut Context,
@@ -43,6 +46,10 @@ pub(super) fn execute_batch(
     }
     let (mut outcomes, mut ops) = (Vec::with_capacity(batch.parts.len()), Vec::new());
     let (mut size, mut written) = (0, 0);
+    let limits = cx.config.coordination;
+    let writes_max = limits.command_writes_max.saturating_mul(LIMITS_FACTOR);
+    let reads_max = limits.command_reads_max.saturating_mul(LIMITS_FACTOR) as u64;
+    let elements_before = cx.counts.elements;
     let mut failure = check_writes(cx, batch).err();
     for part in &batch.parts {
         let outcome = match &part.operation {
@@ -50,6 +57,10 @@ pub(super) fn execute_batch(
             _ if part.key.is_empty() => Err(CallError::EmptyKey),
             operation if let Some(error) = failure.as_ref().filter(|_| operation.is_write()) => {
                 Err(error.clone())
+            }
+            _ if cx.counts.elements - elements_before > reads_max => Err(CallError::TooManyReads),
+            operation if ops.len() > writes_max && operation.is_write() => {
+                Err(CallError::TooManyWrites)
             }
             // Each change of a string holds its full value, and all travel in one message.
             operation if written > WRITTEN_SIZE_MAX && operation.needs_room() => {
@@ -75,7 +86,7 @@ pub(super) fn execute_batch(
                 if is_dropped { Outcome::Failed(CallError::AnswerNotKept) } else { outcome }
             }
             Err(error) => {
-                if part.operation.is_write() && !is_command_error(&error) {
+                if part.operation.is_write() && is_refusal(&error) {
                     failure = Some(error.clone());
                 }
                 Outcome::Failed(error)
@@ -85,21 +96,18 @@ pub(super) fn execute_batch(
     Ok((Outcome::Batch(outcomes), ops))
 }
 
-/// Whether an operation does not fit the key's value. A transaction goes on then, as in Redis.
-const fn is_command_error(error: &CallError) -> bool {
+/// Whether the node could not do a valid operation. After other errors a batch goes on, as a
+/// transaction does in Redis.
+const fn is_refusal(error: &CallError) -> bool {
     matches!(
         error,
-        CallError::WrongType
-            | CallError::NotAnInteger
-            | CallError::Overflow
-            | CallError::NotANumber
-            | CallError::NotAScore
-            | CallError::NotASketch
-            | CallError::NoSuchKey
-            | CallError::Stream(_)
-            | CallError::StringTooLong
-            | CallError::NotFinite
-            | CallError::NoSuchIndex
+        CallError::TooLarge { .. }
+            | CallError::TooManyReads
+            | CallError::TooManyWrites
+            | CallError::TooManySiblings { .. }
+            | CallError::PositionTooLong
+            | CallError::Busy
+            | CallError::Storage(_)
     )
 }
 
@@ -109,7 +117,7 @@ fn check_writes(cx: &Context, batch: &Batch) -> Result<(), CallError> {
         Operation::MapSet { fields } => fields.len(),
         _ => 0,
     });
-    let fits = counts.sum::<usize>() <= cx.config.coordination.command_writes_max;
+    let fits = counts.max().unwrap_or(0) <= cx.config.coordination.command_writes_max;
     if fits { Ok(()) } else { Err(CallError::TooManyWrites) }
 }
 

@@ -137,10 +137,10 @@ impl Reader<'_> {
         Self { budget: count.saturating_add(1), ..self }
     }
 
-    /// Whether a scan has failed because the budget was spent.
+    /// How many more they may visit; `None` once a scan has failed for that reason.
     #[must_use]
-    pub const fn is_over_budget(&self) -> bool {
-        self.budget == 0
+    pub const fn budget_left(&self) -> Option<u64> {
+        self.budget.checked_sub(1)
     }
 
     /// Runs a scan that calls [`spend`] for each element.
@@ -151,7 +151,7 @@ impl Reader<'_> {
         let mut budget = self.budget;
         scan(self, &mut budget)?;
         self.budget = budget;
-        if self.is_over_budget() { Err(ReadError("too many elements".into())) } else { Ok(()) }
+        if budget == 0 { Err(ReadError("too many elements".into())) } else { Ok(()) }
     }
 
     /// Returns the group buffer, for [`Replica::keep_group`].

@@ -19,6 +19,9 @@ use crate::metadata::Answer;
 /// How many commands are prefetched.
 pub(super) const PREFETCH_COUNT: usize = 16;
 
+/// After this long, the rest of a pipeline goes through the inbox, which is handled in slices.
+const DIRECT_MICROS: u64 = 10_000;
+
 /// One client, as its task and the node's turns see it.
 #[derive(Debug)]
 pub(super) struct State {
@@ -176,6 +179,7 @@ impl State {
         let is_alone = clients.held_replies.is_open()
             && self.replies.is_settled()
             && !self.session.is_caching()
+            && at.since(Micros::from_millis(now.instant)) < DIRECT_MICROS
             && pending.is_last_round()
             && !clients.hub.has_waiters()
             && !clients.hub.publishes_events();

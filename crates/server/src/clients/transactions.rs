@@ -162,6 +162,9 @@ impl Clients {
                         self.announce_busy(&running.run, Millis(0));
                     }
                     node.finish_transaction(now, running.command, reply, out);
+                    if self.has_running_transaction() && clock::steady() >= until {
+                        return node.suspend_transaction(RunTime::Long, out);
+                    }
                 }
                 None => {
                     let steady = clock::steady();
