@@ -15,6 +15,7 @@ pub(crate) mod forwards;
 mod latencies;
 pub(crate) mod open_transactions;
 mod owner_choice;
+mod pipelines;
 mod read_plan;
 mod reads;
 mod rerouting;
@@ -37,6 +38,7 @@ use call::IncomingCall;
 use calls::Calls;
 use forwards::Forwards;
 use open_transactions::{RunTime, Transactions};
+use pipelines::Pipelines;
 use sampling::Sampler;
 use sessions::Sessions;
 use waits::Waits;
@@ -50,6 +52,7 @@ pub(crate) struct Coordinator {
     pub(crate) sessions: Sessions,
     pub(crate) waits: Waits,
     parked: Vec<Parked>,
+    pub(crate) pipelines: Pipelines,
     transactions: Transactions,
     sampler: Sampler,
 }
@@ -72,6 +75,7 @@ impl Coordinator {
         let deadlines = [
             self.calls.next_deadline(),
             self.waits.next_deadline(),
+            self.pipelines.next_deadline(),
             self.forwards.next_deadline(),
             self.primaries.next_deadline(),
         ];
@@ -87,6 +91,7 @@ impl Coordinator {
     pub(crate) fn route_replies(&mut self, cx: &mut Context, first: usize) {
         self.transactions.collect_parts(cx, first);
         self.forwards.return_forwarded(cx, first);
+        self.pipelines.end_answered(cx, first);
     }
 
     /// Lets a call wait for a primary.
@@ -103,7 +108,8 @@ impl Coordinator {
     fn is_full(&self, cx: &Context) -> bool {
         let (count, bytes) = self.forwards.load();
         let limits = &cx.config.coordination;
-        self.calls.waiting.len() + count + self.parked.len() >= limits.calls_max
+        self.calls.waiting.len() + count + self.parked.len() + self.pipelines.held_count()
+            >= limits.calls_max
             || self.calls.bytes + bytes >= limits.call_bytes_max
     }
 

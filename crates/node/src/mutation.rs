@@ -171,6 +171,10 @@ pub enum Mutation {
     LostRelayNotReplaced,
     /// Writes are hedged to a second owner, like reads.
     WritesHedged,
+    /// A call starts although an earlier one of its session has not run yet.
+    PipelineUnordered,
+    /// A primary runs the rest of a sequence although it has delayed or refused one of its calls.
+    SequenceContinued,
     /// A stale owner answers a read before it has repaired itself.
     RepairedLater,
     /// An owner that does not answer is waited for, and no other one is asked.
@@ -261,7 +265,7 @@ impl Mutation {
     pub const OF_DAMAGE: [Self; 2] = [Self::DamagedServed, Self::EmptiedUnasked];
 
     /// The wrong rules of coordination.
-    pub const COORDINATION: [Self; 23] = [
+    pub const COORDINATION: [Self; 25] = [
         Self::ContextIgnored,
         Self::HintCountsAsOwner,
         Self::RepeatedAnswerCounts,
@@ -282,6 +286,8 @@ impl Mutation {
         Self::RelayKeepsToItself,
         Self::LostRelayNotReplaced,
         Self::WritesHedged,
+        Self::PipelineUnordered,
+        Self::SequenceContinued,
         Self::RepairedLater,
         Self::RestNeverAsked,
         Self::DeadlineIgnored,

@@ -333,9 +333,7 @@ fn send_message(cx: &mut Context, to: NodeId, message: &PrimaryMessage) {
 /// Whether all shards have the same preferred primary in this datacenter, regardless of the current
 /// primaries.
 pub(crate) fn has_one_primary(cx: &Context) -> bool {
-    let first = cx.topology.candidates(0);
-    let mut shards = 1..cx.topology.shard_count();
-    cx.has_primaries() && shards.all(|shard| cx.topology.candidates(shard) == first)
+    cx.has_primaries() && cx.topology.has_same_candidates()
 }
 
 /// The owners in this datacenter.

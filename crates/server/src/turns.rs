@@ -248,6 +248,9 @@ impl Turns {
             self.clients.run_transactions(&mut node, now, Vec::new(), &mut out);
         }
         self.clients.send_invalidations(&mut node, now, None);
+        if node.has_ready_calls() && self.inbox.is_empty() {
+            self.inbox.push(Event::Woken);
+        }
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.borrow_mut().0 = arrivals;
         self.persist_notes(&mut out)?;

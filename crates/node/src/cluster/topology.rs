@@ -39,6 +39,7 @@ pub(crate) struct Topology {
     history: History,
     spreads_primaries: bool,
     rows: Vec<Row>,
+    has_same_candidates: bool,
     /// The empty row for invalid shard numbers, which peers may send.
     nowhere: Row,
 }
@@ -81,6 +82,7 @@ impl Topology {
             history: History::Shared,
             spreads_primaries: coordination.spreads_primaries,
             rows: Vec::new(),
+            has_same_candidates: false,
             nowhere: Row::default(),
         };
         topology.fill(view);
@@ -249,6 +251,11 @@ impl Topology {
         &self.row(shard).candidates
     }
 
+    /// Whether all shards have the same candidates, in the same order.
+    pub(crate) const fn has_same_candidates(&self) -> bool {
+        self.has_same_candidates
+    }
+
     /// The owners once the current membership change is complete.
     pub(crate) fn final_owners(&self, shard: u16) -> Vec<NodeId> {
         nodes(self.present.new_table(), shard)
@@ -324,6 +331,8 @@ impl Topology {
         if !self.spreads_primaries && self.rows.iter().all(|row| sorted(row) == first) {
             self.rows.iter_mut().for_each(|row| row.candidates.sort_unstable());
         }
+        self.has_same_candidates =
+            self.rows.windows(2).all(|two| two[0].candidates == two[1].candidates);
     }
 
     /// Computes the owners of a shard, and notes which earlier views still matter.

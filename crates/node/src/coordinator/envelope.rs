@@ -1,7 +1,7 @@
 //! The encoding of a forwarded call and its answer, with the session's clocks.
 //!
 //! ```text
-//! asked:  how long the asking node waits, in ms, varint | way 1 B
+//! asked:  how long the asking node waits, in ms, varint | way 1 B [| sequence varint]
 //!         | 0 (no session) or 1 (needs nothing) or 2, clock or 3 (needs a quorum)
 //!         | 0 or how stale in ms + 1, varint | call
 //! told:   1 B: + 1 a clock follows, + 2 fallback nodes took part, + 4 written shards follow
@@ -27,14 +27,14 @@ pub(crate) enum Way {
     Primary,
     /// As the primary of its shard, or as a proxy that can reach the primary.
     Through,
+    /// As the primary, if it has run all earlier calls of this sequence.
+    Sequence(u64),
 }
-
-const WAYS: [Way; 4] = [Way::Near, Way::Unled, Way::Primary, Way::Through];
 
 impl Way {
     /// Whether the call has a place in the order of a primary.
     pub(crate) const fn is_ordered(self) -> bool {
-        matches!(self, Self::Primary | Self::Through)
+        matches!(self, Self::Primary | Self::Through | Self::Sequence(_))
     }
 }
 
@@ -73,7 +73,16 @@ pub(super) fn ask(
 ) -> Vec<u8> {
     let mut out = Vec::new();
     put_varint(&mut out, timeout_ms);
-    out.push(way as u8);
+    match way {
+        Way::Near => out.push(0),
+        Way::Unled => out.push(1),
+        Way::Primary => out.push(2),
+        Way::Through => out.push(3),
+        Way::Sequence(id) => {
+            out.push(4);
+            put_varint(&mut out, id);
+        }
+    }
     match needs {
         Needs::Nothing => out.push(u8::from(wants_seen)),
         Needs::Clock(clock) => {
@@ -90,8 +99,14 @@ pub(super) fn ask(
 pub(super) fn read_ask(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
     let mut reader = Reader::new(bytes);
     let timeout_ms = reader.varint()?;
-    let way = WAYS.get(usize::from(reader.byte()?)).copied();
-    let way = way.ok_or(DecodeError::Unknown("way"))?;
+    let way = match reader.byte()? {
+        0 => Way::Near,
+        1 => Way::Unled,
+        2 => Way::Primary,
+        3 => Way::Through,
+        4 => Way::Sequence(reader.varint()?),
+        _ => return Err(DecodeError::Unknown("way")),
+    };
     let (needs, wants_seen) = match reader.byte()? {
         0 => (Needs::Nothing, false),
         1 => (Needs::Nothing, true),
@@ -167,7 +182,9 @@ mod tests {
             order: CallOrder::Primary,
             operation: Operation::Get,
         };
-        let ways = WAYS.into_iter().cycle();
+        let ways = [Way::Near, Way::Sequence(300), Way::Unled, Way::Primary, Way::Through]
+            .into_iter()
+            .cycle();
         let all_needs = [Needs::Nothing, Needs::Clock(clock.clone()), Needs::Forgotten];
         for (needs, way) in all_needs.into_iter().zip(ways) {
             for session in [None, Some(SessionId(1))] {

@@ -103,6 +103,9 @@ impl Coordinator {
                 Outcome::Failed(CallError::Busy) => {
                     cx.reply(held.asked.client, outcome);
                 }
+                _ if matches!(held.way, Way::Sequence(_)) => {
+                    self.pipelines.retry(held.shard, held.asked);
+                }
                 _ => self.park(cx, held.shard, held.asked),
             }
             return;

@@ -25,6 +25,9 @@ pub(crate) const PEER_CALL_BIT: u64 = 1 << 63;
 /// How much longer than its own timeout an owner may take to answer.
 const GRACE_MS: u64 = 500;
 
+/// How long after a call's timeout its interrupted sequence is remembered.
+const INTERRUPTED_MS: u64 = 10_000;
+
 /// After how long without an answer the next calls are forwarded to other owners.
 const SILENT_AFTER_MS: u64 = 50;
 
@@ -44,6 +47,9 @@ pub(crate) struct Forwards {
     /// Calls taken from peers, by the request id they have here.
     pub(super) taken: BTreeMap<RequestId, PeerCall>,
     pub(super) next_taken: u64,
+    /// Peers' sequences in which a call did not run at once: that call, and until when later ones
+    /// may still arrive.
+    interrupted: BTreeMap<(NodeId, u64), (RequestId, Instant)>,
 }
 
 /// Hedged reads: second requests, sent because the first owner took longer than usual.
@@ -101,6 +107,28 @@ impl Forwards {
         forwarded.hedge_at.inspect(|at| self.hedges.remove(*at, request));
         self.bytes -= forwarded.size;
         Some(forwarded)
+    }
+
+    /// Has the rest of a peer's sequence refused, so that it does not overtake `call`.
+    pub(super) fn interrupt(&mut self, cx: &Context, from: NodeId, way: Way, call: RequestId) {
+        if let Way::Sequence(id) = way {
+            self.interrupted.insert((from, id), (call, cx.deadline().plus(INTERRUPTED_MS)));
+        }
+    }
+
+    pub(super) fn is_interrupted(&self, cx: &Context, from: NodeId, way: Way) -> bool {
+        matches!(way, Way::Sequence(id) if self.interrupted.contains_key(&(from, id)))
+            && !cx.is_mutated(Mutation::SequenceContinued)
+    }
+
+    /// Forgets the interrupted sequences that their senders have closed or given up by now.
+    pub(crate) fn forget_sequences(&mut self, cx: &Context) {
+        self.interrupted.retain(|_, (call, until)| {
+            if self.taken.contains_key(call) {
+                *until = cx.deadline().plus(INTERRUPTED_MS);
+            }
+            cx.now < *until
+        });
     }
 
     /// Whether an owner has left a call unanswered for longer than calls take.

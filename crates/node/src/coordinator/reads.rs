@@ -22,16 +22,17 @@ use crate::mutation::calls::asked_level;
 
 impl Coordinator {
     /// Handles a call for a shard of this node.
+    /// Returns whether it has run.
     pub(super) fn coordinate(
         &mut self,
         cx: &mut Context,
         shard: u16,
         IncomingCall { client, call, needs, deadline }: IncomingCall,
         counting: Counting,
-    ) {
+    ) -> bool {
         if self.is_full(cx) {
             cx.fail(client, CallError::Busy);
-            return;
+            return false;
         }
         let read = read_phase_level(cx, shard, &call, counting);
         let is_one = |level| matches!(level, Level::One | Level::LocalOne);
@@ -48,6 +49,7 @@ impl Coordinator {
         if until.is_none() && is_one(level) {
             self.run_call(cx, reply_to, shard, &call);
             self.sampler.sample(cx, shard, &call);
+            true
         } else {
             // A transaction may read more than the key that it is routed by.
             let is_atomic = matches!(call.operation, Operation::Atomic { .. });
@@ -58,6 +60,7 @@ impl Coordinator {
             let phase = Phase::CatchingUp { call, until, scope, plan: Box::default() };
             let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
             self.catch_up(cx, Box::new(waiting));
+            false
         }
     }
 
@@ -206,4 +209,9 @@ fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
         Some(bound) if is_stale(bound.0) => Level::All,
         _ => call.read,
     }
+}
+
+/// Whether a primary meets a call's levels without reading other owners.
+pub(super) fn needs_no_read_phase(cx: &Context, shard: u16, call: &Call) -> bool {
+    matches!(read_phase_level(cx, shard, call, Counting::Led), Level::One | Level::LocalOne)
 }

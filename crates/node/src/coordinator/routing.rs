@@ -1,12 +1,14 @@
 //! Routes a call from a client or a peer: it runs here, is forwarded, or waits for a primary.
 
-use api::{Call, CallError, Operation};
+use api::{Call, CallError, CallOrder, Operation};
 use causality::NodeId;
 
 use super::call::IncomingCall;
 use super::envelope::{ForwardedCall, Way};
 use super::forwards::{PEER_CALL_BIT, PeerCall};
 use super::open_transactions::RunTime;
+use super::pipelines::{Access, Mode, Position, Released};
+use super::reads::needs_no_read_phase;
 use super::sessions::Needs;
 use super::{Coordinator, Parked, counting_near, envelope};
 use crate::cluster::levels::Counting;
@@ -18,6 +20,10 @@ use crate::primaries::route::Route;
 /// For how long a call waits for a primary; then it runs as if there were none.
 const TIMEOUT_MS: u64 = 1_500;
 
+/// Held calls start until their number and the elements that they touch reach this; the rest
+/// starts with the next event.
+const RELEASE_WORK_MAX: u64 = 512;
+
 impl Coordinator {
     /// Handles a client's call.
     pub(crate) fn on_call(&mut self, cx: &mut Context, client: RequestId, call: Call) {
@@ -26,7 +32,64 @@ impl Coordinator {
             return;
         };
         let asked = IncomingCall { client, call, needs: Needs::Nothing, deadline: cx.deadline() };
-        self.dispatch(cx, shard, asked);
+        let route = self.route(cx, shard, &asked.call);
+        let session = asked.call.session.filter(|_| !cx.is_mutated(Mutation::PipelineUnordered));
+        let Some(session) = session else {
+            self.dispatch(cx, shard, asked, route, Way::Primary);
+            return;
+        };
+        let position = self.pipelines.next_position(session);
+        let access = access(cx, shard, &asked.call, route);
+        if !self.pipelines.must_hold(position, access) {
+            self.start(cx, shard, asked, route, (position, access));
+        } else if self.is_full(cx) {
+            cx.fail(client, CallError::Busy);
+        } else {
+            self.pipelines.hold(position, shard, asked);
+        }
+    }
+
+    /// Starts pipelined calls that can overtake no earlier call any more.
+    pub(crate) fn release_held(&mut self, cx: &mut Context) {
+        let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
+        while cx.counts.elements < work_end {
+            work_end -= 1;
+            let Some(Released { position, shard, asked, needs_backoff }) = self.pipelines.release()
+            else {
+                return;
+            };
+            let route =
+                if needs_backoff { Route::Later } else { self.route(cx, shard, &asked.call) };
+            let access = access(cx, shard, &asked.call, route);
+            if self.pipelines.must_hold(position, access) {
+                self.pipelines.put_back(position, shard, asked);
+            } else if asked.deadline <= cx.now {
+                cx.fail(asked.client, CallError::Busy);
+            } else {
+                self.start(cx, shard, asked, route, (position, access));
+            }
+        }
+    }
+
+    /// Dispatches a session's call, and records it as in flight unless it has run.
+    #[inline]
+    fn start(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        asked: IncomingCall,
+        route: Route,
+        (position, access): (Position, Access),
+    ) {
+        let client = asked.client;
+        // The driver runs a transaction later, perhaps over several turns.
+        let is_atomic = matches!(asked.call.operation, Operation::Atomic { .. });
+        if let Mode::Sequence(_) = access.mode {
+            let sequence = self.pipelines.begin(client, position, access);
+            self.dispatch(cx, shard, asked, route, Way::Sequence(sequence));
+        } else if !self.dispatch(cx, shard, asked, route, Way::Primary) || is_atomic {
+            self.pipelines.begin(client, position, access);
+        }
     }
 
     /// Returns where a call on a shard runs.
@@ -37,9 +100,15 @@ impl Coordinator {
         }
     }
 
-    /// Runs, forwards or parks a call, according to its route.
-    fn dispatch(&mut self, cx: &mut Context, shard: u16, mut asked: IncomingCall) {
-        let route = self.route(cx, shard, &asked.call);
+    /// Runs, forwards or parks a call, according to its route; returns whether it has run.
+    fn dispatch(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        mut asked: IncomingCall,
+        route: Route,
+        to_primary: Way,
+    ) -> bool {
         let is_here = match route {
             Route::Here => true,
             Route::Near => cx.serves(shard),
@@ -50,15 +119,15 @@ impl Coordinator {
             asked.needs = self.sessions.needs_of(cx, asked.call.session, shard, is_here);
         }
         match route {
-            Route::Here => self.coordinate(cx, shard, asked, Counting::Led),
+            Route::Here => return self.coordinate(cx, shard, asked, Counting::Led),
             Route::Near if is_here => {
                 let counting = counting_near(cx, &asked.call);
-                self.coordinate(cx, shard, asked, counting);
+                return self.coordinate(cx, shard, asked, counting);
             }
             Route::Near => self.forward(cx, shard, asked),
             Route::Primary(node) => {
                 self.primaries.counts.passed_on += 1;
-                self.forward_to(cx, node, shard, (asked, Way::Primary), Vec::new());
+                self.forward_to(cx, node, shard, (asked, to_primary), Vec::new());
             }
             Route::Through(node) => {
                 self.primaries.counts.passed_on += 1;
@@ -66,6 +135,7 @@ impl Coordinator {
             }
             Route::Later => self.park(cx, shard, asked),
         }
+        false
     }
 
     /// Resumes the calls that have waited for a primary.
@@ -75,12 +145,13 @@ impl Coordinator {
                 // Time spent waiting for a script does not count.
                 (asked.deadline, since) = (cx.deadline(), cx.now);
             }
+            let route = self.route(cx, shard, &asked.call);
             if self.transactions.run_time == RunTime::TooLong {
                 cx.fail(asked.client, CallError::HeldUp);
             } else if asked.deadline <= cx.now {
                 cx.fail(asked.client, CallError::NoPrimary);
-            } else if self.route(cx, shard, &asked.call) != Route::Later {
-                self.dispatch(cx, shard, asked);
+            } else if route != Route::Later {
+                self.dispatch(cx, shard, asked, route, Way::Primary);
             } else if since.plus(TIMEOUT_MS) <= cx.now && cx.serves(shard) {
                 self.coordinate(cx, shard, asked, Counting::Unled);
             } else {
@@ -119,8 +190,13 @@ impl Coordinator {
         }
         match shard {
             None => cx.fail(here, CallError::EmptyKey),
+            Some(_) if self.forwards.is_interrupted(cx, from, way) => {
+                cx.fail(here, CallError::NoPrimary);
+            }
             Some(shard) if way.is_ordered() => {
-                self.on_forward_as_primary(cx, shard, asked, way);
+                if !self.on_forward_as_primary(cx, shard, asked, way) {
+                    self.forwards.interrupt(cx, from, way, here);
+                }
             }
             Some(shard) if cx.serves(shard) => {
                 let counting = counting_near(cx, &asked.call);
@@ -136,15 +212,16 @@ impl Coordinator {
     }
 
     /// Handles a call from a peer that takes this node for the primary, or for a proxy to it.
+    /// Returns whether it has run.
     fn on_forward_as_primary(
         &mut self,
         cx: &mut Context,
         shard: u16,
         asked: IncomingCall,
         way: Way,
-    ) {
+    ) -> bool {
         match self.route(cx, shard, &asked.call) {
-            Route::Here => self.coordinate(cx, shard, asked, Counting::Led),
+            Route::Here => return self.coordinate(cx, shard, asked, Counting::Led),
             Route::Later => self.park(cx, shard, asked),
             Route::Primary(node) if way == Way::Through => {
                 self.forward_to(cx, node, shard, (asked, Way::Primary), Vec::new());
@@ -154,6 +231,7 @@ impl Coordinator {
                 cx.fail(asked.client, CallError::NoPrimary);
             }
         }
+        false
     }
 
     /// Runs elections and claims when they are due, and routes the calls that wait for a primary.
@@ -178,4 +256,20 @@ pub(super) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
         Operation::OnShard { shard, .. } => Some(shard),
         _ => (!call.key.is_empty()).then(|| cx.topology.shard_of(&call.key)),
     }
+}
+
+/// Decides with which calls of its session a call may be in flight.
+#[inline]
+fn access(cx: &Context, shard: u16, call: &Call, route: Route) -> Access {
+    let is_ordered = cx.has_primaries()
+        && call.order == CallOrder::Primary
+        && needs_no_read_phase(cx, shard, call);
+    let spans_all = is_ordered && cx.topology.has_same_candidates()
+        || matches!(call.operation, Operation::Atomic { spans_all: true, .. });
+    let mode = match route {
+        Route::Primary(node) if is_ordered => Mode::Sequence(node),
+        _ if spans_all || call.operation.is_write() => Mode::Exclusive,
+        _ => Mode::Read,
+    };
+    Access { shard: (!spans_all).then_some(shard), mode }
 }

@@ -79,6 +79,7 @@ impl Coordinator {
             self.transactions.run_time = RunTime::Short;
             self.primaries.hurry();
         }
+        self.pipelines.end(reply_to.client, cx.deadline());
         let written = std::mem::take(&mut self.transactions.written);
         let fits = std::mem::take(&mut self.transactions.written_size) <= MESSAGE_SIZE_MAX;
         let is_joined = written.len() > 1 && fits;

@@ -112,4 +112,10 @@ impl Node<dyn Store> {
     pub fn end_wait(&mut self, session: SessionId) {
         self.coordinator.waits.end(session);
     }
+
+    /// Whether pipelined calls can start now. A driver with a coarse timer wakes the node at once.
+    #[must_use]
+    pub fn has_ready_calls(&self) -> bool {
+        self.coordinator.pipelines.next_deadline().is_some()
+    }
 }

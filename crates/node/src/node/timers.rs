@@ -14,6 +14,7 @@ type Task = fn(&mut Node<dyn Store>);
 /// The tasks that run once in an exchange round, in this order.
 const EACH_ROUND: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.age_latencies(cx.now),
+    |Node { coordinator, cx, .. }| coordinator.forwards.forget_sequences(cx),
     |Node { anti_entropy, cx, .. }| anti_entropy.begin_round(cx),
     |Node { anti_entropy, cx, .. }| {
         anti_entropy.verification.rebuild_damaged(cx, &mut anti_entropy.snapshot_syncs);
@@ -48,6 +49,7 @@ const BY_DEADLINE: &[Task] = &[
     },
     |Node { replication, cx, .. }| replication.waiting_ops.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.tick_primaries(cx),
+    |Node { coordinator, cx, .. }| coordinator.release_held(cx),
     |Node { coordinator, cx, .. }| coordinator.waits.poll(cx, &mut coordinator.sessions),
     |Node { coordinator, cx, .. }| coordinator.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.forwards.time_out(cx),

@@ -20,6 +20,7 @@ mod ledger;
 mod leftovers;
 mod liveness;
 mod net;
+mod pipelines;
 mod point_operations;
 mod primaries;
 mod promises;

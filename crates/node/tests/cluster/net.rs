@@ -41,6 +41,8 @@ pub struct Net {
     walls_ahead_ms: BTreeMap<NodeId, u64>,
     /// The part of messages that arrive twice.
     repeats: f64,
+    /// When the latest forwarded call on each link arrives.
+    last_forward: BTreeMap<(NodeId, NodeId), Millis>,
     mutation: Option<Mutation>,
     sent: u64,
     /// A hash of every message, with its time, sender and recipient, once a test sets it: it is
@@ -164,6 +166,7 @@ impl Net {
             states_asked: BTreeSet::new(),
             walls_ahead_ms: BTreeMap::new(),
             repeats: 0.0,
+            last_forward: BTreeMap::new(),
             mutation: None,
             sent: 0,
             trace: None,
@@ -579,7 +582,13 @@ impl Net {
     fn fly(&mut self, from: NodeId, to: NodeId, message: Message) {
         self.sent += 1;
         let delay = self.rng.u64(1..8) + self.slow.get(&from).copied().unwrap_or(0);
-        let arrives = self.now.plus(delay);
+        let mut arrives = self.now.plus(delay);
+        if matches!(message, Message::Forward { .. }) {
+            // The order of a pipeline rests on that of the link; other messages may overtake.
+            let last = self.last_forward.entry((from, to)).or_default();
+            arrives = arrives.max(*last);
+            *last = arrives;
+        }
         self.flights.insert((arrives, self.sent), (from, to, message));
     }
 }

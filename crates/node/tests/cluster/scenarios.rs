@@ -10,7 +10,7 @@ use crate::{hedges, hints, housekeeping, reads, relays, repairs, resolving, view
 type Scenario = fn(u64, Option<Mutation>) -> Result<(), String>;
 
 /// The rules that random worlds seldom meet, each with a world that needs it.
-pub const SCENARIOS: [(Mutation, Scenario); 24] = [
+pub const SCENARIOS: [(Mutation, Scenario); 26] = [
     (Mutation::OneStandsInForAll, one_stands_in_for_one),
     (Mutation::LocalMetElsewhere, local_levels_stay_in_their_datacenter),
     (Mutation::LostWriteHandedOn, a_write_is_carried_out_once),
@@ -25,6 +25,8 @@ pub const SCENARIOS: [(Mutation, Scenario); 24] = [
     (Mutation::RepairedLater, repairs::reads_at_a_quorum_do_not_go_back),
     (Mutation::RestNeverAsked, repairs::a_silent_owner_does_not_hold_a_read_up),
     (Mutation::DeadlineIgnored, hedges::what_nobody_waits_for_is_left_undone),
+    (Mutation::PipelineUnordered, crate::pipelines::calls_keep_their_order),
+    (Mutation::SequenceContinued, crate::pipelines::calls_keep_their_order),
     (Mutation::WritesHedged, hedges::a_slow_write_is_carried_out_once),
     (Mutation::ContextIgnored, resolving::what_was_not_shown_stays),
     (Mutation::LostRelayNotReplaced, relays::a_lost_relay_is_replaced_at_once),

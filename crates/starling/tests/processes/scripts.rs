@@ -54,3 +54,16 @@ fn a_script_that_loops_is_killed_from_any_node_or_ended_at_its_limit() {
     }
     assert_eq!(ask(&mut other, "GET k"), "1");
 }
+
+#[test]
+fn a_pipeline_that_waits_for_a_script_keeps_its_order() {
+    let cluster = Cluster::start();
+    for node in [1, 2] {
+        let (mut client, key) = (cluster.client(node), node.to_string());
+        client.send(&["EVAL", "for i = 1, 5e7 do end", "0"]).unwrap();
+        client.send(&["MSET", &key, "new", "other", "new"]).unwrap();
+        client.send(&["GET", &key]).unwrap();
+        let replies = [(); 3].map(|()| show(&client.receive().unwrap()));
+        assert_eq!(replies[1..], ["OK", "new"], "node {node}");
+    }
+}

@@ -1,0 +1,215 @@
+//! Keeps the pipelined calls of a session in order.
+//!
+//! Most calls run as they arrive. One that is forwarded, waits for a primary or reads other owners
+//! first is *in flight*, and later calls of its session are held back until they cannot overtake
+//! it. Where one node is primary of all shards that holds across keys, otherwise within a shard.
+//!
+//! Calls for the same primary do not wait for each other: they travel in order, as one *sequence*.
+//! If the primary cannot run one of them at once, it refuses the rest of the sequence, and the
+//! sender retries those in order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{CallError, Outcome, SessionId};
+use causality::{Instant, NodeId};
+use hashbrown::HashMap;
+use smallvec::SmallVec;
+
+use super::call::IncomingCall;
+use crate::context::Context;
+use crate::event::RequestId;
+
+/// The sessions with calls in flight or held back.
+#[derive(Debug, Default)]
+pub(crate) struct Pipelines {
+    /// Neither hash map is ever iterated.
+    open: HashMap<SessionId, Pipeline>,
+    in_flight: HashMap<RequestId, (Position, Option<u16>)>,
+    /// Sessions whose first held call may be free to start.
+    ready: BTreeSet<SessionId>,
+    held_count: usize,
+    last_number: u64,
+}
+
+#[derive(Debug, Default)]
+struct Pipeline {
+    groups: SmallVec<[Group; 1]>,
+    /// By their numbers, each with its shard.
+    held: BTreeMap<u64, (u16, IncomingCall)>,
+    /// Held calls do not time out before this; it moves on while earlier calls are answered.
+    deadline: Instant,
+    /// A primary has refused a call, so the next one pauses before it is sent.
+    needs_backoff: bool,
+}
+
+/// Calls that are in flight together.
+#[derive(Debug)]
+struct Group {
+    access: Access,
+    count: usize,
+    /// Names its sequence, if it is one.
+    id: u64,
+}
+
+/// A call's place among those of its session.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Position {
+    session: SessionId,
+    number: u64,
+}
+
+/// Decides which calls may be in flight together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Access {
+    /// `None` stands for all shards.
+    pub(super) shard: Option<u16>,
+    pub(super) mode: Mode,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    Exclusive,
+    Read,
+    /// Part of a sequence to this primary.
+    Sequence(NodeId),
+}
+
+/// A held call that is next in its session.
+pub(super) struct Released {
+    pub(super) position: Position,
+    pub(super) shard: u16,
+    pub(super) asked: IncomingCall,
+    pub(super) needs_backoff: bool,
+}
+
+impl Access {
+    fn conflicts_with(self, other: Self) -> bool {
+        let overlaps = self.shard.zip(other.shard).is_none_or(|(one, other)| one == other);
+        overlaps && (self != other || self.mode == Mode::Exclusive)
+    }
+}
+
+impl Pipelines {
+    pub(super) const fn held_count(&self) -> usize {
+        self.held_count
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        (!self.ready.is_empty()).then_some(Instant(0))
+    }
+
+    pub(super) const fn next_position(&mut self, session: SessionId) -> Position {
+        self.last_number += 1;
+        Position { session, number: self.last_number }
+    }
+
+    /// Whether a call could overtake an earlier one.
+    #[inline]
+    pub(super) fn must_hold(&self, position: Position, access: Access) -> bool {
+        self.open.get(&position.session).is_some_and(|pipeline| {
+            pipeline.held.first_key_value().is_some_and(|(first, _)| *first < position.number)
+                || pipeline.groups.iter().any(|group| group.access.conflicts_with(access))
+        })
+    }
+
+    pub(super) fn hold(&mut self, position: Position, shard: u16, asked: IncomingCall) {
+        self.open.entry(position.session).or_default().held.insert(position.number, (shard, asked));
+        self.held_count += 1;
+    }
+
+    /// Records that a call is in flight; returns the id of its sequence.
+    pub(super) fn begin(&mut self, client: RequestId, position: Position, access: Access) -> u64 {
+        self.in_flight.insert(client, (position, access.shard));
+        let pipeline = self.open.entry(position.session).or_default();
+        pipeline.needs_backoff = false;
+        if let Some(group) = pipeline.groups.iter_mut().find(|group| group.access == access) {
+            group.count += 1;
+            return group.id;
+        }
+        self.last_number += 1;
+        pipeline.groups.push(Group { access, count: 1, id: self.last_number });
+        self.last_number
+    }
+
+    /// Records that a call is in flight no more; held calls get time until `deadline`.
+    pub(super) fn end(&mut self, client: RequestId, deadline: Instant) {
+        let Some((Position { session, .. }, shard)) = self.in_flight.remove(&client) else {
+            return;
+        };
+        let pipeline = self.open.get_mut(&session).expect("it has a call in flight");
+        pipeline.deadline = pipeline.deadline.max(deadline);
+        pipeline.groups.retain(|group| {
+            group.count -= usize::from(group.access.shard == shard);
+            group.count > 0
+        });
+        if !pipeline.held.is_empty() {
+            self.ready.insert(session);
+        } else if pipeline.groups.is_empty() {
+            self.open.remove(&session);
+        }
+    }
+
+    /// Ends the calls that were answered, from the reply `first` on.
+    #[inline]
+    pub(super) fn end_answered(&mut self, cx: &Context, first: usize) {
+        if self.in_flight.is_empty() {
+            return;
+        }
+        for (client, outcome) in &cx.out.replies[first..] {
+            self.end(*client, if is_unavailable(outcome) { Instant(0) } else { cx.deadline() });
+        }
+    }
+
+    /// Holds a call of a sequence again that had no effect, and closes the sequence.
+    pub(super) fn retry(&mut self, shard: u16, asked: IncomingCall) {
+        let client = asked.client;
+        let (position, scope) = self.in_flight[&client];
+        let pipeline = self.open.get_mut(&position.session).expect("it has a call in flight");
+        pipeline.needs_backoff = true;
+        for group in pipeline.groups.iter_mut().filter(|group| group.access.shard == scope) {
+            group.access.mode = Mode::Exclusive;
+        }
+        self.hold(position, shard, asked);
+        self.end(client, Instant(0));
+    }
+
+    /// Takes the first held call of a ready session. The caller starts it, or puts it back.
+    pub(super) fn release(&mut self) -> Option<Released> {
+        loop {
+            let session = *self.ready.first()?;
+            if let Some(pipeline) = self.open.get_mut(&session) {
+                if let Some((number, (shard, mut asked))) = pipeline.held.pop_first() {
+                    self.held_count -= 1;
+                    asked.deadline = asked.deadline.max(pipeline.deadline);
+                    let (position, needs_backoff) =
+                        (Position { session, number }, pipeline.needs_backoff);
+                    return Some(Released { position, shard, asked, needs_backoff });
+                }
+                if pipeline.groups.is_empty() {
+                    self.open.remove(&session);
+                }
+            }
+            self.ready.pop_first();
+        }
+    }
+
+    /// Holds a released call until another call of its session has ended.
+    pub(super) fn put_back(&mut self, position: Position, shard: u16, asked: IncomingCall) {
+        self.ready.remove(&position.session);
+        self.hold(position, shard, asked);
+    }
+}
+
+/// Such a failure gives held calls no more time, or each would wait for a timeout of its own.
+const fn is_unavailable(outcome: &Outcome) -> bool {
+    matches!(
+        outcome,
+        Outcome::Failed(
+            CallError::NotEnoughReplicas { .. }
+                | CallError::Unanswered
+                | CallError::NoPrimary
+                | CallError::SessionAhead
+                | CallError::TooStale { .. }
+        )
+    )
+}
