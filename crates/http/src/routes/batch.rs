@@ -101,14 +101,15 @@ fn begin(
     routed: &RoutedRequest<'_>,
 ) -> Result<(Vec<api::Call>, ResponseFormat), Problem> {
     let matched = route::find(request)?;
+    let not_allowed = || Problem::new(BAD_BODY, "only requests for data of one key come together");
+    let is_nested = matched.route.id == routed.route.id;
+    if matched.route.tag != "Data" || is_nested {
+        return Err(not_allowed());
+    }
     let one = RoutedRequest { route: matched.route, request, values: &matched.values, ..*routed };
-    match (matched.route.tag, (matched.route.run)(&one)?) {
-        ("Data", Step::Calls { calls, pending: Pending { format }, .. })
-            if !matches!(format, ResponseFormat::Batch(_)) =>
-        {
-            Ok((calls, format))
-        }
-        _ => Err(Problem::new(BAD_BODY, "only requests for data of one key come together")),
+    match (matched.route.run)(&one)? {
+        Step::Calls { calls, pending: Pending { format }, .. } => Ok((calls, format)),
+        Step::Reply(_) | Step::Ask(_) => Err(not_allowed()),
     }
 }
 

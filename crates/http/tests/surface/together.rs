@@ -82,3 +82,18 @@ fn keys_come_in_pages() {
         assert_eq!(routed(wrong), Err("/problems/bad-parameter".into()), "{wrong}");
     }
 }
+
+#[test]
+fn a_route_that_is_not_allowed_in_a_batch_is_not_run() {
+    // Each of these handlers would answer with a problem of its own.
+    for (method, path) in
+        [("POST", "/v1/repairs?shards=x"), ("GET", "/assets/none"), ("POST", "/v1/batch")]
+    {
+        let body = json!({ "requests": [{ "method": method, "path": path }] }).to_string();
+        let Step::Reply(response) = begin("POST /v1/batch", &[], body.as_bytes()) else {
+            panic!("{path} made calls");
+        };
+        let detail = &document(&response)["responses"][0]["body"]["detail"];
+        assert_eq!(detail, "only requests for data of one key come together", "{path}");
+    }
+}
