@@ -106,13 +106,17 @@ fn accept(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     Ok(Step::Ask(Question::AcceptLosses { shard }))
 }
 
-/// Reads numbers and ranges of them.
+/// Reads numbers and ranges of them. Each shard is inserted once, however many ranges hold it.
 fn ranges(text: &str) -> Option<BTreeSet<u16>> {
-    let mut shards = BTreeSet::new();
-    for part in text.split(',') {
+    let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
-        shards.extend(first..=last);
+        Some((first.parse().ok()?, last.parse().ok()?))
+    };
+    let sorted: BTreeSet<(u16, u16)> = text.split(',').map(range).collect::<Option<_>>()?;
+    let mut shards = BTreeSet::new();
+    for (first, last) in sorted {
+        let highest = shards.last().copied();
+        shards.extend((first..=last).rev().take_while(|shard| Some(*shard) > highest));
     }
     (!shards.is_empty()).then_some(shards)
 }
@@ -135,5 +139,13 @@ mod tests {
         for wrong in ["", "-", "1-", "3-1", "x", "70000", "1,,2"] {
             assert_eq!(ranges(wrong), None, "{wrong}");
         }
+    }
+
+    #[test]
+    fn overlapping_ranges_are_expanded_once() {
+        assert_eq!(ranges("4-6,1-5,2-3,9-8"), Some((1..=6).collect()));
+        // Expanding each of these would take a billion insertions.
+        let many: Vec<String> = (0..20_000).map(|first| format!("{first}-65535")).collect();
+        assert_eq!(ranges(&many.join(",")).unwrap().len(), 65_536);
     }
 }
