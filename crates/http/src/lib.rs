@@ -39,6 +39,7 @@ pub use parser::{Limits, ParseError, Parsed, Parser};
 pub use problem::{PROBLEMS, Problem, ProblemKind};
 pub use request::{Method, Request};
 pub use response::{Persistence, Response, Shape};
+pub use route::Matched;
 use routes::data::{Part, ResponseFormat};
 pub use routes::keys::cursor;
 
@@ -172,17 +173,25 @@ impl Pending {
     }
 }
 
-/// Routes a request that arrived at `now`. Unset consistency options take the keyspace's defaults.
+/// Checks the origin of a request and finds its route, without running the handler.
+///
+/// # Errors
+/// The origin is not allowed, or no route takes the request.
+pub fn find_route(request: &Request, guard: &OriginPolicy) -> Result<Matched, Problem> {
+    guard.admit(request)?;
+    route::find(request)
+}
+
+/// Runs the handler of a request that arrived at `now`. Unless the route is public, the driver
+/// authenticates the client first. Unset consistency options take the keyspace's defaults.
 pub fn begin(
     request: &Request,
-    guard: &OriginPolicy,
+    Matched { route, values }: &Matched,
     now: Millis,
     default_consistency: &KeyspaceConsistency,
 ) -> Step {
-    let begun = guard.admit(request).and_then(|()| route::find(request)).and_then(|matched| {
-        let route::Matched { route, values } = &matched;
-        (route.run)(&route::RoutedRequest { route, request, values, now, default_consistency })
-    });
+    let routed = route::RoutedRequest { route, request, values, now, default_consistency };
+    let begun = (route.run)(&routed);
     begun.unwrap_or_else(|problem| Step::Reply(problem.response()))
 }
 

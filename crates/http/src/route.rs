@@ -19,6 +19,8 @@ pub(crate) struct Route {
     pub(crate) id: &'static str,
     /// Its group there.
     pub(crate) tag: &'static str,
+    /// Whether its handler runs without authentication.
+    pub(crate) is_public: bool,
     /// What it does, in one line.
     pub(crate) summary: &'static str,
     /// Its path, query and header parameters.
@@ -60,9 +62,17 @@ pub(crate) struct RoutedRequest<'a> {
 
 /// A route and its path parameters.
 #[derive(Debug)]
-pub(crate) struct Matched {
+pub struct Matched {
     pub(crate) route: &'static Route,
     pub(crate) values: Vec<Vec<u8>>,
+}
+
+impl Matched {
+    /// Returns whether the route is served without authentication.
+    #[must_use]
+    pub const fn is_public(&self) -> bool {
+        self.route.is_public
+    }
 }
 
 impl std::fmt::Debug for Route {

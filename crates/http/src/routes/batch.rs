@@ -25,6 +25,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     path: "/v1/batch",
     id: "batch",
     tag: "Data",
+    is_public: false,
     summary: "Make several requests for data in one, each as if it came alone, in order",
     parameters: &[SESSION],
     body: Some(document("Requests")),

@@ -61,6 +61,7 @@ pub(super) const fn read(
         path,
         id,
         tag: "Data",
+        is_public: false,
         summary,
         parameters: READ,
         body: None,

@@ -51,6 +51,7 @@ const PAGE: Route = Route {
     path: "/",
     id: "dashboard",
     tag: "Operations",
+    is_public: true,
     summary: "The dashboard",
     parameters: &[],
     body: None,

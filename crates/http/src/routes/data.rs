@@ -30,6 +30,7 @@ const GET_VALUE: Route = Route {
     path: PATH,
     id: "getValue",
     tag: "Data",
+    is_public: false,
     summary: "Read the bytes of a string; with `Accept: application/json`, its versions",
     parameters: &[KEYSPACE, KEY, READ_LEVEL, MAX_STALENESS, SESSION],
     body: None,
@@ -69,6 +70,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: PATH,
         id: "putValue",
         tag: "Data",
+        is_public: false,
         summary: "Write a string: the body as it is, over everything that is seen, or over exactly \
                   the versions that a context names",
         parameters: &[KEYSPACE, KEY, WRITE_LEVEL, TTL, CONTEXT, SESSION],
@@ -101,6 +103,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: PATH,
         id: "deleteKey",
         tag: "Data",
+        is_public: false,
         summary: "Remove a key, whatever its type; writes that were not seen survive",
         parameters: &[KEYSPACE, KEY, WRITE_LEVEL, CONTEXT, SESSION],
         body: None,

@@ -36,6 +36,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     path: "/v1/keyspaces/{keyspace}/keys",
     id: "getKeys",
     tag: "Data",
+    is_public: false,
     summary: "Walk over the keys of a keyspace, in an order of their own that never changes",
     parameters: &[KEYSPACE, CURSOR, PAGE_LIMIT, READ_LEVEL],
     body: None,

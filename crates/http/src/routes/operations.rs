@@ -31,6 +31,7 @@ const fn read(
         path,
         id,
         tag: "Operations",
+        is_public: false,
         summary,
         parameters: &[],
         body: None,
@@ -44,10 +45,14 @@ const HEALTH: &[ResponseSpec] =
     &[ResponseSpec { status: 200, about: "It is well", media: &[document("Health")] }];
 
 pub(crate) const ROUTES: &[Route] = &[
-    read("/health/live", "live", "Does the node run at all?", HEALTH, |_| {
-        Ok(Step::Ask(Question::Live))
-    }),
     Route {
+        is_public: true,
+        ..read("/health/live", "live", "Does the node run at all?", HEALTH, |_| {
+            Ok(Step::Ask(Question::Live))
+        })
+    },
+    Route {
+        is_public: true,
         problems: &[NOT_READY],
         ..read("/health/ready", "ready", "Should requests be sent here?", HEALTH, |_| {
             Ok(Step::Ask(Question::Ready))
@@ -134,14 +139,18 @@ pub(crate) const ROUTES: &[Route] = &[
         }],
         convergence,
     ),
-    read(
-        "/openapi.json",
-        "openapi",
-        "This interface, as an OpenAPI document",
-        &[ResponseSpec { status: 200, about: "The document", media: &[document("Object")] }],
-        |_| Ok(Step::Reply(Response::json(200, &crate::openapi::document()))),
-    ),
     Route {
+        is_public: true,
+        ..read(
+            "/openapi.json",
+            "openapi",
+            "This interface, as an OpenAPI document",
+            &[ResponseSpec { status: 200, about: "The document", media: &[document("Object")] }],
+            |_| Ok(Step::Reply(Response::json(200, &crate::openapi::document()))),
+        )
+    },
+    Route {
+        is_public: true,
         parameters: &[PROBLEM_NAME],
         problems: &[NOT_FOUND],
         ..read(

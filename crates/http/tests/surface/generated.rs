@@ -1,11 +1,11 @@
 //! Requests made from the OpenAPI document with extreme values.
 
-use api::{KeyspaceConsistency, Outcome};
+use api::Outcome;
 use fastrand::Rng;
-use http::{OriginPolicy, Step};
+use http::Step;
 use serde_json::Value;
 
-use super::{NOW, request};
+use super::begin;
 
 /// A text for a parameter: what the document allows, or anything.
 fn text(rng: &mut Rng, schema: &Value) -> String {
@@ -44,12 +44,7 @@ fn no_request_that_can_be_written_fails_the_node() {
         let (method, operation) = rng.choice(methods.as_object().unwrap().iter()).unwrap();
         let line = line(&mut rng, path, method, operation);
         let body: Vec<u8> = (0..rng.usize(..20)).map(|_| rng.u8(..)).collect();
-        let response = match http::begin(
-            &request(&line, &[], &body),
-            &OriginPolicy { is_on_loopback: true, ..OriginPolicy::default() },
-            NOW,
-            &KeyspaceConsistency::default(),
-        ) {
+        let response = match begin(&line, &[], &body) {
             Step::Reply(response) => response,
             Step::Ask(_) => continue,
             Step::Calls { calls, pending, .. } => {

@@ -32,12 +32,12 @@ fn request(line: &str, headers: &[&str], body: &[u8]) -> Request {
 }
 
 fn begin(line: &str, headers: &[&str], body: &[u8]) -> Step {
-    http::begin(
-        &request(line, headers, body),
-        &OriginPolicy { is_on_loopback: true, ..OriginPolicy::default() },
-        NOW,
-        &KeyspaceConsistency::default(),
-    )
+    let request = request(line, headers, body);
+    let guard = OriginPolicy { is_on_loopback: true, ..OriginPolicy::default() };
+    match http::find_route(&request, &guard) {
+        Ok(route) => http::begin(&request, &route, NOW, &KeyspaceConsistency::default()),
+        Err(problem) => Step::Reply(problem.response()),
+    }
 }
 
 /// The response of a request that needs no call.

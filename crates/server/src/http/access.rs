@@ -2,7 +2,7 @@
 //!
 //! A request needs the same permissions as the equivalent commands. Invariant: the check applies to
 //! the calls and queries that will run, so no route bypasses it. Only health, and pages that hold
-//! no data, are public.
+//! no data, are public; no other handler runs before the client is authenticated.
 
 use std::net::IpAddr;
 
@@ -22,22 +22,17 @@ pub(super) struct ClientIdentity {
 }
 
 impl Http {
-    /// Authenticates a request and checks the user's permissions.
-    pub(super) async fn admit(
-        &self,
-        request: &Request,
-        step: &mut Step,
-        client: &ClientIdentity,
-    ) -> Result<(), Problem> {
+    /// Checks the permissions of the authenticated user. A public route has no user.
+    pub(super) fn authorize(&self, name: Option<&str>, step: &mut Step) -> Result<(), Problem> {
         if matches!(step, Step::Reply(_) | Step::Ask(Question::Live | Question::Ready)) {
             return Ok(());
         }
-        let name = self.user_of(request, client).await?;
-        let user = self.metadata.accounts.guard().active(&name);
+        let name = name.ok_or_else(anonymous)?;
+        let user = self.metadata.accounts.guard().active(name);
         let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
         let check = |user: &User, wish: Wish<'_>| {
             let checked = user.check_access(wish);
-            checked.map_err(|denial| Problem::forbidden(&denial.text(&name)))
+            checked.map_err(|denial| Problem::forbidden(&denial.text(name)))
         };
         match step {
             Step::Calls { calls, pending, .. } => pending.admit(calls, |call| {
@@ -50,7 +45,7 @@ impl Http {
                     operation => check(&user, wish(call.keyspace, operation))?,
                 }
                 let checked = user.check_call(call);
-                checked.map_err(|denial| Problem::forbidden(&denial.text(&name)))
+                checked.map_err(|denial| Problem::forbidden(&denial.text(name)))
             }),
             Step::Ask(Question::Trace { keyspace, key }) => {
                 let database = keyspace.0.saturating_sub(1);
@@ -71,7 +66,11 @@ impl Http {
     }
 
     /// The request's user: from its header, else its certificate, else the default user.
-    async fn user_of(&self, request: &Request, client: &ClientIdentity) -> Result<String, Problem> {
+    pub(super) async fn user_of(
+        &self,
+        request: &Request,
+        client: &ClientIdentity,
+    ) -> Result<String, Problem> {
         if let Some(header) = request.header("authorization") {
             let wrong = || Problem::unauthorized("the credentials are wrong");
             let (name, password) = http::credentials(header).ok_or_else(wrong)?;
@@ -84,8 +83,12 @@ impl Http {
         let guard = self.metadata.accounts.guard();
         let certified = client.certified.clone().filter(|name| guard.active(name).is_some());
         let name = certified.or_else(|| guard.nobody());
-        name.ok_or_else(|| Problem::unauthorized("say who asks: a user and a password"))
+        name.ok_or_else(anonymous)
     }
+}
+
+fn anonymous() -> Problem {
+    Problem::unauthorized("say who asks: a user and a password")
 }
 
 /// The permission for an administrative command without a key.

@@ -40,21 +40,8 @@ impl Http {
         request: &Request,
         client: &ClientIdentity,
     ) -> Option<Response> {
-        let begin = || {
-            http::begin(
-                request,
-                &self.guard,
-                self.shared.now().time,
-                &self.metadata.default_consistency(),
-            )
-        };
-        let mut step = begin();
-        if matches!(step, Step::Calls { .. }) && self.shared.wait_until_started().await {
-            step = begin();
-        }
-        if let Err(problem) = self.admit(request, &mut step, client).await {
-            return Some(problem.response());
-        }
+        let step = self.begin(request, client).await;
+        let step = step.unwrap_or_else(|problem| Step::Reply(problem.response()));
         Some(match step {
             Step::Reply(response) => response,
             Step::Ask(Question::Watch) => return None,
@@ -69,6 +56,25 @@ impl Http {
                 marked(finish(pending, outcomes), is_sloppy)
             }
         })
+    }
+
+    /// Authenticates the client, then runs the route's handler, then checks the permissions.
+    async fn begin(&self, request: &Request, client: &ClientIdentity) -> Result<Step, Problem> {
+        let route = http::find_route(request, &self.guard)?;
+        loop {
+            let user = match route.is_public() {
+                true => None,
+                false => Some(self.user_of(request, client).await?),
+            };
+            let (now, defaults) = (self.shared.now().time, self.metadata.default_consistency());
+            let mut step = http::begin(request, &route, now, &defaults);
+            if matches!(step, Step::Calls { .. }) && self.shared.wait_until_started().await {
+                // The time, the users and the defaults may have changed during startup.
+                continue;
+            }
+            self.authorize(user.as_deref(), &mut step)?;
+            return Ok(step);
+        }
     }
 
     /// Makes calls in a temporary session, and returns its token in the response.

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::client::Client;
 use crate::cluster::{Cluster, free_addresses, starling};
 use crate::lone::Lone;
-use crate::web::get;
+use crate::web::{ask, get};
 
 const PASSWORD: &str = "correct-horse";
 
@@ -79,6 +79,19 @@ fn who_has_not_logged_in_sends_little() {
     let mut stranger = socket(&node.address);
     stranger.write_all(b"*2\r\n$3\r\nGET\r\n$60000000\r\n").unwrap();
     assert!(rest(stranger).contains("unauthenticated bulk length"));
+}
+
+#[test]
+fn only_public_routes_run_before_authentication() {
+    let (_directory, node) = guarded("");
+    let http: SocketAddr = node.http.parse().unwrap();
+    // Their handlers would answer 400.
+    for line in ["POST /v1/repairs?shards=x", "POST /v1/batch"] {
+        assert_eq!(ask(http, line, "", b"{").status, 401, "{line}");
+    }
+    for path in ["/", "/assets/app.js", "/openapi.json", "/problems/busy", "/health/live"] {
+        assert_eq!(get(http, path).status, 200, "{path}");
+    }
 }
 
 #[test]
