@@ -2,8 +2,8 @@
 //!
 //! Invariants: the result does not depend on how the input is split; a request whose length could
 //! be read in two ways is refused (two lengths, a length and an encoding, an unknown encoding),
-//! because a proxy in front might read the other one. Bytes are kept by the caller: at most one
-//! head and one body, both bounded.
+//! because a proxy in front might read the other one. The caller keeps the bytes that are not
+//! consumed; the parser keeps at most one head and one body, both bounded.
 
 use thiserror::Error;
 
@@ -69,6 +69,8 @@ pub enum ParseError {
 pub struct Parser {
     limits: Limits,
     state: State,
+    /// The memory of the last head, measured once rather than at every read.
+    head_size: usize,
 }
 
 #[derive(Debug)]
@@ -90,13 +92,24 @@ impl Parser {
     /// Starts on a new connection.
     #[must_use]
     pub const fn new(limits: Limits) -> Self {
-        Self { limits, state: State::Head }
+        Self { limits, state: State::Head, head_size: 0 }
     }
 
     /// Returns whether the parser is past a head and waits for the body.
     #[must_use]
     pub const fn is_inside(&self) -> bool {
         !matches!(self.state, State::Head)
+    }
+
+    /// Returns the bytes of memory held for an incomplete request: its head and its chunks so far.
+    #[must_use]
+    pub fn memory_size(&self) -> usize {
+        match &self.state {
+            State::Head => 0,
+            State::Sized { head, .. } | State::Chunked { head, .. } => {
+                self.head_size + head.body.capacity()
+            }
+        }
     }
 
     /// Continues parsing; `input` begins with the first byte that was not consumed.
@@ -140,7 +153,9 @@ impl Parser {
             }
             Err(_) => return Err(ParseError::Malformed("the request line")),
         };
-        self.state = self.open(read_head(&head)?)?;
+        let head = read_head(&head)?;
+        self.head_size = head.memory_size();
+        self.state = self.open(head)?;
         Ok(Some(size))
     }
 

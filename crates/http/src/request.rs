@@ -89,6 +89,16 @@ impl Request {
         named.next().map(|(_, value)| &value[..])
     }
 
+    /// Returns the bytes of memory that the request holds. A head with many short path segments
+    /// takes far more than it did on the wire.
+    #[must_use]
+    pub fn memory_size(&self) -> usize {
+        let path = self.path.iter().map(|part| size_of_val(part) + part.capacity());
+        let query = self.query.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len());
+        let headers = self.headers.iter().map(|(name, value)| name.len() + value.len());
+        path.chain(query).chain(headers).sum::<usize>() + self.body.capacity()
+    }
+
     /// Returns whether `Accept` lists the media type.
     #[must_use]
     pub fn prefers(&self, media: &str) -> bool {

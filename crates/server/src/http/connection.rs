@@ -7,7 +7,9 @@ use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
-use http::{Limits, Method, Parsed, Parser, Persistence, Problem, Request, Response, Shape};
+use http::{
+    Limits, Method, ParseError, Parsed, Parser, Persistence, Problem, Request, Response, Shape,
+};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
@@ -42,9 +44,11 @@ enum Next {
     Refusal(Problem),
 }
 
-/// A connection's input buffer, counted against the limit for all connections.
+/// A connection's input, counted against the limit for all connections.
 struct Input<'a> {
     bytes: Vec<u8>,
+    /// The memory of the request that is being parsed or answered.
+    request_size: usize,
     counted: usize,
     total: &'a Cell<usize>,
 }
@@ -57,13 +61,11 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
         timeout_at(Instant::now() + HEAD_TIMEOUT, Socket::accept(socket, config)).await??;
     let certified = http.tls.as_ref().and_then(|tls| tls.user_of(&socket));
     let client = ClientIdentity { certified, address: socket.peer_addr()?.ip() };
-    let limits = Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: http.request_size_max };
-    let mut parser = Parser::new(limits);
-    let mut input = Input { bytes: Vec::new(), counted: 0, total: &http.input_size };
+    let mut input = Input::new(&http.input_size);
     loop {
         let registration = http.evictable.enter(client.address);
         let next = tokio::select! {
-            next = next(http, &socket, &mut parser, &mut input) => next?,
+            next = next(http, &socket, &mut input) => next?,
             () = registration.evicted() => Next::End,
         };
         drop(registration);
@@ -71,6 +73,8 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
             Next::Request(request) => request,
             Next::End => return Ok(()),
             Next::Refusal(problem) => {
+                input.request_size = 0;
+                input.count();
                 write(&socket, &problem.response(), Shape::Whole, Persistence::Close).await?;
                 return linger(socket, &mut input).await;
             }
@@ -79,7 +83,10 @@ pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
         let ending = if keeps { Persistence::Keep } else { Persistence::Close };
         let shape = if request.method == Method::Head { Shape::Head } else { Shape::Whole };
         let Some(response) = http.respond(&request, &client).await else {
-            return event_stream::stream(http, &socket, &request).await;
+            // A stream has no end, so it must not keep its share of the input limit.
+            let shape = if request.is_http_1_1 { Shape::Stream } else { Shape::Endless };
+            drop((request, input));
+            return event_stream::stream(http, &socket, shape).await;
         };
         let mut response = http::compress(&request, response);
         if keeps && !request.is_http_1_1 {
@@ -117,22 +124,15 @@ async fn linger(socket: Socket, input: &mut Input<'_>) -> io::Result<()> {
 }
 
 /// Reads up to the end of the next request.
-async fn next(
-    http: &Http,
-    socket: &Socket,
-    parser: &mut Parser,
-    input: &mut Input<'_>,
-) -> io::Result<Next> {
+async fn next(http: &Http, socket: &Socket, input: &mut Input<'_>) -> io::Result<Next> {
+    let limits = Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: http.request_size_max };
+    let mut parser = Parser::new(limits);
     let mut timeout = if input.bytes.is_empty() { IDLE_MAX } else { HEAD_TIMEOUT };
     let mut deadline = Instant::now() + timeout;
     loop {
-        match parser.parse(&input.bytes) {
-            Ok(Parsed::Complete { request, consumed }) => {
-                input.drop_front(consumed);
-                return Ok(Next::Request(request));
-            }
-            Ok(Parsed::Incomplete { consumed, is_waiting }) => {
-                input.drop_front(consumed);
+        match input.parse(&mut parser) {
+            Ok(Parsed::Complete { request, .. }) => return Ok(Next::Request(request)),
+            Ok(Parsed::Incomplete { is_waiting, .. }) => {
                 if is_waiting {
                     let go_on = b"HTTP/1.1 100 Continue\r\n\r\n";
                     write_all(socket, go_on, Instant::now() + WRITE_TIMEOUT).await?;
@@ -189,7 +189,23 @@ pub(super) async fn write_all(socket: &Socket, bytes: &[u8], deadline: Instant) 
     timeout_at(deadline, socket.write_all(bytes)).await?
 }
 
-impl Input<'_> {
+impl<'a> Input<'a> {
+    const fn new(total: &'a Cell<usize>) -> Self {
+        Self { bytes: Vec::new(), request_size: 0, counted: 0, total }
+    }
+
+    /// Moves bytes into the parser. They count until the next request is begun.
+    fn parse(&mut self, parser: &mut Parser) -> Result<Parsed, ParseError> {
+        let outcome = parser.parse(&self.bytes)?;
+        let (consumed, size) = match &outcome {
+            Parsed::Complete { request, consumed } => (*consumed, request.memory_size()),
+            Parsed::Incomplete { consumed, .. } => (*consumed, parser.memory_size()),
+        };
+        self.request_size = size;
+        self.drop_front(consumed);
+        Ok(outcome)
+    }
+
     /// Reads once; false when the client sends no more.
     fn read(&mut self, socket: &Socket) -> io::Result<bool> {
         self.bytes.reserve(READ_SIZE);
@@ -215,7 +231,7 @@ impl Input<'_> {
     }
 
     fn count(&mut self) {
-        let held = self.bytes.capacity();
+        let held = self.bytes.capacity() + self.request_size;
         self.total.set(self.total.get() + held - self.counted);
         self.counted = held;
     }
@@ -224,5 +240,28 @@ impl Input<'_> {
 impl Drop for Input<'_> {
     fn drop(&mut self) {
         self.total.set(self.total.get() - self.counted);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_counts_against_the_limit_until_it_is_answered() {
+        let total = Cell::new(0);
+        let mut input = Input::new(&total);
+        let mut parser = Parser::new(Limits { head_size_max: 2_000, body_size_max: 100_000 });
+        let mut feed = |text: &str| {
+            input.bytes.extend_from_slice(text.as_bytes());
+            input.parse(&mut parser).unwrap();
+            total.get()
+        };
+        let (path, headers) = ("/".repeat(1_000), "Host: a\r\nTransfer-Encoding: chunked");
+        let head = feed(&format!("PUT {path} HTTP/1.1\r\n{headers}\r\n\r\n"));
+        assert!(head >= 1_000 * size_of::<Vec<u8>>(), "{head}");
+        assert!(feed(&format!("1000\r\n{}\r\n", "x".repeat(0x1000))) >= head + 0x1000);
+        assert!(feed("0\r\n\r\n") >= head + 0x1000);
+        assert_eq!(feed(""), 0);
     }
 }

@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use http::{Persistence, Request, Response, Shape};
+use http::{Persistence, Response, Shape};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -18,9 +18,8 @@ use crate::net::socket::Socket;
 const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Streams to one watcher until it leaves or the node stops.
-pub(super) async fn stream(http: &Http, socket: &Socket, request: &Request) -> io::Result<()> {
-    let is_chunked = request.is_http_1_1;
-    let shape = if is_chunked { Shape::Stream } else { Shape::Endless };
+pub(super) async fn stream(http: &Http, socket: &Socket, shape: Shape) -> io::Result<()> {
+    let is_chunked = shape == Shape::Stream;
     let mut head = Vec::new();
     Response::new(200, "text/event-stream", Vec::new()).encode(
         shape,
