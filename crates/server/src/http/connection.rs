@@ -57,10 +57,18 @@ struct Input<'a> {
 pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let config = http.tls.as_ref().and_then(|tls| tls.clients());
-    let socket =
-        timeout_at(Instant::now() + HEAD_TIMEOUT, Socket::accept(socket, config)).await??;
+    let address = socket.peer_addr()?.ip();
+    let handshake = timeout_at(Instant::now() + HEAD_TIMEOUT, Socket::accept(socket, config));
+    let registration = http.evictable.enter(address);
+    let socket = tokio::select! {
+        // An eviction wins over a finished handshake, because its slot is already given away.
+        biased;
+        () = registration.evicted() => return Ok(()),
+        socket = handshake => socket??,
+    };
+    drop(registration);
     let certified = http.tls.as_ref().and_then(|tls| tls.user_of(&socket));
-    let client = ClientIdentity { certified, address: socket.peer_addr()?.ip() };
+    let client = ClientIdentity { certified, address };
     let mut input = Input::new(&http.input_size);
     loop {
         let registration = http.evictable.enter(client.address);

@@ -1,7 +1,10 @@
 //! TLS between real nodes and with real clients: which are admitted, and the errors.
 
 use std::fs;
+use std::io::Read as _;
+use std::net::TcpStream;
 use std::process::Output;
+use std::time::Duration;
 
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
 use tempfile::TempDir;
@@ -162,4 +165,21 @@ fn a_certificate_names_its_user_only_where_the_operator_says_so() {
         let output = run(&["set", "k", "v"], &node.address, &access);
         assert_eq!(output.status.success(), is_let_in, "{mode}: {output:?}");
     }
+}
+
+#[test]
+fn unfinished_handshakes_keep_nobody_out() {
+    let certificates = Certificates::new();
+    let node = Lone::start(&format!("{}clients_count_max = 20\n", certificates.settings()));
+    let hold = |number| TcpStream::connect(if number < 30 { &node.address } else { &node.http });
+    let held: Vec<TcpStream> = (0..1100).map(|number| hold(number).unwrap()).collect();
+    let ca = format!("{}/ca.pem", certificates.path());
+    let output = run(&["set", "k", "v"], &node.address, &["--tls-ca", &ca]);
+    assert!(output.status.success(), "{output:?}");
+    // Each port has closed its oldest connection, well before the handshake times out.
+    for (port, mut oldest) in [("Redis", &held[0]), ("HTTP", &held[30])] {
+        oldest.set_read_timeout(Some(Duration::from_secs(3))).unwrap();
+        oldest.read_to_end(&mut Vec::new()).expect(port);
+    }
+    drop(held);
 }
