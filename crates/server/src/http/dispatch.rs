@@ -19,7 +19,7 @@ use crate::admin::prediction;
 use crate::admin::trace;
 use crate::http::background_tasks;
 use crate::http::repairs;
-use crate::turns::caller::Answered;
+use crate::turns::caller::{Answered, Caller};
 
 /// Adds the header that marks a sloppy quorum.
 fn marked(response: Response, is_sloppy: bool) -> Response {
@@ -50,7 +50,7 @@ impl Http {
                 self.call_in_session(session, calls, pending).await
             }
             Step::Calls { calls, pending, session: None } => {
-                let Some((outcomes, is_sloppy)) = self.call_all(calls).await else {
+                let Some((outcomes, is_sloppy)) = call_all(&self.caller, calls).await else {
                     return Some(Problem::not_ready("the node stops").response());
                 };
                 marked(finish(pending, outcomes), is_sloppy)
@@ -92,36 +92,12 @@ impl Http {
             return Problem::bad_session(error).response();
         }
         let calls = calls.into_iter().map(|call| Call { session: Some(id), ..call });
-        let Some((outcomes, is_sloppy)) = self.call_all(calls).await else {
+        let Some((outcomes, is_sloppy)) = call_all(&self.caller, calls).await else {
             return Problem::not_ready("the node stops").response();
         };
         let token = node.borrow().session_token_within(id, TOKEN_CLOCKS_SIZE_MAX);
         node.borrow_mut().end_session(id);
         marked(finish(pending, outcomes), is_sloppy).with(SESSION_HEADER, token.to_string())
-    }
-
-    /// Makes calls in sequence. Also returns whether fallback nodes took part in any.
-    async fn call_all(
-        &self,
-        calls: impl IntoIterator<Item = Call>,
-    ) -> Option<(Vec<Outcome>, bool)> {
-        let (mut outcomes, mut is_any_sloppy) = (Vec::new(), false);
-        let (mut size, deadline) = (0, Instant::now() + CALLS_TIMEOUT);
-        for call in calls {
-            if size > ANSWER_SIZE_MAX && call.operation.reads_content() {
-                outcomes.push(Outcome::Failed(CallError::TooLarge { what: "the answer".into() }));
-                continue;
-            }
-            if Instant::now() > deadline {
-                outcomes.push(Outcome::Failed(CallError::Busy));
-                continue;
-            }
-            let Answered { outcome, is_sloppy, .. } = self.caller.call(call).await?;
-            size += outcome.size();
-            outcomes.push(outcome);
-            is_any_sloppy |= is_sloppy;
-        }
-        Some((outcomes, is_any_sloppy))
     }
 
     async fn answer(&self, question: Question) -> Response {
@@ -179,5 +155,77 @@ impl Http {
     fn metrics(&self, format: TextFormat) -> Response {
         let text = metrics::text(format, &self.shared, self.connections_count.get());
         Response::new(200, format.media(), text.into_bytes())
+    }
+}
+
+/// Makes calls in sequence. Also returns whether fallback nodes took part in any.
+async fn call_all(
+    caller: &Caller,
+    calls: impl IntoIterator<Item = Call>,
+) -> Option<(Vec<Outcome>, bool)> {
+    let (mut outcomes, mut is_any_sloppy) = (Vec::new(), false);
+    let (mut size, deadline) = (0, Instant::now() + CALLS_TIMEOUT);
+    for call in calls {
+        if size > ANSWER_SIZE_MAX && call.operation.reads_content() {
+            outcomes.push(Outcome::Failed(CallError::TooLarge { what: "the answer".into() }));
+            continue;
+        }
+        if Instant::now() > deadline {
+            outcomes.push(Outcome::Failed(CallError::Busy));
+            continue;
+        }
+        let Answered { outcome, is_sloppy, .. } = caller.call(call).await?;
+        size += outcome.size();
+        outcomes.push(outcome);
+        is_any_sloppy |= is_sloppy;
+    }
+    Some((outcomes, is_any_sloppy))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+
+    use api::{CallOrder, Level, Operation};
+    use node::Event;
+
+    use super::*;
+    use crate::turns::inbox::{Arrivals, Inbox};
+
+    /// Answers each call after 16 seconds, for ever.
+    async fn answer_slowly(inbox: &Inbox, caller: &Caller) {
+        loop {
+            inbox.arrived().await;
+            let mut arrivals = Arrivals::default();
+            inbox.take(1, &mut arrivals);
+            if let Some((_, Event::Called { request, .. })) = arrivals.pop() {
+                tokio::time::advance(Duration::from_secs(16)).await;
+                caller.take(Answered { request, outcome: Outcome::Done, is_sloppy: false });
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_starts_no_call_after_its_deadline() {
+        let inbox = Rc::new(Inbox::default());
+        let caller = Caller::new(Rc::clone(&inbox));
+        let call = Call {
+            keyspace: Keyspace(1),
+            key: b"k".to_vec(),
+            read: Level::LocalOne,
+            write: Level::LocalOne,
+            session: None,
+            staleness: None,
+            order: CallOrder::Primary,
+            operation: Operation::Delete,
+        };
+        let (outcomes, _) = tokio::select! {
+            done = call_all(&caller, vec![call; 4]) => done.unwrap(),
+            () = answer_slowly(&inbox, &caller) => panic!("it never ends"),
+        };
+        // The second call is under way at the deadline, and keeps its outcome.
+        let busy = || Outcome::Failed(CallError::Busy);
+        assert_eq!(outcomes, [Outcome::Done, Outcome::Done, busy(), busy()]);
+        assert!(inbox.is_empty());
     }
 }
