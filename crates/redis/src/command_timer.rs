@@ -109,7 +109,8 @@ impl Notes {
 
 /// Returns whether the arguments of a command may hold a password, or a proof of the cluster's
 /// secret.
-pub(crate) fn has_secret(args: &[&[u8]]) -> bool {
+#[must_use]
+pub fn has_secret(args: &[&[u8]]) -> bool {
     const PARAMETERS: &[&str] =
         &["masterauth", "requirepass", "tls-client-key-file-pass", "tls-key-file-pass"];
     let is_among = |arg: &[u8], words: &[&str]| words.iter().any(|word| is_keyword(arg, word));

@@ -198,6 +198,18 @@ settings! {
     members: Vec<Member>, "STARLING_MEMBERS";
 }
 
+fn has_secret(key: &str, value: &serde_json::Value) -> bool {
+    let is_password = |parameter: &serde_json::Value| {
+        let name = parameter.as_str().and_then(|text| text.split_whitespace().next());
+        name.is_some_and(|name| redis::has_secret(&[b"config", b"set", name.as_bytes()]))
+    };
+    match key {
+        "cluster_secret" => value != "",
+        "redis_parameters" => value.as_array().into_iter().flatten().any(is_password),
+        _ => false,
+    }
+}
+
 fn show_member(member: &serde_json::Value) -> String {
     let fields = member.as_object().into_iter().flatten();
     let fields = fields.map(|(key, value)| format!("{key} = {value}\n"));
@@ -214,18 +226,16 @@ impl Settings {
         toml::from_str(super::DEFAULT_TOML).expect("the defaults are part of the program")
     }
 
-    /// Formats the set keys as TOML, without the secret.
+    /// Formats the set keys as TOML, without secrets.
     #[must_use]
     pub fn show(&self) -> String {
         let mut text = String::new();
         for (key, value) in self.pairs() {
             let line = match value.as_array() {
-                Some(members) => members.iter().map(show_member).collect(),
-                None if key == "cluster_secret" && value != "" => {
-                    format!("# {key} is set, and not shown\n")
-                }
-                // JSON numbers, booleans and strings are valid TOML.
-                None => format!("{key} = {value}\n"),
+                Some(members) if key == "members" => members.iter().map(show_member).collect(),
+                _ if has_secret(key, &value) => format!("# {key} is set, and not shown\n"),
+                // JSON numbers, booleans, strings and lists of them are valid TOML.
+                _ => format!("{key} = {value}\n"),
             };
             text.push_str(&line);
         }

@@ -249,3 +249,19 @@ fn a_configuration_is_explained_with_its_warnings() {
     }
     assert!(!explain(&config("node_id = 1\nreplication = 1").unwrap()).contains("warning"));
 }
+
+#[test]
+fn lists_are_shown_as_they_are_read() {
+    let lists = "http_origins = ['https://a.example']\nredis_parameters = ['maxmemory 1gb']";
+    for text in [lists, "http_origins = []"] {
+        let settings = Settings::from_toml(&format!("{text}\n{THREE}")).unwrap();
+        assert_eq!(Settings::from_toml(&settings.show()).unwrap(), settings);
+    }
+}
+
+#[test]
+fn passwords_among_redis_parameters_are_not_shown() {
+    let text = "redis_parameters = ['maxmemory 1gb', 'RequirePass hidden']";
+    let shown = Settings::from_toml(text).unwrap().show();
+    assert_eq!(shown, "# redis_parameters is set, and not shown\n");
+}
