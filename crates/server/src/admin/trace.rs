@@ -107,12 +107,14 @@ pub(crate) async fn trace(
     }))
 }
 
-/// The versions that are live at any owner, by cell and dot.
+/// The versions that are live at any owner, by cell and dot. Malformed ones are left out.
 fn all_versions(replies: &BTreeMap<NodeId, Value>) -> BTreeMap<(String, String), Value> {
     let mut all = BTreeMap::new();
     for version in replies.values().filter_map(|answer| answer["versions"].as_array()).flatten() {
-        let part = |name: &str| version[name].as_str().unwrap_or_default().to_owned();
-        all.insert((part("place"), part("dot")), version.clone());
+        let dot = version["dot"].as_str().filter(|dot| parse_dot(dot).is_some());
+        if let (Some(place), Some(dot)) = (version["place"].as_str(), dot) {
+            all.insert((place.to_owned(), dot.to_owned()), version.clone());
+        }
     }
     all
 }
@@ -225,5 +227,14 @@ mod tests {
         assert_eq!(state(Some(&lacks), &version, Some(&applied(true)), 0), "gone");
         assert_eq!(state(Some(&lacks), &version, Some(&applied(false)), 0), "missing");
         assert_eq!(state(Some(&lacks), &version, Some(&Value::Null), 0), "silent");
+    }
+
+    #[test]
+    fn malformed_versions_of_a_peer_are_ignored() {
+        let sound = json!({ "place": "string", "dot": "1.1:1" });
+        let (no_dot, bad_dot) = (json!({ "place": "a" }), json!({ "place": "a", "dot": "x" }));
+        let answer = json!({ "versions": [null, [], "text", 7, no_dot, bad_dot, sound] });
+        let versions = all_versions(&[(NodeId(2), answer)].into());
+        assert_eq!(versions.into_values().collect::<Vec<_>>(), [sound]);
     }
 }
