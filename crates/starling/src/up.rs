@@ -125,7 +125,7 @@ impl Up {
             is_tls: self.tls,
         };
         layout.check()?;
-        layout.write()?;
+        layout.check_earlier()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let is_json = self.place.json;
         runtime.block_on(async {

@@ -152,7 +152,7 @@ impl Layout {
     }
 
     /// Refuses a directory that holds a cluster of another shape, whose placement would differ.
-    fn check_earlier(&self) -> anyhow::Result<()> {
+    pub(super) fn check_earlier(&self) -> anyhow::Result<()> {
         let Some(earlier) = Self::read(&self.root)? else { return Ok(()) };
         let (nodes, datacenters) = (earlier.nodes_count, earlier.datacenters_count);
         if (nodes, datacenters) != (self.nodes_count, self.datacenters_count) {
@@ -201,7 +201,7 @@ impl Layout {
     }
 }
 
-fn create_directory(path: &Path) -> anyhow::Result<()> {
+pub(super) fn create_directory(path: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))
 }
 

@@ -15,7 +15,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
-use super::layout::Layout;
+use super::layout::{Layout, create_directory};
 use super::process::{POLL_INTERVAL, Process, last_log_line};
 use crate::{output, status};
 
@@ -62,6 +62,8 @@ impl Supervisor {
             check_free(self.layout.http(process.node))?;
             check_free(self.layout.peers(process.node))?;
         }
+        // Not earlier: a run that is refused must leave the files of a running cluster alone.
+        self.layout.write()?;
         for process in &mut self.processes {
             process.start(&self.layout)?;
         }
@@ -234,6 +236,7 @@ async fn stop_requested(interrupted: &mut Signal, terminated: &mut Signal) {
 
 /// Opens the control socket, which also keeps a second run out of the directory.
 fn listen(layout: &Layout) -> anyhow::Result<UnixListener> {
+    create_directory(&layout.root)?;
     let path = layout.control();
     let root = layout.root.display();
     if std::os::unix::net::UnixStream::connect(&path).is_ok() {

@@ -1,5 +1,6 @@
 //! `starling up` and what another terminal can do to it.
 
+use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -255,8 +256,13 @@ fn a_cluster_keeps_its_directory_to_itself() {
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     let port = up.redis[0].port().to_string();
+    let files = ["n1/cut", "n1/starling.toml"].map(|name| up.directory.path().join(name));
+    let contents = || files.each_ref().map(|path| fs::read_to_string(path).unwrap());
+    fs::write(&files[0], "2\n").unwrap();
+    let before = contents();
     let said = complain(up.directory.path(), &["--nodes", "1", "--port", &port]);
     assert!(said.contains("is running in"), "{said}");
+    assert_eq!(contents(), before);
     let said = complain(up.directory.path(), &["--nodes", "3"]);
     assert!(said.contains("--nodes 1 --dcs 1"), "{said}");
     let elsewhere = TempDir::new().unwrap();
