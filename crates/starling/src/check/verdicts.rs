@@ -47,7 +47,7 @@ pub(crate) fn judge(records: &[Record]) -> anyhow::Result<Vec<Verdict>> {
     Ok(vec![
         read_your_writes(&by_process),
         monotonic_reads(&by_process),
-        monotonic_writes(records, &writers),
+        reads_see_written_values(records, &writers),
         counters(records),
     ])
 }
@@ -120,8 +120,8 @@ fn monotonic_reads(processes: &BTreeMap<&str, Vec<&Record>>) -> Verdict {
 }
 
 /// No read sees a value that was not written, or before it was.
-fn monotonic_writes(records: &[Record], writers: &BTreeMap<&str, Vec<&Record>>) -> Verdict {
-    let mut verdict = Verdict::new("monotonic writes");
+fn reads_see_written_values(records: &[Record], writers: &BTreeMap<&str, Vec<&Record>>) -> Verdict {
+    let mut verdict = Verdict::new("reads see written values");
     let reads = records.iter().filter(|one| one.op == Op::Read && one.outcome == Outcome::Ok);
     for read in reads {
         let (Some(writes), Some(seen)) = (writers.get(read.key.as_str()), read.value) else {
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(broken(&[write(1, 0), read("a", None, 2)]), ["read your writes"]);
         let back = [write(1, 0), write(2, 2), read("b", Some(2), 4), read("b", Some(1), 6)];
         assert_eq!(broken(&back), ["monotonic reads"]);
-        assert_eq!(broken(&[read("b", Some(1), 0), write(1, 5)]), ["monotonic writes"]);
+        assert_eq!(broken(&[read("b", Some(1), 0), write(1, 5)]), ["reads see written values"]);
 
         let add = |by, at| record("a", Add, "n", Some(by), at);
         let count = |seen, at| record("b", Read, "n", Some(seen), at);
