@@ -69,7 +69,7 @@ fn refuse_too_much(address: SocketAddr) -> anyhow::Result<()> {
         let mut client = Client::connect(address, seconds(5))?;
         client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${size}\r\n").as_bytes())?;
         let reply = client.receive();
-        let is_refused = matches!(&reply, Ok(resp::Reply::Error(_)) | Err(_));
+        let is_refused = matches!(&reply, Ok(resp::Reply::Error(_)));
         ensure!(is_refused, "{size} bytes are not refused: {reply:?}");
     }
     Ok(())
