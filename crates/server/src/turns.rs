@@ -24,7 +24,6 @@ use std::time::Duration;
 
 use causality::{Instant, NodeId};
 use node::{Event, Micros, Node, Outbox};
-use redis::Liveness;
 use storage::{FlushResult, GroupCommit, PendingFlush, StoreError};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
@@ -83,6 +82,8 @@ pub(crate) struct Turns {
     profile: Rc<Profile>,
     /// The versions of the members and primaries last applied to clients and links.
     followed_versions: Cell<(u64, u64)>,
+    /// A link or a member's liveness has changed since the clients' view was built.
+    is_view_stale: Cell<bool>,
     upkeep: RefCell<Upkeep>,
     held: RefCell<Held<(Outbox, Served)>>,
     flushing: RefCell<Option<JoinHandle<Flushed>>>,
@@ -125,6 +126,7 @@ impl Turns {
             config,
             profile,
             followed_versions: Cell::default(),
+            is_view_stale: Cell::new(false),
             upkeep: RefCell::new(Upkeep::new(log)),
             held: RefCell::new(Held::new(HELD_COUNT_MAX)),
             flushing: RefCell::new(None),
@@ -241,6 +243,9 @@ impl Turns {
             if deadline.is_some_and(|deadline| deadline <= now) {
                 node.set_wall_clock(now, clock::wall());
                 self.handle_event(&mut node, now, Event::Woken, &mut out);
+                if view::has_stale_liveness(&self.clients.view(), |id| node.liveness(id)) {
+                    self.is_view_stale.set(true);
+                }
                 self.profile.end_phase(Phase::Rounds);
             }
         }
@@ -298,7 +303,9 @@ impl Turns {
             && let Some((arrived, event)) = events.next()
         {
             node.set_waited(at.0.saturating_sub(arrived.0) / 1_000);
-            self.follow_links(&event);
+            if matches!(event, Event::LinkUp(_) | Event::LinkDown(_)) {
+                self.is_view_stale.set(true);
+            }
             if let Event::Called { request, .. } = &event {
                 self.clients.note_begun(*request, at);
             }
@@ -436,23 +443,16 @@ impl Turns {
         self.is_write_stalled.set(!upkeep.is_paused() && node.store_mut().is_write_stalled());
     }
 
-    /// Updates the links and the clients' view when members or primaries have changed.
+    /// Updates the links and the clients' view from the node. Nothing else writes the view.
     fn follow_members(&self, node: &Node<Store>) {
         let version = (node.members_version(), node.primaries_version());
-        if self.followed_versions.replace(version) != version {
+        let has_changed = self.followed_versions.replace(version) != version;
+        if has_changed {
             self.peers.follow(&node.members());
+        }
+        if self.is_view_stale.take() || has_changed {
             self.clients.set_view(view::of(&self.config, self.clients.view().started, node));
         }
-    }
-
-    /// Updates the clients' view when a link goes up or down.
-    fn follow_links(&self, event: &Event) {
-        let (peer, liveness) = match event {
-            Event::LinkUp(peer) => (*peer, Liveness::Up),
-            Event::LinkDown(peer) => (*peer, Liveness::Down),
-            Event::Called { .. } | Event::Received { .. } | Event::Gone(_) | Event::Woken => return,
-        };
-        self.clients.set_view(view::with_liveness(&self.clients.view(), peer, liveness));
     }
 }
 

@@ -40,13 +40,10 @@ fn of_members(
     }
 }
 
-/// Returns the view with one member's liveness changed.
-pub(crate) fn with_liveness(view: &ClusterView, id: NodeId, liveness: Liveness) -> ClusterView {
-    let mut view = view.clone();
-    for node in view.nodes.iter_mut().filter(|node| node.id == id) {
-        node.liveness = liveness;
-    }
-    view
+/// Returns whether the view disagrees with the node about which peers are down.
+pub(crate) fn has_stale_liveness(view: &ClusterView, seems: impl Fn(NodeId) -> Seems) -> bool {
+    let mut peers = view.nodes.iter().filter(|node| node.id != view.me);
+    peers.any(|peer| (peer.liveness == Liveness::Down) != (seems(peer.id) == Seems::Down))
 }
 
 /// A member with no known address is left out.
@@ -132,17 +129,22 @@ mod tests {
     }
 
     #[test]
-    fn liveness_follows_the_links() {
-        let members = [1, 2, 3].map(|id| member(id, MemberState::Active));
-        let view = view(&config(3), &members);
+    fn liveness_follows_the_node() {
+        let mut members = [1, 2, 3].map(|id| member(id, MemberState::Active));
         let up = |view: &ClusterView| {
             let nodes = view.nodes.iter().filter(|node| node.liveness == Liveness::Up);
             nodes.map(|node| node.id.0).collect::<Vec<_>>()
         };
-        assert_eq!(up(&view), [2]);
-        let view = with_liveness(&view, NodeId(3), Liveness::Up);
-        assert_eq!(up(&view), [2, 3]);
-        assert_eq!(up(&with_liveness(&view, NodeId(3), Liveness::Down)), [2]);
+        let mut shown = view(&config(3), &members);
+        assert_eq!(up(&shown), [2]);
+        for (third, expected) in [(Seems::Up, &[2, 3][..]), (Seems::Down, &[2])] {
+            let seems = |id| if id == NodeId(3) { third } else { Seems::Down };
+            assert!(has_stale_liveness(&shown, seems));
+            members[2].liveness = third;
+            shown = view(&config(3), &members);
+            assert_eq!(up(&shown), expected);
+            assert!(!has_stale_liveness(&shown, seems));
+        }
     }
 
     #[test]
