@@ -44,6 +44,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/repairs",
         id: "begin_repair",
         tag: "Operations",
+        is_public: false,
         summary: "Reads every row of this node again, and compares each shard with every owner",
         parameters: &[SHARDS],
         body: None,
@@ -56,6 +57,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/repairs",
         id: "repairs",
         tag: "Operations",
+        is_public: false,
         summary: "The last repairs of this node, oldest first",
         parameters: &[],
         body: None,
@@ -68,6 +70,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/repairs/{id}",
         id: "repair",
         tag: "Operations",
+        is_public: false,
         summary: "How far a repair is, what it has found, and when it will have ended",
         parameters: &[ID],
         body: None,
@@ -80,6 +83,7 @@ pub(crate) const ROUTES: &[Route] = &[
         path: "/v1/shards/{shard}/accept-losses",
         id: "accept_losses",
         tag: "Operations",
+        is_public: false,
         summary: "Takes what is left here of a damaged shard for the truth; what is lost stays so",
         parameters: &[SHARD],
         body: None,
@@ -106,13 +110,17 @@ fn accept(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     Ok(Step::Ask(Question::AcceptLosses { shard }))
 }
 
-/// Reads numbers and ranges of them.
+/// Reads numbers and ranges of them. Each shard is inserted once, however many ranges hold it.
 fn ranges(text: &str) -> Option<BTreeSet<u16>> {
-    let mut shards = BTreeSet::new();
-    for part in text.split(',') {
+    let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
-        shards.extend(first..=last);
+        Some((first.parse().ok()?, last.parse().ok()?))
+    };
+    let sorted: BTreeSet<(u16, u16)> = text.split(',').map(range).collect::<Option<_>>()?;
+    let mut shards = BTreeSet::new();
+    for (first, last) in sorted {
+        let highest = shards.last().copied();
+        shards.extend((first..=last).rev().take_while(|shard| Some(*shard) > highest));
     }
     (!shards.is_empty()).then_some(shards)
 }
@@ -135,5 +143,13 @@ mod tests {
         for wrong in ["", "-", "1-", "3-1", "x", "70000", "1,,2"] {
             assert_eq!(ranges(wrong), None, "{wrong}");
         }
+    }
+
+    #[test]
+    fn overlapping_ranges_are_expanded_once() {
+        assert_eq!(ranges("4-6,1-5,2-3,9-8"), Some((1..=6).collect()));
+        // Expanding each of these would take a billion insertions.
+        let many: Vec<String> = (0..20_000).map(|first| format!("{first}-65535")).collect();
+        assert_eq!(ranges(&many.join(",")).unwrap().len(), 65_536);
     }
 }
