@@ -35,6 +35,10 @@ const LINGER_READS_COUNT_MAX: usize = 1024;
 /// Buffer space reserved for one read.
 const READ_SIZE: usize = 16 * 1024;
 
+/// Input up to this size is read even when large requests have used up the limit for all
+/// connections, so that they cannot lock out health checks and ordinary requests.
+const SMALL_SIZE_MAX: usize = 64 * 1024;
+
 /// What came next on a connection.
 enum Next {
     Request(Box<Request>),
@@ -235,7 +239,7 @@ impl<'a> Input<'a> {
     }
 
     fn has_room(&self) -> bool {
-        self.total.get() < INPUT_SIZE_MAX
+        self.counted <= SMALL_SIZE_MAX || self.total.get() < INPUT_SIZE_MAX
     }
 
     fn count(&mut self) {
@@ -271,5 +275,16 @@ mod tests {
         assert!(feed(&format!("1000\r\n{}\r\n", "x".repeat(0x1000))) >= head + 0x1000);
         assert!(feed("0\r\n\r\n") >= head + 0x1000);
         assert_eq!(feed(""), 0);
+    }
+
+    #[test]
+    fn small_requests_are_read_when_large_ones_have_used_up_the_limit() {
+        let total = Cell::new(INPUT_SIZE_MAX);
+        let mut input = Input::new(&total);
+        for (size, has_room) in [(READ_SIZE, true), (2 * SMALL_SIZE_MAX, false)] {
+            input.bytes.resize(size, 0);
+            input.count();
+            assert_eq!(input.has_room(), has_room);
+        }
     }
 }
