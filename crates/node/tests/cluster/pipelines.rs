@@ -18,13 +18,11 @@ const HAND_OVER: Fault = |net, round| {
     }
 };
 
-/// The primary's lease runs out, and is renewed before it would step down.
+/// Claims are confirmed so late that the primary's lease runs out before each renewal.
 const LEASE_GAP: Fault = |net, round| {
-    if round == 5 {
-        [2, 3].into_iter().for_each(|node| net.freeze(id(node)));
-        net.run(620);
-    } else if round == 10 {
-        [2, 3].into_iter().for_each(|node| net.thaw(id(node)));
+    if round == 0 {
+        [2, 3].into_iter().for_each(|node| net.slow_down(id(node), 450));
+        net.run(1_000);
     }
 };
 

@@ -20,7 +20,7 @@ use crate::metadata::Answer;
 pub(super) const PREFETCH_COUNT: usize = 16;
 
 /// After this long, the rest of a pipeline goes through the inbox, which is handled in slices.
-const DIRECT_MICROS: u64 = 10_000;
+const DIRECT_MS: u64 = 10;
 
 /// One client, as its task and the node's turns see it.
 #[derive(Debug)]
@@ -179,7 +179,7 @@ impl State {
         let is_alone = clients.held_replies.is_open()
             && self.replies.is_settled()
             && !self.session.is_caching()
-            && at.since(Micros::from_millis(now.instant)) < DIRECT_MICROS
+            && *at < Micros::from_millis(now.instant.plus(DIRECT_MS))
             && pending.is_last_round()
             && !clients.hub.has_waiters()
             && !clients.hub.publishes_events();
