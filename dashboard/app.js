@@ -1,4 +1,4 @@
-// The page: it listens to one node, understands what it says, and shows it.
+// Entry point: subscribes to one node's reports and renders them.
 
 import { draw } from "./chart.js";
 import { showMatrix } from "./matrix.js";
@@ -18,7 +18,7 @@ const CHARTS = [
     ["convergence_p95_ms", "p95"], ["convergence_p99_ms", "p99"]] },
   { title: "Oldest write of this node that some owner lacks", unit: "ms",
     lines: [["behind_ms", "behind"]] },
-  { title: "Apart, as this node sees it", unit: "", lines: [["shards_differing", "shards"],
+  { title: "Divergence, as this node sees it", unit: "", lines: [["shards_differing", "shards"],
     ["links_down", "links down"]] },
   { title: "Writes", unit: "per s", lines: [["minted_per_s", "made here"],
     ["delivered_per_s", "of others"]] },
@@ -48,7 +48,7 @@ function connect() {
   });
 }
 
-// Asks what only this node knows, now and then.
+// Polls the data that is local to this node.
 async function askMore() {
   if (Date.now() - state.askedAt < ASK_MS) {
     return;
@@ -60,7 +60,7 @@ async function askMore() {
     put(byId("predicted"), predictedTable(predicted));
     put(byId("works"), worksTable(works));
   } catch {
-    // What was said last stays; whether the node can be heard is shown above.
+    // Keep the last data; the connection state is shown in the header.
   }
 }
 
@@ -72,7 +72,7 @@ function remember(row) {
   }
 }
 
-// What is known about the connection to the node itself; also without anything arriving.
+// Renders the state of the connection to the node, even when no report arrives.
 function tick() {
   const link = byId("link");
   const age = state.heardAt === null ? null : Date.now() - state.heardAt;
@@ -94,9 +94,9 @@ function tick() {
     link.textContent = text;
   }
   if (name === "lost") {
-    showVerdict({ level: "warn", headline: "This node cannot be heard",
+    showVerdict({ level: "warn", headline: "This node is unreachable",
       detail: age === null ? "Nothing is known yet. Is it running?"
-        : "Everything below is what it said last. Other nodes show the same page." });
+        : "The data below is from its last report. Other nodes show the same page." });
   }
 }
 
@@ -201,7 +201,7 @@ function showCharts() {
   const range = document.querySelector("input[name='range']:checked").value;
   const rows = state.history[range];
   const width = Math.max(240, byId("charts").clientWidth);
-  // A day moves once a minute.
+  // The 24-hour chart changes once a minute.
   const drawn = [range, rows.length, rows[rows.length - 1]?.[0], width].join();
   if (drawn === state.drawn) {
     return;
@@ -223,7 +223,7 @@ function showAlerts(facts) {
   const list = byId("alerts");
   const wanted = facts.alerts.length > 0 ? facts.alerts : [{
     level: "good", what: "Nothing is wrong",
-    why: "Looked at: every node answers, every link is up, the clocks agree, no message between " +
+    why: "Checked: every node answers, every link is up, the clocks agree, no message between " +
       "nodes was dropped.",
     what_to_do: "",
   }];

@@ -1,4 +1,4 @@
-// Lines over time: small, in SVG, told in words too.
+// Small SVG time series charts, with text alternatives.
 
 const SVG = "http://www.w3.org/2000/svg";
 const HEIGHT = 150;
@@ -49,7 +49,7 @@ function path(rows, index, x, y, gap) {
   return text;
 }
 
-/// Draws a chart of a width: `lines` name the series and say how they are called.
+/// Draws a chart of the given width; `lines` lists the series and their labels.
 export function draw(box, { title, unit, lines }, rows, { spanMs, width }) {
   const top = ceiling(Math.max(0, ...rows.flatMap((row) => lines.map((line) => row[line.index]))));
   const end = rows.length > 0 ? rows[rows.length - 1][0] : Date.now();

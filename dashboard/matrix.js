@@ -1,8 +1,8 @@
-// The table of node pairs: one cell each way, read by eye, by pointer, by arrow keys.
+// The table of node pairs: one cell per direction, selectable by pointer or arrow keys.
 
 import { key, span } from "./model.js";
 
-// From so many nodes on, cells are small and without text.
+// From this node count on, cells are small and without text.
 const DENSE_COUNT = 16;
 
 const SIGNS = { equal: "=", down: "\u00d7", unknown: "?" };
@@ -12,7 +12,7 @@ let shape = "";
 let cells = new Map();
 let chosen = null;
 
-/// Shows the pairs in a box and tells about the chosen one in another.
+/// Renders the matrix in one element and details of the selected pair in another.
 export function showMatrix(box, teller, facts) {
   const wanted = facts.nodes.map((node) => `${node.datacenter}/${node.node}`).join();
   if (wanted !== shape) {
@@ -20,7 +20,7 @@ export function showMatrix(box, teller, facts) {
     build(box, teller, facts);
   }
   box.facts = facts;
-  // There may be thousands of cells: only what is seen is touched, and only where it has changed.
+  // There may be thousands of cells: update only visible properties that have changed.
   for (const [name, cell] of cells) {
     const pair = facts.pairs.get(name);
     const text = pair.state === "behind" ? String(pair.differing) : SIGNS[pair.state];

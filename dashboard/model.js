@@ -1,9 +1,9 @@
-// What a report of the cluster means: who is there, which pairs are apart, what is wrong.
-// Nothing here touches the page, and nothing remembers: the same report gives the same facts.
+// Derives members, diverged pairs and alerts from a cluster report.
+// No DOM access and no state: the same report gives the same facts.
 
-// A report older than this says nothing about now.
+// A report older than this is stale.
 const FRESH_MS = 3500;
-// A write that takes longer to spread is worth a look.
+// Replication lag above this raises an alert.
 const LATE_MS = 5000;
 const DAY_MS = 24 * 3600 * 1000;
 
@@ -51,7 +51,7 @@ function pairOf(from, to, row) {
   return { from, to, state, link, silence, differing, dropped, liveness, lacking, lackingMs };
 }
 
-// What the links between each two datacenters do.
+// The state of the links between each pair of datacenters.
 function between(facts) {
   const found = [];
   facts.datacenters.forEach((a, index) => {
@@ -96,7 +96,7 @@ function totals(facts) {
   };
 }
 
-/// Since when a number of the history has not been zero, as a time; null when it is zero now.
+/// The time since which a series has been non-zero; null when it is zero now.
 export function since(history, series) {
   const index = history.series.indexOf(series);
   const rows = history.seconds;
@@ -110,7 +110,7 @@ export function since(history, series) {
   return rows[first][0];
 }
 
-/// A span in words.
+/// Formats a duration.
 export function span(ms) {
   if (ms === null || ms === undefined) {
     return "never";
@@ -128,7 +128,7 @@ export function span(ms) {
   return `${Math.floor(seconds / 3600)} h ${Math.floor(seconds / 60) % 60} min`;
 }
 
-// What is wrong, worst first: what, why it is thought so, and what to do.
+// The alerts, worst first, each with its evidence and advice.
 function alerts(facts) {
   const found = [];
   const cut = facts.between.filter((one) => one.isCut);
@@ -139,9 +139,9 @@ function alerts(facts) {
       level: "bad",
       what: `${one.a} and ${one.b} cannot reach each other`,
       why: `All ${one.count} links that can be seen from node ${facts.me} are down${lasting}. ` +
-        "Both sides take writes; they will meet when the links are back.",
+        "Both sides accept writes and will converge when the links are back.",
       what_to_do: "Look at the network between the datacenters. EACH_QUORUM, ALL and some " +
-        "QUORUM requests are refused until then; LOCAL_QUORUM goes on.",
+        "QUORUM requests are refused until then; LOCAL_QUORUM still works.",
     });
   }
   const isExplained = (node) => cut.some((one) => {
@@ -174,8 +174,8 @@ function lesser(facts, cut) {
       found.push({
         level: "warn",
         what: `Node ${pair.to.node} lacks ${pair.lacking} writes of node ${pair.from.node}`,
-        why: `The oldest has been out for ${span(pair.lackingMs)}.`,
-        what_to_do: "Look at its load, its disk and its links. Exchange brings them.",
+        why: `The oldest has been pending for ${span(pair.lackingMs)}.`,
+        what_to_do: "Look at its load, its disk and its links. Anti-entropy will deliver them.",
       });
     }
   }
@@ -189,7 +189,7 @@ function lesser(facts, cut) {
       level: "warn",
       what: `Node ${pair.from.node} has no link to node ${pair.to.node}`,
       why: "Both answer, but not to each other.",
-      what_to_do: "What they miss travels by other owners. Look at the network between them.",
+      what_to_do: "Writes reach them through other owners. Check the network between them.",
     });
   }
   for (const node of facts.nodes.filter((one) => one.report?.clock?.standing === "wrong")) {
@@ -199,8 +199,8 @@ function lesser(facts, cut) {
       what: `The clock of node ${node.node} is wrong`,
       why: `It is ${span(Math.abs(ahead))} ${ahead > 0 ? "ahead of" : "behind"} those of most ` +
         "nodes.",
-      what_to_do: "Set it right, and see why its time service does not. Data is safe: the node " +
-        "goes by the time of the others.",
+      what_to_do: "Correct it, and check its time service. Data is safe: the node " +
+        "uses cluster time.",
     });
   }
   if (facts.nodes.some((node) => node.report?.clock?.standing === "scattered")) {
@@ -208,22 +208,22 @@ function lesser(facts, cut) {
       level: "warn",
       what: "The clocks of the nodes disagree",
       why: "No majority shows the same time.",
-      what_to_do: "Set them right. Until then nothing that has expired is removed.",
+      what_to_do: "Correct them. Until then expired data is not removed.",
     });
   }
   if (facts.totals.dropped > 0) {
     found.push({
       level: "warn",
       what: `${facts.totals.dropped} messages between nodes were dropped`,
-      why: "A peer took them too slowly, and its queue was full.",
-      what_to_do: "Exchange brings what was missed. If it goes on, the peer or the network is " +
+      why: "A peer read them too slowly, and its queue was full.",
+      what_to_do: "Anti-entropy repairs the gaps. If this persists, the peer or the network is " +
         "too slow for the load.",
     });
   }
   return found;
 }
 
-// What there is too little of: owners that can be reached, copies, space.
+// Alerts about too few reachable owners or copies, and low disk space.
 function scarce(facts) {
   const found = [];
   const coverage = facts.nodes.find((node) => node.node === facts.me)?.report?.coverage;
@@ -233,7 +233,7 @@ function scarce(facts) {
       level: "bad",
       what: `${missed} of ${coverage.shards} shards cannot be read or written at LOCAL_QUORUM`,
       why: "Too few of their owners can be reached.",
-      what_to_do: "Bring nodes back. Level ONE goes on where one owner is left.",
+      what_to_do: "Bring nodes back. Level ONE still works where one owner is left.",
     });
   } else if ((coverage?.short_of_copies ?? 0) > 0) {
     found.push({
@@ -252,7 +252,7 @@ function scarce(facts) {
         what: isLow ? `Node ${node.node} refuses writes: its disk is nearly full`
           : `The disk of node ${node.node} will be full in ${span(lasts)}`,
         why: `${Math.round(free / 2 ** 20)} MiB are free.`,
-        what_to_do: "Free or add space. Reads and removals go on.",
+        what_to_do: "Free or add space. Reads and removals still work.",
       });
     }
   }
@@ -270,16 +270,16 @@ function verdict(facts) {
   const silent = nodes.length - totals.answering;
   if (silent > 0) {
     return { level: "bad", headline: `${silent} of ${nodes.length} nodes do not answer`,
-      detail: "The others go on, and keep what the missing ones will fetch." };
+      detail: "The others keep serving; the missing nodes will catch up when they return." };
   }
   if (totals.down > 0) {
     return { level: "warn", headline: `${totals.down} of ${totals.links} links are down`,
-      detail: "Every node answers; what these pairs miss travels by other owners." };
+      detail: "Every node answers; writes reach these pairs through other owners." };
   }
   if (totals.behind > 0) {
     return { level: "warn", headline: "Converging",
       detail: `${totals.behind} of ${totals.links} pairs differ, in ${totals.differing} shards ` +
-        "at most. Under load that is ordinary: writes are on their way." };
+        "at most. Under load that is normal: writes are in flight." };
   }
   return { level: "good", headline: "Converged",
     detail: "Every node answers, every link is up, and at the last comparison no shared shard " +

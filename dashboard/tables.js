@@ -1,10 +1,10 @@
-// Facts as tables: who holds what, how writes came, what each level costs.
+// The tables: members, replication paths, background tasks and the cost of each level.
 
 import { span } from "./model.js";
 
 const NUMBER = new Intl.NumberFormat("en");
 
-/// Works that are shown; more are at /v1/works.
+/// The number of background tasks shown; more are at /v1/works.
 const WORKS_SHOWN = 12;
 
 /// A table from titles and rows of cells; a cell is a text, a number or an element.
@@ -39,7 +39,7 @@ export function table(caption, titles, rows) {
   return made;
 }
 
-/// A word on the colour of a state.
+/// A label coloured by state.
 export function mark(state, text) {
   const made = document.createElement("span");
   made.className = "mark";
@@ -48,7 +48,7 @@ export function mark(state, text) {
   return made;
 }
 
-/// Shows nodes in a box. Only what differs is changed: that saves most of the layout, and keeps
+/// Patches DOM children. Only what differs is changed: that saves most of the layout, and keeps
 /// the reader's focus and selection.
 export function put(box, ...nodes) {
   const shown = [...box.childNodes];
@@ -67,7 +67,7 @@ export function put(box, ...nodes) {
   });
 }
 
-/// Who holds what.
+/// The table of members.
 export function nodesTable(facts) {
   const rows = facts.nodes.map((node) => {
     const state = node.state === "up" ? mark("equal", "answers")
@@ -76,7 +76,7 @@ export function nodesTable(facts) {
     return [node.datacenter, node.rack, node.node, state, held.shards ?? null,
       held.elements ?? null, held.clients ?? null, node.redis];
   });
-  return table("Every member, as the asked node knows it", ["datacenter", "rack", "node", "state",
+  return table("Every member, as seen by this node", ["datacenter", "rack", "node", "state",
     "shards", "live versions", "clients", "clients connect to"], rows);
 }
 
@@ -89,7 +89,7 @@ export function pathsTable(facts) {
       hints, Math.round(bytes / 1024), waiting];
   });
   return table("Operations of other nodes, by the path they came since each node started. " +
-    "Exchange brings what the sender of a write could not.", ["node", "with the write",
+    "Exchange delivers writes that replication missed.", ["node", "with the write",
     "by hint", "by exchange", "snapshot syncs", "hints kept for others", "KiB of hints",
     "calls waiting"], rows);
 }
@@ -171,7 +171,7 @@ export function predictedTable({ rows, measured }) {
 const WORKS = { fetching: "shards fetched", exchange: "shards that differ from node",
   hints: "operations kept for node" };
 
-/// What a node has under way, and what it has ended lately, latest first.
+/// A node's running and recent background tasks, latest first.
 export function worksTable({ node, works }) {
   if (works.length === 0) {
     const hint = document.createElement("p");
@@ -189,6 +189,6 @@ export function worksTable({ node, works }) {
     return [what, state, new Date(work.began_ms).toLocaleTimeString(),
       span(Math.max(0, until - work.began_ms)), work.done, work.left, ends];
   });
-  return table(`What node ${node} has under way or has ended lately`, ["what", "state", "began",
+  return table(`Running and recent tasks of node ${node}`, ["what", "state", "began",
     "took", "done", "left", "ends"], rows);
 }

@@ -44,7 +44,7 @@ async function trace(keyspace, key, result) {
     if (mine === asked) {
       const reason = error.name === "TimeoutError" ? "It did not answer in time."
         : "It cannot be reached.";
-      say(result, `The node was asked in vain. ${reason} Try again.`);
+      say(result, `The request failed. ${reason} Try again.`);
     }
   }
 }

@@ -188,7 +188,7 @@ async function bearsALargeCluster(page) {
 
 async function saysWhenItIsAlone(page) {
   order("kill", "1");
-  await page.until("it says that its node is gone", says(page, "This node cannot be heard"));
+  await page.until("it says that its node is gone", says(page, "This node is unreachable"));
   assert.match(await page.text("#link"), /disconnected/);
   assert.equal(await page.run("document.querySelectorAll('#nodes tbody tr').length"), 4);
   page.complaints.length = 0;

@@ -22,7 +22,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "node {{ $labels.peer }} lacks writes of {{ $labels.instance }} for {{ $value }} s"
-          action: "Look at the peer and the network; writes go on, and will spread when it is back."
+          action: "Look at the peer and the network; writes continue, and reach it when it is back."
       - alert: StarlingConflicts
         expr: >-
           rate(starling_conflicts_total[5m])
@@ -52,14 +52,14 @@ groups:
         expr: increase(starling_mended_versions_total[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} had lost rows, which others have given back"
+          summary: "{{ $labels.instance }} had lost rows, now restored from other owners"
           action: "Rows do not vanish by themselves: look at its disk, and at its log."
       - alert: StarlingShardsDamaged
         expr: starling_damaged_shards > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} shards of {{ $labels.instance }} are not to be trusted"
+          summary: "{{ $value }} shards of {{ $labels.instance }} are damaged and quarantined"
           action: "Look at its disk. The other owners serve; replace the node if it does not recover."
       - alert: StarlingUnmended
         expr: increase(starling_verifications_total{result="unmended"}[1h]) > 0
@@ -101,13 +101,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the clock of {{ $labels.instance }} is {{ $value }} s away from most members'"
-          action: "Set it right, and look at its time service. The node goes by the others' time."
+          action: "Correct it, and check its time service. The node uses cluster time."
       - alert: StarlingTimeUncertain
         expr: starling_time_certain == 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} removes nothing that has expired: it is not sure of the time"
+          summary: "{{ $labels.instance }} is not removing expired data: cluster time is unconfirmed"
           action: "Look at the clocks of all members, and whether a majority can be reached."
       - alert: StarlingCallsPileUp
         expr: starling_calls_waiting > 10000

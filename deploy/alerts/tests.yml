@@ -56,7 +56,7 @@ tests:
           - exp_labels: { severity: warning, instance: a, peer: "2" }
             exp_annotations:
               summary: "node 2 lacks writes of a for 6 s"
-              action: "Look at the peer and the network; writes go on, and will spread when it is back."
+              action: "Look at the peer and the network; writes continue, and reach it when it is back."
       - eval_time: 2m
         alertname: StarlingCallsPileUp
         exp_alerts: []
@@ -162,7 +162,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: busy }
             exp_annotations:
-              summary: "busy had lost rows, which others have given back"
+              summary: "busy had lost rows, now restored from other owners"
               action: "Rows do not vanish by themselves: look at its disk, and at its log."
       - eval_time: 5m
         alertname: StarlingClockWrong
@@ -173,7 +173,7 @@ tests:
           - exp_labels: { severity: warning, instance: busy }
             exp_annotations:
               summary: "the clock of busy is 60 s away from most members'"
-              action: "Set it right, and look at its time service. The node goes by the others' time."
+              action: "Correct it, and check its time service. The node uses cluster time."
       - eval_time: 10m
         alertname: StarlingTimeUncertain
         exp_alerts: []
@@ -182,7 +182,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: busy }
             exp_annotations:
-              summary: "busy removes nothing that has expired: it is not sure of the time"
+              summary: "busy is not removing expired data: cluster time is unconfirmed"
               action: "Look at the clocks of all members, and whether a majority can be reached."
       - eval_time: 2m
         alertname: StarlingShardsDamaged
@@ -192,7 +192,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: busy }
             exp_annotations:
-              summary: "3 shards of busy are not to be trusted"
+              summary: "3 shards of busy are damaged and quarantined"
               action: "Look at its disk. The other owners serve; replace the node if it does not recover."
       - eval_time: 20m
         alertname: StarlingUnmended

@@ -43,7 +43,7 @@ pub enum CallError {
     #[error("index out of range")]
     NoSuchIndex,
     /// Repeated inserts at one spot have made the list position too long. Nothing was written.
-    #[error("this place of the list has been split too often: write the list anew")]
+    #[error("too many insertions at this position of the list: rewrite the list")]
     PositionTooLong,
     /// The write would exceed the sibling limit. Nothing was written.
     #[error("{count} concurrent values, at most {limit}: resolve them with their context")]
@@ -62,12 +62,13 @@ pub enum CallError {
     IdempotencyKeyReused,
     /// The request was executed exactly once, now or in an earlier attempt, but its reply was not
     /// kept.
-    #[error("the request was done, and its answer was too large to keep")]
+    #[error("the request was already executed, but its reply was too large to store")]
     AnswerNotKept,
     /// Too few owners answered in time. A write may still spread: the state is unknown, not
     /// unchanged.
     #[error(
-        "level {level} needs {needed} of {owners}, {answered} answered; a write may still spread"
+        "level {level} needs {needed} of {owners}, {answered} answered; a write may still take \
+         effect"
     )]
     NotEnoughReplicas {
         /// What was asked for.
@@ -110,26 +111,25 @@ pub enum CallError {
     #[error("the key has no primary at the moment; try again")]
     NoPrimary,
     /// No responding owner has all that the session has read or written. Nothing was written.
-    #[error("this session has seen operations that no owner in reach holds yet; try again")]
+    #[error("this session has seen operations that no reachable owner has yet; try again")]
     SessionAhead,
     /// An owner is unreachable, and its recent writes may be missing here.
     #[error(
-        "the answer could be staler than {bound_ms} ms: some owner has not been heard of for longer"
+        "the answer could be staler than {bound_ms} ms: an owner has been out of contact for \
+         longer"
     )]
     TooStale {
         /// What was allowed.
         bound_ms: u64,
     },
     /// The node is short of memory or disk. Nothing was written; removals are still taken.
-    #[error(
-        "the node is short of {what}: writes are refused until there is room; remove something"
-    )]
+    #[error("the node is short of {what}: writes are refused until space is freed")]
     Full {
         /// Memory or disk.
         what: String,
     },
     /// The forwarded call got no answer. A write may have been applied.
-    #[error("the owner that was asked did not answer; a write may have been done")]
+    #[error("the owner that was asked did not answer; a write may have been applied")]
     Unanswered,
     /// The forwarded call was refused with this error message.
     #[error("{0}")]

@@ -56,13 +56,13 @@ pub enum ConsistencyError {
     #[error("level any is for writes only")]
     WritesOnly,
     /// No such bound.
-    #[error("'{0}' is no staleness: expected milliseconds, or off")]
+    #[error("'{0}' is not a staleness bound: expected milliseconds, or off")]
     Staleness(String),
     /// No such order.
-    #[error("'{0}' is no order: expected primary or near")]
+    #[error("'{0}' is not a valid order: expected primary or near")]
     Order(String),
     /// No such way to read streams.
-    #[error("'{0}' is no way to read streams: expected complete or fast")]
+    #[error("'{0}' is not a stream read mode: expected complete or fast")]
     Streams(String),
 }
 

@@ -23,7 +23,7 @@ pub enum LoadError {
         source: io::Error,
     },
     /// A server sent invalid RESP.
-    #[error("{address} sent what is no reply: {text}")]
+    #[error("{address} sent an invalid reply: {text}")]
     NoReply {
         /// Which server.
         address: String,

@@ -127,7 +127,7 @@ fn responses(route: &Route) -> Value {
         let titles: Vec<&str> =
             route.problems.iter().filter(of_status).map(|kind| kind.title).collect();
         let about = match (titles.is_empty(), status) {
-            (true, 401) => "The request does not say who asks".to_owned(),
+            (true, 401) => "Authentication is required".to_owned(),
             (true, 403) => "The request comes from a page of another site".to_owned(),
             (true, _) => "The request cannot be understood".to_owned(),
             (false, _) => titles.join("; "),

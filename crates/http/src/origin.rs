@@ -25,7 +25,7 @@ impl OriginPolicy {
         if self.is_on_loopback && !host.is_empty() && !is_local_name(host) && !is_allowed(host) {
             return Err(Problem::new(
                 FORBIDDEN_ORIGIN,
-                "a node on loopback is asked by an address or as localhost, not by another name",
+                "a node on loopback accepts only an IP address or localhost as Host",
             ));
         }
         let Some(origin) = request.header("origin") else { return Ok(()) };
@@ -33,7 +33,7 @@ impl OriginPolicy {
         if is_own || self.origins.iter().any(|allowed| allowed == origin) {
             return Ok(());
         }
-        let detail = format!("the page is of {origin}; `http_origins` may allow it");
+        let detail = format!("the origin {origin} is not allowed; see `http_origins`");
         Err(Problem::new(FORBIDDEN_ORIGIN, detail))
     }
 

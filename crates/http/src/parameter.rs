@@ -47,15 +47,15 @@ pub(crate) const KEY: Parameter = Parameter {
 pub(crate) const READ_LEVEL: Parameter = Parameter {
     name: "level",
     location: Location::Query,
-    about: "How many owners take part in the read; without it, as is usual in the keyspace",
+    about: "How many owners take part in the read; defaults to the keyspace's level",
     schema: || json!({ "enum": level_names(|level| level != Level::Any) }),
 };
 
 pub(crate) const WRITE_LEVEL: Parameter = Parameter {
     name: "level",
     location: Location::Query,
-    about: "How many owners must have applied the write before it is answered; without it, as is \
-            usual in the keyspace",
+    about: "How many owners must have applied the write before it is answered; defaults to the \
+         keyspace's level",
     schema: || json!({ "enum": level_names(|_| true) }),
 };
 
@@ -69,14 +69,14 @@ pub(crate) const TTL: Parameter = Parameter {
 pub(crate) const MAX_STALENESS: Parameter = Parameter {
     name: "max_staleness_ms",
     location: Location::Query,
-    about: "The answer lacks no write older than so many milliseconds, by the nodes' clocks",
+    about: "The maximum staleness of the response in milliseconds, by the nodes' clocks",
     schema: || json!({ "type": "integer", "minimum": 1, "maximum": STALENESS_MS_MAX }),
 };
 
 pub(crate) const SESSION: Parameter = Parameter {
     name: "Starling-Session",
     location: Location::Header,
-    about: "The token of the last answer in this session, or `new`; the answer brings the next",
+    about: "The session token from the last response, or `new`; each response returns the next",
     schema: || json!({ "type": "string", "pattern": "^(new|([0-9a-fA-F]{2})+)$" }),
 };
 
@@ -84,14 +84,14 @@ pub(crate) const CONTEXT: Parameter = Parameter {
     name: "Starling-Context",
     location: Location::Header,
     about: "The context of the document that was read: exactly its versions are superseded, and \
-            what came since stays",
+         later writes are kept",
     schema: || json!({ "type": "string", "pattern": "^([0-9a-fA-F]{2})+$" }),
 };
 
 pub(crate) const IDEMPOTENCY_KEY: Parameter = Parameter {
     name: "Idempotency-Key",
     location: Location::Header,
-    about: "Names the request: repeated within an hour, it is answered alike and not done again",
+    about: "Identifies the request: a retry within an hour gets the same response and has no effect",
     schema: || json!({ "type": "string", "minLength": 1, "maxLength": IDEMPOTENCY_KEY_SIZE_MAX }),
 };
 

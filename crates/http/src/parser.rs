@@ -57,10 +57,10 @@ pub enum ParseError {
     #[error("the body is too long")]
     BodyTooLarge,
     /// The version of HTTP is unknown.
-    #[error("only HTTP/1.0 and HTTP/1.1 are spoken here")]
+    #[error("only HTTP/1.0 and HTTP/1.1 are supported")]
     Version,
     /// The transfer encoding is not supported.
-    #[error("the only transfer encoding that is understood is chunked")]
+    #[error("the only supported transfer encoding is chunked")]
     Encoding,
 }
 
@@ -183,7 +183,7 @@ impl Parser {
                 }
                 Ok(State::Chunked { head, stage: Stage::Size, is_waiting })
             }
-            _ => Err(ParseError::Malformed("the body's length is said more than once")),
+            _ => Err(ParseError::Malformed("the body's length is specified more than once")),
         }
     }
 

@@ -41,20 +41,20 @@ macro_rules! problems {
 problems! {
     BAD_REQUEST = "bad-request", 400, "The request cannot be understood",
         "Compare it with the document at /openapi.json.";
-    BAD_PARAMETER = "bad-parameter", 400, "A parameter has no such value",
+    BAD_PARAMETER = "bad-parameter", 400, "A parameter has an invalid value",
         "The detail names the parameter and what it takes.";
-    BAD_BODY = "bad-body", 400, "The body is not what this resource takes",
+    BAD_BODY = "bad-body", 400, "The request body is invalid",
         "Nothing was written. Compare it with the document at /openapi.json.";
     BAD_SESSION = "bad-session", 400, "The session token was not issued by this cluster",
         "Nothing was written. Begin a session with `new`.";
     BAD_CONTEXT = "bad-context", 400, "The context was not issued for this key by this cluster",
         "Nothing was written. Read the key again as JSON; the document has its context.";
-    UNAUTHORIZED = "unauthorized", 401, "Nobody may ask this without saying who asks",
+    UNAUTHORIZED = "unauthorized", 401, "Authentication is required",
         "Nothing was done. Send the header Authorization: Basic, or Bearer with user:password.";
-    FORBIDDEN = "forbidden", 403, "The user may not do this",
+    FORBIDDEN = "forbidden", 403, "Permission denied",
         "Nothing was done. ACL SETUSER changes what a user may do.";
     FORBIDDEN_ORIGIN = "forbidden-origin", 403, "The request comes from a page of another site",
-        "Ask from a program, or from the page that this node serves.";
+        "Use a client other than a browser, or the page that this node serves.";
     NOT_FOUND = "not-found", 404, "There is no such resource",
         "The resources are listed at /openapi.json.";
     NO_SUCH_KEY = "no-such-key", 404, "There is no such key",
@@ -62,54 +62,54 @@ problems! {
     NO_SUCH_KEYSPACE = "no-such-keyspace", 404, "There is no such keyspace",
         "Keyspaces are db0 to db15, as SELECT 0 to SELECT 15 of the Redis protocol.";
     NO_SUCH_REPAIR = "no-such-repair", 404, "There is no such repair",
-        "It may be forgotten: a node remembers the last sixteen, until it restarts.";
+        "A node keeps only its last sixteen repairs, and none across a restart.";
     METHOD_NOT_ALLOWED = "method-not-allowed", 405, "The resource does not take this method",
         "The Allow header lists those it takes.";
     TOO_SLOW = "too-slow", 408, "The request did not arrive in time",
         "Nothing was done. Send it again.";
     WRONG_TYPE = "wrong-type", 409, "The key holds another type",
         "Nothing was written. Use the operations of its type, or DELETE it first.";
-    NOT_A_NUMBER = "not-a-number", 409, "The value is no number, or would leave the range of one",
+    NOT_A_NUMBER = "not-a-number", 409, "The value is not a number, or the result is out of range",
         "Nothing was written.";
     REPAIR_UNDER_WAY = "repair-under-way", 409, "A repair is under way",
-        "Nothing has begun. Look at the one that is under way, and try again when it has ended.";
+        "No repair was started. Try again when the running one has finished.";
     NOT_OWNED = "not-owned", 409, "A shard is not owned by this node",
-        "Nothing has begun. Ask an owner of the shard.";
-    TOO_MANY_VERSIONS = "too-many-versions", 409, "The key has as many versions as it may have",
+        "No repair was started. Send the request to an owner of the shard.";
+    TOO_MANY_VERSIONS = "too-many-versions", 409, "The key has too many siblings",
         "Nothing was written. Read the key as JSON, and write with the context of the document.";
-    NOT_DAMAGED = "not-damaged", 409, "Nothing of the shard is in doubt",
-        "Nothing was changed. Only what is left of a damaged shard can be taken for the truth.";
-    ANSWER_NOT_KEPT = "answer-not-kept", 409, "The request was done before",
+    NOT_DAMAGED = "not-damaged", 409, "The shard is not damaged",
+        "Nothing was changed. Losses can be accepted only for a damaged shard.";
+    ANSWER_NOT_KEPT = "answer-not-kept", 409, "The request was already executed",
         "Nothing was written again. Answers of more than 1 MiB are not kept for repeats.";
-    IDEMPOTENCY_KEY_REUSED = "idempotency-key-reused", 422, "Another request had this name",
+    IDEMPOTENCY_KEY_REUSED = "idempotency-key-reused", 422, "The idempotency key was used for another request",
         "Nothing was written. Give each request an Idempotency-Key of its own.";
-    TOO_LARGE = "too-large", 413, "Something is larger than it may be",
+    TOO_LARGE = "too-large", 413, "A size limit was exceeded",
         "Nothing was written.";
     HEAD_TOO_LARGE = "head-too-large", 431, "The request line and headers are too long",
         "Send fewer or shorter headers.";
     INTERNAL = "internal", 500, "The node failed",
-        "Its log says more. A write may have been done.";
-    NO_PRECONDITIONS = "no-preconditions", 501, "No write waits for agreement on a condition",
-        "Nothing was written. Send what you were shown in Starling-Context: then what came since \
-         stays beside what you write.";
-    NOT_UNDERSTOOD = "not-understood", 501, "The request uses what is not spoken here",
+        "See the node's log. A write may have been applied.";
+    NO_PRECONDITIONS = "no-preconditions", 501, "Conditional writes are not supported",
+        "Nothing was written. Send the context of your read in Starling-Context: concurrent \
+         writes are then kept as siblings.";
+    NOT_UNDERSTOOD = "not-understood", 501, "The request uses an unsupported HTTP feature",
         "Send the body with its length, or chunked.";
-    BUSY = "busy", 503, "The node has as much to do as it may take on",
+    BUSY = "busy", 503, "The node is overloaded",
         "Nothing was written. Try again after the time in Retry-After.";
     NOT_ENOUGH_REPLICAS = "not-enough-replicas", 503, "Too few owners answered in time",
-        "A write may still spread: sent again, an addition, push or pop counts twice unless it has \
-         an Idempotency-Key. Ask for a lower level, or try again when more owners answer.";
-    SESSION_AHEAD = "session-ahead", 503, "The session has seen what no owner in reach holds",
+        "A write may still take effect: sent again, an addition, push or pop counts twice unless \
+         it has an Idempotency-Key. Ask for a lower level, or try again when more owners answer.";
+    SESSION_AHEAD = "session-ahead", 503, "The session is ahead of all reachable owners",
         "Nothing was written. Try again, or ask without the session.";
-    TOO_STALE = "too-stale", 503, "No answer can be shown to be as fresh as was asked",
-        "Ask for an older answer, ask a quorum, or try again when all owners answer.";
+    TOO_STALE = "too-stale", 503, "The staleness bound cannot be met",
+        "Allow more staleness, read at a quorum, or try again when all owners are up.";
     NO_OWNER = "no-owner", 503, "No owner of the key can be reached",
         "Nothing was written. Ask another node, or try again.";
-    NOT_READY = "not-ready", 503, "The node should not be asked yet, or no more",
+    NOT_READY = "not-ready", 503, "The node is not ready",
         "Ask another node.";
     UNANSWERED = "unanswered", 504, "The owner that was asked did not answer",
-        "A write may have been done: sent again, an addition, push or pop counts twice unless it \
-         has an Idempotency-Key.";
+        "A write may have been applied: sent again, an addition, push or pop counts twice unless \
+         it has an Idempotency-Key.";
     VERSION = "version", 505, "The version of HTTP is unknown",
         "Speak HTTP/1.1.";
 }
@@ -154,7 +154,7 @@ impl Problem {
     /// A repair is under way.
     #[must_use]
     pub fn repair_under_way(id: u64) -> Self {
-        Self::new(REPAIR_UNDER_WAY, format!("repair {id} has not ended")).with("repair", id)
+        Self::new(REPAIR_UNDER_WAY, format!("repair {id} is still running")).with("repair", id)
     }
 
     /// A shard is not owned by this node.

@@ -94,7 +94,7 @@ impl Route {
         let is_page = !self.path.starts_with("/v1/");
         match names.clone().find(|name| !is_known(name) || is_twice(name)) {
             Some(name) if !is_page => {
-                let what = if is_known(name) { "is said twice" } else { "is unknown here" };
+                let what = if is_known(name) { "is given twice" } else { "is unknown here" };
                 let name: String = String::from_utf8_lossy(name).chars().take(40).collect();
                 let detail = format!("the parameter `{name}` {what}");
                 Err(Problem::new(BAD_PARAMETER, detail).with("parameter", name))

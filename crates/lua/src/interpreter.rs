@@ -253,7 +253,7 @@ impl Drop for Interpreter {
         }
         let mut step = Step::Paused;
         while self.is_running && !matches!(step, Step::Done(_)) {
-            step = self.kill("the node stops");
+            step = self.kill("the node is shutting down");
         }
         if self.stack.is_some() {
             self.resume(Input::End);

@@ -55,10 +55,10 @@ pub enum Tell {
 #[non_exhaustive]
 pub enum AskError {
     /// The request names no node.
-    #[error("the ask names no node")]
+    #[error("the request names no node")]
     Empty,
     /// The request names more nodes than this side answers for.
-    #[error("the ask names {asked} nodes, more than {max}")]
+    #[error("the request names {asked} nodes, more than {max}")]
     TooMany {
         /// How many nodes were named.
         asked: usize,

@@ -53,10 +53,10 @@ pub enum TellError {
     #[error("an answer to a walk that has ended")]
     Unasked,
     /// The answer is of a kind that this request does not get.
-    #[error("an answer of a kind that the ask does not get")]
+    #[error("a response of the wrong kind for the request")]
     Unfitting,
     /// The answer is about more or fewer nodes than the request.
-    #[error("children of {told} nodes told, of {asked} asked")]
+    #[error("the response covers {told} nodes, the request {asked}")]
     Incomplete {
         /// How many nodes the request named.
         asked: usize,

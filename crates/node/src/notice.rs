@@ -100,27 +100,33 @@ impl fmt::Display for Notice {
         match self {
             Self::Different { shard, peer } => write!(
                 f,
-                "shard {shard} differs from node {} although both know the same: rows were lost",
+                "shard {shard} differs from node {} although their clocks are equal: rows were \
+                 lost",
                 peer.0
             ),
             Self::Mended { shard, peer, count } => {
-                write!(f, "{count} lost versions of shard {shard} are back from node {}", peer.0)
+                write!(
+                    f,
+                    "{count} lost versions of shard {shard} were restored from node {}",
+                    peer.0
+                )
             }
             Self::Unmended { shard, peer } => {
                 write!(f, "shard {shard} still differs from node {} after its repair", peer.0)
             }
             Self::Damaged { shard, is_usable: true } => write!(
                 f,
-                "rows of shard {shard} are missing on disk: they will be given back by others"
+                "rows of shard {shard} are missing on disk: they will be restored from other \
+                 owners"
             ),
             Self::Damaged { shard, is_usable: false } => write!(
                 f,
-                "the rows of shard {shard} are not to be trusted: it is not used, and is fetched \
-                 again from an owner that has all of it"
+                "shard {shard} is damaged: it is quarantined, and will be fetched again from an \
+                 owner with a complete copy"
             ),
             Self::Renewed { shard } => write!(
                 f,
-                "a new incarnation begins, because what this node wrote to shard {shard} is \
+                "a new incarnation begins, because this node's own writes to shard {shard} are \
                  fetched from others"
             ),
             Self::Emptied { shard } => {
@@ -129,14 +135,14 @@ impl fmt::Display for Notice {
             Self::BehindItself { shard, peer, unknown } => write!(
                 f,
                 "node {} has up to {unknown} writes of this node to shard {shard} that are not \
-                 here: its data is an old copy, or has lost its end. A new incarnation begins, \
-                 and every shard is fetched before it is read here",
+                 here: its data is an old copy, or its log was truncated. A new incarnation \
+                 begins, and every shard is fetched before it is read here",
                 peer.0
             ),
             Self::Uncounted { shard, peer, count } => write!(
                 f,
-                "{count} writes to shard {shard} are only here, and node {} counts them no more: \
-                 the data here is an old copy. They are written again",
+                "{count} writes to shard {shard} are only here, and node {} no longer accepts \
+                 their incarnation: the data here is an old copy. They are written again",
                 peer.0
             ),
             Self::Outlived { shard, peer } => write!(

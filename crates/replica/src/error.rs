@@ -49,7 +49,7 @@ pub enum ReplicaError {
         dots: Vec<Dot>,
     },
     /// The replica is in a snapshot sync and changes nothing until that is done.
-    #[error("the replica is taking over state")]
+    #[error("the replica is receiving a snapshot")]
     Fetching,
     /// The rows do not match their digest; the replica serves nothing and counts toward no level.
     #[error("the replica is quarantined")]

@@ -227,7 +227,7 @@ impl Clients {
         };
         if timeout(limit, gone).await.is_err() {
             let count = self.connected.borrow().len();
-            self.log.warn(format_args!("{count} client(s) did not take their replies in time"));
+            self.log.warn(format_args!("{count} client(s) did not read their replies in time"));
         }
     }
 
@@ -432,9 +432,9 @@ impl Clients {
         match established {
             Ok(Ok(socket)) => self.begin(socket),
             Ok(Err(error)) => {
-                self.log.debug(format_args!("a client was turned away: {error}"));
+                self.log.debug(format_args!("a client was rejected: {error}"));
             }
-            Err(_) => self.log.debug("a client was turned away: it did not say what it wants"),
+            Err(_) => self.log.debug("a client was rejected: it sent no request"),
         }
     }
 

@@ -224,7 +224,7 @@ impl Record {
                 Err(format!("NOREPLICAS {} cannot be reached: {error}", self.name))
             }
             Some(outcome) => Ok(outcome),
-            None => Err("ERR the node stops".into()),
+            None => Err("ERR the node is shutting down".into()),
         }
     }
 }

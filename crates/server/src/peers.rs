@@ -333,7 +333,7 @@ impl Peers {
     /// Logs why a connection was refused, unless the reason repeats.
     fn note_refusal(&self, error: &HandshakeError) {
         let reason = error.to_string();
-        let line = format!("a peer was turned away: {reason}");
+        let line = format!("a peer was rejected: {reason}");
         match self.last_refusal.replace(reason) == *self.last_refusal.borrow() {
             true => self.log.debug(line),
             false => self.log.info(line),

@@ -102,7 +102,7 @@ pub enum ServeError {
     #[error("the states of the shards were not saved, so the node stopped: {0}")]
     Save(#[from] ReplicaError),
     /// The runtime or a signal handler cannot be set up.
-    #[error("the system refuses: {0}")]
+    #[error("operating system error: {0}")]
     System(#[from] io::Error),
 }
 
@@ -148,7 +148,7 @@ fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Or
         Ok(roster) => Ok(Origin::Admitted(roster)),
         Err(error) if identity.is_new() => Err(error),
         Err(error) => {
-            Log::new(config.log).info(format_args!("not let in again: {error}"));
+            Log::new(config.log).info(format_args!("rejoining failed: {error}"));
             Ok(Origin::Member)
         }
     }

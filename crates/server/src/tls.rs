@@ -240,7 +240,7 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
             }
             other => format!("its certificate is refused: {other}"),
         },
-        Error::NoCertificatesPresented => "it shows no certificate".into(),
+        Error::NoCertificatesPresented => "it presented no certificate".into(),
         Error::AlertReceived(Alert::CertificateExpired) => {
             "it says that our certificate has expired".into()
         }
@@ -248,7 +248,7 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
             "it says that our certificate is not signed by its `tls_ca`".into()
         }
         Error::AlertReceived(Alert::CertificateRequired) => {
-            "it demands a certificate, and we show none".into()
+            "it requires a certificate, and none is configured".into()
         }
         Error::InvalidMessage(_) => "it does not speak TLS".into(),
         other => format!("TLS: {other}"),

@@ -286,7 +286,7 @@ impl Turns {
         if let Some(kept) = out.kept_time
             && let Err(error) = saved_time::write(&self.config.data, kept)
         {
-            self.log.debug(format_args!("cluster time was not kept for the next start: {error}"));
+            self.log.debug(format_args!("cluster time was not saved for the next start: {error}"));
         }
         self.owes_checkpoint.set(self.owes_checkpoint.get() || out.is_checkpoint_due);
         Ok(())
@@ -371,8 +371,9 @@ impl Turns {
             }
             Err(ServeError::Store(error @ StoreError::Full { .. })) => {
                 if !self.is_disk_full.replace(true) {
-                    self.log
-                        .warn(format_args!("nothing is taken in until there is space: {error}"));
+                    self.log.warn(format_args!(
+                        "incoming data is refused until disk space is freed: {error}"
+                    ));
                 }
             }
             Err(error) => return Err(error),

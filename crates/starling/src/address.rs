@@ -105,7 +105,7 @@ impl fmt::Display for Endpoint {
 
 /// Splits an address into host and port.
 fn split(address: &str) -> anyhow::Result<(String, u16)> {
-    let wrong = || format!("`{address}` is no address like 127.0.0.1:7001 or db1:7001");
+    let wrong = || format!("`{address}` is not an address like 127.0.0.1:7001 or db1:7001");
     let (host, port) = address.rsplit_once(':').with_context(wrong)?;
     let port = port.parse().with_context(wrong)?;
     let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);

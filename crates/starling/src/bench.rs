@@ -162,7 +162,8 @@ fn write(path: &PathBuf, text: &str) -> anyhow::Result<()> {
 
 fn read_results(path: &PathBuf) -> anyhow::Result<Results> {
     let text = fs::read_to_string(path).with_context(|| format!("{}", path.display()))?;
-    serde_json::from_str(&text).with_context(|| format!("{} holds no figures", path.display()))
+    serde_json::from_str(&text)
+        .with_context(|| format!("{} contains no benchmark results", path.display()))
 }
 
 fn parse_choice(text: &str) -> Result<Distribution, String> {
@@ -170,6 +171,6 @@ fn parse_choice(text: &str) -> Result<Distribution, String> {
         "uniform" => Ok(Distribution::Uniform),
         "zipfian" => Ok(Distribution::Zipfian),
         "latest" => Ok(Distribution::Latest),
-        _ => Err("keys are drawn uniform, zipfian or latest".into()),
+        _ => Err("expected uniform, zipfian or latest".into()),
     }
 }

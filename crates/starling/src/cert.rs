@@ -30,10 +30,10 @@ const CA_NAME: &str = "Starling cluster CA";
 
 /// Make certificates for a cluster
 #[derive(Args, Debug)]
-#[command(after_help = "Run it again for a node to renew what it has.\n\nExample:\n  \
-                        starling cert ca\n  \
-                        starling cert node node-1 --host 10.0.0.1 --host db1.example.com\n  \
-                        starling cert user alice")]
+#[command(
+    after_help = "Run it again for a node to renew its certificate.\n\nExample:\n  starling cert ca\n  \
+     starling cert node node-1 --host 10.0.0.1 --host db1.example.com\n  starling cert user alice"
+)]
 pub(crate) struct Cert {
     #[command(subcommand)]
     action: Action,
@@ -114,7 +114,7 @@ pub(crate) fn make_ca(directory: &Path) -> anyhow::Result<()> {
     let made = secret_options().create_new(true).open(&path);
     let mut file = made.map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => anyhow::anyhow!(
-            "{} is there already: nodes trust what it has signed, so it is not replaced",
+            "{} already exists: nodes trust what it has signed, so it is not replaced",
             path.display()
         ),
         _ => anyhow::Error::new(error).context(format!("cannot create {}", path.display())),
@@ -141,10 +141,14 @@ fn sign(
     usages: &[ExtendedKeyUsagePurpose],
     days: u32,
 ) -> anyhow::Result<()> {
-    ensure!(name != "ca" && !name.contains('/') && !name.is_empty(), "`{name}` is no good name");
+    ensure!(
+        name != "ca" && !name.contains('/') && !name.is_empty(),
+        "`{name}` is not a valid name"
+    );
     let issuer = read_ca(directory)?;
     let key = KeyPair::generate()?;
-    let names = CertificateParams::new(hosts).context("a --host is no name and no IP address")?;
+    let names = CertificateParams::new(hosts)
+        .context("a --host is neither a host name nor an IP address")?;
     let mut params = valid(days);
     params.subject_alt_names = names.subject_alt_names;
     params.distinguished_name = called(name);
@@ -167,11 +171,12 @@ fn read_ca(directory: &Path) -> anyhow::Result<Issuer<'static, KeyPair>> {
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            bail!("{} is not there: run `starling cert ca` first", path.display())
+            bail!("{} does not exist: run `starling cert ca` first", path.display())
         }
         Err(error) => return Err(error).with_context(|| format!("cannot read {path:?}")),
     };
-    let key = KeyPair::from_pem(&text).with_context(|| format!("{} is no key", path.display()))?;
+    let key = KeyPair::from_pem(&text)
+        .with_context(|| format!("{} is not a valid key", path.display()))?;
     Ok(Issuer::new(authority(), key))
 }
 

@@ -179,7 +179,7 @@ fn text(
          {within_ms} ms; polled every {polling_ms:.1} ms); {unseen} not seen everywhere\n",
     );
     if !recoveries.is_empty() {
-        text.push_str("what a fault held up is counted from its end\n");
+        text.push_str("writes delayed by a fault are timed from the end of the fault\n");
         text.push_str(&faults_table(recoveries));
         text.push('\n');
     }

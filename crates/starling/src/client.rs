@@ -79,7 +79,7 @@ impl Client {
         let mut buffer = [0; 16 * 1024];
         loop {
             if self.replies.pending().first() == Some(&TLS_ALERT) {
-                bail!("{} speaks TLS: say --tls-ca FILE", self.address);
+                bail!("{} requires TLS: pass --tls-ca FILE", self.address);
             }
             if let Some(reply) = self.replies.take()? {
                 return Ok(reply);

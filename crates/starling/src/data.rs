@@ -76,7 +76,7 @@ impl Get {
                 }
                 Ok(Exit::NotFound)
             }
-            reply => bail!("the node answered something odd: {reply:?}"),
+            reply => bail!("unexpected reply from the node: {reply:?}"),
         }
     }
 }

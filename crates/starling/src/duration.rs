@@ -12,7 +12,7 @@ pub(crate) fn parse(text: &str) -> Result<u64, String> {
     let millis = number.parse::<u64>().ok().and_then(|number| number.checked_mul(factor));
     millis
         .filter(|millis| *millis <= MILLIS_MAX)
-        .ok_or_else(|| "expected a span up to 24h, like 80ms, 2s or 10m".into())
+        .ok_or_else(|| "expected a duration up to 24h, like 80ms, 2s or 10m".into())
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ pub(crate) fn address_of(node: &NodeAddress) -> anyhow::Result<Endpoint> {
 pub(crate) fn http_of(node: &Endpoint) -> anyhow::Result<Endpoint> {
     let status = status::ask(node)?;
     let address = status["http"].as_str();
-    node.at(address.with_context(|| format!("{node} speaks no HTTP: see http_address"))?)
+    node.at(address.with_context(|| format!("{node} has HTTP disabled: see http_address"))?)
 }
 
 /// Sends a GET. A problem document becomes an error.
@@ -40,7 +40,7 @@ pub(crate) fn post(address: &Endpoint, path: &str) -> anyhow::Result<Value> {
 fn ask(address: &Endpoint, method: &str, path: &str) -> anyhow::Result<Value> {
     let (status, body) =
         exchange(address, method, path).with_context(|| format!("{address} does not answer"))?;
-    let document: Value = serde_json::from_slice(&body).context("the answer is no JSON")?;
+    let document: Value = serde_json::from_slice(&body).context("the answer is not JSON")?;
     if !(200..300).contains(&status) {
         let part = |name: &str| document[name].as_str().unwrap_or_default().to_owned();
         bail!("{}: {}. {}", part("title"), part("detail"), part("advice"));

@@ -75,7 +75,7 @@ impl Keyspace {
 
 /// Reads a RESP2 map: an array of alternating names and values.
 fn read_map(reply: &Reply) -> anyhow::Result<Map<String, Value>> {
-    let Reply::Array(parts) = reply else { bail!("the node answered something odd: {reply:?}") };
+    let Reply::Array(parts) = reply else { bail!("unexpected reply from the node: {reply:?}") };
     let pair = |pair: &[Reply; 2]| match pair {
         [Reply::Bulk(name), value] => {
             let value = match value {
@@ -84,7 +84,7 @@ fn read_map(reply: &Reply) -> anyhow::Result<Map<String, Value>> {
             };
             Ok((String::from_utf8_lossy(name).into_owned(), value))
         }
-        other => bail!("the node answered something odd: {other:?}"),
+        other => bail!("unexpected reply from the node: {other:?}"),
     };
     parts.as_chunks::<2>().0.iter().map(pair).collect()
 }

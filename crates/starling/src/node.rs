@@ -211,6 +211,6 @@ fn ask(node: &Endpoint, arguments: &[&str]) -> anyhow::Result<Value> {
     let arguments = arguments.iter().map(|word| word.as_bytes());
     let args: Vec<&[u8]> = [&b"STARLING"[..], b"NODE"].into_iter().chain(arguments).collect();
     let reply = Client::connect(node, TIMEOUT)?.call(&args)?;
-    let text = reply.as_bytes().context("the node's answer is no text")?;
-    serde_json::from_slice(text).context("the node's answer is no JSON")
+    let text = reply.as_bytes().context("the node's answer is not text")?;
+    serde_json::from_slice(text).context("the node's answer is not JSON")
 }

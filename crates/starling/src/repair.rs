@@ -68,7 +68,7 @@ impl Repair {
         let query = self.shards.as_ref().map(|shards| format!("?shards={shards}"));
         let begun =
             http_client::post(&address, &format!("/v1/repairs{}", query.unwrap_or_default()))?;
-        let id = begun["id"].as_u64().context("the node named no repair")?;
+        let id = begun["id"].as_u64().context("the node returned no repair id")?;
         let mut shown = 0;
         loop {
             let repair = http_client::get(&address, &format!("/v1/repairs/{id}"))?;
@@ -116,7 +116,7 @@ fn ended(repair: &Value) -> String {
     for (name, what) in [
         ("unmended", "comparisons still differ"),
         ("skipped", "comparisons could not be made: an owner does not answer"),
-        ("shards_damaged", "shards had rows that did not add up"),
+        ("shards_damaged", "shards had rows that did not match their digest"),
     ] {
         if count(name) > 0 {
             text += &format!("; {} {what}", count(name));

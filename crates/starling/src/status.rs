@@ -96,8 +96,8 @@ fn warnings_of(node: &Value) -> Vec<String> {
 /// Fetches a node's status.
 pub(crate) fn ask(address: &Endpoint) -> anyhow::Result<Value> {
     let reply = Client::connect(address, TIMEOUT)?.call(&[b"STARLING", b"STATUS"])?;
-    let text = reply.as_bytes().context("the node's status is no text")?;
-    serde_json::from_slice(text).context("the node's status is no JSON")
+    let text = reply.as_bytes().context("the node's status is not text")?;
+    serde_json::from_slice(text).context("the node's status is not JSON")
 }
 
 /// How many of a node's links are down.

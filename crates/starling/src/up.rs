@@ -236,7 +236,7 @@ fn announce(layout: &Layout, is_json: bool) -> anyhow::Result<()> {
 }
 
 fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
-    std::path::absolute(path).with_context(|| format!("`{}` is no directory", path.display()))
+    std::path::absolute(path).with_context(|| format!("`{}` is not a directory", path.display()))
 }
 
 fn parse_latency(text: &str) -> Result<u64, String> {

@@ -39,7 +39,7 @@ pub enum TypeError {
         limit: usize,
     },
     /// The list's positions have nested too deep at this place.
-    #[error("this place of the list has been split too often: write the list anew")]
+    #[error("too many insertions at this position of the list: rewrite the list")]
     PositionTooLong,
     /// The index is outside the list.
     #[error("index out of range")]

@@ -53,7 +53,7 @@ fn the_same_requests_come_out_however_the_stream_is_cut() {
 
 #[test]
 fn a_length_that_can_be_read_in_two_ways_is_refused() {
-    let twice = ParseError::Malformed("the body's length is said more than once");
+    let twice = ParseError::Malformed("the body's length is specified more than once");
     let head = "PUT / HTTP/1.1\r\nHost: h\r\n";
     check_error(&format!("{head}Content-Length: 1\r\nContent-Length: 1\r\n\r\nx"), twice);
     check_error(

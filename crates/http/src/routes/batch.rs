@@ -26,12 +26,12 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     id: "batch",
     tag: "Data",
     is_public: false,
-    summary: "Make several requests for data in one, each as if it came alone, in order",
+    summary: "Run several data requests in order, each independently",
     parameters: &[SESSION],
     body: Some(document("Requests")),
     answers: &[ResponseSpec {
         status: 200,
-        about: "A response for each, whatever it is",
+        about: "One response per request, successful or not",
         media: &[document("Responses")],
     }],
     problems: &[BAD_BODY, BAD_PARAMETER, BAD_SESSION, TOO_LARGE, NOT_READY],
@@ -58,7 +58,7 @@ fn batch(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     for request in requests {
         let begun = match request_of(request).ok_or_else(expected)? {
             Some(request) => begin(&request, routed),
-            None => Err(Problem::new(BAD_REQUEST, "the path is no path")),
+            None => Err(Problem::new(BAD_REQUEST, "the path is invalid")),
         };
         parts.push(match begun {
             Ok((more, format)) => {
@@ -102,7 +102,8 @@ fn begin(
     routed: &RoutedRequest<'_>,
 ) -> Result<(Vec<api::Call>, ResponseFormat), Problem> {
     let matched = route::find(request)?;
-    let not_allowed = || Problem::new(BAD_BODY, "only requests for data of one key come together");
+    let not_allowed =
+        || Problem::new(BAD_BODY, "a batch may contain only single-key data requests");
     let is_nested = matched.route.id == routed.route.id;
     if matched.route.tag != "Data" || is_nested {
         return Err(not_allowed());

@@ -46,7 +46,7 @@ pub(super) const fn document(schema: &'static str) -> Media {
 }
 
 pub(super) const fn answer(media: &'static [Media]) -> ResponseSpec {
-    ResponseSpec { status: 200, about: "What there is, or what was done", media }
+    ResponseSpec { status: 200, about: "The content, or the result of the change", media }
 }
 
 pub(super) const fn read(
@@ -112,7 +112,7 @@ pub(crate) const ROUTES: &[Route] = &[
 fn add(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let by = match body(routed)?.get("by") {
         None => 1,
-        Some(by) => by.as_i64().ok_or_else(|| wrong("`by` is a whole number of 64 bits"))?,
+        Some(by) => by.as_i64().ok_or_else(|| wrong("`by` must be a 64-bit integer"))?,
     };
     one(routed, Operation::Increment { by }, ResponseFormat::Numbers(vec!["value"]))
 }
@@ -138,7 +138,7 @@ type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// The fields to write, if there are any.
 fn fields_of(body: &Value) -> Result<Option<Pairs>, Problem> {
-    let expected = || wrong("`set` is a list of objects with `field` and `value`");
+    let expected = || wrong("`set` must be a list of objects with `field` and `value`");
     let Some(list) = body.get("set") else { return Ok(None) };
     let list = list.as_array().ok_or_else(expected)?;
     let pair = |entry: &Value| Some((text::read(&entry["field"])?, text::read(&entry["value"])?));

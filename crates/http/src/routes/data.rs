@@ -71,13 +71,13 @@ pub(crate) const ROUTES: &[Route] = &[
         id: "putValue",
         tag: "Data",
         is_public: false,
-        summary: "Write a string: the body as it is, over everything that is seen, or over exactly \
-                  the versions that a context names",
+        summary: "Write the body as a string, superseding all visible versions, or only those in the \
+             given context",
         parameters: &[KEYSPACE, KEY, WRITE_LEVEL, TTL, CONTEXT, SESSION],
         body: Some(BYTES),
         answers: &[ResponseSpec {
             status: 204,
-            about: "Written; a write with a context is told the next one in Starling-Context",
+            about: "Written; a write with a context gets the next one in Starling-Context",
             media: &[],
         }],
         problems: &[

@@ -20,14 +20,14 @@ const LIMIT: u32 = 1_000;
 const CURSOR: Parameter = Parameter {
     name: "cursor",
     location: Location::Query,
-    about: "Where to go on: `next` of the page before; without it, at the beginning",
+    about: "The cursor: `next` of the previous page; omit it for the first page",
     schema: || json!({ "type": "string", "pattern": "^[0-9a-f]{1,4}-[0-9a-f]{1,12}$" }),
 };
 
 const PAGE_LIMIT: Parameter = Parameter {
     name: "limit",
     location: Location::Query,
-    about: "How many keys at most, give or take those that share the last one's place",
+    about: "The page size; approximate, as keys at the same cursor position stay together",
     schema: || json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT }),
 };
 
@@ -37,7 +37,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     id: "getKeys",
     tag: "Data",
     is_public: false,
-    summary: "Walk over the keys of a keyspace, in an order of their own that never changes",
+    summary: "Scan the keys of a keyspace, in an arbitrary but stable order",
     parameters: &[KEYSPACE, CURSOR, PAGE_LIMIT, READ_LEVEL],
     body: None,
     answers: &[ResponseSpec { status: 200, about: "A page of keys", media: &[document("Keys")] }],
@@ -58,7 +58,7 @@ fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let keyspace = parameter::keyspace(routed)?;
     let level = parameter::read_level(routed, routed.default_consistency.of(keyspace))?;
     let from = match routed.request.query(CURSOR.name) {
-        Some(raw) => parse_cursor(raw).ok_or_else(|| wrong(&CURSOR, raw, "it is of no page"))?,
+        Some(raw) => parse_cursor(raw).ok_or_else(|| wrong(&CURSOR, raw, "invalid cursor"))?,
         None => (0, Position::START),
     };
     let limit = match routed.request.query(PAGE_LIMIT.name) {

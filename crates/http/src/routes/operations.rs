@@ -47,21 +47,19 @@ const HEALTH: &[ResponseSpec] =
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         is_public: true,
-        ..read("/health/live", "live", "Does the node run at all?", HEALTH, |_| {
-            Ok(Step::Ask(Question::Live))
-        })
+        ..read("/health/live", "live", "Liveness probe", HEALTH, |_| Ok(Step::Ask(Question::Live)))
     },
     Route {
         is_public: true,
         problems: &[NOT_READY],
-        ..read("/health/ready", "ready", "Should requests be sent here?", HEALTH, |_| {
+        ..read("/health/ready", "ready", "Readiness probe", HEALTH, |_| {
             Ok(Step::Ask(Question::Ready))
         })
     },
     read(
         "/metrics",
         "metrics",
-        "What has been counted and measured, for Prometheus",
+        "Metrics for Prometheus",
         &[ResponseSpec {
             status: 200,
             about: "OpenMetrics when it is asked for, else the older text",
@@ -75,7 +73,7 @@ pub(crate) const ROUTES: &[Route] = &[
     read(
         "/v1/node",
         "node",
-        "How this node is, and how it sees its peers",
+        "The status of this node and its view of its peers",
         &[ResponseSpec { status: 200, about: "The node", media: &[document("Node")] }],
         |_| Ok(Step::Ask(Question::Node)),
     ),
@@ -93,7 +91,7 @@ pub(crate) const ROUTES: &[Route] = &[
     read(
         "/v1/keyspaces",
         "keyspaces",
-        "How calls on each keyspace are made by clients that do not say",
+        "The default consistency settings of each keyspace",
         &[ResponseSpec { status: 200, about: "The keyspaces", media: &[document("Keyspaces")] }],
         |_| Ok(Step::Ask(Question::Keyspaces)),
     ),
@@ -107,28 +105,28 @@ pub(crate) const ROUTES: &[Route] = &[
     read(
         "/v1/works",
         "works",
-        "What this node has under way or has ended lately: how far it is, and when it will end",
+        "Running and recent background tasks of this node, with their progress",
         &[ResponseSpec { status: 200, about: "The works", media: &[document("Works")] }],
         |_| Ok(Step::Ask(Question::BackgroundTasks)),
     ),
     read(
         "/v1/conflicts",
         "conflicts",
-        "Where values met others here that their writers had not seen, latest first",
+        "Recent conflicts between concurrent writes on this node, latest first",
         &[ResponseSpec { status: 200, about: "The meetings", media: &[document("Conflicts")] }],
         |_| Ok(Step::Ask(Question::Conflicts)),
     ),
     read(
         "/v1/cluster",
         "cluster",
-        "How every node is; each is asked by the one that answers",
+        "The status of every node, collected by this one",
         &[ResponseSpec { status: 200, about: "The cluster", media: &[document("Cluster")] }],
         |_| Ok(Step::Ask(Question::Cluster)),
     ),
     read(
         "/v1/convergence",
         "convergence",
-        "How far the nodes are apart, now and over the last day; as events, once a second",
+        "Divergence between nodes, now and over the last day; as events, once a second",
         &[ResponseSpec {
             status: 200,
             about: "The cluster and this node's history; or events `history` and `cluster`",

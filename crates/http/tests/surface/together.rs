@@ -94,6 +94,6 @@ fn a_route_that_is_not_allowed_in_a_batch_is_not_run() {
             panic!("{path} made calls");
         };
         let detail = &document(&response)["responses"][0]["body"]["detail"];
-        assert_eq!(detail, "only requests for data of one key come together", "{path}");
+        assert_eq!(detail, "a batch may contain only single-key data requests", "{path}");
     }
 }

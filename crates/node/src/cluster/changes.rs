@@ -70,19 +70,22 @@ pub enum ChangeError {
     #[error(transparent)]
     View(#[from] ViewError),
     /// Another change is not complete.
-    #[error("another change of members is under way: wait until `starling node list` is at rest")]
+    #[error(
+        "another change of members is under way: wait until `starling node list` shows it has \
+         finished"
+    )]
     UnderWay,
     /// Some members have not adopted the last change yet.
     #[error("not every node that can be reached has the present view yet: try again in a moment")]
     Unsettled,
     /// A node that was cut off may still serve reads under the previous view.
     #[error(
-        "node {} owned shards before the last change and has not heard of it: bring it back, or \
-         give it up with `starling node remove {} --yes --force`", .0.0, .0.0
+        "node {} owned shards before the last change and has not acknowledged it: bring it back, \
+         or remove it with `starling node remove {} --yes --force`", .0.0, .0.0
     )]
     Unheard(NodeId),
     /// The node is up: it must leave instead of being removed.
-    #[error("node {} is up: let it leave, which loses nothing", .0.0)]
+    #[error("node {} is up: use `starling node leave`, which loses nothing", .0.0)]
     Alive(NodeId),
     /// The node to replace is still up.
     #[error("node {} is up: stop it before another node takes its place", .0.0)]
@@ -94,7 +97,7 @@ pub enum ChangeError {
     )]
     Endangered(usize),
     /// No owner would be left.
-    #[error("nobody would own the shards any more")]
+    #[error("no node would be left to own the shards")]
     Nobody,
     /// This node cannot compute what the change would mean.
     #[error("{0}")]

@@ -34,7 +34,7 @@ impl Known {
     pub(crate) fn read(store: &mut dyn Store, shards: u16) -> Result<Option<Self>, String> {
         let bytes = store.state(place(shards)).map_err(|error| error.to_string())?;
         let decoded = bytes.map(|bytes| Self::decode(&bytes)).transpose();
-        decoded.map_err(|error| format!("what the node kept of the members is damaged: {error}"))
+        decoded.map_err(|error| format!("the stored membership is damaged: {error}"))
     }
 
     /// Saves the state; the next checkpoint makes it durable.
@@ -72,9 +72,10 @@ pub(super) fn first(config: &Config) -> Result<Roster, String> {
     match &config.gossip.origin {
         Origin::Founder => Ok(founding(config)),
         Origin::Admitted(roster) => Ok(roster.clone()),
-        Origin::Member => {
-            Err(format!("node {} has kept nothing of the cluster: let it join anew", config.me.0))
-        }
+        Origin::Member => Err(format!(
+            "node {} has no stored membership: join it to the cluster again",
+            config.me.0
+        )),
     }
 }
 

@@ -14,13 +14,13 @@ use crate::node::Node;
 #[non_exhaustive]
 pub enum NotReady {
     /// It does not serve yet.
-    #[error("the node asks the others whether it has the latest data")]
+    #[error("the node is checking with its peers that its data is current")]
     Starting,
     /// It is still joining.
-    #[error("the node joins the cluster, and owns nothing before it has fetched it")]
+    #[error("the node is joining the cluster and has not fetched its shards yet")]
     Joining,
     /// It lacks shards.
-    #[error("the node still fetches {left} of its {total} shards")]
+    #[error("the node is still fetching {left} of its {total} shards")]
     Fetching {
         /// How many.
         left: usize,
@@ -31,7 +31,7 @@ pub enum NotReady {
     #[error("the node was removed from the cluster: once it has given up its shards, delete it")]
     Removed,
     /// This many shards are damaged or have lost versions that peers may have.
-    #[error("the node has lost rows of {0} shards and is getting them back")]
+    #[error("the node has lost rows of {0} shards and is restoring them")]
     Mending(usize),
     /// It has reached too few peers since its start to know what it lacks.
     #[error("the node has not reached enough other owners since it started to know what it lacks")]
@@ -40,7 +40,7 @@ pub enum NotReady {
     #[error("the node does not know yet which primaries the others follow")]
     Voteless,
     /// It lags behind reachable owners.
-    #[error("the node may lack what others have held for {behind_ms} ms")]
+    #[error("the node may be {behind_ms} ms behind other owners")]
     Behind {
         /// For how long.
         behind_ms: u64,

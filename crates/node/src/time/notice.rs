@@ -38,24 +38,24 @@ impl fmt::Display for ClockNotice {
             Self::WrittenAhead { ahead_ms } => write!(
                 f,
                 "writes were made here by a clock that was {ahead_ms} ms ahead: a new incarnation \
-                 begins, so that those that follow bear the right time"
+                 begins, so that later writes get correct timestamps"
             ),
             Self::RemovedAhead { ahead_ms } => write!(
                 f,
-                "data that expires was removed here by a clock that was {ahead_ms} ms ahead: what \
-                 other owners still have of it is fetched"
+                "data was expired early by a clock that was {ahead_ms} ms ahead: remaining copies \
+                 are fetched from other owners"
             ),
             Self::Stands(Standing::Wrong { ahead_ms }) => write!(
                 f,
-                "the clock is {} ms {} those of most members: set it right. The node goes by their \
+                "the clock is {} ms {} those of most members: correct it. The node uses cluster \
                  time meanwhile",
                 ahead_ms.abs(),
                 if *ahead_ms > 0 { "ahead of" } else { "behind" }
             ),
             Self::Stands(Standing::Scattered) => write!(
                 f,
-                "the members' clocks all show something else: set them right. Nothing is removed \
-                 for having expired until most of them agree"
+                "the members' clocks disagree: correct them. Expired data is not removed until a \
+                 majority agrees"
             ),
             Self::Stands(Standing::Right | Standing::Unknown) => {
                 write!(f, "the clock agrees with those of most members")

@@ -28,13 +28,14 @@ pub(crate) const COMMANDS: &[Command] =
             row("cat", -2, "List the categories of commands, or the commands of one")
                 .flags(ANYTIME_NO_SCRIPT)
                 .run(cat),
-            row("deluser", -3, "Remove users, and end what their connections may do").run(deluser),
-            row("dryrun", -4, "Say whether a user may run a command, without running it")
+            row("deluser", -3, "Delete users and revoke their connections' permissions")
+                .run(deluser),
+            row("dryrun", -4, "Check whether a user may run a command, without running it")
                 .run(dryrun),
             row("genpass", -2, "Make a random password").flags(ANYTIME_NO_SCRIPT).run(genpass),
             row("getuser", 3, "Get what a user may do").run(getuser),
             row("list", 2, "List all users with their rules").run(list),
-            row("log", -2, "List what was denied lately, or forget it").run(log),
+            row("log", -2, "List recent denials, or reset the log").run(log),
             row("setuser", -3, "Make a user, or change what one may do").run(setuser),
             row("users", 2, "List the names of all users").run(users),
             row("whoami", 2, "Get the name of the connection's user")

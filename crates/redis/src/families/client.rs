@@ -35,7 +35,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
     "A container for client connection commands",
 )
 .subcommands(&[
-    row("caching", 3, "6.0.0", "Say whether the keys of the next command are tracked")
+    row("caching", 3, "6.0.0", "Set whether the keys of the next command are tracked")
         .run(tracking::caching),
     row("getname", 2, "2.6.9", "Get the current connection name").run(get_name),
     row("getredir", 2, "6.0.0", "Get the connection that invalidations are sent to")

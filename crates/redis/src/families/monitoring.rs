@@ -44,7 +44,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         ]),
     Command::new(Group::Server, "latency", -2, "2.8.13", "A container for latency diagnostics")
         .subcommands(&[
-            row("latency", "doctor", 2, "2.8.13", "Say in words what took long").run(doctor),
+            row("latency", "doctor", 2, "2.8.13", "Return a human-readable latency report")
+                .run(doctor),
             row("latency", "histogram", -2, "7.0.0", "Return how long commands took, in buckets")
                 .run(histogram),
             row("latency", "history", 3, "2.8.13", "Return samples for the event").run(history),
@@ -185,11 +186,12 @@ fn doctor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let threshold_ms = statistics.thresholds.event_ms;
     if threshold_ms == 0 {
         text.push_str(
-            "Nothing is watched: set latency-monitor-threshold to a number of milliseconds, from \
-             which on a command is noted.\n",
+            "Latency monitoring is disabled: set latency-monitor-threshold to a number of \
+             milliseconds to enable it.\n",
         );
     } else if statistics.events.is_empty() {
-        text = format!("No command has taken {threshold_ms} ms or longer since it was asked.\n");
+        text =
+            format!("No command has taken {threshold_ms} ms or longer since monitoring began.\n");
     }
     for (event, samples) in &statistics.events {
         let (count, greatest) = (samples.all.len(), samples.greatest);

@@ -64,9 +64,15 @@ pub(crate) const COMMANDS: &[Command] = &[
         ]),
     Command::new(Group::Server, "memory", -2, "4.0.0", "A container for memory diagnostics")
         .subcommands(&[
-            Command::new(Group::Server, "malloc-stats", 2, "4.0.0", "Say that there are none")
-                .within("memory")
-                .run(allocator_statistics),
+            Command::new(
+                Group::Server,
+                "malloc-stats",
+                2,
+                "4.0.0",
+                "Report that allocator statistics are unavailable",
+            )
+            .within("memory")
+            .run(allocator_statistics),
             Command::new(Group::Server, "stats", 2, "4.0.0", "Return details about memory usage")
                 .within("memory")
                 .tips(&["nondeterministic_output", "request_policy:all_shards"])

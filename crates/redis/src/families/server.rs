@@ -30,12 +30,24 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(ANYTIME_FAST)
         .categories(&[Category::Admin, Category::Dangerous])
         .run(role),
-    Command::new(Group::Server, "save", 1, "1.0.0", "Do nothing: what is answered is kept")
-        .flags(&[Flag::Admin, Flag::NoScript, Flag::NoMulti])
-        .run(save),
-    Command::new(Group::Server, "bgsave", -1, "1.0.0", "Do nothing: what is answered is kept")
-        .flags(&[Flag::Admin, Flag::NoScript])
-        .run(save_later),
+    Command::new(
+        Group::Server,
+        "save",
+        1,
+        "1.0.0",
+        "Do nothing: writes are persisted continuously",
+    )
+    .flags(&[Flag::Admin, Flag::NoScript, Flag::NoMulti])
+    .run(save),
+    Command::new(
+        Group::Server,
+        "bgsave",
+        -1,
+        "1.0.0",
+        "Do nothing: writes are persisted continuously",
+    )
+    .flags(&[Flag::Admin, Flag::NoScript])
+    .run(save_later),
     Command::new(Group::Server, "lastsave", 1, "1.0.0", "Return the current time")
         .flags(ANYTIME_FAST)
         .categories(&[Category::Admin, Category::Dangerous])

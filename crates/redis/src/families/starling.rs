@@ -23,31 +23,31 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
     "starling",
     -2,
     "0.1.0",
-    "A container for what is Starling's own",
+    "A container for Starling-specific commands",
 )
 .subcommands(&[
-    row(
-        "await",
-        4,
-        "Wait until every write that was answered before is everywhere, or for so long",
-    )
-    .flags(&[Flag::Loading, Flag::Stale])
-    .run(wait),
-    row("keyspace", -2, "Get or set how calls on a keyspace are made by clients that do not say")
+    row("await", 4, "Wait until all acknowledged writes have reached every owner, or a timeout")
+        .flags(&[Flag::Loading, Flag::Stale])
+        .run(wait),
+    row("keyspace", -2, "Get or set the default consistency settings of a keyspace")
         .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
         .run(keyspace),
-    row("last", 2, "Get in how many answers fallback nodes took part since this was asked last")
+    row("last", 2, "Get the number of replies that involved fallback nodes since the last call")
         .flags(ANYTIME_FAST)
         .run(last),
     row("level", -2, "Get or set how many owners take part in this connection's reads and writes")
         .flags(ANYTIME_FAST)
         .run(level),
-    row("node", -3, "Ask about the members of the cluster, or change them")
+    row("node", -3, "List or change the members of the cluster")
         .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
         .run(node),
-    row("order", -2, "Get or set who carries out this connection's calls: `primary` or `near`")
-        .flags(ANYTIME_FAST)
-        .run(setting),
+    row(
+        "order",
+        -2,
+        "Get or set which owner executes this connection's calls: `primary` or `near`",
+    )
+    .flags(ANYTIME_FAST)
+    .run(setting),
     row("resolve", -4, "Write over the versions of a string that a context names, or remove them")
         .flags(WRITE)
         .keys(Keys { first: 2, span: Span::One, access: &["RW", "access", "update"] })
@@ -59,16 +59,14 @@ pub(crate) const COMMANDS: &[Command] = &[Command::new(
     row("staleness", -2, "Get or set how stale reads of this connection may be: ms, or `off`")
         .flags(ANYTIME_FAST)
         .run(setting),
-    row("status", 2, "Get what the node says about itself, as JSON")
-        .flags(ANYTIME_FAST)
-        .run(status),
+    row("status", 2, "Get the node's status as JSON").flags(ANYTIME_FAST).run(status),
     row("streams", -2, "Get or set what XREAD gives this connection: `complete` or `fast`")
         .flags(ANYTIME_FAST)
         .run(setting),
-    row("token", -2, "Get what this session has seen, or make it see what another one has")
+    row("token", -2, "Get this session's token, or adopt that of another session")
         .flags(ANYTIME_FAST)
         .run(token),
-    row("trace", 3, "Get where every version of a key is, by what its owners say, as JSON")
+    row("trace", 3, "Get every version of a key and the owners that hold it, as JSON")
         .flags(READ)
         .keys(Keys { first: 2, span: Span::One, access: &["RO", "access"] })
         .run(trace),

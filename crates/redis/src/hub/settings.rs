@@ -100,7 +100,8 @@ impl Kind {
                 Ok(bytes.to_string())
             }
             Self::Events if value.contains(['n', 'm']) => {
-                Err("new keys and key misses ('n', 'm') are not told by this release".to_owned())
+                Err("new keys and key misses ('n', 'm') are not supported by this release"
+                    .to_owned())
             }
             Self::Events => {
                 let text = "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";

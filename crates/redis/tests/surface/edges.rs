@@ -152,7 +152,7 @@ fn a_transaction_is_done_to_its_end_and_its_reply_is_bounded() {
         lines.concat().iter().for_each(|line| drop(client.reply_to(line, &mut node)));
         let reply = client.reply_to("EXEC", &mut node);
         assert!(reply.len() < 300_000_000, "{} bytes", reply.len());
-        assert!(reply.ends_with(b"too large to keep\r\n:1\r\n"));
+        assert!(reply.ends_with(b"too large to store\r\n:1\r\n"));
     }
 }
 

@@ -373,7 +373,7 @@ fn containers_explain_themselves() {
     check_same(
         "MEMORY HELP",
         "*9\\r\\n+MEMORY <subcommand> [<arg> ...]. Subcommands are:\\r\\n+MALLOC-STATS\\r\\n\
-         +    Say that there are none\\r\\n+STATS\\r\\n\
+         +    Report that allocator statistics are unavailable\\r\\n+STATS\\r\\n\
          +    Return details about memory usage\\r\\n+USAGE\\r\\n\
          +    Estimate the memory usage of a key\\r\\n+HELP\\r\\n\
          +    Show helpful text about the different subcommands\\r\\n",
@@ -410,7 +410,8 @@ fn a_bound_on_staleness_is_set_shown_and_taken_away() {
     assert_eq!(calls[0].staleness, Some(Staleness(1500)));
     for odd in ["-1", "soon", "1.5"] {
         let reply = client.local(&format!("STARLING STALENESS {odd}"));
-        let expected = format!("-ERR '{odd}' is no staleness: expected milliseconds, or off\\r\\n");
+        let expected =
+            format!("-ERR '{odd}' is not a staleness bound: expected milliseconds, or off\\r\\n");
         assert_eq!(reply, expected);
     }
     assert_eq!(client.local("STARLING STALENESS off"), "+OK\\r\\n");
@@ -475,8 +476,8 @@ fn small_commands_work_or_say_why_not() {
         ("BGREWRITEAOF", "does not: checkpoints truncate the log"),
         ("ACL SETUSER u (+get ~a)", "Selectors are not supported"),
         ("CONFIG SET requirepass p", "use ACL SETUSER default"),
-        ("CONFIG SET notify-keyspace-events nKE", "are not told"),
-        ("CONFIG SET notify-keyspace-events KEm", "are not told"),
+        ("CONFIG SET notify-keyspace-events nKE", "are not supported"),
+        ("CONFIG SET notify-keyspace-events KEm", "are not supported"),
         ("CONFIG SET maxmemory-policy allkeys-lfu", "+OK"),
         ("SET k v", "+OK"),
         ("OBJECT FREQ k", "reads leave no trace"),

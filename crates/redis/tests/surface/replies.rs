@@ -125,7 +125,7 @@ fn errors_have_the_codes_that_clients_know() {
         (
             "SET k v",
             level,
-            "NOREPLICAS level quorum needs 2 of 3, 1 answered; a write may still spread",
+            "NOREPLICAS level quorum needs 2 of 3, 1 answered; a write may still take effect",
         ),
         ("GET k", CallError::NoOwner, "NOREPLICAS no owner of the key can be reached"),
         ("GET k", CallError::Busy, "BUSY the node is busy; try again"),

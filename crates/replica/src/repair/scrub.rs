@@ -162,7 +162,7 @@ impl Replica {
         let held = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
         let version = held
             .version(dot)
-            .ok_or(ReplicaError::NotReinstated { dot, why: "the giver does not hold it" })?;
+            .ok_or(ReplicaError::NotReinstated { dot, why: "the sender does not hold it" })?;
         let version = StateVersion {
             dot,
             time: version.time,
@@ -194,7 +194,7 @@ impl Replica {
         if !self.is_mutated(Mutation::ReinstatedUnproven)
             && self.may_be_removed(store, given.cell.borrow(), &given.clock)?
         {
-            return refuse("the giver does not know all that was done to its cell");
+            return refuse("the sender has not seen all operations on its cell");
         }
         if given.version.expiry.is_some_and(|expiry: Millis| expiry <= self.state.horizon) {
             return refuse("it has expired");

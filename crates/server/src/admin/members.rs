@@ -76,7 +76,10 @@ impl Shared {
                 Ok(MemberChange::Remove(node_id(id)?, Loss::Accepted))
             }
             ("ADMIT", [request, proof]) => self.admission(request, proof),
-            _ => Err("ERR unknown words: LIST, PLAN, LEAVE id, REMOVE id [FORCE] or ADMIT".into()),
+            _ => Err(
+                "ERR unknown subcommand: expected LIST, PLAN, LEAVE id, REMOVE id [FORCE] or ADMIT"
+                    .into(),
+            ),
         }
     }
 
@@ -86,12 +89,12 @@ impl Shared {
             return Err(text.into());
         }
         if proof(&self.config.context_key(), text) != given {
-            return Err("ERR its cluster secret is another one".into());
+            return Err("ERR its cluster secret does not match".into());
         }
         let request: Request =
             serde_json::from_str(text).map_err(|error| format!("ERR {error}"))?;
         if request.cluster.is_some_and(|cluster| cluster != cluster_name(&self.config)) {
-            return Err("ERR its `cluster_id` is another one".into());
+            return Err("ERR its `cluster_id` does not match".into());
         }
         Ok(MemberChange::Admit(Admission {
             id: NodeId(request.id),
@@ -201,7 +204,7 @@ fn refusal(error: ChangeError) -> String {
 }
 
 fn node_id(text: &str) -> Result<NodeId, String> {
-    text.parse().map(NodeId).map_err(|_| format!("ERR `{text}` is no node id"))
+    text.parse().map(NodeId).map_err(|_| format!("ERR `{text}` is not a node id"))
 }
 
 fn member(member: &MemberStatus, shards: usize) -> Value {

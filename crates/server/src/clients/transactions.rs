@@ -128,7 +128,8 @@ impl Clients {
                     });
                 }
                 None => {
-                    let reply = b"-ERR another release sent this command\r\n".to_vec();
+                    let reply =
+                        b"-ERR this command was forwarded by an incompatible release\r\n".to_vec();
                     node.finish_transaction(now, command, reply, out);
                 }
             }

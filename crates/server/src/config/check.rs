@@ -93,7 +93,7 @@ fn required<T>(value: Option<T>, key: &'static str) -> Result<T, ConfigError> {
 
 /// Splits parameters from their values, and checks them as Redis does.
 fn redis_parameters(given: Vec<String>) -> Result<Vec<(String, String)>, ConfigError> {
-    let expected = "parameters of Redis, each with a value that it takes";
+    let expected = "Redis parameters, each with a valid value";
     let taken = |text: String| {
         let split = text.split_once(' ').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let sound = split.filter(|(name, value)| ClientHub::default().set(name, value).is_ok());
@@ -342,7 +342,7 @@ fn listen(settings: &Settings, own: &mut Member) -> Result<Listen, ConfigError> 
 fn agree(key: &str, given: Option<&String>, listed: &str) -> Result<(), ConfigError> {
     match given {
         Some(given) if given != listed => Err(ConfigError::Members(format!(
-            "`{key}` is `{given}`, but the members' list says `{listed}`: say it once"
+            "`{key}` is `{given}`, but the members' list says `{listed}`: set only one of them"
         ))),
         _ => Ok(()),
     }

@@ -52,8 +52,8 @@ pub enum ConfigError {
     },
     /// No listen address is configured.
     #[error(
-        "the members' list says that this node is reached at {name}: say with `{key}` where it \
-         listens, like 0.0.0.0:{}", .name.port()
+        "the members' list says that this node is reached at {name}: set `{key}` to the address \
+         to listen on, like 0.0.0.0:{}", .name.port()
     )]
     Nowhere {
         /// Which key.
@@ -78,8 +78,8 @@ pub enum ConfigError {
     NoSecret,
     /// A client port beyond loopback has no authentication.
     #[error(
-        "`{key}` is {address}, which is not a loopback address, and nobody has to say who they \
-         are: set `password_file`, or `auth = \"off\"` if everyone there may do everything"
+        "`{key}` is {address}, which is not a loopback address, and no password is set: set \
+         `password_file`, or `auth = \"off\"` if everyone there may do everything"
     )]
     Unguarded {
         /// Which key.

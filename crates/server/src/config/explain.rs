@@ -14,12 +14,12 @@ pub fn explain(config: &Config) -> String {
     let mut say = |line: String| {
         writeln!(text, "{line}").expect("writing to memory cannot fail");
     };
-    say(format!("node {} stands in datacenter {}, rack {}", own.id, own.datacenter, own.rack));
+    say(format!("node {} is in datacenter {}, rack {}", own.id, own.datacenter, own.rack));
     say(format!("clients connect to {}, peers to {}", own.redis, own.peers));
     say(encryption(config).into());
     say(match config.password {
-        Some(_) => "clients say who they are: the user `default` has a password".into(),
-        None => "clients need not say who they are, until ACL SETUSER default says so".into(),
+        Some(_) => "clients must authenticate: the user `default` has a password".into(),
+        None => "clients need not authenticate, unless ACL SETUSER default sets a password".into(),
     });
     say(format!("data is kept in {}, {}", config.data.display(), durability(config.flush)));
     let mut datacenters: BTreeMap<&str, usize> = BTreeMap::new();
@@ -40,7 +40,7 @@ pub fn explain(config: &Config) -> String {
         }
     }
     if config.secret.is_empty() && config.members.len() > 1 {
-        say("warning: `cluster_secret` is empty: every program on this machine is let in".into());
+        say("warning: `cluster_secret` is empty: any local process can connect as a peer".into());
     }
     text
 }
@@ -48,18 +48,18 @@ pub fn explain(config: &Config) -> String {
 fn encryption(config: &Config) -> &'static str {
     match (&config.tls, config.clients_tls()) {
         (None, _) => "nothing is encrypted",
-        (Some(_), ClientsTls::Off) => "nodes speak TLS with each other; clients speak plainly",
-        (Some(_), ClientsTls::On) => "nodes speak TLS with each other, and clients with them",
+        (Some(_), ClientsTls::Off) => "TLS between nodes; clients use plaintext",
+        (Some(_), ClientsTls::On) => "TLS between nodes and for clients",
         (Some(_), ClientsTls::Certificate | ClientsTls::User) => {
-            "nodes speak TLS with each other, and clients that show a certificate with them"
+            "TLS between nodes and for clients, which must present a certificate"
         }
     }
 }
 
 fn durability(flush: Flush) -> &'static str {
     match flush {
-        Flush::Always => "durable before anything is promised",
-        Flush::Periodic => "durable within a second; a power cut may forget that second",
-        Flush::Never => "durable when the operating system likes; a power cut may forget a lot",
+        Flush::Always => "durable before a write is acknowledged",
+        Flush::Periodic => "durable within a second; a power cut may lose that second",
+        Flush::Never => "flushed by the operating system; a power cut may lose many writes",
     }
 }

@@ -69,7 +69,8 @@ impl FromStr for Address {
         if let Ok(address) = text.parse::<SocketAddr>() {
             return Ok(address.into());
         }
-        let wrong = || format!("`{text}` is no address like 127.0.0.1:7001 or db1.example:7001");
+        let wrong =
+            || format!("`{text}` is not an address like 127.0.0.1:7001 or db1.example:7001");
         let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
         let is_fit = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         // An invalid IP address must not pass as a host name.
@@ -126,7 +127,7 @@ impl FromStr for Member {
             return Err(expected.into());
         };
         Ok(Self {
-            id: id.parse().map_err(|_| format!("`{id}` is no node id"))?,
+            id: id.parse().map_err(|_| format!("`{id}` is not a node id"))?,
             datacenter: datacenter.into(),
             rack: rack.into(),
             redis: redis.parse()?,

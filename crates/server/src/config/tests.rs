@@ -117,7 +117,7 @@ fn values_that_make_no_sense_are_refused() {
     check_error("node_id = 1\nstore_memory_max = 1", "at least 16777216");
     for odd in ["maxmemory", "maxmemory much", "nothing 1"] {
         let text = format!("node_id = 1\nredis_parameters = [\"{odd}\"]");
-        check_error(&text, "parameters of Redis");
+        check_error(&text, "Redis parameters");
     }
     check_error("node_id = 1\nredis_address = \"here\"", "an IP address and a port");
     check_error("node_id = 1\nhttp_address = \"on\"", "`http_address` is `on`");
@@ -160,7 +160,7 @@ fn certificates_open_the_way_beyond_loopback() {
     check_error("node_id = 1\ntls_ca = \"a\"", "`tls_ca` is set but `tls_certificate` is not");
     check_error(&format!("{files}{THREE}"), "needs a `cluster_secret`");
     let secret = format!("cluster_secret = \"s\"\n{files}{THREE}");
-    assert!(explain(&config(&secret).unwrap()).contains("nodes speak TLS with each other"));
+    assert!(explain(&config(&secret).unwrap()).contains("TLS between nodes"));
 }
 
 #[test]
@@ -204,7 +204,10 @@ fn http_is_spoken_where_the_list_or_the_key_says() {
 #[test]
 fn members_may_have_names_if_the_node_says_where_it_listens() {
     let named = THREE.replace("127.0.0.1", "db2.example");
-    check_error(&named, "reached at db2.example:7002: say with `redis_address` where it listens");
+    check_error(
+        &named,
+        "reached at db2.example:7002: set `redis_address` to the address to listen on",
+    );
     let listening = "redis_address = \"127.0.0.1:1\"\npeer_address = \"127.0.0.1:2\"\n";
     let config = config(&format!("{listening}{named}")).unwrap();
     assert_eq!(config.redis_address().port(), 1);
@@ -239,7 +242,7 @@ fn members_are_read_from_a_flag() {
 fn a_configuration_is_explained_with_its_warnings() {
     let text = explain(&config(THREE).unwrap());
     for part in [
-        "node 2 stands in datacenter a, rack r2",
+        "node 2 is in datacenter a, rack r2",
         "datacenter a has 2 node(s): 2 copies",
         "LOCAL_QUORUM is 2 and survives the loss of 0",
         "warning: replication is 3, but b has only 1 node(s)",

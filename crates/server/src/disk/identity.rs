@@ -47,7 +47,7 @@ pub enum DirectoryError {
         owner: String,
     },
     /// It is not empty, but has no identity file.
-    #[error("{0} is not empty and no data directory of Starling: choose another `data_directory`")]
+    #[error("{0} is not empty and not a Starling data directory: choose another `data_directory`")]
     Unknown(PathBuf),
     /// The identity file is corrupt.
     #[error(
@@ -203,7 +203,7 @@ fn read(path: &Path) -> Result<Option<Record>, DirectoryError> {
     let text = String::from_utf8(bytes).map_err(|_| damaged("it is not text"))?;
     let record: Record = toml::from_str(&text).map_err(|error| damaged(error.message()))?;
     if record.checksum != record.expected_checksum() {
-        return Err(damaged("its checksum does not fit"));
+        return Err(damaged("its checksum does not match"));
     }
     Ok(Some(record))
 }

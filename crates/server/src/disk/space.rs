@@ -63,10 +63,10 @@ pub(crate) async fn watch(shared: Rc<Shared>) {
             if usage.is_disk_low {
                 log.warn(format_args!(
                     "the disk is nearly full: {free} bytes are free, fewer than {least} \
-                     (`disk_free_min`). Writes are refused; reads and removals go on"
+                     (`disk_free_min`). Writes are refused; reads and removals continue"
                 ));
             } else {
-                log.info("the disk has room again: writes go on");
+                log.info("the disk has free space again: writes are accepted");
             }
         }
         let lasts = space.full_in_ms(least).filter(|lasts| *lasts < SOON_MS && !usage.is_disk_low);
@@ -74,7 +74,7 @@ pub(crate) async fn watch(shared: Rc<Shared>) {
             && let Some(lasts) = lasts
         {
             log.warn(format_args!(
-                "the disk will be nearly full in {} hours, if it goes on as in the last one",
+                "the disk will be nearly full in {} hours at the rate of the last hour",
                 lasts / 3_600_000
             ));
         }

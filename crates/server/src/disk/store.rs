@@ -67,7 +67,7 @@ fn options(config: &Config) -> Options {
 fn refuse_damage(config: &Config, report: &Report) -> Result<(), ServeError> {
     let log = Log::new(config.log);
     for name in &report.healed {
-        log.warn(format_args!("one of two copies of {name} was damaged; the other one serves"));
+        log.warn(format_args!("one of two copies of {name} was damaged; using the other one"));
     }
     for damage in &report.damage {
         log.error(format_args!("damaged: {}; shards: {:?}", damage.what, damage.affected));
@@ -132,7 +132,7 @@ impl Upkeep {
 
     /// Logs a failure and pauses the work.
     pub(crate) fn failed(&mut self, error: &dyn std::error::Error) {
-        self.log.warn(format_args!("background work is put off: {error}"));
+        self.log.warn(format_args!("background work is postponed: {error}"));
         self.is_more = false;
         self.paused_until = Some(Instant::now() + WORK_PAUSE);
     }

@@ -76,7 +76,7 @@ impl Http {
             let (name, password) = http::credentials(header).ok_or_else(wrong)?;
             return match self.metadata.accounts.log_in(client.address, &name, &password).await {
                 Answer::Login(true) => Ok(name),
-                Answer::Refused(_) => Err(Problem::busy("too many passwords wait for comparison")),
+                Answer::Refused(_) => Err(Problem::busy("too many password checks are pending")),
                 _ => Err(wrong()),
             };
         }
@@ -88,7 +88,7 @@ impl Http {
 }
 
 fn anonymous() -> Problem {
-    Problem::unauthorized("say who asks: a user and a password")
+    Problem::unauthorized("authentication required: send a user and a password")
 }
 
 /// The permission for an administrative command without a key.

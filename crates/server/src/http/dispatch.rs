@@ -51,7 +51,7 @@ impl Http {
             }
             Step::Calls { calls, pending, session: None } => {
                 let Some((outcomes, is_sloppy)) = call_all(&self.caller, calls).await else {
-                    return Some(Problem::not_ready("the node stops").response());
+                    return Some(Problem::not_ready("the node is shutting down").response());
                 };
                 marked(finish(pending, outcomes), is_sloppy)
             }
@@ -93,7 +93,7 @@ impl Http {
         }
         let calls = calls.into_iter().map(|call| Call { session: Some(id), ..call });
         let Some((outcomes, is_sloppy)) = call_all(&self.caller, calls).await else {
-            return Problem::not_ready("the node stops").response();
+            return Problem::not_ready("the node is shutting down").response();
         };
         let token = node.borrow().session_token_within(id, TOKEN_CLOCKS_SIZE_MAX);
         node.borrow_mut().end_session(id);

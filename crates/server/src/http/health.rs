@@ -27,7 +27,8 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
         Err(error) => return Problem::not_ready(&error.to_string()).response(),
     };
     if !shared.metadata.is_loaded() {
-        return Problem::not_ready("the node asks the others for users and settings").response();
+        return Problem::not_ready("the node is fetching users and settings from its peers")
+            .response();
     }
     let description = shared.describe();
     let peers = description["peers"].as_array();
@@ -48,7 +49,7 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
             check("disk", disk, space),
             check("clock", time, clocks),
             check("links", links, format!("{up} of {all} peers are linked")),
-            check("lag", "pass", format!("at most {} ms behind those in reach", behind.0)),
+            check("lag", "pass", format!("at most {} ms behind reachable peers", behind.0)),
         ],
     });
     Response::json(200, &document)
@@ -62,11 +63,11 @@ fn time(status: ClockStatus) -> (&'static str, String) {
         Standing::Wrong { .. } if ahead_ms > 0 => format!("{seconds:?} ahead of most members"),
         Standing::Wrong { .. } => format!("{seconds:?} behind most members"),
         Standing::Scattered => "no majority of the members shows the same time".to_owned(),
-        Standing::Unknown => "too few members are in reach to compare clocks".to_owned(),
+        Standing::Unknown => "too few members are reachable to compare clocks".to_owned(),
         Standing::Right if !is_certain => {
-            "the date is not sure yet: nothing expired is removed".to_owned()
+            "cluster time is not confirmed yet: expired data is not removed".to_owned()
         }
-        Standing::Right => "shows what most members show".to_owned(),
+        Standing::Right => "agrees with most members".to_owned(),
     };
     (if standing == Standing::Right && is_certain { "pass" } else { "warn" }, detail)
 }

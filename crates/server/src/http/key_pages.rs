@@ -36,7 +36,7 @@ impl Http {
                     next = Some(rest.map_or(behind, |rest| (shard, rest))).filter(is_shard);
                 }
                 Outcome::Failed(error) => return Problem::from(error).response(),
-                _ => return Problem::not_ready("the node stops").response(),
+                _ => return Problem::not_ready("the node is shutting down").response(),
             }
             asked_count += 1;
         }

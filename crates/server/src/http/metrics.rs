@@ -29,15 +29,15 @@ families! {
     DISK_LOW = Gauge "starling_disk_low" [""]
         "1 while too little space is free: reads, removals and repair go on, writes are refused.";
     DISK_LASTS = Gauge "starling_disk_lasts_seconds" ["seconds"]
-        "After which time writes will be refused for want of space, if it goes on as lately.";
+        "Estimated time until writes are refused for lack of space, at the recent rate.";
     UNAVAILABLE = Gauge "starling_shards_unavailable" [""]
-        "Shards of the cluster with too few owners in reach for a level.";
+        "Shards of the cluster with too few reachable owners for a level.";
     SHORT = Gauge "starling_shards_short_of_copies" [""]
-        "Shards of the cluster with fewer copies in reach than there should be.";
+        "Shards of the cluster with fewer reachable copies than there should be.";
     DISK_FREE = Gauge "starling_disk_free_bytes" ["bytes"] "Free space of the store's disk.";
     DISK_USED = Gauge "starling_disk_used_bytes" ["bytes"]
-        "What the store's log and tables take on the disk.";
-    MEMORY = Gauge "starling_store_memory_bytes" ["bytes"] "What the store holds in memory.";
+        "Disk space used by the store's log and tables.";
+    MEMORY = Gauge "starling_store_memory_bytes" ["bytes"] "Memory used by the store.";
     TURNS = Histogram "starling_turn_seconds" ["seconds"]
         "How long turns of the serving thread take: no request is served meanwhile.";
     TURNS_LONG = Counter "starling_turns_long" [""]
@@ -51,9 +51,9 @@ families! {
         "Operations of others applied here, by the path they came.";
     HINTS = Gauge "starling_hints" [""] "Operations kept here for absent owners.";
     HINT_BYTES = Gauge "starling_hint_bytes" ["bytes"] "The size of the hints kept here.";
-    HINT_FATES = Counter "starling_hints_handled" [""] "Operations kept for others, by their fate.";
+    HINT_FATES = Counter "starling_hints_handled" [""] "Hints for other owners, by outcome.";
     REPAIRS = Counter "starling_read_repairs" [""]
-        "What reads have found behind and mended, by step.";
+        "Read repair activity, by step.";
     LATE = Counter "starling_late_requests" [""]
         "Requests of peers dropped because they had already timed out.";
     INCARNATIONS = Counter "starling_incarnations_begun" [""]
@@ -65,7 +65,7 @@ families! {
     LED = Gauge "starling_shards_primary" [""]
         "Shards on whose keys this node runs the calls in its datacenter.";
     PRIMARIES = Counter "starling_primary_changes" [""]
-        "Shards of which this node became primary, or is primary no more, by how.";
+        "Shards for which this node became or ceased to be primary, by cause.";
     ORDERED = Counter "starling_calls_for_primary" [""]
         "Calls that had to wait until there was a primary, and those passed on to it.";
     RELAYED = Counter "starling_relayed_copies" [""]
@@ -75,34 +75,34 @@ families! {
     VERIFIED = Counter "starling_verifications" [""]
         "Comparisons of a shard's rows with another owner's, by how they ended.";
     VERIFIED_AGE = Gauge "starling_verification_age_seconds" ["seconds"]
-        "For how long the pair of a shard and an owner that waits longest was not seen equal.";
+        "The longest time since any shard was verified equal with one of its other owners.";
     VERIFIED_BYTES = Counter "starling_verification_bytes" ["bytes"]
-        "Bytes of questions and answers of verification.";
+        "Bytes of verification requests and responses.";
     MENDED = Counter "starling_mended_versions" [""]
         "Versions that were lost here and were restored from other owners.";
     GIVEN_BACK = Counter "starling_given_back_versions" [""]
         "Versions offered to owners that seemed to have lost them.";
     DAMAGED = Gauge "starling_damaged_shards" [""]
-        "Shards that are not used because their rows are not to be trusted.";
+        "Shards that are quarantined because they are damaged.";
     MENDING = Gauge "starling_mending_shards" [""]
-        "Shards that have lost rows which are not known to be all back.";
+        "Shards with lost rows that may not all be restored yet.";
     LINK_UP = Gauge "starling_link_up" [""] "Whether messages can be sent to a peer.";
     LINK_DROPPED = Counter "starling_link_dropped_messages" [""]
         "Messages to a peer that were dropped because its queue was full.";
     HEARD = Gauge "starling_peer_silence_seconds" ["seconds"]
-        "How long ago a peer was last heard.";
+        "Time since the last message from a peer.";
     LAG = Gauge "starling_replication_lag_seconds" ["seconds"]
-        "For how long a peer has lacked the oldest write of this node that it lacks.";
+        "Age of the oldest write of this node that a peer lacks.";
     LAG_WRITES = Gauge "starling_replication_lag_writes" [""]
         "Writes of this node that a peer is not known to have.";
     MINTED = Counter "starling_minted" [""] "Operations that this node has minted.";
-    CONVERGED = Counter "starling_converged" [""] "Those of them that every owner has.";
+    CONVERGED = Counter "starling_converged" [""] "Operations minted by this node that every owner has.";
     CONVERGENCE = Histogram "starling_convergence_seconds" ["seconds"]
-        "From minting a write to hearing that the last owner has it.";
+        "Time from a write until the last owner has confirmed it.";
     ANSWER = Histogram "starling_write_answer_seconds" ["seconds"]
-        "From minting a write to its answer.";
+        "Time from a write until its reply.";
     ARRIVAL = Histogram "starling_arrival_seconds" ["seconds"]
-        "From minting a write here to hearing that an owner in a datacenter has it.";
+        "Time from a write on this node until an owner in a datacenter has confirmed it.";
     CONFLICTS = Counter "starling_conflicts" [""]
         "Values that were concurrent with another value here.";
     OVERWRITTEN = Counter "starling_overwritten" [""]
@@ -111,7 +111,7 @@ families! {
     STALE = Counter "starling_stale_reads" [""]
         "Compared reads whose key lacked a write here.";
     STALE_AGE = Histogram "starling_stale_read_age_seconds" ["seconds"]
-        "For how long the missing write had been out.";
+        "Age of the write that a stale read lacked.";
     DIFFERING = Gauge "starling_shards_differing" [""]
         "Shared shards whose clocks differed from a peer's at the last comparison.";
 }

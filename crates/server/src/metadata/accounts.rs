@@ -82,7 +82,9 @@ impl Accounts {
             | Question::ChangeConsistency { .. }
             | Question::KillScript { .. }
             | Question::Members(_)
-            | Question::AdoptToken(_) => Answer::Refused("ERR nobody to ask".into()),
+            | Question::AdoptToken(_) => {
+                Answer::Refused("ERR no node is available to answer".into())
+            }
         }
     }
 
@@ -98,7 +100,7 @@ impl Accounts {
             return Answer::Login(true);
         }
         if !self.may_wait(from) {
-            return Answer::Refused("ERR too many passwords wait for comparison, try again".into());
+            return Answer::Refused("ERR too many password checks are pending, try again".into());
         }
         let waiting = self.waiting.enter(from);
         let is_right = self.compare(hashes, password.to_vec()).await;
@@ -187,7 +189,9 @@ impl Accounts {
     fn users(&self) -> Users {
         let read = |(name, rules): (String, String)| {
             let user = User::parse(&rules).unwrap_or_else(|error| {
-                self.record.log.warn(format_args!("user {name} may do nothing here: {error}"));
+                self.record
+                    .log
+                    .warn(format_args!("user {name} has no permissions on this node: {error}"));
                 User::default()
             });
             (name, user)

@@ -66,7 +66,7 @@ pub(super) enum HandshakeError {
     Socket(#[from] io::Error),
     #[error("it does not speak our protocol: {0}")]
     Wire(#[from] WireError),
-    #[error("it said something else than hello")]
+    #[error("its first message was not a hello")]
     NoHello,
     #[error("it belongs to another cluster")]
     Cluster,
@@ -78,9 +78,9 @@ pub(super) enum HandshakeError {
     InUse(NodeId),
     #[error("{0}")]
     Version(#[from] VersionError),
-    #[error("its cluster secret is another one")]
+    #[error("its cluster secret does not match")]
     Secret,
-    #[error("others came who may be members")]
+    #[error("too many handshakes are pending")]
     Crowded,
     #[error("it refuses: {text}")]
     Refused { reason: Reason, text: String },

@@ -50,16 +50,16 @@ pub enum JoinError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// The cluster has refused the request.
-    #[error("the cluster does not let this node in: {0}")]
+    #[error("the cluster refused to admit this node: {0}")]
     Refused(String),
     /// The reply is malformed.
     #[error(
-        "{0} does not answer as a node of this release does: give the address of one for clients, \
-         as in `redis-cli`"
+        "{0} did not reply like a node of this release: give a node's Redis address, as for \
+         `redis-cli`"
     )]
     Unexpected(String),
     /// The configuration does not fit the cluster.
-    #[error("the cluster has `{key} = {theirs}`: set it so here too")]
+    #[error("the cluster has `{key} = {theirs}`: set the same value here")]
     Settings {
         /// Which setting.
         key: &'static str,
@@ -103,7 +103,7 @@ pub(crate) fn ask(
     for _ in 0..ATTEMPTS {
         let Some(reason) = reason_to_wait(&reply) else { break };
         if told.as_ref() != Some(&reason) {
-            Log::new(config.log).info(format_args!("waiting to be let in: {reason}"));
+            Log::new(config.log).info(format_args!("waiting to join: {reason}"));
             told = Some(reason);
         }
         #[expect(clippy::disallowed_methods, reason = "nothing else runs before a node starts")]

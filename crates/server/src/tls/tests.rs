@@ -111,8 +111,8 @@ fn strangers_are_told_what_is_wrong() {
     assert!(server.contains("not signed by its `tls_ca`"), "{server}");
     let trusting = ClientTls::new(&ours.sign("x", 2100).ca, None).unwrap();
     let [server, client] = meet(us.peers_in(), trusting.config()).map(Result::unwrap_err);
-    assert!(server.contains("shows no certificate"), "{server}");
-    assert!(client.contains("demands a certificate"), "{client}");
+    assert!(server.contains("presented no certificate"), "{server}");
+    assert!(client.contains("requires a certificate"), "{client}");
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub(crate) fn page(runs: &[(&str, &Results)]) -> String {
     page.plot(&latencies(&figures));
     let used = runs.iter().filter_map(|(name, run)| Some((*name, run.server_cpu_us?)));
     let used = used.map(|(name, us)| [name.to_owned(), format!("{us:.2} us")]);
-    page.table(["", "servers' processors for each request"], used);
+    page.table(["", "server CPU per request"], used);
     page.finish()
 }
 
@@ -36,7 +36,7 @@ fn latencies(figures: &[(String, &Statistics)]) -> Plot {
         Line { name: name.clone(), points, ..Line::default() }
     });
     Plot {
-        title: "Latency of the slowest one of so many requests".into(),
+        title: "Latency by percentile".into(),
         x: "requests: 2 is the median, 100 the 99th percentile".into(),
         y: "milliseconds".into(),
         scale_x: Scale::Logarithmic,

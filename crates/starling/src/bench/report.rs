@@ -26,7 +26,7 @@ pub(crate) fn text(measured: &Results) -> String {
     }
     let mut text = format!("{}; {:.1} s\n{}", measured.plan, measured.seconds, table.text());
     if let Some(cpu) = measured.server_cpu_us {
-        text.push_str(&format!("\n{cpu:.2} us of the servers' processors for each request"));
+        text.push_str(&format!("\n{cpu:.2} us of server CPU per request"));
     }
     let refused = measured.figures.iter().skip(usize::from(measured.figures.len() > 1));
     for (what, example) in refused.filter_map(|one| Some((&one.what, one.example.as_ref()?))) {
@@ -139,7 +139,7 @@ mod tests {
     fn figures_are_told_in_units_that_suit_them() {
         let text = text(&measured(50.0));
         assert!(text.contains("80 us") && text.contains("2.50 ms") && text.contains("1.50 s"));
-        assert!(text.contains("3.50 us of the servers") && text.contains("refused: ERR no"));
+        assert!(text.contains("3.50 us of server CPU") && text.contains("refused: ERR no"));
     }
 
     #[test]

@@ -27,9 +27,9 @@ pub(super) fn show(
     output::line(copies(forecast))?;
     output::line(summary(forecast))?;
     output::line(if is_begun {
-        "begun: `starling node list` shows how far it is"
+        "begun: `starling node list` shows the progress"
     } else {
-        "nothing was changed: add --yes to go on"
+        "nothing was changed: add --yes to proceed"
     })
 }
 

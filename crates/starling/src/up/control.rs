@@ -24,8 +24,7 @@ pub(super) fn request(root: &Path, text: &str) -> anyhow::Result<Value> {
     stream.write_all(format!("{text}\n").as_bytes())?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line).context("the cluster does not answer")?;
-    let answer: Value =
-        serde_json::from_str(&line).context("the cluster answered something odd")?;
+    let answer: Value = serde_json::from_str(&line).context("unexpected reply from the cluster")?;
     match answer["error"].as_str() {
         Some(error) => bail!("{error}"),
         None => Ok(answer),
@@ -76,7 +75,7 @@ fn is_running(root: &Path, node: u16) -> anyhow::Result<bool> {
 
 fn running(root: &Path) -> anyhow::Result<Vec<u16>> {
     let status = request(root, "status")?;
-    let nodes = status["nodes"].as_array().context("the cluster answered something odd")?;
+    let nodes = status["nodes"].as_array().context("unexpected reply from the cluster")?;
     let running = nodes.iter().filter(|node| node["state"] == "running");
     Ok(running.filter_map(|node| node["node"].as_u64()?.try_into().ok()).collect())
 }

@@ -157,7 +157,7 @@ impl Layout {
         let (nodes, datacenters) = (earlier.nodes_count, earlier.datacenters_count);
         if (nodes, datacenters) != (self.nodes_count, self.datacenters_count) {
             bail!(
-                "{} holds a cluster of {nodes} node(s) in {datacenters} datacenter(s): say \
+                "{} holds a cluster of {nodes} node(s) in {datacenters} datacenter(s): pass \
                  --nodes {nodes} --dcs {datacenters}, or choose another --data",
                 self.root.display()
             );

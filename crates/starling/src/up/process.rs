@@ -23,7 +23,7 @@ impl Process {
 
     /// Starts the node; it stops by itself if this process is gone.
     pub(super) fn start(&mut self, layout: &Layout) -> anyhow::Result<()> {
-        ensure!(self.child.is_none(), "node {} runs already", self.node);
+        ensure!(self.child.is_none(), "node {} is already running", self.node);
         let directory = layout.directory(self.node);
         let log = File::options().create(true).append(true).open(directory.join("log"))?;
         let child = Command::new(std::env::current_exe()?)
@@ -102,14 +102,14 @@ impl Process {
     }
 
     fn child(&mut self) -> anyhow::Result<&mut Child> {
-        self.child.as_mut().with_context(|| format!("node {} does not run", self.node))
+        self.child.as_mut().with_context(|| format!("node {} is not running", self.node))
     }
 }
 
 /// The last line of a node's log, which usually explains its exit.
 pub(super) fn last_log_line(layout: &Layout, node: u16) -> String {
     let text = fs::read_to_string(layout.directory(node).join("log")).unwrap_or_default();
-    text.lines().last().unwrap_or("it said nothing").trim_start_matches("starling: ").into()
+    text.lines().last().unwrap_or("it produced no output").trim_start_matches("starling: ").into()
 }
 
 /// How often processes are polled.

@@ -151,7 +151,7 @@ impl Supervisor {
             }
             ["pause", node] => self.process(node)?.pause()?,
             ["resume", node] => self.process(node)?.resume()?,
-            _ => bail!("`{request}` is no request"),
+            _ => bail!("`{request}` is not a valid request"),
         }
         Ok(json!({ "done": request }))
     }

@@ -38,7 +38,7 @@ fn what_is_printed_can_be_read_back() {
     fs::write(&file, text).unwrap();
     let output = run(&["config", "check", file.to_str().unwrap()]);
     assert!(output.status.success());
-    assert!(String::from_utf8_lossy(&output.stdout).contains("node 1 stands in datacenter dc1"));
+    assert!(String::from_utf8_lossy(&output.stdout).contains("node 1 is in datacenter dc1"));
     assert!(run(&["version"]).stdout.starts_with(b"starling "));
     assert!(String::from_utf8_lossy(&run(&["completions", "bash"]).stdout).contains("starling"));
 }

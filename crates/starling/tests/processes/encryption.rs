@@ -83,13 +83,13 @@ fn nodes_with_foreign_certificates_or_secrets_stay_outside_and_are_told_why() {
     cluster.stop(3);
     cluster.edit(3, &ours.settings(), &theirs.settings());
     cluster.start_node(3);
-    cluster.wait_for_log(3, "a peer was turned away: it says that our certificate is not signed");
+    cluster.wait_for_log(3, "a peer was rejected: it says that our certificate is not signed");
     cluster.wait_for_log(1, "its certificate is not signed by our `tls_ca`");
 
     cluster.stop(3);
     cluster.edit(3, &theirs.settings(), "");
     cluster.start_node(3);
-    cluster.wait_for_log(3, "a peer was turned away: it does not speak our protocol");
+    cluster.wait_for_log(3, "a peer was rejected: it does not speak our protocol");
     cluster.wait_for_log(2, "it does not speak TLS");
 
     cluster.stop(3);
@@ -97,7 +97,7 @@ fn nodes_with_foreign_certificates_or_secrets_stay_outside_and_are_told_why() {
     cluster.edit(3, "cluster_secret = \"s\"", "cluster_secret = \"t\"");
     cluster.start_node(3);
     cluster.wait_for_log(1, "no link to node 3 at ");
-    cluster.wait_for_log(1, "secret is another one");
+    cluster.wait_for_log(1, "secret does not match");
 
     cluster.stop(3);
     cluster.edit(3, "cluster_secret = \"t\"", "cluster_secret = \"s\"");
@@ -131,7 +131,7 @@ fn clients_speak_tls_and_are_told_when_they_do_not() {
     let foreign = format!("{}/ca.pem", stranger.path());
     let output = run(&["get", "k"], node, &["--tls-ca", &foreign]);
     check_refused(&output, "its certificate is not signed by our `tls_ca`");
-    check_refused(&run(&["get", "k"], node, &[]), "speaks TLS: say --tls-ca");
+    check_refused(&run(&["get", "k"], node, &[]), "requires TLS: pass --tls-ca");
     let plain = Client::connect(cluster.redis[0]).unwrap().call(&["PING"]);
     assert!(plain.is_err(), "{plain:?}");
     cluster.stop();
@@ -146,7 +146,7 @@ fn where_certificates_are_demanded_nobody_is_served_without_one() {
     let alice = ["pem", "key"].map(|end| format!("{}/alice.{end}", certificates.path()));
     let access = ["--tls-ca", &ca, "--tls-certificate", &alice[0], "--tls-key", &alice[1]];
     assert!(run(&["set", "k", "v"], &node.address, &access).status.success());
-    check_refused(&run(&["get", "k"], &node.address, &access[..2]), "demands a certificate");
+    check_refused(&run(&["get", "k"], &node.address, &access[..2]), "requires a certificate");
 }
 
 #[test]

@@ -113,7 +113,7 @@ impl DurableStore {
 
     pub(super) fn free_bytes(&mut self) -> Result<u64, StoreError> {
         let free = self.disk.free_bytes();
-        free.map_err(|source| StoreError::Disk { doing: "asking for space", source })
+        free.map_err(|source| StoreError::Disk { doing: "checking free space", source })
     }
 
     /// Checked up front, because a compaction that runs out of space would be retried for ever.

@@ -197,7 +197,9 @@ fn known_manifest(
                 report.healed.push("manifest".to_owned());
             }
             if manifest.store != identity.store && !report.is_identity_lost {
-                return Err(StoreError::Foreign { what: "identity and data are not of one store" });
+                return Err(StoreError::Foreign {
+                    what: "the identity file and the data belong to different stores",
+                });
             }
             return Ok(*manifest);
         }

@@ -37,7 +37,7 @@ pub enum AcceptError {
     #[error("shard {0} is not owned by this node")]
     NotOwned(u16),
     /// It is not damaged, so there is nothing to decide.
-    #[error("shard {0} is not damaged here, and has lost nothing that is not back")]
+    #[error("shard {0} is not damaged here, and has no unrepaired losses")]
     NotDamaged(u16),
     /// The remaining rows cannot be read.
     #[error("what is left of shard {0} cannot be read")]

@@ -48,8 +48,12 @@ pub(crate) const COMMANDS: &[Command] = &[
             |request| manage(request, StreamOperation::DestroyGroup(request.args[3].to_vec())),
         ),
         help_row(Group::Stream, "xgroup"),
-        of_group(row("setid", -5, "Set where a consumer group goes on"), WRITE, &["RW", "update"])
-            .run(create),
+        of_group(
+            row("setid", -5, "Set the last delivered id of a consumer group"),
+            WRITE,
+            &["RW", "update"],
+        )
+        .run(create),
     ]),
     row("xack", -4, "Acknowledge pending entries")
         .flags(WRITE_FAST)

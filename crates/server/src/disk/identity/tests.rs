@@ -97,7 +97,7 @@ fn directories_with_something_else_are_refused() {
     let directory = TempDir::new().unwrap();
     fs::write(directory.path().join("letter.txt"), "dear").unwrap();
     let error = open(&config(directory.path(), "node_id = 1")).unwrap_err().to_string();
-    assert!(error.contains("is not empty and no data directory"), "{error}");
+    assert!(error.contains("is not empty and not a Starling data directory"), "{error}");
     let error = open(&config(&directory.path().join("letter.txt"), "node_id = 1")).unwrap_err();
     assert!(error.to_string().contains("cannot use the data directory"), "{error}");
 }
