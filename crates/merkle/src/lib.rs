@@ -19,5 +19,5 @@ pub use digest::{Digest, Fingerprint};
 pub use message::{Ask, AskError, ChildSums, Tell, answer};
 pub use node::{Depth, FANOUT, HashRange, NodeError, NodeRef};
 pub use rebuild::{Rebuild, RebuildError};
-pub use tree::{Leaf, LeavesError, Tree};
+pub use tree::{Leaf, Tree};
 pub use walk::{TellError, Walk};

@@ -10,8 +10,6 @@
 
 use std::hint::black_box;
 
-use thiserror::Error;
-
 use crate::digest::Digest;
 use crate::level::{Level, empty_sums};
 use crate::node::{Depth, FANOUT, NodeRef};
@@ -36,21 +34,6 @@ pub struct Leaf {
     pub digest: Digest,
 }
 
-/// A list of leaves that no tree would have exported; no tree was built.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum LeavesError {
-    /// The tree has fewer leaves.
-    #[error("leaf {0} is outside the tree")]
-    Outside(u32),
-    /// The leaf is not above the one before it.
-    #[error("leaf {0} is out of order")]
-    Unordered(u32),
-    /// A leaf holds something, but the tree is said to be empty.
-    #[error("leaf {0} holds something in a tree without elements")]
-    Uncounted(u32),
-}
-
 impl Tree {
     /// Creates an empty tree of the least depth.
     #[must_use]
@@ -71,34 +54,6 @@ impl Tree {
     pub fn with_depth(depth: Depth) -> Self {
         let inner = (1..depth.get()).map(Level::empty).collect();
         Self { depth, count: 0, root: Digest::ZERO, leaves: empty_sums(depth.leaf_count()), inner }
-    }
-
-    /// Builds a tree from exported leaves; `count` is the exporting tree's.
-    ///
-    /// The sums cannot prove the count or each other: the caller compares root and count with the
-    /// ones it stored beside the leaves.
-    ///
-    /// # Errors
-    /// The leaves are not ascending, not within the tree, or not counted.
-    pub fn from_leaves(
-        depth: Depth,
-        count: u64,
-        exported: impl IntoIterator<Item = Leaf>,
-    ) -> Result<Self, LeavesError> {
-        let mut leaves = empty_sums(depth.leaf_count());
-        let mut next = 0;
-        for Leaf { index, digest } in exported {
-            let slot = leaves.get_mut(index as usize).ok_or(LeavesError::Outside(index))?;
-            if index < next {
-                return Err(LeavesError::Unordered(index));
-            }
-            if count == 0 {
-                return Err(LeavesError::Uncounted(index));
-            }
-            *slot = digest;
-            next = index + 1;
-        }
-        Ok(Self::from_sums(depth, count, leaves))
     }
 
     /// Builds a tree over complete leaves.
@@ -238,5 +193,22 @@ impl Tree {
 impl Default for Tree {
     fn default() -> Self {
         Self::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_count_from_a_checkpoint_panics_nothing() {
+        let mut tree = Tree::new();
+        tree.add(0, Digest(7));
+        tree.subtract(0, Digest(3));
+        tree.subtract(0, Digest(4));
+        assert_eq!((tree.root(), tree.count()), (Digest::ZERO, 0));
+        let mut tree = Tree { count: u64::MAX, ..Tree::new() };
+        tree.add(0, Digest(3));
+        assert_eq!((tree.count(), tree.wants_depth()), (u64::MAX, Some(Depth::MAX)));
     }
 }

@@ -56,12 +56,3 @@ pub enum Affected {
     /// Exactly these shards, possibly none.
     Shards(Vec<u16>),
 }
-
-impl Damage {
-    /// Returns whether rows of some shard may be wrong, so that it must be quarantined.
-    #[must_use]
-    pub fn loses_rows(&self) -> bool {
-        let is_harmless = matches!(&self.affected, Affected::Shards(shards) if shards.is_empty());
-        !self.is_covered && !is_harmless
-    }
-}

@@ -3,7 +3,7 @@
 //! Adding an existing member writes it again, so that the addition wins over a concurrent removal.
 //! If no other node ever had the key, [`ensure`] skips that write.
 
-use super::walk::{live_dots, walk, walk_from};
+use super::walk::{live_dots, walk};
 use super::{Draft, History, TypeError};
 use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl};
 
@@ -92,28 +92,5 @@ pub fn members<R: ReadCells>(
         members.push(member.to_vec());
         Ok(ReadControl::Continue)
     })?;
-    Ok(members)
-}
-
-/// Returns at most `limit` members from `first` on (inclusive), in bytewise order: a page.
-///
-/// # Errors
-/// Reading failed.
-pub fn page<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    first: &[u8],
-    limit: usize,
-) -> Result<Vec<Vec<u8>>, TypeError> {
-    let mut members = Vec::new();
-    let from = Family::SetMember.column(first);
-    let mut take = |member: &[u8], _: &Cell<'_>| {
-        if members.len() == limit {
-            return Ok(ReadControl::Stop);
-        }
-        members.push(member.to_vec());
-        Ok(ReadControl::Continue)
-    };
-    walk_from(cells, key, &[Family::SetMember as u8], &from, &mut take)?;
     Ok(members)
 }

@@ -1,6 +1,6 @@
 //! Every sum of a tree is the sum over its range, whatever happened and in whatever order.
 
-use merkle::{Ask, Depth, Digest, Leaf, LeavesError, NodeRef, Rebuild, Tell, Tree, answer};
+use merkle::{Ask, Depth, Digest, NodeRef, Rebuild, Tell, Tree, answer};
 
 use crate::budget::for_seeds;
 use crate::conversation::limit;
@@ -40,11 +40,7 @@ fn step(tree: &mut Tree, elements: &mut Elements, rng: &mut fastrand::Rng) {
         1..=3 => tree.settle(),
         4..=6 => elements.rebuild(tree, depth(rng.u8(1..=4))),
         7..=9 => tree.shrink_to(depth(rng.u8(1..=4))),
-        10..=12 => {
-            let leaves: Vec<Leaf> = tree.leaves().collect();
-            *tree = Tree::from_leaves(tree.depth(), tree.count(), leaves).unwrap();
-        }
-        13..=300 => {
+        10..=300 => {
             if let Some(element) = elements.pick(rng) {
                 elements.remove(element);
                 tree.subtract(element.0, Digest(element.1));
@@ -173,32 +169,6 @@ fn an_incomplete_rebuild_is_not_installed() {
     }
     fed(0, &[]).finish(&mut tree).unwrap();
     assert_eq!(tree.depth(), depth(2));
-}
-
-#[test]
-fn leaves_no_tree_exports_are_refused() {
-    let leaf = |index| Leaf { index, digest: Digest(7) };
-    let check = |levels: u8, count: u64, leaves: &[u32], expected: LeavesError| {
-        let leaves = leaves.iter().map(|index| leaf(*index));
-        assert_eq!(Tree::from_leaves(depth(levels), count, leaves).unwrap_err(), expected);
-    };
-    check(1, 3, &[0, 16], LeavesError::Outside(16));
-    check(2, 3, &[u32::MAX], LeavesError::Outside(u32::MAX));
-    check(1, 3, &[4, 4], LeavesError::Unordered(4));
-    check(1, 3, &[4, 5, 3], LeavesError::Unordered(3));
-    check(1, 0, &[4], LeavesError::Uncounted(4));
-    assert!(Tree::from_leaves(depth(1), 2, [leaf(0), leaf(15)]).is_ok());
-}
-
-#[test]
-fn a_wrong_count_from_a_checkpoint_panics_nothing() {
-    let mut tree = Tree::from_leaves(depth(1), 1, [Leaf { index: 0, digest: Digest(7) }]).unwrap();
-    tree.subtract(0, Digest(3));
-    tree.subtract(0, Digest(4));
-    assert_eq!((tree.root(), tree.count()), (Digest::ZERO, 0));
-    let mut tree = Tree::from_leaves(depth(1), u64::MAX, []).unwrap();
-    tree.add(0, Digest(3));
-    assert_eq!((tree.count(), tree.wants_depth()), (u64::MAX, Some(Depth::MAX)));
 }
 
 #[test]

@@ -11,6 +11,12 @@ use storage::{
 use crate::conformance::seeds;
 use crate::owner::{History, Moment, Owner, SHARDS};
 
+/// Whether rows of some shard may be wrong.
+fn loses_rows(damage: &Damage) -> bool {
+    let is_harmless = matches!(&damage.affected, Affected::Shards(shards) if shards.is_empty());
+    !damage.is_covered && !is_harmless
+}
+
 fn options() -> Options {
     Options {
         store: 5,
@@ -146,7 +152,7 @@ fn both_copies_damaged_are_told() {
                 Some("manifest") => {
                     assert!(copy.flip(name, 25, 1) && copy.flip(name, len - 1, 1));
                     let report = check(&copy, &history, &what);
-                    assert!(report.damage.iter().any(Damage::loses_rows), "{what}: {report:?}");
+                    assert!(report.damage.iter().any(loses_rows), "{what}: {report:?}");
                 }
                 Some("table") => {
                     // The copies end the file; both begin with what names them.
@@ -157,7 +163,7 @@ fn both_copies_damaged_are_told() {
                     assert_eq!(copies.len(), 2, "{what}");
                     assert!(copies.into_iter().all(|at| copy.flip(name, at, 1)));
                     let report = check(&copy, &history, &what);
-                    assert!(report.damage.iter().any(Damage::loses_rows), "{what}: {report:?}");
+                    assert!(report.damage.iter().any(loses_rows), "{what}: {report:?}");
                 }
                 _ => {}
             }
@@ -203,9 +209,8 @@ fn a_misdirected_write_is_told() {
         }
         disk.crash(Crash::Process);
         let report = check(&disk, &history, &format!("seed {seed}"));
-        let is_told = report.cut.is_some()
-            || report.is_tail_lost
-            || report.damage.iter().any(Damage::loses_rows);
+        let is_told =
+            report.cut.is_some() || report.is_tail_lost || report.damage.iter().any(loses_rows);
         assert!(is_told, "seed {seed}: {report:?}");
     }
 }
