@@ -186,9 +186,8 @@ pub(crate) fn view_everything(replica: &Replica, store: &mut MemoryStore) {
     let _ = string::get(&mut reader, KEY);
     let _ = string::siblings(&mut reader, KEY);
     let _ = set::members(&mut reader, KEY);
-    let _ =
-        cells::types::Elements { cells: &mut reader, key: KEY, family: cells::Family::SetMember }
-            .page(Some(b"m"), 3, |_| true);
+    let _ = cells::types::Elements { cells: &mut reader, key: KEY, family: Family::SetMember }
+        .page(Some(b"m"), 3, |_| true);
     let _ = map::below(&mut reader, KEY, &map::Path::default());
     let _ = zset::members(&mut reader, KEY);
     let _ = list::range(&mut reader, KEY, -100, 100);

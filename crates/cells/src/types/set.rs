@@ -5,7 +5,7 @@
 
 use super::walk::{live_dots, walk};
 use super::{Draft, History, TypeError};
-use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl};
+use crate::{Family, KeyAddress, ReadCells, ReadControl};
 
 /// Adds a member; returns whether it was new. Each member may occur only once per draft.
 ///

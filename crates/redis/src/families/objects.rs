@@ -311,7 +311,7 @@ fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         };
         match parts.chunks(2).find(|pair| !pair.iter().any(is_other_type)) {
             Some([Outcome::Failed(error), _] | [_, Outcome::Failed(error)]) => {
-                write_failure(error, writer)
+                write_failure(error, writer);
             }
             Some([_, Outcome::Nothing]) => writer.null(),
             Some([Outcome::Integer(count), sample]) => {
