@@ -55,7 +55,7 @@ pub(crate) const WRITE_LEVEL: Parameter = Parameter {
     name: "level",
     location: Location::Query,
     about: "How many owners must have applied the write before it is answered; defaults to the \
-         keyspace's level",
+            keyspace's level",
     schema: || json!({ "enum": level_names(|_| true) }),
 };
 
@@ -91,7 +91,8 @@ pub(crate) const CONTEXT: Parameter = Parameter {
 pub(crate) const IDEMPOTENCY_KEY: Parameter = Parameter {
     name: "Idempotency-Key",
     location: Location::Header,
-    about: "Identifies the request: a retry within an hour gets the same response and has no effect",
+    about: "Identifies the request: a retry within an hour gets the same response and has \
+            no effect",
     schema: || json!({ "type": "string", "minLength": 1, "maxLength": IDEMPOTENCY_KEY_SIZE_MAX }),
 };
 

@@ -100,24 +100,18 @@ impl fmt::Display for Notice {
         match self {
             Self::Different { shard, peer } => write!(
                 f,
-                "shard {shard} differs from node {} although their clocks are equal: rows were \
-                 lost",
+                "shard {shard} differs from node {} despite equal clocks: rows were lost",
                 peer.0
             ),
             Self::Mended { shard, peer, count } => {
-                write!(
-                    f,
-                    "{count} lost versions of shard {shard} were restored from node {}",
-                    peer.0
-                )
+                write!(f, "{count} lost versions of shard {shard} restored from node {}", peer.0)
             }
             Self::Unmended { shard, peer } => {
                 write!(f, "shard {shard} still differs from node {} after its repair", peer.0)
             }
             Self::Damaged { shard, is_usable: true } => write!(
                 f,
-                "rows of shard {shard} are missing on disk: they will be restored from other \
-                 owners"
+                "rows of shard {shard} are missing on disk: they will be restored from peers"
             ),
             Self::Damaged { shard, is_usable: false } => write!(
                 f,

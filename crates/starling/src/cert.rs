@@ -30,10 +30,9 @@ const CA_NAME: &str = "Starling cluster CA";
 
 /// Make certificates for a cluster
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Run it again for a node to renew its certificate.\n\nExample:\n  starling cert ca\n  \
-     starling cert node node-1 --host 10.0.0.1 --host db1.example.com\n  starling cert user alice"
-)]
+#[command(after_help = "Run it again for a node to renew its certificate.\n\nExample:\n  \
+     starling cert ca\n  \
+     starling cert node node-1 --host 10.0.0.1 --host db1.example.com\n  starling cert user alice")]
 pub(crate) struct Cert {
     #[command(subcommand)]
     action: Action,

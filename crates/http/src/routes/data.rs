@@ -71,8 +71,8 @@ pub(crate) const ROUTES: &[Route] = &[
         id: "putValue",
         tag: "Data",
         is_public: false,
-        summary: "Write the body as a string, superseding all visible versions, or only those in the \
-             given context",
+        summary: "Write the body as a string, superseding all visible versions, or only \
+                  those in the given context",
         parameters: &[KEYSPACE, KEY, WRITE_LEVEL, TTL, CONTEXT, SESSION],
         body: Some(BYTES),
         answers: &[ResponseSpec {

@@ -96,7 +96,8 @@ families! {
     LAG_WRITES = Gauge "starling_replication_lag_writes" [""]
         "Writes of this node that a peer is not known to have.";
     MINTED = Counter "starling_minted" [""] "Operations that this node has minted.";
-    CONVERGED = Counter "starling_converged" [""] "Operations minted by this node that every owner has.";
+    CONVERGED = Counter "starling_converged" [""]
+        "Operations minted by this node that every owner has.";
     CONVERGENCE = Histogram "starling_convergence_seconds" ["seconds"]
         "Time from a write until the last owner has confirmed it.";
     ANSWER = Histogram "starling_write_answer_seconds" ["seconds"]

@@ -11,8 +11,8 @@ use crate::{Exit, output};
 /// Show the members, and the progress of those that join or leave
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Exits with 4 while members are joining or leaving, or when one is down.\n\nExample:\n  \
-     starling node list --json"
+    after_help = "Exits with 4 while members are joining or leaving, or when one is down.\n\n\
+     Example:\n  starling node list --json"
 )]
 pub(super) struct List {
     #[command(flatten)]
