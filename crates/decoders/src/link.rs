@@ -3,7 +3,9 @@
 use std::num::NonZeroUsize;
 
 use cells::OwnedOp;
-use merkle::{Ask, ChildSums, Depth, Digest, FANOUT, Fingerprint, NodeRef, Tell, Tree, Walk};
+use merkle::{
+    ChildSums, Depth, Digest, FANOUT, Fingerprint, NodeRef, Tree, Walk, WalkRequest, WalkResponse,
+};
 use wire::{
     ControlMessage, Decoder, Encoder, Frame, FrameLimit, Kind, Message, ProtocolVersion, Scan, scan,
 };
@@ -71,8 +73,8 @@ pub(crate) fn wire_message(input: &[u8]) {
 
 /// Control messages must survive a round trip.
 pub(crate) fn wire_news(input: &[u8]) {
-    if let Ok(news) = ControlMessage::decode(input) {
-        assert_eq!(ControlMessage::decode(&news.encode()), Ok(news));
+    if let Ok(control) = ControlMessage::decode(input) {
+        assert_eq!(ControlMessage::decode(&control.encode()), Ok(control));
     }
 }
 
@@ -91,7 +93,9 @@ pub(crate) fn merkle_walk(input: &[u8]) {
     while !script.is_empty() && taken_count < ROUNDS_MAX {
         if let Some(ask) = read_ask(&mut script) {
             let told = merkle::answer(&mut tree, &ask, NODES_MAX);
-            assert!(told.is_err() || !matches!(&ask, Ask::Nodes(nodes) if nodes.is_empty()));
+            assert!(
+                told.is_err() || !matches!(&ask, WalkRequest::Nodes(nodes) if nodes.is_empty())
+            );
         }
         let before = walk.clone();
         match read_tell(&mut script, walk.pending_count()) {
@@ -104,23 +108,23 @@ pub(crate) fn merkle_walk(input: &[u8]) {
     assert!(ranges.iter().all(|range| range.first <= range.last));
 }
 
-fn read_ask(script: &mut Script<'_>) -> Option<Ask> {
+fn read_ask(script: &mut Script<'_>) -> Option<WalkRequest> {
     let choice = script.byte();
     if choice.is_multiple_of(4) {
         let root = Digest(u128::from_le_bytes(script.array()));
-        return Some(Ask::Open { root, count: u64::from(script.byte()) });
+        return Some(WalkRequest::Open { root, count: u64::from(script.byte()) });
     }
     let nodes = (0..choice % 12).map(|_| NodeRef::from_bits(u32::from_le_bytes(script.array())));
-    Some(Ask::Nodes(nodes.collect::<Result<_, _>>().ok()?))
+    Some(WalkRequest::Nodes(nodes.collect::<Result<_, _>>().ok()?))
 }
 
 /// An answer, most often about as many nodes as were asked for.
-fn read_tell(script: &mut Script<'_>, pending_count: usize) -> Option<Tell> {
+fn read_tell(script: &mut Script<'_>, pending_count: usize) -> Option<WalkResponse> {
     let [choice, depth, fill] = script.array();
     let depth = Depth::new(depth % 8).ok()?;
     match choice % 8 {
-        0 => Some(Tell::Same),
-        1 => Some(Tell::Shallow { depth }),
+        0 => Some(WalkResponse::Same),
+        1 => Some(WalkResponse::Shallow { depth }),
         other => {
             let asked = pending_count.min(NODES_MAX.get());
             let count = if other == 2 { usize::from(fill) } else { asked };
@@ -129,7 +133,7 @@ fn read_tell(script: &mut Script<'_>, pending_count: usize) -> Option<Tell> {
                 let at = usize::from(script.byte()) % FANOUT;
                 sums[at] = Fingerprint(u64::from(fill));
             }
-            Some(Tell::Children { depth, sums })
+            Some(WalkResponse::Children { depth, sums })
         }
     }
 }

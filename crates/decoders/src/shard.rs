@@ -53,7 +53,7 @@ fn take(
         }
         Message::StateWanted { horizon, .. } => drop(replica.open_snapshot(store, NOW, horizon)?),
         Message::StateOpened { opened, .. } if taking.is_none() => {
-            *taking = Some(replica.begin_taking(store, NOW, opened)?);
+            *taking = Some(replica.begin_snapshot_sync(store, NOW, opened)?);
         }
         Message::CellsWanted { wanted, .. } => {
             drop(replica.names(store, &wanted)?);

@@ -172,7 +172,7 @@ pub enum Start {
     /// Right after this version, which the receiver must have reached.
     After(Version),
     /// A full resync: the receiver may have missed deletions whose tombstones were purged.
-    Afresh,
+    FullResync,
 }
 
 /// One key of a node's map.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! bytes -> Parser -> Request -> begin  -> Calls    -> the node -> outcomes -> finish --+
-//!                                      -> Question -> the driver, which knows the node +
+//!                                      -> Query -> the driver, which knows the node +
 //! bytes <- Response::encode <-----------  Reply   <------------------------------------+
 //! ```
 //!
@@ -59,7 +59,7 @@ pub enum Step {
         session: Option<Session>,
     },
     /// The node's driver must answer.
-    Ask(Question),
+    Query(Query),
 }
 
 /// A request's session, which gives read-your-writes and monotonic reads.
@@ -79,7 +79,7 @@ pub const SLOPPY_HEADER: &str = "Starling-Sloppy";
 
 /// A request that the node's driver answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum Query {
     /// The liveness probe.
     Live,
     /// The readiness probe.

@@ -113,7 +113,7 @@ impl Interpreter {
     }
 
     /// Loads a library and returns its name. `is_replaced` allows replacing one of the same name;
-    /// `is_late` returns true at the end of each time slice.
+    /// `should_yield` returns true at the end of each time slice.
     ///
     /// # Errors
     /// The library is invalid, or its name or a function name is taken. Nothing has changed.
@@ -121,7 +121,7 @@ impl Interpreter {
         &mut self,
         body: &[u8],
         is_replaced: bool,
-        mut is_late: impl FnMut() -> bool,
+        mut should_yield: impl FnMut() -> bool,
     ) -> Result<String, ErrorText> {
         let (name, code) = read_library(body)?;
         if !is_replaced && self.libraries.contains_key(&name) {
@@ -133,7 +133,7 @@ impl Interpreter {
         let mut output = self.resume(Input::Load { name: name.clone(), code: code.into(), taken });
         let (mut pauses, mut slices) = (0..LOADING_PAUSES_MAX, 1..LOADING_SLICES_MAX);
         while matches!(output, Output::Step(Step::Paused | Step::Logged { .. })) {
-            output = if pauses.next().is_none() || is_late() && slices.next().is_none() {
+            output = if pauses.next().is_none() || should_yield() && slices.next().is_none() {
                 self.resume(Input::Kill("FUNCTION LOAD timeout"))
             } else {
                 self.resume(Input::Proceed)

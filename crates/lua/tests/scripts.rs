@@ -267,8 +267,8 @@ fn a_late_turn_ends_no_load_and_an_ended_load_harms_no_function() {
     let mut interpreter = Interpreter::default();
     let good = "#!lua name=good\nfor i = 1, 5000 do end \
                 redis.register_function('f', function() return tonumber('7') end)";
-    let mut is_late = true;
-    interpreter.load(good.as_bytes(), false, || std::mem::take(&mut is_late)).unwrap();
+    let mut should_yield = true;
+    interpreter.load(good.as_bytes(), false, || std::mem::take(&mut should_yield)).unwrap();
     assert!(interpreter.load(b"#!lua name=bad\nwhile true do end", false, || true).is_err());
     let (keys, arguments) = (Vec::new(), Vec::new());
     let run = Run {

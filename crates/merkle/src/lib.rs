@@ -16,8 +16,8 @@ mod tree;
 mod walk;
 
 pub use digest::{Digest, Fingerprint};
-pub use message::{Ask, AskError, ChildSums, Tell, answer};
+pub use message::{ChildSums, WalkRequest, WalkRequestError, WalkResponse, answer};
 pub use node::{Depth, FANOUT, HashRange, NodeError, NodeRef};
 pub use rebuild::{Rebuild, RebuildError};
 pub use tree::{Leaf, Tree};
-pub use walk::{TellError, Walk};
+pub use walk::{Walk, WalkResponseError};

@@ -19,7 +19,7 @@ pub type ChildSums = [Fingerprint; FANOUT];
 
 /// A request of the walking side.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub enum WalkRequest {
     /// The first request: compare roots, and return the root's children if they differ.
     Open {
         /// The sum of all elements, at full width: here equality means identity.
@@ -33,7 +33,7 @@ pub enum Ask {
 
 /// The responder's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Tell {
+pub enum WalkResponse {
     /// Root and count are equal: there is nothing to walk.
     Same,
     /// The children of every requested node, in the order of the request.
@@ -53,7 +53,7 @@ pub enum Tell {
 /// An invalid request, which gets no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum AskError {
+pub enum WalkRequestError {
     /// The request names no node.
     #[error("the request names no node")]
     Empty,
@@ -71,27 +71,34 @@ pub enum AskError {
 ///
 /// # Errors
 /// The request names no node, or more than `nodes_max`.
-pub fn answer(tree: &mut Tree, ask: &Ask, nodes_max: NonZeroUsize) -> Result<Tell, AskError> {
+pub fn answer(
+    tree: &mut Tree,
+    ask: &WalkRequest,
+    nodes_max: NonZeroUsize,
+) -> Result<WalkResponse, WalkRequestError> {
     match ask {
-        Ask::Open { root, count } if (*root, *count) == (tree.root(), tree.count()) => {
-            Ok(Tell::Same)
+        WalkRequest::Open { root, count } if (*root, *count) == (tree.root(), tree.count()) => {
+            Ok(WalkResponse::Same)
         }
-        Ask::Open { .. } => Ok(answer_children(tree, &[NodeRef::ROOT])),
-        Ask::Nodes(nodes) if nodes.is_empty() => Err(AskError::Empty),
-        Ask::Nodes(nodes) if nodes.len() > nodes_max.get() => {
-            Err(AskError::TooMany { asked: nodes.len(), max: nodes_max.get() })
+        WalkRequest::Open { .. } => Ok(answer_children(tree, &[NodeRef::ROOT])),
+        WalkRequest::Nodes(nodes) if nodes.is_empty() => Err(WalkRequestError::Empty),
+        WalkRequest::Nodes(nodes) if nodes.len() > nodes_max.get() => {
+            Err(WalkRequestError::TooMany { asked: nodes.len(), max: nodes_max.get() })
         }
-        Ask::Nodes(nodes) => Ok(answer_children(tree, nodes)),
+        WalkRequest::Nodes(nodes) => Ok(answer_children(tree, nodes)),
     }
 }
 
-fn answer_children(tree: &mut Tree, nodes: &[NodeRef]) -> Tell {
+fn answer_children(tree: &mut Tree, nodes: &[NodeRef]) -> WalkResponse {
     let depth = tree.depth();
     if nodes.iter().any(|node| node.level() >= depth.get()) {
-        return Tell::Shallow { depth };
+        return WalkResponse::Shallow { depth };
     }
     tree.settle();
-    Tell::Children { depth, sums: nodes.iter().map(|node| child_sums(tree, *node)).collect() }
+    WalkResponse::Children {
+        depth,
+        sums: nodes.iter().map(|node| child_sums(tree, *node)).collect(),
+    }
 }
 
 fn child_sums(tree: &Tree, node: NodeRef) -> ChildSums {

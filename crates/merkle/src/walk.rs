@@ -21,7 +21,7 @@ use std::num::NonZeroUsize;
 use thiserror::Error;
 
 use crate::digest::Fingerprint;
-use crate::message::{Ask, ChildSums, Tell};
+use crate::message::{ChildSums, WalkRequest, WalkResponse};
 use crate::node::{Depth, HashRange, NodeRef};
 use crate::tree::Tree;
 
@@ -48,13 +48,13 @@ enum Stage {
 /// An answer that does not fit its request; the walk was left as it was and can ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub enum TellError {
+pub enum WalkResponseError {
     /// The walk has ended.
     #[error("an answer to a walk that has ended")]
-    Unasked,
+    Unsolicited,
     /// The answer is of a kind that this request does not get.
     #[error("a response of the wrong kind for the request")]
-    Unfitting,
+    WrongKind,
     /// The answer is about more or fewer nodes than the request.
     #[error("the response covers {told} nodes, the request {asked}")]
     Incomplete {
@@ -85,25 +85,26 @@ impl Walk {
     ///
     /// # Errors
     /// The answer does not fit the request.
-    pub fn take(&mut self, tree: &mut Tree, tell: &Tell) -> Result<(), TellError> {
-        let deepest = self.frontier.last().ok_or(TellError::Unasked)?.level();
+    pub fn take(&mut self, tree: &mut Tree, tell: &WalkResponse) -> Result<(), WalkResponseError> {
+        let deepest = self.frontier.last().ok_or(WalkResponseError::Unsolicited)?.level();
         match (self.stage, tell) {
-            (Stage::Opening, Tell::Same) => {
+            (Stage::Opening, WalkResponse::Same) => {
                 self.stage = Stage::Same;
                 self.frontier.clear();
                 Ok(())
             }
-            (_, Tell::Children { depth, sums }) if deepest < depth.get() => {
+            (_, WalkResponse::Children { depth, sums }) if deepest < depth.get() => {
                 self.take_children(tree, *depth, sums)
             }
-            (Stage::Descending, Tell::Shallow { depth }) if depth.get() <= deepest => {
+            (Stage::Descending, WalkResponse::Shallow { depth }) if depth.get() <= deepest => {
                 self.narrow(*depth);
                 Ok(())
             }
-            (_, Tell::Children { depth, .. }) | (Stage::Descending, Tell::Shallow { depth }) => {
-                Err(TellError::Contradictory(*depth))
+            (_, WalkResponse::Children { depth, .. })
+            | (Stage::Descending, WalkResponse::Shallow { depth }) => {
+                Err(WalkResponseError::Contradictory(*depth))
             }
-            _ => Err(TellError::Unfitting),
+            _ => Err(WalkResponseError::WrongKind),
         }
     }
 
@@ -117,12 +118,12 @@ impl Walk {
 
     /// Returns the request whose answer the walk needs next, or `None` if it has ended.
     #[must_use]
-    pub fn ask(&self, tree: &Tree) -> Option<Ask> {
+    pub fn ask(&self, tree: &Tree) -> Option<WalkRequest> {
         match self.stage {
-            Stage::Opening => Some(Ask::Open { root: tree.root(), count: tree.count() }),
-            Stage::Descending if !self.frontier.is_empty() => {
-                Some(Ask::Nodes(self.frontier.iter().rev().take(self.asked()).copied().collect()))
-            }
+            Stage::Opening => Some(WalkRequest::Open { root: tree.root(), count: tree.count() }),
+            Stage::Descending if !self.frontier.is_empty() => Some(WalkRequest::Nodes(
+                self.frontier.iter().rev().take(self.asked()).copied().collect(),
+            )),
             Stage::Descending | Stage::Same => None,
         }
     }
@@ -153,10 +154,10 @@ impl Walk {
         tree: &mut Tree,
         depth: Depth,
         sums: &[ChildSums],
-    ) -> Result<(), TellError> {
+    ) -> Result<(), WalkResponseError> {
         let asked = self.asked();
         if sums.len() != asked {
-            return Err(TellError::Incomplete { asked, told: sums.len() });
+            return Err(WalkResponseError::Incomplete { asked, told: sums.len() });
         }
         tree.settle();
         self.stage = Stage::Descending;

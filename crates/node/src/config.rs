@@ -134,7 +134,7 @@ pub struct Config {
     /// The nodes that founded the cluster, this one included. Used only by a founder without saved
     /// membership state.
     pub members: Vec<MemberConfig>,
-    /// The cluster: contexts, tokens and news of another one are refused.
+    /// The cluster: contexts, tokens and gossip of another one are refused.
     pub cluster: u64,
     /// The key that authenticates contexts and tokens, the same on all nodes.
     pub secret: ContextKey,

@@ -61,7 +61,7 @@ pub(crate) struct Coordinator {
 #[derive(Debug)]
 pub(crate) struct Parked {
     shard: u16,
-    asked: IncomingCall,
+    incoming: IncomingCall,
     since: Instant,
 }
 
@@ -95,13 +95,13 @@ impl Coordinator {
     }
 
     /// Lets a call wait for a primary.
-    fn park(&mut self, cx: &mut Context, shard: u16, asked: IncomingCall) {
+    fn park(&mut self, cx: &mut Context, shard: u16, incoming: IncomingCall) {
         if self.is_full(cx) {
-            cx.fail(asked.client, CallError::Busy);
+            cx.fail(incoming.client, CallError::Busy);
             return;
         }
         self.primaries.note_waiting(cx.now);
-        self.parked.push(Parked { shard, asked, since: cx.now });
+        self.parked.push(Parked { shard, incoming, since: cx.now });
     }
 
     /// Whether the pending calls have reached their limit, in number or in bytes.
@@ -122,7 +122,7 @@ impl Coordinator {
 /// Whose acknowledgements count for a write that no primary runs.
 fn counting_near(cx: &Context, call: &Call) -> Counting {
     match call.order {
-        _ if cx.is_mutated(Mutation::PrimaryPassedOver) => Counting::All,
+        _ if cx.is_mutated(Mutation::PrimaryBypassed) => Counting::All,
         CallOrder::Primary if cx.has_primaries() => Counting::Unled,
         _ => Counting::All,
     }

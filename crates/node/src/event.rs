@@ -7,7 +7,7 @@ use wire::Message;
 
 use crate::cluster::levels::Counting;
 use crate::notice::Notice;
-use crate::time::cluster_clock::KeptTime;
+use crate::time::cluster_clock::SavedTime;
 
 /// Names a client's request until it is answered; chosen by the driver, unique while open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,7 +74,7 @@ pub struct Outbox {
     /// The store must make a checkpoint before the messages of this turn leave.
     pub is_checkpoint_due: bool,
     /// The driver must keep this for the next process, with the state of the monotonic clock.
-    pub kept_time: Option<KeptTime>,
+    pub kept_time: Option<SavedTime>,
 }
 
 impl Outbox {

@@ -73,5 +73,5 @@ pub use report::readiness::NotReady;
 pub use report::status::{Kept, PeerStatus, Status};
 pub use report::trace::{Trace, TracedVersion};
 pub use time::Clocks;
-pub use time::cluster_clock::{ClockStatus, KeptTime, Standing};
+pub use time::cluster_clock::{ClockAgreement, ClockStatus, SavedTime};
 pub use time::notice::ClockNotice;

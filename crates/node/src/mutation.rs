@@ -60,7 +60,7 @@ pub enum Mutation {
     /// What a session has seen is forgotten.
     SessionForgotten,
     /// Any owner runs calls that are for the primary.
-    PrimaryPassedOver,
+    PrimaryBypassed,
     /// Owners acknowledge a write as in order, whichever primary they follow.
     TermsIgnored,
     /// A new primary begins without what its voters have.
@@ -100,7 +100,7 @@ pub enum Mutation {
     /// Fallback nodes count although only owners may.
     FallbacksCountAsOwners,
     /// One node takes the place of several owners, and counts for each.
-    OneStandsInForAll,
+    OneFallbackForAll,
     /// Fallback replicas are forgotten at a restart.
     FallbacksForgotten,
     /// A fallback replica ends without its actor being sealed.
@@ -124,7 +124,7 @@ pub enum Mutation {
     /// Local levels are met in any datacenter.
     LocalMetElsewhere,
     /// A removal takes away what its coordinator happens to have.
-    RemovalLooksHereOnly,
+    RemovalReadsLocalOnly,
     /// Actors of earlier incarnations stay in clocks for ever.
     ActorsNeverRetired,
     /// Actors are retired while they still mint.
@@ -142,11 +142,11 @@ pub enum Mutation {
     /// Rows that differ are taken for equal.
     DifferenceUnseen,
     /// Two owners are made equal by removing what one of them has lost.
-    MendedByRemoval,
+    RepairedByRemoval,
     /// A version that a peer holds is taken back without proof that it was lost.
-    MendedUnproven,
+    RepairedUnproven,
     /// Lost versions are restored without being counted or reported.
-    MendedUncounted,
+    RepairedUncounted,
     /// A shard whose rows are untrusted is read and written all the same.
     DamagedServed,
     /// A damaged shard is emptied before another owner has what is here.
@@ -166,7 +166,7 @@ pub enum Mutation {
     /// The ledger tracks no writes; this also measures the cost of tracking.
     WritesUnwatched,
     /// A relay applies a write and does not pass it on.
-    RelayKeepsToItself,
+    RelayDoesNotForward,
     /// A write is not resent to the targets of a lost relay.
     LostRelayNotReplaced,
     /// Writes are hedged to a second owner, like reads.
@@ -254,9 +254,9 @@ impl Mutation {
     pub const OF_VERIFICATION: [Self; 7] = [
         Self::ComparedUnsettled,
         Self::DifferenceUnseen,
-        Self::MendedByRemoval,
-        Self::MendedUnproven,
-        Self::MendedUncounted,
+        Self::RepairedByRemoval,
+        Self::RepairedUnproven,
+        Self::RepairedUncounted,
         Self::VerificationUnpaced,
         Self::OneOwnerVerified,
     ];
@@ -270,7 +270,7 @@ impl Mutation {
         Self::HintCountsAsOwner,
         Self::RepeatedAnswerCounts,
         Self::FallbacksCountAsOwners,
-        Self::OneStandsInForAll,
+        Self::OneFallbackForAll,
         Self::FallbacksForgotten,
         Self::FallbackNotSealed,
         Self::FallbackNameReused,
@@ -279,11 +279,11 @@ impl Mutation {
         Self::TimeoutNotHinted,
         Self::LostWriteHandedOn,
         Self::LocalMetElsewhere,
-        Self::RemovalLooksHereOnly,
+        Self::RemovalReadsLocalOnly,
         Self::SessionsTakeKeys,
         Self::RestForgotten,
         Self::RelayCountsForAll,
-        Self::RelayKeepsToItself,
+        Self::RelayDoesNotForward,
         Self::LostRelayNotReplaced,
         Self::WritesHedged,
         Self::PipelineUnordered,

@@ -34,7 +34,7 @@ pub struct Quorum {
 
 /// A write and a read after it.
 #[derive(Clone, Copy, Debug)]
-pub struct Question<'a> {
+pub struct Scenario<'a> {
     /// The owners other than the writer.
     pub peers: &'a [Peer<'a>],
     /// The write quorum.
@@ -81,7 +81,7 @@ impl Prediction {
 /// asked to answer than there are, or the reader's datacenter has no owner.
 #[must_use]
 pub fn predict(
-    question: Question<'_>,
+    question: Scenario<'_>,
     draws: usize,
     rng: &mut fastrand::Rng,
 ) -> Option<Prediction> {
@@ -260,7 +260,7 @@ mod tests {
     fn predicted(trips: &Histogram, (owners, read, write): (usize, usize, usize)) -> Prediction {
         let peers = peers(trips, owners - 1);
         let (read, write) = (of_all(read), of_all(write));
-        let question = Question { peers: &peers, write, reader: HERE, read };
+        let question = Scenario { peers: &peers, write, reader: HERE, read };
         predict(question, DRAWS, &mut fastrand::Rng::with_seed(1)).unwrap()
     }
 
@@ -296,7 +296,7 @@ mod tests {
             .map(|(datacenter, trips)| Peer { datacenter, trips });
         let ask = |reader, read| {
             let write = Quorum { within: Some(HERE), answers: 2 };
-            let question = Question { peers: &peers, write, reader, read };
+            let question = Scenario { peers: &peers, write, reader, read };
             predict(question, DRAWS, &mut fastrand::Rng::with_seed(1)).unwrap()
         };
         let at_one = |reader| ask(reader, Quorum { within: Some(reader), answers: 1 });
@@ -333,7 +333,7 @@ mod tests {
         let is_predicted = |trips, reader, read, write| {
             let peers = peers(trips, 2);
             let (read, write) = (of_all(read), of_all(write));
-            let question = Question { peers: &peers, write, reader, read };
+            let question = Scenario { peers: &peers, write, reader, read };
             predict(question, 10, &mut fastrand::Rng::with_seed(1)).is_some()
         };
         assert!(is_predicted(&trips, HERE, 1, 1));

@@ -83,8 +83,8 @@ impl Startup {
 
     pub(crate) fn request_history(&self, cx: &mut Context, peer: NodeId) {
         if cx.is_starting() && !self.heard.contains(&peer) {
-            let news = ControlMessage::KnownWanted { incarnation: cx.config.incarnation.0 };
-            cx.send(peer, Message::Gossip(news.encode()));
+            let control = ControlMessage::KnownWanted { incarnation: cx.config.incarnation.0 };
+            cx.send(peer, Message::Gossip(control.encode()));
         }
     }
 

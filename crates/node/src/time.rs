@@ -10,7 +10,7 @@ pub(crate) mod notice;
 
 use causality::{Instant, Millis};
 
-use cluster_clock::KeptTime;
+use cluster_clock::SavedTime;
 
 /// A driver's clock readings when it opens a node.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +20,7 @@ pub struct Clocks {
     /// The wall clock.
     pub wall: Millis,
     /// The time saved by an earlier process, unless the machine has rebooted since.
-    pub kept: Option<KeptTime>,
+    pub kept: Option<SavedTime>,
 }
 
 impl Clocks {

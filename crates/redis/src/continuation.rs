@@ -79,7 +79,7 @@ pub(crate) struct Wait {
     /// Writes the timeout reply.
     pub(crate) on_timeout: Act,
     /// Set by `WAIT` and `WAITAOF`, which the driver completes.
-    pub(crate) spread: Option<AcksWanted>,
+    pub(crate) acks_wanted: Option<AcksWanted>,
 }
 
 /// How many owners must have the writes of a connection, and how many do.
@@ -127,8 +127,8 @@ impl Blocked {
 
     /// Returns the acknowledgements that `WAIT` or `WAITAOF` requires.
     #[must_use]
-    pub const fn spread(&self) -> Option<&AcksWanted> {
-        self.wait.spread.as_ref()
+    pub const fn acks_wanted(&self) -> Option<&AcksWanted> {
+        self.wait.acks_wanted.as_ref()
     }
 
     /// Retries the command.
@@ -142,7 +142,7 @@ impl Blocked {
     }
 
     /// Writes the timeout reply.
-    pub fn give_up(self, writer: &mut Writer<'_>) {
+    pub fn write_timeout(self, writer: &mut Writer<'_>) {
         writer.set_protocol(self.protocol);
         if self.is_silent {
             (self.wait.on_timeout)(&mut Writer::new(&mut Vec::new(), self.protocol));
@@ -157,13 +157,13 @@ impl Blocked {
         if matches!(self.command.name, "blmove" | "brpoplpush") {
             self.wait.on_timeout = Box::new(|writer: &mut Writer<'_>| writer.null());
         }
-        self.give_up(writer);
+        self.write_timeout(writer);
     }
 
     /// Replies that another client has unblocked it.
     pub fn unblock(self, how: UnblockReason, writer: &mut Writer<'_>) {
         match how {
-            UnblockReason::Timeout => self.give_up(writer),
+            UnblockReason::Timeout => self.write_timeout(writer),
             UnblockReason::Error if self.is_silent => {}
             UnblockReason::Error => {
                 writer.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");

@@ -103,8 +103,8 @@ mod tests {
         ] {
             for amount in [1, 7, 2_000_000_000] {
                 let moment = form.positive_to_cluster_time(amount, NOW).unwrap();
-                let said = form.to_reply(moment, NOW);
-                assert_eq!(said, amount, "{form:?}");
+                let publication = form.to_reply(moment, NOW);
+                assert_eq!(publication, amount, "{form:?}");
             }
         }
         assert_eq!(TimeFormat::SECONDS.to_cluster_time(3, NOW), Ok(TIME.plus(3000)));

@@ -25,7 +25,7 @@ use crate::atomic::Scripts;
 use crate::client_info::ClientInfo;
 use crate::session::ClientId;
 use channels::Channels;
-pub use channels::{Kind, Push, Said};
+pub use channels::{Kind, Publication, Push};
 use command_stats::{Runner, Statistics, Thresholds};
 pub(crate) use cursors::{Cursors, cursor_of};
 pub use events::{EventClasses, KeyEvent, events_of};
@@ -42,7 +42,7 @@ pub enum ClientAction {
     /// Send a push message to a local client.
     Push(ClientId, Push),
     /// Send a published message to all other nodes.
-    Tell(Said),
+    Publish(Publication),
     /// Retry the command of a blocked client.
     Retry(ClientId),
     /// Wake the clients of another node that are blocked on the key.
@@ -147,8 +147,8 @@ impl ClientHub {
     }
 
     /// Delivers a message to local subscribers, and returns their number.
-    pub fn hear(&self, said: &Said) -> usize {
-        let heard = self.channels.borrow().hear(said);
+    pub fn deliver_locally(&self, publication: &Publication) -> usize {
+        let heard = self.channels.borrow().deliver_locally(publication);
         let count = heard.len();
         let pushes = heard.into_iter().map(|(client, push)| ClientAction::Push(client, push));
         self.actions.borrow_mut().extend(pushes);
@@ -200,7 +200,7 @@ impl ClientHub {
 
     /// Records that another node has a client blocked on a key.
     pub fn add_remote_waiter(&self, node: NodeId, key: BlockedKey, since: Millis, now: Instant) {
-        self.waiters.borrow_mut().hear(node, key, since, now);
+        self.waiters.borrow_mut().add_remote(node, key, since, now);
     }
 
     /// Wakes clients blocked on a key that may now have data.
@@ -312,10 +312,10 @@ impl ClientHub {
     }
 
     /// Publishes the messages of keyspace events, here and at all other nodes.
-    pub fn publish_events(&self, messages: impl IntoIterator<Item = Said>) {
-        for said in messages {
-            self.hear(&said);
-            self.add_action(ClientAction::Tell(said));
+    pub fn publish_events(&self, messages: impl IntoIterator<Item = Publication>) {
+        for publication in messages {
+            self.deliver_locally(&publication);
+            self.add_action(ClientAction::Publish(publication));
         }
     }
 

@@ -50,11 +50,11 @@ pub use dispatch::begin;
 pub use hub::tracking::Origin;
 pub use hub::{
     BlockedKey, BusyScript, ClientAction, ClientHub, CpuTime, EventClasses, Eviction, ExpirySample,
-    KeyEvent, Kind, Push, ReadyKey, Said, UnblockReason, Wakes, events_of, ready_keys_of,
+    KeyEvent, Kind, Publication, Push, ReadyKey, UnblockReason, Wakes, events_of, ready_keys_of,
 };
 pub use point_commands::{PointCommand, prefetch_target};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT};
 pub use session::login::finish_login;
 pub use session::{ClientId, Session};
-pub use step::{Question, Secret, Step, UsersChange};
-pub use users::{DEFAULT_USER, Denial, Guard, RuleError, User, Users, Wish};
+pub use step::{Query, Secret, Step, UsersChange};
+pub use users::{AccessRequest, DEFAULT_USER, Denial, Guard, RuleError, User, Users};

@@ -91,7 +91,7 @@ impl Session {
     #[must_use]
     pub fn new(id: ClientId, peer: String, local: String, now: Instant) -> Self {
         let mut session = Self::with_hub((Rc::default(), Rc::default()), (id, peer, local), now);
-        session.replace_user(session.guard.nobody());
+        session.replace_user(session.guard.anonymous_user());
         session
     }
 
@@ -132,7 +132,7 @@ impl Session {
 
     /// Returns until when `CLIENT PAUSE` delays a command, if it does.
     #[must_use]
-    pub fn held_up(&self, args: &[&[u8]], now: Instant) -> Option<Instant> {
+    pub fn paused_until(&self, args: &[&[u8]], now: Instant) -> Option<Instant> {
         // Avoids the table lookup when there is no pause.
         if !self.hub.has_pause() {
             return None;
@@ -198,7 +198,7 @@ impl Session {
     #[must_use]
     pub fn guarded(self, guard: Rc<Guard>, certified: Option<String>) -> Self {
         let certified = certified.filter(|name| guard.active(name).is_some());
-        let user = certified.or_else(|| guard.nobody());
+        let user = certified.or_else(|| guard.anonymous_user());
         let mut guarded = Self { guard, ..self };
         guarded.replace_user(user);
         guarded
@@ -228,9 +228,9 @@ impl Session {
 
     /// Returns whether the user is still permitted to run its blocked command.
     #[must_use]
-    pub fn may_go_on(&self, blocked: &Blocked) -> bool {
+    pub fn may_resume(&self, blocked: &Blocked) -> bool {
         let user = self.user().and_then(|name| self.guard.active(name));
-        user.is_some_and(|user| user.may_go_on(blocked, self.database.0))
+        user.is_some_and(|user| user.may_resume(blocked, self.database.0))
     }
 
     /// Implements `RESET`. The library name and version are kept, as in Redis.
@@ -245,7 +245,7 @@ impl Session {
         self.hub.monitors.borrow_mut().remove(&self.id);
         self.transaction.end();
         self.stop_caching();
-        self.replace_user(self.guard.nobody());
+        self.replace_user(self.guard.anonymous_user());
     }
 
     /// Counts a reply that involved fallback nodes.

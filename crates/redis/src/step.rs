@@ -23,14 +23,14 @@ pub enum Step {
     /// Block until data arrives or the timeout expires. Later commands of the connection wait.
     Wait(Blocked),
     /// Answer a request, once all earlier commands are answered.
-    Ask(Question),
+    Query(Query),
     /// Send the reply, then close the connection.
     Close,
 }
 
 /// A request that only the driver can answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum Query {
     /// The node's status: a bulk string of JSON.
     Status,
     /// The versions of a key on each of its owners: a bulk string of JSON, or an error.

@@ -15,7 +15,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-pub use checks::{Denial, Wish};
+pub use checks::{AccessRequest, Denial};
 pub(crate) use log::{Entry, Log};
 pub(crate) use permissions::{Denials, Permissions};
 pub use rules::RuleError;
@@ -102,7 +102,7 @@ impl Guard {
 
     /// The user of a connection that has not authenticated.
     #[must_use]
-    pub fn nobody(&self) -> Option<String> {
+    pub fn anonymous_user(&self) -> Option<String> {
         let users = self.users.borrow();
         let default = users.get(DEFAULT_USER)?;
         default.needs_no_password().then(|| DEFAULT_USER.to_owned())

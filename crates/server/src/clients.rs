@@ -291,8 +291,8 @@ impl Clients {
                 self.send_to_peers(Some(node), &PeerMessage::ReadyKey(key));
                 None
             }
-            ClientAction::Tell(said) => {
-                self.send_to_peers(None, &PeerMessage::Said(said));
+            ClientAction::Publish(publication) => {
+                self.send_to_peers(None, &PeerMessage::Publication(publication));
                 None
             }
         }
@@ -309,7 +309,7 @@ impl Clients {
             return;
         };
         let state = client.state.borrow();
-        let wanted = state.replies.blocked().and_then(Blocked::spread);
+        let wanted = state.replies.blocked().and_then(Blocked::acks_wanted);
         if let Some(wanted) = wanted.filter(|_| state.wait == Some(wait)) {
             wanted.reached.set(reached);
             if reached >= wanted.count {
@@ -356,8 +356,8 @@ impl Clients {
     /// Handles a message from another node; a malformed one is ignored.
     pub(crate) fn on_peer_message(&self, from: NodeId, bytes: &[u8]) {
         match PeerMessage::decode(bytes) {
-            Some(PeerMessage::Said(said)) => {
-                self.hub.hear(&said);
+            Some(PeerMessage::Publication(publication)) => {
+                self.hub.deliver_locally(&publication);
             }
             Some(PeerMessage::BlockedKey(key, since)) => {
                 self.hub.add_remote_waiter(from, key, since, clock::now());

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use api::{Call, CallOrder, KeyspaceConsistency, Level, Operation, Outcome};
 use cells::Keyspace;
-use redis::Question;
+use redis::Query;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -96,9 +96,9 @@ impl Metadata {
     }
 
     /// Runs a request about users or keyspace settings.
-    pub(crate) async fn answer(&self, question: Question) -> Answer {
+    pub(crate) async fn answer(&self, question: Query) -> Answer {
         match question {
-            Question::ChangeConsistency { keyspace, changes } => {
+            Query::ChangeConsistency { keyspace, changes } => {
                 let done = self.keyspaces.change(keyspace, &changes).await;
                 done.map_or_else(Answer::Refused, |()| Answer::Done)
             }

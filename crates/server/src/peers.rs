@@ -350,7 +350,7 @@ impl Peers {
     /// Whether an unknown node may join. Without a secret any process can pose as one, so local
     /// clients must already have full access.
     pub(crate) fn lets_nodes_join(&self) -> bool {
-        let is_open = || self.is_on_loopback && self.users.nobody().is_some();
+        let is_open = || self.is_on_loopback && self.users.anonymous_user().is_some();
         self.handshaker.has_secret() || is_open()
     }
 

@@ -175,7 +175,7 @@ impl World<'_> {
                     return;
                 }
                 Some(Step::Reply) => one.replies.push(parse(&std::mem::take(&mut one.output))),
-                Some(Step::Wait(_) | Step::Close | Step::Ask(_)) => break,
+                Some(Step::Wait(_) | Step::Close | Step::Query(_)) => break,
             }
         }
         self.end_job(client);

@@ -46,6 +46,6 @@ pub use page::{Page, page};
 pub use plan::{Outage, Plan};
 pub use plot::{Line, Plot, Scale};
 pub use profile::Profile;
-pub use run::{Failure, Report, Violation, carry_out, measure, replay, run};
+pub use run::{Failure, Report, Violation, measure, replay, run, run_plan};
 pub use setup::{Delay, Noise, Setup};
 pub use shrink::shrink;

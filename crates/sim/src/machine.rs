@@ -3,8 +3,8 @@
 
 use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
 use node::{
-    ChangeError, Clocks, Config, Event, GossipConfig, KeptTime, MemberChange, MemberConfig, Node,
-    OpenError, Origin, Outbox, incarnation_after, incarnation_at,
+    ChangeError, Clocks, Config, Event, GossipConfig, MemberChange, MemberConfig, Node, OpenError,
+    Origin, Outbox, SavedTime, incarnation_after, incarnation_at,
 };
 use storage::{Crash, Disk as _, DurableStore, Options, SimDisk, Store, StoreError, SyncFault};
 use wire::Roster;
@@ -48,7 +48,7 @@ pub(crate) struct Machine {
     pub(crate) process: Option<Node<SimStore>>,
     pub(crate) clock: Clock,
     /// The cluster time saved by the last process; invalid after a reboot.
-    kept_time: Option<KeptTime>,
+    kept_time: Option<SavedTime>,
     /// It is lost for good.
     pub(crate) is_lost: bool,
     /// How many faults keep it down.
@@ -77,7 +77,7 @@ pub(crate) struct Backup {
     identity: SimDisk,
     incarnation: u32,
     /// With the boot time that it is relative to.
-    kept_time: Option<(Millis, KeptTime)>,
+    kept_time: Option<(Millis, SavedTime)>,
     is_rotten: bool,
 }
 

@@ -78,7 +78,7 @@ impl fmt::Display for Failure {
 /// The first violation, and how to reproduce it.
 pub fn run(seed: u64, profile: Profile) -> Result<Report, Box<Failure>> {
     let plan = Plan::draw(seed, profile.setup(seed));
-    carry_out(&plan)
+    run_plan(&plan)
         .map_err(|violation| Box::new(Failure { profile: profile.name, plan, violation }))
 }
 
@@ -86,7 +86,7 @@ pub fn run(seed: u64, profile: Profile) -> Result<Report, Box<Failure>> {
 ///
 /// # Errors
 /// The first violation.
-pub fn carry_out(plan: &Plan) -> Result<Report, Violation> {
+pub fn run_plan(plan: &Plan) -> Result<Report, Violation> {
     follow(plan, Trace::new(START, None), None)
 }
 

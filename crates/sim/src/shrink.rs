@@ -1,7 +1,7 @@
 //! Shrinking: the same failure with fewer steps, found by leaving out ever smaller parts.
 
 use crate::plan::{Act, Plan};
-use crate::run::{Violation, carry_out};
+use crate::run::{Violation, run_plan};
 
 /// Removes the steps that the failure does not need, using at most `runs_max` runs.
 #[must_use]
@@ -31,7 +31,7 @@ impl Shrinking {
             return false;
         }
         self.runs_left -= 1;
-        match carry_out(&plan) {
+        match run_plan(&plan) {
             Err(violation) if violation.checker == self.violation.checker => {
                 self.violation = violation;
                 self.plan = plan;

@@ -35,7 +35,7 @@ impl World for Here<'_> {
         self.node.run_in_transaction(self.clock, &call)
     }
 
-    fn is_late(&mut self) -> bool {
+    fn should_yield(&mut self) -> bool {
         false
     }
 
@@ -58,7 +58,7 @@ impl Surface {
                 let read = Execution::read(&command.command, shared, now);
                 let mut carried = read.expect("all machines run one release");
                 let mut here = Here { node, clock };
-                let reply = carried.go_on(now, &view, &mut here);
+                let reply = carried.resume(now, &view, &mut here);
                 let reply = reply.expect("nobody else wants a turn");
                 node.finish_transaction(clock, command, reply, out);
             }

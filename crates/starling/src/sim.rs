@@ -137,7 +137,7 @@ impl Sim {
 
     fn follow(&self, plan: &Plan) -> Result<Report, Violation> {
         if !self.trace {
-            return sim::carry_out(plan);
+            return sim::run_plan(plan);
         }
         sim::replay(plan, |line| {
             // The reader may have closed the pipe.

@@ -16,10 +16,10 @@ use fields::Field;
 pub use views::{Contact, MintedIn, Roster, RosterHash, ShardReport, Standing};
 
 /// The maximum size of a control message.
-pub const NEWS_SIZE_MAX: usize = gossip::MESSAGE_BYTES_HARD_MAX;
+pub const CONTROL_SIZE_MAX: usize = gossip::MESSAGE_BYTES_HARD_MAX;
 
 /// Defines the control messages with their tags and fields.
-macro_rules! news {
+macro_rules! control {
     (
         $($(#[$whole_doc:meta])* $whole_number:literal $whole:ident($value:ty))+;
         $($(#[$doc:meta])* $number:literal $name:ident {
@@ -34,7 +34,7 @@ macro_rules! news {
         }
 
         impl ControlMessage {
-            /// Writes the news.
+            /// Encodes the message.
             #[must_use]
             pub fn encode(&self) -> Box<[u8]> {
                 let mut out = Vec::new();
@@ -62,7 +62,7 @@ macro_rules! news {
     };
 }
 
-news! {
+control! {
     /// A message of one gossip machine to another.
     1 Rumours(gossip::Message)
     /// Everything the sender knows of the members.
@@ -122,8 +122,8 @@ news! {
         from: u32,
         /// The recipient.
         to: u32,
-        /// The news.
-        news: Box<[u8]>,
+        /// The encoded control message.
+        control: Box<[u8]>,
     }
     /// Asks which of some clocks the receiver has applied, for a client's `WAIT`.
     11 AppliedWanted {
@@ -146,18 +146,18 @@ news! {
 }
 
 impl ControlMessage {
-    /// Reads news.
+    /// Decodes a control message.
     ///
     /// # Errors
     /// The bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        if bytes.len() > NEWS_SIZE_MAX {
+        if bytes.len() > CONTROL_SIZE_MAX {
             return Err(DecodeError::Limit("news"));
         }
         let mut reader = Reader::new(bytes);
-        let news = Self::read(&mut reader)?;
+        let control = Self::read(&mut reader)?;
         reader.finish()?;
-        Ok(news)
+        Ok(control)
     }
 }
 

@@ -34,7 +34,7 @@ pub mod shard;
 mod version;
 
 pub use control::{
-    Contact, ControlMessage, MintedIn, NEWS_SIZE_MAX, Roster, RosterHash, ShardReport, Standing,
+    CONTROL_SIZE_MAX, Contact, ControlMessage, MintedIn, Roster, RosterHash, ShardReport, Standing,
 };
 pub use frame::{Frame, FrameLimit, HEADER_SIZE, Scan, TooLong, WireError, scan};
 pub use ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};

@@ -50,7 +50,7 @@ impl Encoder {
     }
 
     /// Switches to the negotiated version from the next frame on.
-    pub const fn speak(&mut self, version: ProtocolVersion) {
+    pub const fn set_version(&mut self, version: ProtocolVersion) {
         self.version = version;
     }
 

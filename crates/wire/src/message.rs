@@ -5,7 +5,7 @@
 //! the values that only replicas understand are in [`crate::shard`].
 
 use causality::{Clock, HybridTime, Incarnation, Millis, NodeId};
-use merkle::{Ask, Tell};
+use merkle::{WalkRequest, WalkResponse};
 
 use crate::ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 use crate::ops::Ops;
@@ -29,7 +29,7 @@ pub enum Message {
         /// The human-readable reason, truncated to [`TEXT_SIZE_MAX`] when sent.
         text: String,
     },
-    /// An encoded [`ControlMessage`](crate::News): membership, liveness and other control traffic.
+    /// An encoded [`ControlMessage`](crate::ControlMessage): membership, liveness and the like.
     Gossip(Box<[u8]>),
     /// The primaries of shards, in the node's own encoding.
     Primaries(Box<[u8]>),
@@ -176,7 +176,7 @@ pub enum Message {
         /// The snapshot whose tree is asked.
         session: StateSession,
         /// The request.
-        ask: Ask,
+        ask: WalkRequest,
     },
     /// The answer to [`Message::Ask`].
     Tell {
@@ -187,7 +187,7 @@ pub enum Message {
         /// The snapshot whose tree answers.
         session: StateSession,
         /// The answer.
-        tell: Tell,
+        tell: WalkResponse,
     },
     /// What the sender holds, for the receiver to compare with what it holds itself.
     Summary {

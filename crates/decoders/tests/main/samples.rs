@@ -154,7 +154,7 @@ fn wire_news(rng: &mut Rng) -> Vec<u8> {
 /// What nodes say about members and moving shards.
 fn views(rng: &mut Rng) -> Vec<u8> {
     let (shard, view) = (ShardId(SHARD), ViewHash(rng.u64(..)));
-    let news = match rng.u8(..7) {
+    let control = match rng.u8(..7) {
         0 => ControlMessage::Roster(roster(rng)),
         1 => ControlMessage::ReportsWanted { view, shards: vec![shard; rng.usize(..5)] },
         5 => ControlMessage::KnownWanted { incarnation: rng.u32(..) },
@@ -174,7 +174,7 @@ fn views(rng: &mut Rng) -> Vec<u8> {
             ControlMessage::Reports { view, reports: vec![report; rng.usize(..4)] }
         }
     };
-    news.encode().into()
+    control.encode().into()
 }
 
 fn roster(rng: &mut Rng) -> Roster {

@@ -77,7 +77,7 @@ impl Record {
         }
         match delta.start {
             Start::After(base) => self.apply_after(base, delta, bounds),
-            Start::Afresh => self.apply_full(delta),
+            Start::FullResync => self.apply_full(delta),
         }
     }
 
@@ -106,7 +106,7 @@ impl Record {
             return Applied::Ignored;
         }
         let contents = Contents { floor: delta.floor, ..Contents::default() }.extended(delta);
-        let (start, target) = (Start::Afresh, delta.latest);
+        let (start, target) = (Start::FullResync, delta.latest);
         self.settle(Staged { contents, start, target, listed_count: 0 })
     }
 
@@ -123,7 +123,7 @@ impl Record {
         self.staged = None;
         match staged.start {
             Start::After(_) => Applied::Extended(keys),
-            Start::Afresh => Applied::Reset(keys),
+            Start::FullResync => Applied::Reset(keys),
         }
     }
 
@@ -151,11 +151,11 @@ impl Record {
     pub(super) fn start_for(&self, theirs: Option<&Digest>) -> Option<Start> {
         let Some(theirs) = theirs else {
             let forgotten = self.published.floor > Version(0);
-            return Some(if forgotten { Start::Afresh } else { Start::After(Version(0)) });
+            return Some(if forgotten { Start::FullResync } else { Start::After(Version(0)) });
         };
         let floor = self.published.floor;
         if floor > theirs.version && floor > theirs.floor {
-            return Some(Start::Afresh);
+            return Some(Start::FullResync);
         }
         let is_staged_above = theirs.floor > theirs.version && theirs.floor > floor;
         let is_ahead = self.published.version > theirs.version;
@@ -166,7 +166,7 @@ impl Record {
     pub(super) fn delta(&self, node: NodeId, start: Start, bytes_max: usize) -> Option<Delta> {
         let base = match start {
             Start::After(version) => version,
-            Start::Afresh => Version(0),
+            Start::FullResync => Version(0),
         };
         let Contents { version, floor, ref entries } = self.published;
         let pending = &entries[entries.partition_point(|entry| entry.version <= base)..];
@@ -237,7 +237,7 @@ impl Contents {
 fn is_well_formed(delta: &Delta, bounds: &Bounds) -> bool {
     let mut last = match delta.start {
         Start::After(base) => base,
-        Start::Afresh => Version(0),
+        Start::FullResync => Version(0),
     };
     let mut is_next = |version| std::mem::replace(&mut last, version) < version;
     delta.through.max(delta.floor) <= delta.latest

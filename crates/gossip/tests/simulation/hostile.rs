@@ -63,7 +63,7 @@ impl Enemy {
         }
         Delta {
             identity: self.identity(),
-            start: if self.rng.bool() { Start::Afresh } else { Start::After(base) },
+            start: if self.rng.bool() { Start::FullResync } else { Start::After(base) },
             through: Version(self.number()),
             latest: Version(self.number()),
             floor: Version(self.number()),

@@ -111,7 +111,7 @@ fn begin(
     let one = RoutedRequest { route: matched.route, request, values: &matched.values, ..*routed };
     match (matched.route.run)(&one)? {
         Step::Calls { calls, pending: Pending { format }, .. } => Ok((calls, format)),
-        Step::Reply(_) | Step::Ask(_) => Err(not_allowed()),
+        Step::Reply(_) | Step::Query(_) => Err(not_allowed()),
     }
 }
 

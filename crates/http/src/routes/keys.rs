@@ -11,7 +11,7 @@ use crate::problem::{
 };
 use crate::request::Method;
 use crate::route::{ResponseSpec, Route, RoutedRequest};
-use crate::{Question, Step};
+use crate::{Query, Step};
 
 /// The most keys of one page.
 const LIMIT_MAX: u32 = 10_000;
@@ -68,7 +68,7 @@ fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
         }
         None => LIMIT,
     };
-    Ok(Step::Ask(Question::Keys { keyspace, level, from, limit }))
+    Ok(Step::Query(Query::Keys { keyspace, level, from, limit }))
 }
 
 /// Encodes a scan position as a cursor.

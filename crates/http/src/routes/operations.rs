@@ -9,7 +9,7 @@ use crate::problem::{BUSY, NO_SUCH_KEYSPACE, NOT_FOUND, NOT_READY, PROBLEMS, Pro
 use crate::request::Method;
 use crate::response::Response;
 use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
-use crate::{Question, Step};
+use crate::{Query, Step};
 
 const PROBLEM_NAME: Parameter = Parameter {
     name: "name",
@@ -47,13 +47,13 @@ const HEALTH: &[ResponseSpec] =
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         is_public: true,
-        ..read("/health/live", "live", "Liveness probe", HEALTH, |_| Ok(Step::Ask(Question::Live)))
+        ..read("/health/live", "live", "Liveness probe", HEALTH, |_| Ok(Step::Query(Query::Live)))
     },
     Route {
         is_public: true,
         problems: &[NOT_READY],
         ..read("/health/ready", "ready", "Readiness probe", HEALTH, |_| {
-            Ok(Step::Ask(Question::Ready))
+            Ok(Step::Query(Query::Ready))
         })
     },
     read(
@@ -75,7 +75,7 @@ pub(crate) const ROUTES: &[Route] = &[
         "node",
         "The status of this node and its view of its peers",
         &[ResponseSpec { status: 200, about: "The node", media: &[document("Node")] }],
-        |_| Ok(Step::Ask(Question::Node)),
+        |_| Ok(Step::Query(Query::Node)),
     ),
     Route {
         parameters: &[KEYSPACE, KEY],
@@ -93,35 +93,35 @@ pub(crate) const ROUTES: &[Route] = &[
         "keyspaces",
         "The default consistency settings of each keyspace",
         &[ResponseSpec { status: 200, about: "The keyspaces", media: &[document("Keyspaces")] }],
-        |_| Ok(Step::Ask(Question::Keyspaces)),
+        |_| Ok(Step::Query(Query::Keyspaces)),
     ),
     read(
         "/v1/predict",
         "predict",
         "What each level would cost and how fresh its reads would be, beside what was measured",
         &[ResponseSpec { status: 200, about: "The prediction", media: &[document("Prediction")] }],
-        |_| Ok(Step::Ask(Question::Predict)),
+        |_| Ok(Step::Query(Query::Predict)),
     ),
     read(
         "/v1/works",
         "works",
         "Running and recent background tasks of this node, with their progress",
         &[ResponseSpec { status: 200, about: "The works", media: &[document("Works")] }],
-        |_| Ok(Step::Ask(Question::BackgroundTasks)),
+        |_| Ok(Step::Query(Query::BackgroundTasks)),
     ),
     read(
         "/v1/conflicts",
         "conflicts",
         "Recent conflicts between concurrent writes on this node, latest first",
         &[ResponseSpec { status: 200, about: "The meetings", media: &[document("Conflicts")] }],
-        |_| Ok(Step::Ask(Question::Conflicts)),
+        |_| Ok(Step::Query(Query::Conflicts)),
     ),
     read(
         "/v1/cluster",
         "cluster",
         "The status of every node, collected by this one",
         &[ResponseSpec { status: 200, about: "The cluster", media: &[document("Cluster")] }],
-        |_| Ok(Step::Ask(Question::Cluster)),
+        |_| Ok(Step::Query(Query::Cluster)),
     ),
     read(
         "/v1/convergence",
@@ -164,12 +164,12 @@ pub(crate) const ROUTES: &[Route] = &[
 fn convergence(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let is_stream =
         routed.request.method == Method::Get && routed.request.prefers("text/event-stream");
-    Ok(Step::Ask(if is_stream { Question::Watch } else { Question::Convergence }))
+    Ok(Step::Query(if is_stream { Query::Watch } else { Query::Convergence }))
 }
 
 fn trace(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let keyspace = parameter::keyspace(routed)?;
-    Ok(Step::Ask(Question::Trace { keyspace, key: routed.value(1).to_vec() }))
+    Ok(Step::Query(Query::Trace { keyspace, key: routed.value(1).to_vec() }))
 }
 
 fn metrics(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
@@ -177,7 +177,7 @@ fn metrics(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
         true => TextFormat::OpenMetrics,
         false => TextFormat::Prometheus,
     };
-    Ok(Step::Ask(Question::Metrics(format)))
+    Ok(Step::Query(Query::Metrics(format)))
 }
 
 fn problem(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {

@@ -10,7 +10,7 @@ use crate::problem::{
 };
 use crate::request::Method;
 use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
-use crate::{Question, Step};
+use crate::{Query, Step};
 
 const REPAIR: Media = Media { name: "application/json", schema: Some("Repair") };
 const REPAIRS: Media = Media { name: "application/json", schema: Some("Repairs") };
@@ -63,7 +63,7 @@ pub(crate) const ROUTES: &[Route] = &[
         body: None,
         answers: &[ResponseSpec { status: 200, about: "The repairs", media: &[REPAIRS] }],
         problems: &[],
-        run: |_| Ok(Step::Ask(Question::Repairs)),
+        run: |_| Ok(Step::Query(Query::Repairs)),
     },
     Route {
         method: Method::Get,
@@ -100,14 +100,14 @@ fn begin(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
         let shards = text.and_then(ranges);
         shards.ok_or_else(|| wrong(&SHARDS, raw, "expected shards such as 0-15,20"))
     });
-    Ok(Step::Ask(Question::BeginRepair { shards: shards.transpose()? }))
+    Ok(Step::Query(Query::BeginRepair { shards: shards.transpose()? }))
 }
 
 fn accept(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let raw = routed.value(0);
     let shard = std::str::from_utf8(raw).ok().and_then(|text| text.parse().ok());
     let shard = shard.ok_or_else(|| wrong(&SHARD, raw, "expected the number of a shard"))?;
-    Ok(Step::Ask(Question::AcceptLosses { shard }))
+    Ok(Step::Query(Query::AcceptLosses { shard }))
 }
 
 /// Reads numbers and ranges of them. Each shard is inserted once, however many ranges hold it.
@@ -129,7 +129,7 @@ fn get(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let text = std::str::from_utf8(routed.value(0)).ok();
     let id = text.and_then(|text| text.parse().ok());
     let id = id.ok_or_else(|| Problem::no_such_repair("the path names no repair"))?;
-    Ok(Step::Ask(Question::Repair { id }))
+    Ok(Step::Query(Query::Repair { id }))
 }
 
 #[cfg(test)]

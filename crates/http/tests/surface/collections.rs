@@ -72,7 +72,7 @@ fn a_request_says_its_session_and_how_stale_the_answer_may_be() {
     let session = |header: &str| match begin(&format!("GET {KEY}"), &[header], b"") {
         Step::Calls { session, .. } => Ok(session),
         Step::Reply(response) => Err(response.status),
-        Step::Ask(_) => panic!("a call"),
+        Step::Query(_) => panic!("a call"),
     };
     assert_eq!(session("X: y"), Ok(None));
     assert_eq!(session("Starling-Session: new"), Ok(Some(Session::New)));

@@ -46,7 +46,7 @@ fn no_request_that_can_be_written_fails_the_node() {
         let body: Vec<u8> = (0..rng.usize(..20)).map(|_| rng.u8(..)).collect();
         let response = match begin(&line, &[], &body) {
             Step::Reply(response) => response,
-            Step::Ask(_) => continue,
+            Step::Query(_) => continue,
             Step::Calls { calls, pending, .. } => {
                 let none = calls.iter().map(|_| Outcome::Nothing).collect();
                 http::finish(pending, none)

@@ -4,7 +4,7 @@ use api::{
     CallError, Level, Lifetime, Operation, Outcome, Position, SealedContext, StringOperation,
 };
 use cells::Keyspace;
-use http::{Question, Step, cursor};
+use http::{Query, Step, cursor};
 use serde_json::json;
 
 use super::{begin, done, json as document};
@@ -69,11 +69,11 @@ fn what_is_no_list_of_requests_is_refused() {
 fn keys_come_in_pages() {
     let path = "GET /v1/keyspaces/db2/keys";
     let routed = |query: &str| match begin(&format!("{path}{query}"), &[], b"") {
-        Step::Ask(question) => Ok(question),
+        Step::Query(question) => Ok(question),
         Step::Reply(response) => Err(document(&response)["type"].clone()),
         Step::Calls { .. } => panic!("{query}"),
     };
-    let keys = |level, from, limit| Question::Keys { keyspace: Keyspace(3), level, from, limit };
+    let keys = |level, from, limit| Query::Keys { keyspace: Keyspace(3), level, from, limit };
     assert_eq!(routed(""), Ok(keys(Level::LocalOne, (0, Position::START), 1_000)));
     let from = (700, Position::new(99).unwrap());
     let query = format!("?cursor={}&limit=7&level=quorum", cursor(from));

@@ -65,9 +65,9 @@ const fn is_exchange(body: &Body) -> bool {
 }
 
 fn measured(message: Message) -> (Message, u64) {
-    let news = ControlMessage::Rumours(message);
-    let bytes = HEADER_SIZE + news.encode().len();
-    match news {
+    let control = ControlMessage::Rumours(message);
+    let bytes = HEADER_SIZE + control.encode().len();
+    match control {
         ControlMessage::Rumours(message) => (message, bytes as u64),
         _ => unreachable!("it was put there above"),
     }

@@ -3,7 +3,7 @@
 //! The model draws each one-way delay independently, as half of a measured round trip, and takes
 //! the maximum. Delays from loss and outages are halved too, as if both directions had them.
 
-use node::pbs::{Datacenter, Peer, Prediction, Question, Quorum, predict};
+use node::pbs::{Datacenter, Peer, Prediction, Quorum, Scenario, predict};
 use node::{Histogram, Introspection};
 use sim::Setup;
 
@@ -24,7 +24,7 @@ pub(super) fn predicted(setup: &Setup, nodes: &[Introspection], seed: u64) -> Op
         .collect();
     // Convergence time does not depend on the write or read level.
     let any = Quorum { within: None, answers: 1 };
-    let question = Question { peers: &peers, write: any, reader: Datacenter(0), read: any };
+    let question = Scenario { peers: &peers, write: any, reader: Datacenter(0), read: any };
     predict(question, DRAWS, &mut fastrand::Rng::with_seed(seed))
 }
 

@@ -125,7 +125,7 @@ impl Pair {
         let opened = replica.open_snapshot(store, NOW, horizon).expect("the rows are sound");
         self.source.send(&Message::StateOpened { shard, request, opened: opened.clone() });
         let Side { replica, store, .. } = &mut self.receiver;
-        replica.begin_taking(store, NOW, opened).expect("nothing forbids it")
+        replica.begin_snapshot_sync(store, NOW, opened).expect("nothing forbids it")
     }
 
     fn walk(&mut self, taking: &StagedSnapshot) -> Vec<HashRange> {

@@ -1,6 +1,6 @@
 //! Walks over trees that change under way: stopped, resumed, grown, shrunk, written to.
 
-use merkle::{Ask, Digest, HashRange, Tell, Tree, Walk, answer};
+use merkle::{Digest, HashRange, Tree, Walk, WalkRequest, WalkResponse, answer};
 
 use crate::budget::for_seeds;
 use crate::conversation::{Bill, converse, limit, round};
@@ -100,9 +100,9 @@ fn a_tree_shrunk_under_the_walk_answers_that_it_is_shallow() {
     }
     theirs.tree.shrink_to(depth(2));
     let ask = walk.ask(&ours.tree).unwrap();
-    assert!(matches!(&ask, Ask::Nodes(nodes) if nodes[0].level() == 3));
+    assert!(matches!(&ask, WalkRequest::Nodes(nodes) if nodes[0].level() == 3));
     let tell = answer(&mut theirs.tree, &ask, limit(8)).unwrap();
-    assert_eq!(tell, Tell::Shallow { depth: depth(2) });
+    assert_eq!(tell, WalkResponse::Shallow { depth: depth(2) });
     walk.take(&mut ours.tree, &tell).unwrap();
     assert!(walk.is_done());
     let expected = HashRange { first: 0x1230_0000_0000_0000, last: 0x123f_ffff_ffff_ffff };

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-use merkle::{Ask, HashRange, Tell, Tree, Walk, answer};
+use merkle::{HashRange, Tree, Walk, WalkRequest, WalkResponse, answer};
 
 /// The budgeted cost of any message's header.
 const HEADER_BYTES: usize = 16;
@@ -56,19 +56,19 @@ pub(crate) fn limit(nodes_max: usize) -> NonZeroUsize {
     NonZeroUsize::new(nodes_max).unwrap()
 }
 
-fn ask_bytes(ask: &Ask) -> usize {
+fn ask_bytes(ask: &WalkRequest) -> usize {
     HEADER_BYTES
         + match ask {
-            Ask::Open { .. } => 16 + 8,
-            Ask::Nodes(nodes) => 4 * nodes.len(),
+            WalkRequest::Open { .. } => 16 + 8,
+            WalkRequest::Nodes(nodes) => 4 * nodes.len(),
         }
 }
 
-fn tell_bytes(tell: &Tell) -> usize {
+fn tell_bytes(tell: &WalkResponse) -> usize {
     HEADER_BYTES
         + match tell {
-            Tell::Same => 0,
-            Tell::Children { sums, .. } => 1 + 8 * 16 * sums.len(),
-            Tell::Shallow { .. } => 1,
+            WalkResponse::Same => 0,
+            WalkResponse::Children { sums, .. } => 1 + 8 * 16 * sums.len(),
+            WalkResponse::Shallow { .. } => 1,
         }
 }

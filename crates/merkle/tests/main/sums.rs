@@ -1,6 +1,6 @@
 //! Every sum of a tree is the sum over its range, whatever happened and in whatever order.
 
-use merkle::{Ask, Depth, Digest, NodeRef, Rebuild, Tell, Tree, answer};
+use merkle::{Depth, Digest, NodeRef, Rebuild, Tree, WalkRequest, WalkResponse, answer};
 
 use crate::budget::for_seeds;
 use crate::conversation::limit;
@@ -19,8 +19,8 @@ fn check(tree: &mut Tree, elements: &Elements, rng: &mut fastrand::Rng) {
         };
         let asked: Vec<NodeRef> =
             asked.iter().map(|i| NodeRef::from_bits(u32::from(level) << 24 | i).unwrap()).collect();
-        let tell = answer(tree, &Ask::Nodes(asked.clone()), limit(256)).unwrap();
-        let Tell::Children { depth, sums } = tell else { panic!("{tell:?}") };
+        let tell = answer(tree, &WalkRequest::Nodes(asked.clone()), limit(256)).unwrap();
+        let WalkResponse::Children { depth, sums } = tell else { panic!("{tell:?}") };
         assert_eq!(depth, tree.depth());
         assert_eq!(sums.len(), asked.len());
         for (node, sums) in asked.iter().zip(sums) {

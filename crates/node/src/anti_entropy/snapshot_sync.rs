@@ -196,7 +196,7 @@ impl SnapshotSyncs {
         let time = cx.time();
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
         let is_empty = replica.summary().element_count == 0;
-        let taking = match replica.begin_taking(&mut cx.store, time, opened) {
+        let taking = match replica.begin_snapshot_sync(&mut cx.store, time, opened) {
             Ok(taking) => taking,
             Err(_) => {
                 self.open.remove(&shard);
@@ -220,7 +220,7 @@ impl SnapshotSyncs {
         from: NodeId,
         shard: u16,
         request: RequestId,
-        tell: &merkle::Tell,
+        tell: &merkle::WalkResponse,
     ) {
         let Some(snapshot_sync) = self.snapshot_sync_asked(cx, from, shard, request) else {
             return;

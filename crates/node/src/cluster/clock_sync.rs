@@ -6,7 +6,7 @@ use wire::{ControlMessage, Message};
 use super::incarnations::{check_horizons, check_write_times};
 use crate::context::Context;
 use crate::notice::Notice;
-use crate::time::cluster_clock::{Reading, Standing, Trust};
+use crate::time::cluster_clock::{ClockAgreement, Reading, Trust};
 use crate::time::notice::ClockNotice;
 
 /// How often clocks are read once they agree.
@@ -41,8 +41,8 @@ pub(crate) fn request_time(cx: &mut Context, peer: NodeId) {
 pub(crate) fn on_clock_wanted(cx: &mut Context, from: NodeId, asked: u64) {
     let time = cx.time().0;
     let wall = time.saturating_add_signed(cx.clock.wall_ahead_ms());
-    let news = ControlMessage::Clock { asked, time, wall, trust: cx.clock.trust() as u32 };
-    cx.send(from, Message::Gossip(news.encode()));
+    let control = ControlMessage::Clock { asked, time, wall, trust: cx.clock.trust() as u32 };
+    cx.send(from, Message::Gossip(control.encode()));
 }
 
 pub(crate) fn on_clock(cx: &mut Context, from: NodeId, told: PeerClock) {
@@ -81,8 +81,8 @@ fn agree_on_time(cx: &mut Context) {
     let standing = cx.clock.status().standing;
     let is_news = std::mem::discriminant(&standing) != std::mem::discriminant(&cx.clock.told);
     // `Unknown` means that too few peers are reachable, which is reported elsewhere.
-    if is_news && standing != Standing::Unknown {
+    if is_news && standing != ClockAgreement::Unknown {
         cx.clock.told = standing;
-        cx.out.notices.push(Notice::Clock(ClockNotice::Stands(standing)));
+        cx.out.notices.push(Notice::Clock(ClockNotice::AgreementChanged(standing)));
     }
 }

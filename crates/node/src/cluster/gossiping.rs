@@ -67,8 +67,8 @@ pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
     for output in outputs.drain() {
         match output {
             Output::Send { to, message } => {
-                let news = ControlMessage::Rumours(message).encode();
-                cx.send(NodeId(to.0), Message::Gossip(news));
+                let control = ControlMessage::Rumours(message).encode();
+                cx.send(NodeId(to.0), Message::Gossip(control));
             }
             Output::IdentityTaken { seen } => outlive(cx, seen),
             Output::Met(_)
@@ -160,17 +160,17 @@ pub(crate) fn keeps_retired_ops(cx: &Context) -> bool {
 }
 
 /// Sends a control message, through another member if there is no direct link.
-pub(crate) fn send_news(cx: &mut Context, to: NodeId, news: &ControlMessage) {
-    let news = news.encode();
+pub(crate) fn send_control(cx: &mut Context, to: NodeId, control: &ControlMessage) {
+    let control = control.encode();
     if cx.is_reachable(to) {
-        cx.send(to, Message::Gossip(news));
+        cx.send(to, Message::Gossip(control));
         return;
     }
     let linked = |peer: &NodeId| cx.is_reachable(*peer) && cx.is_member(*peer);
     let linked: Vec<NodeId> = cx.peers.keys().copied().filter(linked).collect();
     let turn = cx.new_request().0 % linked.len().max(1) as u64;
     if let Some(by) = linked.get(usize::try_from(turn).expect("less than a length")) {
-        let passed = ControlMessage::Passed { from: cx.config.me.0, to: to.0, news };
+        let passed = ControlMessage::Passed { from: cx.config.me.0, to: to.0, control };
         cx.send(*by, Message::Gossip(passed.encode()));
     }
 }

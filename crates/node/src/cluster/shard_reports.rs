@@ -10,7 +10,7 @@ use wire::{ControlMessage, Message, ShardId, ShardReport, Standing};
 use super::bootstrap::{
     drop_handed_off, finish_bootstrap, forget_old_answers, note_absences, sources,
 };
-use super::gossiping::{is_view_settled, send_news};
+use super::gossiping::{is_view_settled, send_control};
 use super::transfers::SourceReport;
 use crate::context::Context;
 use crate::context::shard_state::Soundness;
@@ -37,8 +37,8 @@ pub(crate) fn request_reports(cx: &mut Context, questions: BTreeMap<NodeId, Vec<
     let view = cx.view_hash();
     for (node, mut shards) in questions {
         shards.truncate(SHARDS_PER_REQUEST);
-        let news = ControlMessage::ReportsWanted { view, shards };
-        cx.send(node, Message::Gossip(news.encode()));
+        let control = ControlMessage::ReportsWanted { view, shards };
+        cx.send(node, Message::Gossip(control.encode()));
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn on_reports_wanted(
         }
     };
     let reports = shards.iter().take(SHARDS_PER_REQUEST).map(report).collect();
-    send_news(cx, from, &ControlMessage::Reports { view, reports });
+    send_control(cx, from, &ControlMessage::Reports { view, reports });
 }
 
 /// Handles a peer's reports on shards that this node bootstraps, hands off or has written to.

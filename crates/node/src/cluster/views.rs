@@ -121,8 +121,8 @@ fn send_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
         }
         cx.membership.told_count += 1;
     }
-    let news = ControlMessage::Roster(cx.membership.roster.clone());
-    cx.send(peer, Message::Gossip(news.encode()));
+    let control = ControlMessage::Roster(cx.membership.roster.clone());
+    cx.send(peer, Message::Gossip(control.encode()));
 }
 
 /// Adopts a roster. Peers are notified at once; where there are many, new addresses wait for the

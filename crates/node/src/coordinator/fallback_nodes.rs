@@ -23,7 +23,7 @@ pub(super) fn fallback_nodes(cx: &Context, shard: u16) -> Vec<FallbackNode> {
             continue;
         }
         let mut nodes = cx.topology.successors(shard, owner.node).into_iter();
-        let is_for_all = cx.is_mutated(Mutation::OneStandsInForAll);
+        let is_for_all = cx.is_mutated(Mutation::OneFallbackForAll);
         let is_free = |node: &NodeId| {
             is_for_all || found.iter().all(|fallback_node| fallback_node.node != *node)
         };

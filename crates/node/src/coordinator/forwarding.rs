@@ -21,29 +21,29 @@ use crate::mutation::Mutation;
 
 impl Coordinator {
     /// Forwards a call to the nearest owner, or to a fallback node if there is none.
-    pub(super) fn forward(&mut self, cx: &mut Context, shard: u16, asked: IncomingCall) {
-        let way = way_near(cx, &asked.call);
-        if let Some(to) = self.forwards.next_owner(cx, shard, &asked.call, &[]) {
-            self.forward_to(cx, to, shard, (asked, way), Vec::new());
+    pub(super) fn forward(&mut self, cx: &mut Context, shard: u16, incoming: IncomingCall) {
+        let way = way_near(cx, &incoming.call);
+        if let Some(to) = self.forwards.next_owner(cx, shard, &incoming.call, &[]) {
+            self.forward_to(cx, to, shard, (incoming, way), Vec::new());
             return;
         }
         let owners = cx.topology.owners(shard);
-        let level = level_of(&asked.call);
+        let level = level_of(&incoming.call);
         let mut others = owners.iter().filter(|owner| owner.node != cx.config.me);
         if cx.topology.is_owner(shard, cx.config.me) {
             // This owner cannot serve the shard yet, and no other is available.
-            cx.fail(asked.client, CallError::NoOwner);
+            cx.fail(incoming.client, CallError::NoOwner);
             return;
         }
         let is_out_of_reach = others.all(|owner| !cx.is_reachable(owner.node));
         if !is_out_of_reach && !cx.is_sloppy() {
             let missed = Requirement::new(level, &owners).missed(|_| false);
-            cx.fail(asked.client, missed);
+            cx.fail(incoming.client, missed);
             return;
         }
         match first_fallback_node(cx, shard) {
-            me if me == cx.config.me => self.run_on_fallback(cx, shard, &asked),
-            to => self.forward_to(cx, to, shard, (asked, way), Vec::new()),
+            me if me == cx.config.me => self.run_on_fallback(cx, shard, &incoming),
+            to => self.forward_to(cx, to, shard, (incoming, way), Vec::new()),
         }
     }
 
@@ -52,24 +52,24 @@ impl Coordinator {
         cx: &mut Context,
         to: NodeId,
         shard: u16,
-        (asked, way): (IncomingCall, Way),
+        (incoming, way): (IncomingCall, Way),
         mut tried: Vec<NodeId>,
     ) {
         if self.is_full(cx) {
-            cx.fail(asked.client, CallError::Busy);
+            cx.fail(incoming.client, CallError::Busy);
             return;
         }
         tried.push(to);
         let request = cx.new_request();
-        let bytes = self.forwards.envelope(cx.now, &asked, way);
+        let bytes = self.forwards.envelope(cx.now, &incoming, way);
         let (size, legs) = (bytes.len(), vec![(to, cx.steady_time())]);
         // Calls for the primary are not hedged: no other node can answer them.
         let is_hedged = !way.is_ordered()
-            && (!asked.call.operation.is_write() || cx.is_mutated(Mutation::WritesHedged));
+            && (!incoming.call.operation.is_write() || cx.is_mutated(Mutation::WritesHedged));
         let slowest_ms = self.forwards.latencies.slowest_ms(to).filter(|_| is_hedged);
         let hedge_at = slowest_ms.map(|slowest_ms| cx.now.plus(slowest_ms));
         self.forwards.budget.asked();
-        let forwarded = Forwarded { asked, way, shard, legs, hedge_at, tried, size };
+        let forwarded = Forwarded { incoming, way, shard, legs, hedge_at, tried, size };
         self.forwards.insert(request, Box::new(forwarded));
         cx.send(to, Message::Forward { request, bytes });
     }
@@ -81,11 +81,11 @@ impl Coordinator {
         {
             let mut held = self.forwards.remove(request).expect("its hedge is noted");
             held.hedge_at = None;
-            let next = self.forwards.next_owner(cx, held.shard, &held.asked.call, &held.tried);
-            if let Some(to) = next.filter(|_| cx.now < held.asked.deadline)
+            let next = self.forwards.next_owner(cx, held.shard, &held.incoming.call, &held.tried);
+            if let Some(to) = next.filter(|_| cx.now < held.incoming.deadline)
                 && self.forwards.budget.take()
             {
-                let bytes = self.forwards.envelope(cx.now, &held.asked, held.way);
+                let bytes = self.forwards.envelope(cx.now, &held.incoming, held.way);
                 held.tried.push(to);
                 held.legs.push((to, cx.steady_time()));
                 self.forwards.counts.asked += 1;
@@ -101,21 +101,21 @@ impl Coordinator {
         if held.way.is_ordered() {
             match outcome {
                 Outcome::Failed(CallError::Busy) => {
-                    cx.reply(held.asked.client, outcome);
+                    cx.reply(held.incoming.client, outcome);
                 }
                 _ if matches!(held.way, Way::Sequence(_)) => {
-                    self.pipelines.retry(held.shard, held.asked);
+                    self.pipelines.retry(held.shard, held.incoming);
                 }
-                _ => self.park(cx, held.shard, held.asked),
+                _ => self.park(cx, held.shard, held.incoming),
             }
             return;
         }
-        let next = self.forwards.next_owner(cx, held.shard, &held.asked.call, &held.tried);
-        match next.filter(|_| cx.now < held.asked.deadline) {
+        let next = self.forwards.next_owner(cx, held.shard, &held.incoming.call, &held.tried);
+        match next.filter(|_| cx.now < held.incoming.deadline) {
             Some(to) => {
-                self.forward_to(cx, to, held.shard, (held.asked, held.way), held.tried);
+                self.forward_to(cx, to, held.shard, (held.incoming, held.way), held.tried);
             }
-            None => cx.reply(held.asked.client, outcome),
+            None => cx.reply(held.incoming.client, outcome),
         }
     }
 
@@ -144,7 +144,7 @@ impl Coordinator {
             return;
         }
         self.forwards.note_latencies(cx, from, &held);
-        let IncomingCall { client, call, .. } = &held.asked;
+        let IncomingCall { client, call, .. } = &held.incoming;
         if let Some(session) = call.session {
             seen.inspect(|seen| self.sessions.saw(session, held.shard, seen));
             if call.operation.is_write() {
@@ -158,9 +158,9 @@ impl Coordinator {
             (taken.seen, taken.written) = (seen, written);
         }
         if is_sloppy {
-            cx.out.sloppy.push(held.asked.client);
+            cx.out.sloppy.push(held.incoming.client);
         }
-        cx.reply(held.asked.client, outcome);
+        cx.reply(held.incoming.client, outcome);
     }
 
     /// Handles a lost link to an owner. Reads are retried; writes fail, since they may have run.
@@ -188,9 +188,9 @@ impl Coordinator {
                 continue;
             }
             let outcome = Outcome::Failed(CallError::Unanswered);
-            let is_write = held.asked.call.operation.is_write();
+            let is_write = held.incoming.call.operation.is_write();
             if is_write && !cx.is_mutated(Mutation::LostWriteHandedOn) {
-                cx.reply(held.asked.client, outcome);
+                cx.reply(held.incoming.client, outcome);
             } else {
                 self.forward_to_next(cx, held, outcome);
             }

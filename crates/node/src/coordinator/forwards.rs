@@ -63,7 +63,7 @@ pub struct HedgeCounts {
 
 #[derive(Debug)]
 pub(super) struct Forwarded {
-    pub(super) asked: IncomingCall,
+    pub(super) incoming: IncomingCall,
     pub(super) way: Way,
     pub(super) shard: u16,
     /// The nodes that it was sent to, and when.
@@ -75,7 +75,7 @@ pub(super) struct Forwarded {
 
 impl Forwarded {
     fn timeout_at(&self) -> Instant {
-        self.asked.deadline.plus(GRACE_MS)
+        self.incoming.deadline.plus(GRACE_MS)
     }
 }
 
@@ -136,15 +136,22 @@ impl Forwards {
         let all = (owner, wire::RequestId(0))..=(owner, wire::RequestId(u64::MAX));
         let oldest =
             self.by_owner.range(all).next().and_then(|(_, request)| self.out.get(*request));
-        let asked = oldest.and_then(|held| held.legs.iter().find(|(to, _)| *to == owner));
-        asked.is_some_and(|(_, asked)| now.since(*asked) > SILENT_AFTER_MS * 1_000)
+        let leg = oldest.and_then(|held| held.legs.iter().find(|(to, _)| *to == owner));
+        leg.is_some_and(|(_, sent)| now.since(*sent) > SILENT_AFTER_MS * 1_000)
     }
 
     /// Encodes a call for another node.
-    pub(super) fn envelope(&self, now: Instant, asked: &IncomingCall, way: Way) -> Box<[u8]> {
-        let has_session = asked.call.session.is_some()
-            || self.taken.get(&asked.client).is_some_and(|taken| taken.seen_of.is_some());
-        envelope::ask(&asked.call, way, &asked.needs, has_session, asked.deadline.since(now)).into()
+    pub(super) fn envelope(&self, now: Instant, incoming: &IncomingCall, way: Way) -> Box<[u8]> {
+        let has_session = incoming.call.session.is_some()
+            || self.taken.get(&incoming.client).is_some_and(|taken| taken.seen_of.is_some());
+        envelope::ask(
+            &incoming.call,
+            way,
+            &incoming.needs,
+            has_session,
+            incoming.deadline.since(now),
+        )
+        .into()
     }
 
     /// Notes that a transaction wrote to a shard, for the session of the peer that forwarded it.
@@ -181,7 +188,7 @@ impl Forwards {
             && deadline <= cx.now
         {
             let held = self.remove(request).expect("its deadline is noted");
-            cx.fail(held.asked.client, CallError::Unanswered);
+            cx.fail(held.incoming.client, CallError::Unanswered);
         }
     }
 
@@ -208,8 +215,8 @@ impl Forwards {
     /// Notes how fast an owner has answered a read; others that have it take longer than that.
     pub(super) fn note_latencies(&mut self, cx: &Context, from: NodeId, held: &Forwarded) {
         let now = cx.steady_time();
-        if !held.asked.call.operation.is_write() {
-            held.legs.iter().for_each(|(to, asked)| self.latencies.answered(*to, *asked, now));
+        if !held.incoming.call.operation.is_write() {
+            held.legs.iter().for_each(|(to, sent)| self.latencies.answered(*to, *sent, now));
         }
         let is_second = held.legs.get(1).is_some_and(|(to, _)| *to == from);
         self.counts.won += u64::from(is_second);
@@ -223,8 +230,8 @@ impl Forwards {
     /// Restarts a forwarded call's timeout, here and at the node that it came from.
     pub(crate) fn wait_longer(&mut self, cx: &mut Context, request: wire::RequestId) {
         let Some(mut held) = self.remove(request) else { return };
-        held.asked.deadline = cx.deadline();
-        self.taken.get(&held.asked.client).inspect(|taken| keep_waiting(cx, taken));
+        held.incoming.deadline = cx.deadline();
+        self.taken.get(&held.incoming.client).inspect(|taken| keep_waiting(cx, taken));
         self.insert(request, held);
     }
 

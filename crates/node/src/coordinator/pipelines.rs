@@ -78,7 +78,7 @@ pub(super) enum Mode {
 pub(super) struct Released {
     pub(super) position: Position,
     pub(super) shard: u16,
-    pub(super) asked: IncomingCall,
+    pub(super) incoming: IncomingCall,
     pub(super) needs_backoff: bool,
 }
 
@@ -112,8 +112,12 @@ impl Pipelines {
         })
     }
 
-    pub(super) fn hold(&mut self, position: Position, shard: u16, asked: IncomingCall) {
-        self.open.entry(position.session).or_default().held.insert(position.number, (shard, asked));
+    pub(super) fn hold(&mut self, position: Position, shard: u16, incoming: IncomingCall) {
+        self.open
+            .entry(position.session)
+            .or_default()
+            .held
+            .insert(position.number, (shard, incoming));
         self.held_count += 1;
     }
 
@@ -161,15 +165,15 @@ impl Pipelines {
     }
 
     /// Holds a call of a sequence again that had no effect, and closes the sequence.
-    pub(super) fn retry(&mut self, shard: u16, asked: IncomingCall) {
-        let client = asked.client;
+    pub(super) fn retry(&mut self, shard: u16, incoming: IncomingCall) {
+        let client = incoming.client;
         let (position, scope) = self.in_flight[&client];
         let pipeline = self.open.get_mut(&position.session).expect("it has a call in flight");
         pipeline.needs_backoff = true;
         for group in pipeline.groups.iter_mut().filter(|group| group.access.shard == scope) {
             group.access.mode = Mode::Exclusive;
         }
-        self.hold(position, shard, asked);
+        self.hold(position, shard, incoming);
         self.end(client, Instant(0));
     }
 
@@ -178,12 +182,12 @@ impl Pipelines {
         loop {
             let session = *self.ready.first()?;
             if let Some(pipeline) = self.open.get_mut(&session) {
-                if let Some((number, (shard, mut asked))) = pipeline.held.pop_first() {
+                if let Some((number, (shard, mut incoming))) = pipeline.held.pop_first() {
                     self.held_count -= 1;
-                    asked.deadline = asked.deadline.max(pipeline.deadline);
+                    incoming.deadline = incoming.deadline.max(pipeline.deadline);
                     let (position, needs_backoff) =
                         (Position { session, number }, pipeline.needs_backoff);
-                    return Some(Released { position, shard, asked, needs_backoff });
+                    return Some(Released { position, shard, incoming, needs_backoff });
                 }
                 if pipeline.groups.is_empty() {
                     self.open.remove(&session);
@@ -194,9 +198,9 @@ impl Pipelines {
     }
 
     /// Holds a released call until another call of its session has ended.
-    pub(super) fn put_back(&mut self, position: Position, shard: u16, asked: IncomingCall) {
+    pub(super) fn put_back(&mut self, position: Position, shard: u16, incoming: IncomingCall) {
         self.ready.remove(&position.session);
-        self.hold(position, shard, asked);
+        self.hold(position, shard, incoming);
     }
 }
 

@@ -165,7 +165,7 @@ fn read_phase_level(cx: &Context, shard: u16, call: &Call, counting: Counting) -
     if counting == Counting::Led && is_had(level) && (!is_write || is_had(call.write)) {
         return Level::One;
     }
-    if !call.operation.is_write() || cx.is_mutated(Mutation::RemovalLooksHereOnly) {
+    if !call.operation.is_write() || cx.is_mutated(Mutation::RemovalReadsLocalOnly) {
         return level;
     }
     let owners = cx.topology.owners(shard);

@@ -47,8 +47,8 @@ impl Coordinator {
             let (shard, counting) = (waiting.shard, waiting.reply_to.counting);
             if let Ok(IncomingCall { client, call, needs, deadline }) = waiting.into_incoming() {
                 if counting == Counting::Led {
-                    let asked = IncomingCall { client, call, needs, deadline };
-                    self.park(cx, shard, asked);
+                    let incoming = IncomingCall { client, call, needs, deadline };
+                    self.park(cx, shard, incoming);
                     return;
                 }
                 let needs = if needs == Needs::Nothing { Needs::Forgotten } else { needs };
@@ -86,7 +86,7 @@ impl Coordinator {
         for request in led {
             let Some(waiting) = self.calls.remove(request) else { continue };
             match waiting.into_incoming() {
-                Ok(asked) => self.park(cx, shard, asked),
+                Ok(incoming) => self.park(cx, shard, incoming),
                 Err(client) => {
                     cx.fail(client, CallError::Unanswered);
                 }

@@ -31,21 +31,22 @@ impl Coordinator {
             cx.fail(client, CallError::EmptyKey);
             return;
         };
-        let asked = IncomingCall { client, call, needs: Needs::Nothing, deadline: cx.deadline() };
-        let route = self.route(cx, shard, &asked.call);
-        let session = asked.call.session.filter(|_| !cx.is_mutated(Mutation::PipelineUnordered));
+        let incoming =
+            IncomingCall { client, call, needs: Needs::Nothing, deadline: cx.deadline() };
+        let route = self.route(cx, shard, &incoming.call);
+        let session = incoming.call.session.filter(|_| !cx.is_mutated(Mutation::PipelineUnordered));
         let Some(session) = session else {
-            self.dispatch(cx, shard, asked, route, Way::Primary);
+            self.dispatch(cx, shard, incoming, route, Way::Primary);
             return;
         };
         let position = self.pipelines.next_position(session);
-        let access = access(cx, shard, &asked.call, route);
+        let access = access(cx, shard, &incoming.call, route);
         if !self.pipelines.must_hold(position, access) {
-            self.start(cx, shard, asked, route, (position, access));
+            self.start(cx, shard, incoming, route, (position, access));
         } else if self.is_full(cx) {
             cx.fail(client, CallError::Busy);
         } else {
-            self.pipelines.hold(position, shard, asked);
+            self.pipelines.hold(position, shard, incoming);
         }
     }
 
@@ -54,19 +55,20 @@ impl Coordinator {
         let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
         while cx.counts.elements < work_end {
             work_end -= 1;
-            let Some(Released { position, shard, asked, needs_backoff }) = self.pipelines.release()
+            let Some(Released { position, shard, incoming, needs_backoff }) =
+                self.pipelines.release()
             else {
                 return;
             };
             let route =
-                if needs_backoff { Route::Later } else { self.route(cx, shard, &asked.call) };
-            let access = access(cx, shard, &asked.call, route);
+                if needs_backoff { Route::Later } else { self.route(cx, shard, &incoming.call) };
+            let access = access(cx, shard, &incoming.call, route);
             if self.pipelines.must_hold(position, access) {
-                self.pipelines.put_back(position, shard, asked);
-            } else if asked.deadline <= cx.now {
-                cx.fail(asked.client, CallError::Busy);
+                self.pipelines.put_back(position, shard, incoming);
+            } else if incoming.deadline <= cx.now {
+                cx.fail(incoming.client, CallError::Busy);
             } else {
-                self.start(cx, shard, asked, route, (position, access));
+                self.start(cx, shard, incoming, route, (position, access));
             }
         }
     }
@@ -77,17 +79,17 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         shard: u16,
-        asked: IncomingCall,
+        incoming: IncomingCall,
         route: Route,
         (position, access): (Position, Access),
     ) {
-        let client = asked.client;
+        let client = incoming.client;
         // The driver runs a transaction later, perhaps over several turns.
-        let is_atomic = matches!(asked.call.operation, Operation::Atomic { .. });
+        let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
         if let Mode::Sequence(_) = access.mode {
             let sequence = self.pipelines.begin(client, position, access);
-            self.dispatch(cx, shard, asked, route, Way::Sequence(sequence));
-        } else if !self.dispatch(cx, shard, asked, route, Way::Primary) || is_atomic {
+            self.dispatch(cx, shard, incoming, route, Way::Sequence(sequence));
+        } else if !self.dispatch(cx, shard, incoming, route, Way::Primary) || is_atomic {
             self.pipelines.begin(client, position, access);
         }
     }
@@ -105,7 +107,7 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         shard: u16,
-        mut asked: IncomingCall,
+        mut incoming: IncomingCall,
         route: Route,
         to_primary: Way,
     ) -> bool {
@@ -115,47 +117,47 @@ impl Coordinator {
             Route::Primary(_) | Route::Through(_) | Route::Later => false,
         };
         // What a peer's session needs came with the call.
-        if asked.call.session.is_some() {
-            asked.needs = self.sessions.needs_of(cx, asked.call.session, shard, is_here);
+        if incoming.call.session.is_some() {
+            incoming.needs = self.sessions.needs_of(cx, incoming.call.session, shard, is_here);
         }
         match route {
-            Route::Here => return self.coordinate(cx, shard, asked, Counting::Led),
+            Route::Here => return self.coordinate(cx, shard, incoming, Counting::Led),
             Route::Near if is_here => {
-                let counting = counting_near(cx, &asked.call);
-                return self.coordinate(cx, shard, asked, counting);
+                let counting = counting_near(cx, &incoming.call);
+                return self.coordinate(cx, shard, incoming, counting);
             }
-            Route::Near => self.forward(cx, shard, asked),
+            Route::Near => self.forward(cx, shard, incoming),
             Route::Primary(node) => {
                 self.primaries.counts.passed_on += 1;
-                self.forward_to(cx, node, shard, (asked, to_primary), Vec::new());
+                self.forward_to(cx, node, shard, (incoming, to_primary), Vec::new());
             }
             Route::Through(node) => {
                 self.primaries.counts.passed_on += 1;
-                self.forward_to(cx, node, shard, (asked, Way::Through), Vec::new());
+                self.forward_to(cx, node, shard, (incoming, Way::Through), Vec::new());
             }
-            Route::Later => self.park(cx, shard, asked),
+            Route::Later => self.park(cx, shard, incoming),
         }
         false
     }
 
     /// Resumes the calls that have waited for a primary.
     fn retry_parked(&mut self, cx: &mut Context) {
-        for Parked { shard, mut asked, mut since } in std::mem::take(&mut self.parked) {
+        for Parked { shard, mut incoming, mut since } in std::mem::take(&mut self.parked) {
             if self.is_script_running() {
                 // Time spent waiting for a script does not count.
-                (asked.deadline, since) = (cx.deadline(), cx.now);
+                (incoming.deadline, since) = (cx.deadline(), cx.now);
             }
-            let route = self.route(cx, shard, &asked.call);
+            let route = self.route(cx, shard, &incoming.call);
             if self.transactions.run_time == RunTime::TooLong {
-                cx.fail(asked.client, CallError::HeldUp);
-            } else if asked.deadline <= cx.now {
-                cx.fail(asked.client, CallError::NoPrimary);
+                cx.fail(incoming.client, CallError::HeldUp);
+            } else if incoming.deadline <= cx.now {
+                cx.fail(incoming.client, CallError::NoPrimary);
             } else if route != Route::Later {
-                self.dispatch(cx, shard, asked, route, Way::Primary);
+                self.dispatch(cx, shard, incoming, route, Way::Primary);
             } else if since.plus(TIMEOUT_MS) <= cx.now && cx.serves(shard) {
-                self.coordinate(cx, shard, asked, Counting::Unled);
+                self.coordinate(cx, shard, incoming, Counting::Unled);
             } else {
-                self.parked.push(Parked { shard, asked, since });
+                self.parked.push(Parked { shard, incoming, since });
             }
         }
     }
@@ -179,11 +181,11 @@ impl Coordinator {
             .taken
             .insert(here, PeerCall { from, request, seen_of, seen: None, written: Vec::new() });
         let deadline = cx.deadline().min(cx.now.plus(timeout_ms));
-        let asked = IncomingCall { client: here, call, needs, deadline };
+        let incoming = IncomingCall { client: here, call, needs, deadline };
         if cx.is_mutated(Mutation::ForwardedTwice)
             && let Some(shard) = shard.filter(|shard| cx.serves(*shard))
         {
-            let (call, needs) = (asked.call.clone(), asked.needs.clone());
+            let (call, needs) = (incoming.call.clone(), incoming.needs.clone());
             let again =
                 IncomingCall { client: RequestId(here.0 | (1 << 62)), call, needs, deadline };
             self.coordinate(cx, shard, again, Counting::All);
@@ -194,20 +196,20 @@ impl Coordinator {
                 cx.fail(here, CallError::NoPrimary);
             }
             Some(shard) if way.is_ordered() => {
-                if !self.on_forward_as_primary(cx, shard, asked, way) {
+                if !self.on_forward_as_primary(cx, shard, incoming, way) {
                     self.forwards.interrupt(cx, from, way, here);
                 }
             }
             Some(shard) if cx.serves(shard) => {
-                let counting = counting_near(cx, &asked.call);
-                self.coordinate(cx, shard, asked, counting);
+                let counting = counting_near(cx, &incoming.call);
+                self.coordinate(cx, shard, incoming, counting);
             }
             // An owner that cannot serve yet is not its own fallback; other owners may serve.
             Some(shard) if cx.topology.is_owner(shard, cx.config.me) => {
                 cx.fail(here, CallError::NoOwner);
             }
             // Never forwarded twice: two nodes that disagree would bounce it back and forth.
-            Some(shard) => self.run_on_fallback(cx, shard, &asked),
+            Some(shard) => self.run_on_fallback(cx, shard, &incoming),
         }
     }
 
@@ -217,18 +219,18 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         shard: u16,
-        asked: IncomingCall,
+        incoming: IncomingCall,
         way: Way,
     ) -> bool {
-        match self.route(cx, shard, &asked.call) {
-            Route::Here => return self.coordinate(cx, shard, asked, Counting::Led),
-            Route::Later => self.park(cx, shard, asked),
+        match self.route(cx, shard, &incoming.call) {
+            Route::Here => return self.coordinate(cx, shard, incoming, Counting::Led),
+            Route::Later => self.park(cx, shard, incoming),
             Route::Primary(node) if way == Way::Through => {
-                self.forward_to(cx, node, shard, (asked, Way::Primary), Vec::new());
+                self.forward_to(cx, node, shard, (incoming, Way::Primary), Vec::new());
             }
             // The sender has newer information on the primary, or will soon.
             Route::Primary(_) | Route::Through(_) | Route::Near => {
-                cx.fail(asked.client, CallError::NoPrimary);
+                cx.fail(incoming.client, CallError::NoPrimary);
             }
         }
         false

@@ -20,14 +20,19 @@ use crate::mutation::Mutation;
 
 impl Coordinator {
     /// Runs a call on a fallback replica, if its level or the quorum mode allows that.
-    pub(super) fn run_on_fallback(&mut self, cx: &mut Context, shard: u16, asked: &IncomingCall) {
-        let (client, call) = (asked.client, &asked.call);
+    pub(super) fn run_on_fallback(
+        &mut self,
+        cx: &mut Context,
+        shard: u16,
+        incoming: &IncomingCall,
+    ) {
+        let (client, call) = (incoming.client, &incoming.call);
         if self.is_full(cx) {
             cx.fail(client, CallError::Busy);
             return;
         }
         // A write is accepted anyway: it becomes a sibling of what its session has seen.
-        if !call.operation.is_write() && !fallback_has(cx, shard, &asked.needs) {
+        if !call.operation.is_write() && !fallback_has(cx, shard, &incoming.needs) {
             cx.fail(client, CallError::SessionAhead);
             return;
         }
@@ -45,7 +50,7 @@ impl Coordinator {
             }
             Ok((outcome, ops)) => {
                 self.sessions.wrote(call.session, shard);
-                self.replicate_from_fallback(cx, shard, asked, outcome, ops.into());
+                self.replicate_from_fallback(cx, shard, incoming, outcome, ops.into());
             }
         }
     }

@@ -154,8 +154,8 @@ impl Wait {
         for (owner, clocks) in by_owner {
             self.unanswered.insert(owner, cx.now);
             for clocks in clocks.chunks(SHARDS_PER_REQUEST) {
-                let news = ControlMessage::AppliedWanted { request, clocks: clocks.to_vec() };
-                cx.send(owner, Message::Gossip(news.encode()));
+                let control = ControlMessage::AppliedWanted { request, clocks: clocks.to_vec() };
+                cx.send(owner, Message::Gossip(control.encode()));
             }
         }
     }
@@ -204,8 +204,8 @@ impl Wait {
 /// Answers a peer that counts for a wait.
 pub(crate) fn on_applied_wanted(cx: &mut Context, from: NodeId, request: u64, clocks: &[MintedIn]) {
     let LogPosition { end, synced } = cx.store.log_position();
-    let news = ControlMessage::Applied { request, shards: applied(cx, clocks), end, synced };
-    cx.send(from, Message::Gossip(news.encode()));
+    let control = ControlMessage::Applied { request, shards: applied(cx, clocks), end, synced };
+    cx.send(from, Message::Gossip(control.encode()));
 }
 
 /// The shards whose replicas here have applied these clocks.

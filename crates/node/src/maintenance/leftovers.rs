@@ -220,7 +220,7 @@ impl Walk {
         let mut stored = replica.stored_reader(&mut cx.store);
         let mut next = None;
         // Malformed cells are left to an operator.
-        if found.has_end && known.is_leader {
+        if found.has_expiry && known.is_leader {
             match reap(&mut stored, key, from, limits, &mut draft) {
                 Ok(more) => next = more,
                 Err(_) => return (0, None),

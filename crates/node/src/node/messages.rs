@@ -66,7 +66,7 @@ impl Node<dyn Store> {
             Message::Forwarded { request, bytes } => {
                 coordinator.on_forwarded(cx, from, request, &bytes);
             }
-            Message::Gossip(bytes) => self.on_news(from, &bytes),
+            Message::Gossip(bytes) => self.on_control(from, &bytes),
             Message::Primaries(bytes) => primaries.receive(cx, from, &bytes),
             other => anti_entropy.receive(cx, from, other),
         }
@@ -117,11 +117,11 @@ impl Node<dyn Store> {
         }
     }
 
-    /// Routes a peer's news. Malformed news is dropped: gossip tolerates loss.
-    fn on_news(&mut self, from: NodeId, bytes: &[u8]) {
+    /// Routes a peer's control message. A malformed one is dropped: gossip tolerates loss.
+    fn on_control(&mut self, from: NodeId, bytes: &[u8]) {
         let Self { coordinator, replication, anti_entropy, startup, cx, .. } = self;
-        let Ok(news) = ControlMessage::decode(bytes) else { return };
-        match news {
+        let Ok(control) = ControlMessage::decode(bytes) else { return };
+        match control {
             ControlMessage::Rumours(message) => {
                 if message.sender.node.0 == from.0 {
                     gossip_event(cx, gossip::Event::Received(message));
@@ -155,24 +155,24 @@ impl Node<dyn Store> {
                 let (request, log) = (wire::RequestId(request), LogPosition { end, synced });
                 coordinator.waits.on_applied(cx.now, from, request, &shards, log);
             }
-            ControlMessage::Passed { from, to, news } => {
-                self.on_passed(NodeId(from), NodeId(to), news);
+            ControlMessage::Passed { from, to, control } => {
+                self.on_passed(NodeId(from), NodeId(to), control);
             }
         }
     }
 
-    /// Handles news that another node has relayed, or relays it to its target.
-    fn on_passed(&mut self, from: NodeId, to: NodeId, news: Box<[u8]>) {
+    /// Handles a control message that another node has relayed, or relays it to its target.
+    fn on_passed(&mut self, from: NodeId, to: NodeId, control: Box<[u8]>) {
         if to != self.cx.config.me {
-            let passed = ControlMessage::Passed { from: from.0, to: to.0, news };
+            let passed = ControlMessage::Passed { from: from.0, to: to.0, control };
             self.cx.send(to, Message::Gossip(passed.encode()));
             return;
         }
-        // All other news is valid only on a direct link.
+        // All other control messages are valid only on a direct link.
         if let Ok(ControlMessage::ReportsWanted { .. } | ControlMessage::Reports { .. }) =
-            ControlMessage::decode(&news)
+            ControlMessage::decode(&control)
         {
-            self.on_news(from, &news);
+            self.on_control(from, &control);
         }
     }
 

@@ -38,7 +38,7 @@ impl Primaries {
         let is_bounded_read =
             matches!(call.staleness, Some(Staleness(_))) && !call.operation.is_write();
         let is_near = call.order == CallOrder::Near || is_bounded_read;
-        if !cx.has_primaries() || is_near || cx.is_mutated(Mutation::PrimaryPassedOver) {
+        if !cx.has_primaries() || is_near || cx.is_mutated(Mutation::PrimaryBypassed) {
             return Route::Near;
         }
         if let Some(StreamOperation::Fence { beside, .. }) = call.operation.on_stream()

@@ -41,7 +41,7 @@ impl Replication {
     ) {
         let Batch { shard, request } = batch;
         let targets: Vec<NodeId> = targets.iter().copied().filter(|to| *to != origin).collect();
-        let is_mutated = cx.is_mutated(Mutation::RelayKeepsToItself);
+        let is_mutated = cx.is_mutated(Mutation::RelayDoesNotForward);
         for target in targets.iter().filter(|_| !is_mutated) {
             let ops = ops.clone();
             cx.send(*target, Message::Relayed { shard, request, origin, ops });

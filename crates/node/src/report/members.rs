@@ -82,7 +82,7 @@ impl Node<dyn Store> {
     /// Whether the owners from before the last change are known to have adopted it, so that a
     /// former owner may be stopped for good.
     #[must_use]
-    pub fn is_heard_by_all(&self) -> bool {
+    pub fn is_view_acknowledged(&self) -> bool {
         self.cx.topology.is_settled()
     }
 

@@ -38,7 +38,7 @@ pub enum NotReady {
     Alone,
     /// It has just started, and does not count for writes yet.
     #[error("the node does not know yet which primaries the others follow")]
-    Voteless,
+    PrimariesUnknown,
     /// It lags behind reachable owners.
     #[error("the node may be {behind_ms} ms behind other owners")]
     Behind {
@@ -74,7 +74,7 @@ impl Node<dyn Store> {
             return Err(NotReady::Joining);
         }
         if !self.coordinator.primaries.has_vote(&self.cx, now) {
-            return Err(NotReady::Voteless);
+            return Err(NotReady::PrimariesUnknown);
         }
         if !owned.iter().all(|shard| self.is_compared(*shard)) {
             return Err(NotReady::Alone);

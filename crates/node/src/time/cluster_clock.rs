@@ -55,14 +55,14 @@ const KEPT_WITHIN_MS: u64 = 20;
 /// Saved state from which the next process resumes cluster time. It is valid until a reboot resets
 /// the monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeptTime {
+pub struct SavedTime {
     /// How far cluster time is ahead of the monotonic clock.
     pub ahead_ms: i64,
     /// Whether it is certain.
     pub is_certain: bool,
 }
 
-/// How far a node's time is to be trusted. The numbers are part of the format of news.
+/// How far a node's time is to be trusted. The numbers are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Trust {
     /// It comes from its own clocks alone.
@@ -86,7 +86,7 @@ pub(crate) struct Reading {
 
 /// How a node's wall clock compares with those of the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ClockAgreement {
     /// There are too few readings to decide.
     Unknown,
     /// It agrees with the majority.
@@ -97,10 +97,10 @@ pub enum Standing {
         ahead_ms: i64,
     },
     /// No majority agrees.
-    Scattered,
+    NoMajority,
 }
 
-impl Standing {
+impl ClockAgreement {
     /// Returns its name.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -108,7 +108,7 @@ impl Standing {
             Self::Unknown => "unknown",
             Self::Right => "right",
             Self::Wrong { .. } => "wrong",
-            Self::Scattered => "scattered",
+            Self::NoMajority => "scattered",
         }
     }
 }
@@ -117,7 +117,7 @@ impl Standing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockStatus {
     /// How the wall clock compares with the others.
-    pub standing: Standing,
+    pub standing: ClockAgreement,
     /// By how much it is ahead of most, as far as that is known.
     pub ahead_ms: i64,
     /// Whether time alone justifies removing what has expired.
@@ -132,7 +132,7 @@ pub(crate) struct ClusterClock {
     wall: i64,
     /// What most wall clocks show, or the last that was known of it.
     calendar: i64,
-    standing: Standing,
+    standing: ClockAgreement,
     trust: Trust,
     doubted_until: Option<Instant>,
     /// Whether enough members agreed at the last comparison.
@@ -144,11 +144,11 @@ pub(crate) struct ClusterClock {
     known_ms: u64,
     /// Smaller differences are ignored.
     slack_ms: i64,
-    kept: Option<KeptTime>,
+    kept: Option<SavedTime>,
     /// When the others' clocks are read again.
     pub(crate) next_reading: Instant,
     /// The standing that was last reported in a notice.
-    pub(crate) told: Standing,
+    pub(crate) told: ClockAgreement,
 }
 
 impl ClusterClock {
@@ -158,8 +158,8 @@ impl ClusterClock {
         let distance = |time: Millis| signed(time.0) - signed(clocks.now.0);
         let wall = distance(clocks.wall);
         let (time, trust) = match clocks.kept {
-            Some(KeptTime { ahead_ms, is_certain: true }) => (ahead_ms, Trust::Agreed),
-            Some(KeptTime { ahead_ms, is_certain: false }) => (ahead_ms, Trust::Own),
+            Some(SavedTime { ahead_ms, is_certain: true }) => (ahead_ms, Trust::Agreed),
+            Some(SavedTime { ahead_ms, is_certain: false }) => (ahead_ms, Trust::Own),
             None => (latest.map_or(wall, |latest| distance(latest).max(wall)), Trust::Own),
         };
         let is_doubted = clocks.kept.is_none() && latest.is_some();
@@ -167,7 +167,7 @@ impl ClusterClock {
             time,
             wall,
             calendar: wall,
-            standing: Standing::Unknown,
+            standing: ClockAgreement::Unknown,
             trust,
             doubted_until: is_doubted.then(|| clocks.now.plus(DOUBT_MS)),
             is_undisputed: true,
@@ -178,7 +178,7 @@ impl ClusterClock {
             slack_ms: 0,
             kept: clocks.kept,
             next_reading: clocks.now,
-            told: Standing::Right,
+            told: ClockAgreement::Right,
         }
     }
 
@@ -207,7 +207,9 @@ impl ClusterClock {
 
     /// Whether time alone justifies removing data.
     pub(crate) fn is_certain(&self) -> bool {
-        self.trust == Trust::Agreed && self.is_undisputed && self.standing != Standing::Scattered
+        self.trust == Trust::Agreed
+            && self.is_undisputed
+            && self.standing != ClockAgreement::NoMajority
     }
 
     /// Whether the members have agreed on the time, though the date may be wrong.
@@ -216,8 +218,8 @@ impl ClusterClock {
     }
 
     /// Returns the state to save for the next process, if it has changed.
-    pub(crate) fn keep_anew(&mut self) -> Option<KeptTime> {
-        let next = KeptTime { ahead_ms: self.time, is_certain: self.trust == Trust::Agreed };
+    pub(crate) fn keep_anew(&mut self) -> Option<SavedTime> {
+        let next = SavedTime { ahead_ms: self.time, is_certain: self.trust == Trust::Agreed };
         let is_kept = self.kept.is_some_and(|kept| {
             kept.is_certain == next.is_certain
                 && kept.ahead_ms.abs_diff(next.ahead_ms) <= KEPT_WITHIN_MS
@@ -350,13 +352,15 @@ impl ClusterClock {
         let group = largest_group(&walls);
         if group.len() < majority {
             let is_told = walls.len() >= majority;
-            self.standing = if is_told { Standing::Scattered } else { Standing::Unknown };
+            self.standing =
+                if is_told { ClockAgreement::NoMajority } else { ClockAgreement::Unknown };
             return None;
         }
         self.calendar = median(&group);
         let ahead_ms = self.wall - self.calendar;
         let is_right = ahead_ms.abs() <= BOUND_MS;
-        self.standing = if is_right { Standing::Right } else { Standing::Wrong { ahead_ms } };
+        self.standing =
+            if is_right { ClockAgreement::Right } else { ClockAgreement::Wrong { ahead_ms } };
         if self.trust == Trust::Doubted {
             if self.doubted_until.is_none_or(|until| until <= now) {
                 (self.trust, self.doubted_until) = (Trust::Agreed, None);

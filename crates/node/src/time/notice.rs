@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::cluster_clock::Standing;
+use super::cluster_clock::ClockAgreement;
 
 /// A notice about clocks; each is one log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum ClockNotice {
         ahead_ms: u64,
     },
     /// The wall clock has become wrong, or is right again.
-    Stands(Standing),
+    AgreementChanged(ClockAgreement),
 }
 
 impl fmt::Display for ClockNotice {
@@ -45,19 +45,19 @@ impl fmt::Display for ClockNotice {
                 "data was expired early by a clock that was {ahead_ms} ms ahead: remaining copies \
                  are fetched from other owners"
             ),
-            Self::Stands(Standing::Wrong { ahead_ms }) => write!(
+            Self::AgreementChanged(ClockAgreement::Wrong { ahead_ms }) => write!(
                 f,
                 "the clock is {} ms {} those of most members: correct it. The node uses cluster \
                  time meanwhile",
                 ahead_ms.abs(),
                 if *ahead_ms > 0 { "ahead of" } else { "behind" }
             ),
-            Self::Stands(Standing::Scattered) => write!(
+            Self::AgreementChanged(ClockAgreement::NoMajority) => write!(
                 f,
                 "the members' clocks disagree: correct them. Expired data is not removed until a \
                  majority agrees"
             ),
-            Self::Stands(Standing::Right | Standing::Unknown) => {
+            Self::AgreementChanged(ClockAgreement::Right | ClockAgreement::Unknown) => {
                 write!(f, "the clock agrees with those of most members")
             }
         }

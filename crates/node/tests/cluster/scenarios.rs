@@ -11,17 +11,17 @@ type Scenario = fn(u64, Option<Mutation>) -> Result<(), String>;
 
 /// The rules that random worlds seldom meet, each with a world that needs it.
 pub const SCENARIOS: [(Mutation, Scenario); 26] = [
-    (Mutation::OneStandsInForAll, one_stands_in_for_one),
+    (Mutation::OneFallbackForAll, one_stands_in_for_one),
     (Mutation::LocalMetElsewhere, local_levels_stay_in_their_datacenter),
     (Mutation::LostWriteHandedOn, a_write_is_carried_out_once),
     (Mutation::HintDroppedWhenSent, hints_are_kept_until_they_are_acknowledged),
     (Mutation::TimeoutNotHinted, what_was_lost_is_handed_over),
     (Mutation::FallbackNameReused, no_fallback_mints_under_an_old_name),
-    (Mutation::RemovalLooksHereOnly, a_removal_finds_what_a_quorum_has),
+    (Mutation::RemovalReadsLocalOnly, a_removal_finds_what_a_quorum_has),
     (Mutation::SessionsTakeKeys, reads::a_session_finds_all_that_it_has_seen),
     (Mutation::RestForgotten, reads::a_large_key_is_read_to_its_end),
     (Mutation::RelayCountsForAll, relays::a_relay_answers_for_itself_alone),
-    (Mutation::RelayKeepsToItself, relays::a_relay_passes_a_write_on),
+    (Mutation::RelayDoesNotForward, relays::a_relay_passes_a_write_on),
     (Mutation::RepairedLater, repairs::reads_at_a_quorum_do_not_go_back),
     (Mutation::RestNeverAsked, repairs::a_silent_owner_does_not_hold_a_read_up),
     (Mutation::DeadlineIgnored, hedges::what_nobody_waits_for_is_left_undone),

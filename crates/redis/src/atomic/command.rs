@@ -47,7 +47,7 @@ impl RunningCommand {
             if self.calls.len() == 0 {
                 self = Self::of(finish(self.pending, &self.outcomes, writer), writer)?;
             }
-            if world.is_late() {
+            if world.should_yield() {
                 return Some(Box::new(self));
             }
         }
@@ -61,7 +61,7 @@ impl RunningCommand {
                 return Some(Self { pending, calls: calls.into_iter(), outcomes, size: 0 });
             }
             Step::Wait(blocked) => blocked.skip_wait(writer),
-            Step::Ask(_) => {
+            Step::Query(_) => {
                 Refusal::text("ERR this command cannot be part of a transaction").write("", writer);
             }
             Step::Reply | Step::Close => {}

@@ -25,7 +25,7 @@ pub trait World {
     fn call(&mut self, call: Call) -> Outcome;
 
     /// Whether execution should yield. True once per time slice.
-    fn is_late(&mut self) -> bool;
+    fn should_yield(&mut self) -> bool;
 
     /// Writes a line into the node's log: 0 for debugging to 3 for warnings.
     fn log(&mut self, level: u8, text: &[u8]);
@@ -100,7 +100,7 @@ impl Execution {
     }
 
     /// Resumes execution. Returns the reply when done, or `None` when it yields.
-    pub fn go_on(
+    pub fn resume(
         &mut self,
         now: Now,
         view: &ClusterView,
@@ -112,7 +112,7 @@ impl Execution {
         }
         loop {
             if let Some(script) = &mut self.script {
-                let reply = script.go_on(&mut self.session, (now, view), world)?;
+                let reply = script.resume(&mut self.session, (now, view), world)?;
                 self.reply.extend_from_slice(&reply);
                 self.script = None;
                 self.track_declared_keys();
@@ -127,7 +127,7 @@ impl Execution {
             bound_reply(&mut self.reply, self.reply_start, self.reply_start);
             // A script must begin before it pauses, or there would be nothing to kill.
             let is_between_commands = self.script.is_none() && !self.queued.is_empty();
-            if self.paused.is_some() || is_between_commands && world.is_late() {
+            if self.paused.is_some() || is_between_commands && world.should_yield() {
                 return None;
             }
         }

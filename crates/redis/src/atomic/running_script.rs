@@ -95,7 +95,7 @@ impl RunningScript {
     }
 
     /// Resumes the script. Returns the reply when done, or `None` when it yields.
-    pub(super) fn go_on(
+    pub(super) fn resume(
         &mut self,
         session: &mut Session,
         surroundings: (Now, &ClusterView),
@@ -118,7 +118,7 @@ impl RunningScript {
             step = match step {
                 Step::Called { words, protocol } => {
                     self.calls_count = self.calls_count.wrapping_add(1);
-                    if self.calls_count.is_multiple_of(CALLS_COUNT) && world.is_late() {
+                    if self.calls_count.is_multiple_of(CALLS_COUNT) && world.should_yield() {
                         self.resume = Resume::Command(words, protocol);
                         return None;
                     }
@@ -133,7 +133,7 @@ impl RunningScript {
                     world.log(level, &text);
                     Step::Paused
                 }
-                Step::Paused if world.is_late() => return None,
+                Step::Paused if world.should_yield() => return None,
                 Step::Paused => interpreter().proceed(),
                 Step::Done(reply) => {
                     session.database = self.database;

@@ -36,8 +36,8 @@ impl<'a> ScriptStore<'a> {
     }
 
     /// Whether execution should yield.
-    pub(crate) fn is_late(&mut self) -> bool {
-        self.world.is_late()
+    pub(crate) fn should_yield(&mut self) -> bool {
+        self.world.should_yield()
     }
 
     /// A number that changes with the map.

@@ -10,7 +10,7 @@ use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
 use crate::users::{Entry, User, is_name, names_of_commands};
-use crate::{Question, Step, UsersChange, table};
+use crate::{Query, Step, UsersChange, table};
 
 /// The default and maximum bits of `ACL GENPASS`.
 const BITS: u64 = 256;
@@ -118,7 +118,7 @@ fn setuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         })?;
     }
     let words = words.into_iter().map(str::to_owned).collect();
-    Ok(Step::Ask(Question::ChangeUsers(UsersChange::Set { name: name.into(), words })))
+    Ok(Step::Query(Query::ChangeUsers(UsersChange::Set { name: name.into(), words })))
 }
 
 fn deluser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -128,7 +128,7 @@ fn deluser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if names.iter().any(|name| name == crate::DEFAULT_USER) {
         return Err(Refusal::text("ERR The 'default' user cannot be removed"));
     }
-    Ok(Step::Ask(Question::ChangeUsers(UsersChange::Remove(names))))
+    Ok(Step::Query(Query::ChangeUsers(UsersChange::Remove(names))))
 }
 
 fn cat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -160,7 +160,7 @@ fn genpass(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(range);
     }
     let digits = usize::try_from(bits.div_ceil(4)).expect("at most 1024");
-    Ok(Step::Ask(Question::Password { digits }))
+    Ok(Step::Query(Query::Password { digits }))
 }
 
 fn dryrun(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

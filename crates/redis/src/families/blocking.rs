@@ -190,7 +190,14 @@ impl Blocking {
     ) -> Next {
         let on_timeout = Box::new(|writer: &mut Writer<'_>| writer.null_array());
         let (since, until) = (self.since, self.until);
-        Next::Wait(Wait { keys, since, until, retry: Box::new(retry), on_timeout, spread: None })
+        Next::Wait(Wait {
+            keys,
+            since,
+            until,
+            retry: Box::new(retry),
+            on_timeout,
+            acks_wanted: None,
+        })
     }
 
     /// Wakes the next waiter after a pop, because the key may have more elements.

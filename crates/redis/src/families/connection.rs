@@ -14,7 +14,7 @@ use crate::request::Request;
 use crate::session::Database;
 use crate::session::login::{Greeting, Login, WRONG};
 use crate::users::DEFAULT_USER;
-use crate::{Question, Secret, Step};
+use crate::{Query, Secret, Step};
 
 const HANDSHAKE: &[Flag] =
     &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::NoAuth, Flag::AllowBusy];
@@ -106,7 +106,7 @@ fn log_in(
     }
     // Unknown names take as long as known ones, so timing reveals nothing.
     request.session.login = Some(login);
-    Ok(Step::Ask(Question::Login { user, password: Secret::new(password) }))
+    Ok(Step::Query(Query::Login { user, password: Secret::new(password) }))
 }
 
 /// The arguments of `HELLO`, as typed.

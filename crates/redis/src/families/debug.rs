@@ -63,7 +63,7 @@ fn rest(since: Millis, until: Instant) -> Next {
         until: Some(until),
         retry,
         on_timeout,
-        spread: None,
+        acks_wanted: None,
     })
 }
 

@@ -143,9 +143,9 @@ fn read_expiries(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Re
         let [Outcome::Integers(numbers)] = outcomes else { return Err(unexpected_outcome()) };
         writer.array(numbers.len());
         for number in numbers {
-            let said =
+            let publication =
                 u64::try_from(*number).map(|at| form.to_reply(Millis(at + rounding_ms), now));
-            writer.integer(said.unwrap_or(*number));
+            writer.integer(publication.unwrap_or(*number));
         }
         Ok(())
     });

@@ -16,7 +16,7 @@ use crate::families::command_info::help_row;
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
-use crate::{Question, Step, dump, glob};
+use crate::{Query, Step, dump, glob};
 
 const fn row(name: &'static str, arity: i32, about: &'static str) -> Command {
     Command::new(Group::Scripting, name, arity, "7.0.0", about)
@@ -46,7 +46,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             row("kill", 2, "Kill the function currently in execution.")
                 .flags(&[Flag::NoScript, Flag::AllowBusy])
                 .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
-                .run(|_| Ok(Step::Ask(Question::KillScript { is_function: true }))),
+                .run(|_| Ok(Step::Query(Query::KillScript { is_function: true }))),
             row("list", -2, "List information about all the functions")
                 .run(|request| manage(request, list)),
             writing_row(
@@ -123,7 +123,7 @@ fn load(
         return Err(Refusal::quoting("ERR Unknown option given: ", odd, ""));
     }
     let interpreter = scripts.with_libraries(store)?;
-    let name = interpreter.load(code, !options.is_empty(), || store.is_late());
+    let name = interpreter.load(code, !options.is_empty(), || store.should_yield());
     let name = name.map_err(|problem| refused(&problem))?;
     // Forces a reload, which also drops the library if the write below fails.
     scripts.invalidate_libraries();
@@ -226,7 +226,8 @@ fn restore(
         let all: Vec<String> = interpreter.libraries().keys().cloned().collect();
         all.iter().for_each(|name| _ = interpreter.unload(name));
     }
-    let loaded = codes.iter().map(|code| interpreter.load(code, is_replaced, || store.is_late()));
+    let loaded =
+        codes.iter().map(|code| interpreter.load(code, is_replaced, || store.should_yield()));
     let loaded: Result<Vec<String>, _> = loaded.collect();
     // Forces a reload, which drops all of them if one failed to load.
     scripts.invalidate_libraries();

@@ -10,7 +10,7 @@ use resp::Writer;
 use crate::command::{Category, Command, Flag, Group};
 use crate::continuation::Then;
 use crate::families::command_info::help_row;
-use crate::hub::{ClientAction, Kind, Said};
+use crate::hub::{ClientAction, Kind, Publication};
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
@@ -199,11 +199,11 @@ fn publish_to(request: &Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let [_, channel, payload] = request.args else {
         return Err(Refusal::Arity);
     };
-    let said = Said { kind, channel: channel.to_vec(), payload: payload.to_vec() };
+    let publication = Publication { kind, channel: channel.to_vec(), payload: payload.to_vec() };
     let hub = Rc::clone(&request.session.hub);
     let act = move |writer: &mut Writer<'_>| {
-        writer.integer(integer(hub.hear(&said)));
-        hub.add_action(ClientAction::Tell(said));
+        writer.integer(integer(hub.deliver_locally(&publication)));
+        hub.add_action(ClientAction::Publish(publication));
     };
     request.run_round(Vec::new(), Then::act(act))
 }

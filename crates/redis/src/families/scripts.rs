@@ -14,7 +14,7 @@ use crate::families::command_info::help_row;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::{Question, Step};
+use crate::{Query, Step};
 
 /// There is no write flag: whether a script writes is not known in advance.
 pub(super) const RUNNING: &[Flag] = &[Flag::NoScript, Flag::Stale];
@@ -71,7 +71,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         row("kill", 2, "2.6.0", "Kill the script currently in execution.")
             .flags(&[Flag::NoScript, Flag::AllowBusy])
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
-            .run(|_| Ok(Step::Ask(Question::KillScript { is_function: false }))),
+            .run(|_| Ok(Step::Query(Query::KillScript { is_function: false }))),
         row("load", 3, "2.6.0", "Load the specified Lua script into the script cache.")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .run(|request| manage(request, load)),

@@ -12,7 +12,7 @@ use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
-use crate::{Question, Step};
+use crate::{Query, Step};
 
 const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
     Command::new(Group::Starling, name, arity, "0.1.0", summary).within("starling")
@@ -119,7 +119,7 @@ fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     let ms = u64::try_from(parse_integer(ms)?).ok().filter(|ms| *ms <= AWAIT_MS_MAX);
     let ms = ms.ok_or(Refusal::text("ERR a client may wait for 0 to 60000 milliseconds"))?;
-    Ok(Step::Ask(Question::AwaitConverged(ms)))
+    Ok(Step::Query(Query::AwaitConverged(ms)))
 }
 
 /// Lists, gets or sets the default consistency of keyspaces.
@@ -145,7 +145,7 @@ fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     let changes = pairs(args)?;
     changes.iter().try_for_each(|(what, value)| set(&mut consistency, what, value))?;
-    Ok(Step::Ask(Question::ChangeConsistency { keyspace, changes }))
+    Ok(Step::Query(Query::ChangeConsistency { keyspace, changes }))
 }
 
 /// Parses alternating names and values.
@@ -176,15 +176,15 @@ fn write_map(request: &mut Request<'_, '_>, pairs: &[(&str, String)]) {
 fn node(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let args = request.args.get(2..).unwrap_or_default();
     let args = args.iter().map(|word| String::from_utf8_lossy(word).into_owned());
-    Ok(Step::Ask(Question::Members(args.collect())))
+    Ok(Step::Query(Query::Members(args.collect())))
 }
 
 fn last(_: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    Ok(Step::Ask(Question::Last))
+    Ok(Step::Query(Query::Last))
 }
 
 fn status(_: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    Ok(Step::Ask(Question::Status))
+    Ok(Step::Query(Query::Status))
 }
 
 fn trace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -193,17 +193,17 @@ fn trace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::EmptyKey);
     }
     let (keyspace, key) = (request.session.database.keyspace(), key.to_vec());
-    Ok(Step::Ask(Question::Trace { keyspace, key }))
+    Ok(Step::Query(Query::Trace { keyspace, key }))
 }
 
 fn token(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     match request.args.get(2..).unwrap_or_default() {
-        [] => Ok(Step::Ask(Question::Token)),
-        [word] if is_keyword(word, "get") => Ok(Step::Ask(Question::Token)),
+        [] => Ok(Step::Query(Query::Token)),
+        [word] if is_keyword(word, "get") => Ok(Step::Query(Query::Token)),
         [word, token] if is_keyword(word, "set") => {
             let token: Result<Token, _> = String::from_utf8_lossy(token).parse();
             let token = token.map_err(|error| Refusal::owned(format!("ERR {error}")))?;
-            Ok(Step::Ask(Question::AdoptToken(token)))
+            Ok(Step::Query(Query::AdoptToken(token)))
         }
         _ => Err(Refusal::Syntax),
     }

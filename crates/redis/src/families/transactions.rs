@@ -160,7 +160,7 @@ fn plan(request: &mut Request<'_, '_>, command: &[Vec<u8>]) -> Planned {
             blocked.skip_wait(&mut writer);
             Planned::Replied(reply)
         }
-        Step::Ask(_) => {
+        Step::Query(_) => {
             writer.error("ERR this command cannot be part of a transaction");
             Planned::Replied(reply)
         }

@@ -84,5 +84,12 @@ fn block(since: Millis, until: Option<Instant>, wanted: AcksWanted, write: Write
     let (retry, reached) = (wanted.clone(), Rc::clone(&wanted.reached));
     let on_timeout = Box::new(move |writer: &mut Writer<'_>| write(reached.get(), writer));
     let retry = Box::new(move || block(since, until, retry, write));
-    Next::Wait(Wait { keys: Vec::new(), since, until, retry, on_timeout, spread: Some(wanted) })
+    Next::Wait(Wait {
+        keys: Vec::new(),
+        since,
+        until,
+        retry,
+        on_timeout,
+        acks_wanted: Some(wanted),
+    })
 }

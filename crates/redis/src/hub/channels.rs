@@ -23,7 +23,7 @@ pub enum Kind {
 
 /// A published message, as sent between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
+pub struct Publication {
     /// `Channel` or `Shard`.
     pub kind: Kind,
     /// The channel.
@@ -38,7 +38,7 @@ pub enum Push {
     /// A message on a subscribed channel.
     Message {
         /// The message.
-        said: Said,
+        publication: Publication,
         /// The pattern that matched, for a pattern subscription.
         pattern: Option<Vec<u8>>,
     },
@@ -54,19 +54,19 @@ impl Push {
     /// Writes the message in the client's protocol.
     pub fn write(&self, writer: &mut Writer<'_>) {
         match self {
-            Self::Message { said, pattern: None } => {
+            Self::Message { publication, pattern: None } => {
                 writer.push(3);
-                let is_shard = said.kind == Kind::Shard;
+                let is_shard = publication.kind == Kind::Shard;
                 writer.bulk(if is_shard { b"smessage" } else { b"message" });
-                writer.bulk(&said.channel);
-                writer.bulk(&said.payload);
+                writer.bulk(&publication.channel);
+                writer.bulk(&publication.payload);
             }
-            Self::Message { said, pattern: Some(pattern) } => {
+            Self::Message { publication, pattern: Some(pattern) } => {
                 writer.push(4);
                 writer.bulk(b"pmessage");
                 writer.bulk(pattern);
-                writer.bulk(&said.channel);
-                writer.bulk(&said.payload);
+                writer.bulk(&publication.channel);
+                writer.bulk(&publication.payload);
             }
             Self::Command(line) => writer.simple(line),
             Self::Invalidate(keys) => {
@@ -153,21 +153,23 @@ impl Channels {
     }
 
     /// Returns the messages to push: direct subscriptions first, then patterns.
-    pub(crate) fn hear(&self, said: &Said) -> Vec<(ClientId, Push)> {
-        let subscription = (said.kind, said.channel.clone());
+    pub(crate) fn deliver_locally(&self, publication: &Publication) -> Vec<(ClientId, Push)> {
+        let subscription = (publication.kind, publication.channel.clone());
         let direct = self.subscribers.get(&subscription).into_iter().flatten();
         let direct = direct.map(|client| (*client, None));
         let mut recipients: Vec<(ClientId, Option<Vec<u8>>)> = direct.collect();
-        if said.kind == Kind::Channel {
+        if publication.kind == Kind::Channel {
             let patterns = (Kind::Pattern, Vec::new())..(Kind::Shard, Vec::new());
             for ((_, pattern), clients) in self.subscribers.range(patterns) {
-                if glob::matches_exactly(pattern, &said.channel) {
+                if glob::matches_exactly(pattern, &publication.channel) {
                     recipients
                         .extend(clients.iter().map(|client| (*client, Some(pattern.clone()))));
                 }
             }
         }
-        let push = |(client, pattern)| (client, Push::Message { said: said.clone(), pattern });
+        let push = |(client, pattern)| {
+            (client, Push::Message { publication: publication.clone(), pattern })
+        };
         recipients.into_iter().map(push).collect()
     }
 }
@@ -184,11 +186,12 @@ mod tests {
         channels.subscribe(two, Kind::Pattern, b"n*");
         channels.subscribe(two, Kind::Channel, b"news");
         channels.subscribe(two, Kind::Shard, b"news");
-        let said = Said { kind: Kind::Channel, channel: b"news".to_vec(), payload: b"x".to_vec() };
-        assert_eq!(channels.hear(&said).len(), 3);
+        let publication =
+            Publication { kind: Kind::Channel, channel: b"news".to_vec(), payload: b"x".to_vec() };
+        assert_eq!(channels.deliver_locally(&publication).len(), 3);
         assert_eq!(channels.count(two, &[Kind::Channel, Kind::Pattern]), 2);
         channels.leave(two);
-        assert_eq!(channels.hear(&said).len(), 1);
+        assert_eq!(channels.deliver_locally(&publication).len(), 1);
         assert_eq!(channels.subscribers(Kind::Shard, b"news"), 0);
         channels.unsubscribe(one, Kind::Channel, b"news");
         channels.unsubscribe(one, Kind::Channel, b"never");
@@ -200,9 +203,10 @@ mod tests {
         let mut channels = Channels::default();
         channels.subscribe(ClientId(1), Kind::Shard, b"c");
         channels.subscribe(ClientId(2), Kind::Channel, b"c");
-        let said = Said { kind: Kind::Shard, channel: b"c".to_vec(), payload: Vec::new() };
+        let publication =
+            Publication { kind: Kind::Shard, channel: b"c".to_vec(), payload: Vec::new() };
         let recipients: Vec<ClientId> =
-            channels.hear(&said).into_iter().map(|(id, _)| id).collect();
+            channels.deliver_locally(&publication).into_iter().map(|(id, _)| id).collect();
         assert_eq!(recipients, [ClientId(1)]);
     }
 }

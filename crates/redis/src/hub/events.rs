@@ -11,7 +11,7 @@ use api::{
 };
 use cells::Keyspace;
 
-use super::channels::{Kind, Said};
+use super::channels::{Kind, Publication};
 use crate::session::Database;
 
 /// The class characters in display order. Those that `A` includes come first.
@@ -79,7 +79,7 @@ impl EventClasses {
 
     /// Returns the messages to publish for a call and its outcome.
     #[must_use]
-    pub fn messages(self, call: &Call, outcome: &Outcome) -> Vec<Said> {
+    pub fn messages(self, call: &Call, outcome: &Outcome) -> Vec<Publication> {
         let events = if self.is_enabled() { events_of(call) } else { Vec::new() };
         events
             .iter()
@@ -89,7 +89,7 @@ impl EventClasses {
     }
 
     /// Returns the enabled keyspace and keyevent messages for an event.
-    pub(crate) fn messages_of(self, event: &KeyEvent) -> impl Iterator<Item = Said> + use<> {
+    pub(crate) fn messages_of(self, event: &KeyEvent) -> impl Iterator<Item = Publication> + use<> {
         let KeyEvent { keyspace, key, class, name, .. } = event.clone();
         let database = (0..KEYSPACE_COUNT).find(|at| Database(*at).keyspace() == keyspace);
         let wanted = database.filter(|_| self.has(class)).into_iter();
@@ -98,7 +98,7 @@ impl EventClasses {
             let channel = |word: &str, rest: &[u8]| {
                 [format!("__{word}@{database}__:").as_bytes(), rest].concat()
             };
-            let message = |channel, payload: &[u8]| Said {
+            let message = |channel, payload: &[u8]| Publication {
                 kind: Kind::Channel,
                 channel,
                 payload: payload.to_vec(),

@@ -153,7 +153,13 @@ impl Waiters {
     }
 
     /// Records a waiter on another node.
-    pub(crate) fn hear(&mut self, node: NodeId, key: BlockedKey, since: Millis, now: Instant) {
+    pub(crate) fn add_remote(
+        &mut self,
+        node: NodeId,
+        key: BlockedKey,
+        since: Millis,
+        now: Instant,
+    ) {
         self.remote.retain(|_, nodes| {
             nodes.retain(|_, remote| remote.until > now);
             !nodes.is_empty()
@@ -209,7 +215,7 @@ mod tests {
         let mut waiters = Waiters::default();
         waiters.wait(ClientId(7), &[key("a"), key("b")], Millis(20));
         waiters.wait(ClientId(8), &[key("a")], Millis(20));
-        waiters.hear(NodeId(2), key("a"), Millis(10), Instant(30));
+        waiters.add_remote(NodeId(2), key("a"), Millis(10), Instant(30));
         assert_eq!(waiters.choose(ME, &key("a"), Instant(31)), Some(Wake::At(NodeId(2))));
         assert_eq!(waiters.choose(ME, &key("a"), Instant(31)), Some(Wake::Here(ClientId(7))));
         waiters.leave(ClientId(7));
@@ -223,9 +229,9 @@ mod tests {
     #[test]
     fn a_node_that_is_heard_no_more_is_forgotten() {
         let mut waiters = Waiters::default();
-        waiters.hear(NodeId(2), key("a"), Millis(10), Instant(10));
+        waiters.add_remote(NodeId(2), key("a"), Millis(10), Instant(10));
         assert_eq!(waiters.choose(ME, &key("a"), Instant(10 + LEASE_MS)), None);
-        waiters.hear(NodeId(3), key("b"), Millis(10), Instant(10 + LEASE_MS));
+        waiters.add_remote(NodeId(3), key("b"), Millis(10), Instant(10 + LEASE_MS));
         assert_eq!(waiters.remote.len(), 1);
     }
 }

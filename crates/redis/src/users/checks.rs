@@ -24,7 +24,7 @@ pub enum Denial {
 
 /// A permission check for a request from another API, such as HTTP.
 #[derive(Clone, Copy, Debug)]
-pub struct Wish<'a> {
+pub struct AccessRequest<'a> {
     /// The equivalent Redis command.
     pub command: &'a str,
     /// The number of the database.
@@ -101,16 +101,18 @@ impl User {
     ///
     /// # Panics
     /// The command is not in the table.
-    pub fn check_access(&self, wish: Wish<'_>) -> Result<(), Denial> {
-        let command = crate::table::by_full_name(wish.command.as_bytes());
+    pub fn check_access(&self, access_request: AccessRequest<'_>) -> Result<(), Denial> {
+        let command = crate::table::by_full_name(access_request.command.as_bytes());
         let command = command.expect("surfaces name commands that there are");
         if !self.may_run(command) {
             return Err(Denial::Command(command.full_name()));
         }
-        if !self.may_use_database(wish.database) {
-            return Err(Denial::Database(wish.database));
+        if !self.may_use_database(access_request.database) {
+            return Err(Denial::Database(access_request.database));
         }
-        wish.key.map_or(Ok(()), |key| self.check_key(key, !wish.is_write, wish.is_write))
+        access_request.key.map_or(Ok(()), |key| {
+            self.check_key(key, !access_request.is_write, access_request.is_write)
+        })
     }
 
     pub(super) fn check_key(&self, key: &[u8], reads: bool, writes: bool) -> Result<(), Denial> {
@@ -147,7 +149,9 @@ impl User {
             Push::Message { pattern: Some(pattern), .. } => {
                 self.may_use(ChannelArgs::Patterns, pattern)
             }
-            Push::Message { said, pattern: None } => self.may_use(ChannelArgs::All, &said.channel),
+            Push::Message { publication, pattern: None } => {
+                self.may_use(ChannelArgs::All, &publication.channel)
+            }
             Push::Invalidate(_) | Push::RedirectBroken(_) => true,
             Push::Command(_) => {
                 crate::table::command(b"monitor").is_some_and(|it| self.may_run(it))
@@ -156,7 +160,7 @@ impl User {
     }
 
     /// Whether the user may still run a blocked command.
-    pub(crate) fn may_go_on(&self, blocked: &Blocked, database: u32) -> bool {
+    pub(crate) fn may_resume(&self, blocked: &Blocked, database: u32) -> bool {
         let is_write = blocked.command.flags.contains(&crate::command::Flag::Write);
         self.may_run(blocked.command)
             && self.may_use_database(database)

@@ -7,7 +7,7 @@ use api::{
 use causality::{Millis, NodeId};
 use cells::types::Item;
 use redis::{
-    ClientId, ClusterNode, ClusterView, Liveness, Now, PointCommand, Question, Session, SlotRange,
+    ClientId, ClusterNode, ClusterView, Liveness, Now, PointCommand, Query, Session, SlotRange,
     Step,
 };
 use resp::{Limits, Parsed, Parser, Writer};
@@ -28,7 +28,7 @@ pub(crate) enum Begun {
     Replied(Vec<u8>),
     Closed(Vec<u8>),
     Called(Vec<Call>, redis::Pending),
-    Asked(Question),
+    Asked(Query),
 }
 
 impl Client {
@@ -67,11 +67,11 @@ impl Client {
         match step {
             Step::Reply => Begun::Replied(out),
             Step::Close => Begun::Closed(out),
-            Step::Ask(question) => Begun::Asked(question),
+            Step::Query(question) => Begun::Asked(question),
             Step::Wait(blocked) => {
                 // There is no other client that could supply data.
                 let mut writer = Writer::new(&mut out, protocol);
-                blocked.give_up(&mut writer);
+                blocked.write_timeout(&mut writer);
                 Begun::Replied(out)
             }
             Step::Calls { calls, pending } => {
@@ -124,7 +124,7 @@ impl Client {
     }
 
     /// Carries a command out on a node, in as many rounds as it takes.
-    pub(crate) fn carry_out(&mut self, line: &str, node: &mut Lone) -> String {
+    pub(crate) fn execute(&mut self, line: &str, node: &mut Lone) -> String {
         escape(&self.reply_to(line, node))
     }
 
@@ -137,7 +137,7 @@ impl Client {
             Begun::Asked(question) => panic!("{line} asks the driver {question:?}"),
         };
         loop {
-            let outcomes: Vec<_> = calls.into_iter().map(|call| node.carry_out(call)).collect();
+            let outcomes: Vec<_> = calls.into_iter().map(|call| node.execute(call)).collect();
             let mut out = Vec::new();
             let mut writer = Writer::new(&mut out, resp::Protocol::Resp2);
             match redis::finish(pending, &outcomes, &mut writer) {
@@ -151,7 +151,7 @@ impl Client {
                 }
                 Step::Wait(blocked) => {
                     let mut writer = Writer::new(&mut out, resp::Protocol::Resp2);
-                    blocked.give_up(&mut writer);
+                    blocked.write_timeout(&mut writer);
                     return out;
                 }
                 other => panic!("{line} ended with {other:?}"),

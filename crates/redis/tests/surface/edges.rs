@@ -99,7 +99,7 @@ fn no_number_keeps_a_node_busy() {
             let words: Vec<String> = shape.split(' ').map(|one| word(one, &mut rng)).collect();
             let line = words.join(" ");
             let begun = Instant::now();
-            let reply = client.carry_out(&line, &mut node);
+            let reply = client.execute(&line, &mut node);
             assert!(begun.elapsed() < TIMEOUT, "seed {seed}: {line} took {:?}", begun.elapsed());
             assert!(reply.len() < REPLY_SIZE_MAX, "seed {seed}: {line}: {} bytes", reply.len());
         }
@@ -206,7 +206,7 @@ fn the_size_of_a_large_collection_is_estimated_from_a_sample() {
         for number in 100..400 {
             client.reply_to(&shape.replace('k', key).replace('#', &number.to_string()), &mut node);
         }
-        let reply = client.carry_out(&format!("MEMORY USAGE {key}"), &mut node);
+        let reply = client.execute(&format!("MEMORY USAGE {key}"), &mut node);
         assert_eq!(reply, format!(":{}\\r\\n", 1 + 300 * size), "{shape}");
     }
     let uneven = ["RPUSH k a bbbbb"];
@@ -222,6 +222,6 @@ fn a_key_stays_when_it_is_too_large_to_rename() {
     let limits = node::CoordinationConfig { command_writes_max: 10, ..Default::default() };
     let (mut client, mut node) = (Client::new(), Lone::with_limits(NOW, limits));
     (0..20).for_each(|number| drop(client.reply_to(&format!("SADD k {number}"), &mut node)));
-    assert!(client.carry_out("RENAME k {k}2", &mut node).contains("command_writes_max"));
+    assert!(client.execute("RENAME k {k}2", &mut node).contains("command_writes_max"));
     assert_eq!(client.reply_to("SCARD k", &mut node), b":20\r\n");
 }

@@ -18,7 +18,7 @@ fn after(lines: &[&str]) -> (Client, Lone) {
 fn timed_out(queued: &[&str], pause: usize) -> (Vec<String>, Client, Lone) {
     let (mut client, mut node) = after(&[&["RPUSH from v", "MULTI"], queued].concat());
     (node.pause_period, node.time_out_at) = (1, Some(pause));
-    let reply = client.carry_out("EXEC", &mut node).replace("$1\\r\\n", "");
+    let reply = client.execute("EXEC", &mut node).replace("$1\\r\\n", "");
     node.time_out_at = None;
     let mut lines = reply.split_terminator("\\r\\n").map(str::to_owned);
     assert_eq!(lines.next(), Some(format!("*{}", queued.len())));
@@ -35,8 +35,9 @@ fn a_transaction_that_times_out_has_a_reply_for_each_command() {
             timed_out(&["MSET a 1 b 2", script, "DEL a b", "INCR n"], pause);
         assert_eq!(replies.len(), whole.len(), "{replies:?}");
         let done = replies.iter().zip(whole).take_while(|(one, other)| one == other).count();
-        let is_late = |reply: &String| reply.starts_with("-ERR") && reply.contains("time limit");
-        assert!(replies[done..].iter().all(is_late), "pause {pause}: {replies:?}");
+        let should_yield =
+            |reply: &String| reply.starts_with("-ERR") && reply.contains("time limit");
+        assert!(replies[done..].iter().all(should_yield), "pause {pause}: {replies:?}");
         assert_eq!(client.reply_to("EXISTS n", &mut node) == b":1\r\n", done == whole.len());
         assert_eq!(client.reply_to(script, &mut node), b":7\r\n");
         done_counts.push(done);
@@ -80,7 +81,7 @@ fn a_move_retries_putting_its_element_back_and_reports_a_loss() {
                     failures_left -= 1;
                     Outcome::Failed(CallError::Unanswered)
                 }
-                _ => node.carry_out(calls.remove(0)),
+                _ => node.execute(calls.remove(0)),
             };
             step =
                 redis::finish(pending, &[outcome], &mut Writer::new(&mut reply, Protocol::Resp2));
@@ -103,7 +104,7 @@ fn a_write_pause_holds_up_every_transaction_that_may_write() {
         ("GET k", false),
     ] {
         let (client, _) = after(&["CLIENT PAUSE 1000 WRITE", "MULTI", line]);
-        let until = client.session.held_up(&[b"EXEC"], Now::at(NOW).instant);
+        let until = client.session.paused_until(&[b"EXEC"], Now::at(NOW).instant);
         assert_eq!(until.is_some(), is_held_up, "{line}");
     }
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use api::{CallError, Consistency, KeyspaceConsistency, Level, Operation, Outcome, Staleness};
 use cells::Keyspace;
-use redis::{ClientHub, Question};
+use redis::{ClientHub, Query};
 
 use crate::client::{Begun, Client, NOW, escape};
 use crate::lone::Lone;
@@ -281,7 +281,7 @@ fn keyspaces_are_shown_and_what_is_wrong_with_a_change_is_said() {
         assert_eq!(client.local(&format!("STARLING KEYSPACE {words}")), expected);
     }
     let begun = client.begin("STARLING KEYSPACE db1 READ quorum staleness 90");
-    let Begun::Asked(Question::ChangeConsistency { keyspace, changes }) = begun else {
+    let Begun::Asked(Query::ChangeConsistency { keyspace, changes }) = begun else {
         panic!("the cluster keeps it")
     };
     let expected = [("read", "quorum"), ("staleness", "90")];
@@ -391,11 +391,11 @@ fn what_only_the_driver_knows_is_asked_of_it() {
         Begun::Asked(question) => question,
         other => panic!("{line} asks the driver, not {other:?}"),
     };
-    assert_eq!(asked("STARLING STATUS"), Question::Status);
-    assert_eq!(asked("starling token"), Question::Token);
-    assert_eq!(asked("STARLING TOKEN GET"), Question::Token);
+    assert_eq!(asked("STARLING STATUS"), Query::Status);
+    assert_eq!(asked("starling token"), Query::Token);
+    assert_eq!(asked("STARLING TOKEN GET"), Query::Token);
     let token = api::Token(vec![0, 255]);
-    assert_eq!(asked("STARLING TOKEN SET 00FF"), Question::AdoptToken(token));
+    assert_eq!(asked("STARLING TOKEN SET 00FF"), Query::AdoptToken(token));
     assert_eq!(client.local("STARLING TOKEN SET 0"), "-ERR this is not a session token\\r\\n");
     assert_eq!(client.local("STARLING TOKEN FORGET"), "-ERR syntax error\\r\\n");
 }
@@ -437,7 +437,7 @@ fn who_wants_no_replies_gets_none() {
         ("SUBSCRIBE x", "*3\\r\\n$9\\r\\nsubscribe\\r\\n$1\\r\\nx\\r\\n:1\\r\\n"),
         ("PING", "*2\\r\\n$4\\r\\npong\\r\\n$0\\r\\n\\r\\n"),
     ] {
-        assert_eq!(client.carry_out(line, &mut node), expected, "{line}");
+        assert_eq!(client.execute(line, &mut node), expected, "{line}");
     }
 }
 
@@ -452,10 +452,10 @@ fn what_does_not_fit_is_refused_with_all_that_came_with_it() {
             Operation::MapSet { fields } => fields[1].0.clone_from(&long),
             other => panic!("{line}: {other:?}"),
         }
-        let outcome = node.carry_out(calls.remove(0));
+        let outcome = node.execute(calls.remove(0));
         assert!(matches!(outcome, Outcome::Failed(CallError::TooLarge { .. })), "{line}");
     }
-    assert_eq!(client.carry_out("EXISTS s h", &mut node), ":0\\r\\n");
+    assert_eq!(client.execute("EXISTS s h", &mut node), ":0\\r\\n");
 }
 
 #[test]
@@ -482,7 +482,7 @@ fn small_commands_work_or_say_why_not() {
         ("SET k v", "+OK"),
         ("OBJECT FREQ k", "reads leave no trace"),
     ] {
-        let reply = client.carry_out(line, &mut node);
+        let reply = client.execute(line, &mut node);
         assert!(reply.contains(expected), "{line}: {reply}");
     }
 }
@@ -497,7 +497,7 @@ fn a_watch_compares_versions() {
         ("WATCH k;SET k 1;DEL k;UNWATCH;WATCH k;SET other 1;MULTI", "*0\\r\\n"),
     ] {
         let (mut client, mut node) = (Client::new(), Lone::start(NOW));
-        lines.split(';').for_each(|line| drop(client.carry_out(line, &mut node)));
-        assert_eq!(client.carry_out("EXEC", &mut node), expected, "{lines}");
+        lines.split(';').for_each(|line| drop(client.execute(line, &mut node)));
+        assert_eq!(client.execute("EXEC", &mut node), expected, "{lines}");
     }
 }

@@ -115,7 +115,7 @@ impl Lone {
     }
 
     /// Carries a call out.
-    pub(crate) fn carry_out(&mut self, call: Call) -> Outcome {
+    pub(crate) fn execute(&mut self, call: Call) -> Outcome {
         if let Some(refused) = self.lack_of_room(&call) {
             return refused;
         }
@@ -131,7 +131,7 @@ impl Lone {
                 Execution::read(&command.command, shared, now).expect("it was written here");
             let mut pauses = 0..;
             let reply = loop {
-                match carried.go_on(now, &view, self) {
+                match carried.resume(now, &view, self) {
                     Some(reply) => break reply,
                     None if pauses.next() == self.time_out_at => carried.time_out(),
                     None => {}
@@ -151,7 +151,7 @@ impl World for Lone {
         self.lack_of_room(&call).unwrap_or_else(|| self.node.run_in_transaction(self.now, &call))
     }
 
-    fn is_late(&mut self) -> bool {
+    fn should_yield(&mut self) -> bool {
         self.opportunities_count += 1;
         self.opportunities_count.is_multiple_of(self.pause_period)
     }

@@ -105,7 +105,7 @@ fn nobody_touches_what_is_not_allowed() {
         for _ in 0..60 {
             let line = line(&mut rng);
             node.touched.clear();
-            let reply = bound.carry_out(&line, &mut node);
+            let reply = bound.execute(&line, &mut node);
             let touched = std::mem::take(&mut node.touched);
             let what = format!("seed {seed}, {}: {line}: {reply}", allowed.rules());
             let beyond = touched.iter().find(|one| !allowed.has(one));
@@ -118,7 +118,7 @@ fn nobody_touches_what_is_not_allowed() {
             let written = touched.iter().find(|one| one.is_written);
             assert!(written.is_none(), "{what} is refused after {written:?}");
             // The data goes on as if the user had been free.
-            free.carry_out(&line, &mut node);
+            free.execute(&line, &mut node);
         }
     }
     assert!(refused_count > 3_000 && done_count > 3_000, "{refused_count} of {done_count}");
@@ -132,7 +132,7 @@ fn whoever_may_do_all_with_the_keys_is_never_refused() {
         let (mut bound, mut node) = (speaking_as(allowed), Lone::start(NOW));
         for _ in 0..60 {
             let line = line(&mut rng);
-            let reply = bound.carry_out(&line, &mut node);
+            let reply = bound.execute(&line, &mut node);
             let is_elsewhere = line.contains(" DB 5") || line.starts_with("MOVE");
             // `SORT` by a pattern reads keys that the command does not name.
             let is_refused = reply.starts_with("-NOPERM") && !line.starts_with("SORT");

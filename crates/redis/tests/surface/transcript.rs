@@ -108,7 +108,7 @@ fn check(protocol: Protocol, greeting: &str) {
         client.local(greeting);
         let exchanges = read(text, protocol);
         assert!(exchanges.len() > 30, "{name} has shrunk");
-        found += &differences(name, &exchanges, |command| client.carry_out(command, &mut node));
+        found += &differences(name, &exchanges, |command| client.execute(command, &mut node));
     }
     assert!(found.is_empty(), "{found}");
 }
@@ -126,9 +126,9 @@ fn replies_are_those_of_redis_in_resp3() {
 #[test]
 fn a_key_is_deleted_if_it_is_equal() {
     let (mut client, mut node) = (Client::new(), Lone::start(NOW));
-    client.carry_out("SET k mine", &mut node);
+    client.execute("SET k mine", &mut node);
     let lines = ["DELIFEQ k other", "DELIFEQ k mine", "DELIFEQ k mine", "EXISTS k"];
-    let replies = lines.map(|line| client.carry_out(line, &mut node));
+    let replies = lines.map(|line| client.execute(line, &mut node));
     assert_eq!(replies, [0, 1, 0, 0].map(|count| format!(":{count}\\r\\n")));
 }
 

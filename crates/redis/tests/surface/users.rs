@@ -2,7 +2,9 @@
 
 use std::rc::Rc;
 
-use redis::{ClientId, Guard, Kind, Now, Push, Question, Said, Session, User, Users, UsersChange};
+use redis::{
+    ClientId, Guard, Kind, Now, Publication, Push, Query, Session, User, Users, UsersChange,
+};
 use resp::Writer;
 
 use crate::client::{Begun, Client, NOW, escape};
@@ -36,7 +38,7 @@ fn speaking_as(name: &str, rules: &str) -> Client {
 /// Says a password, and what the driver finds.
 fn log_in(client: &mut Client, line: &str, is_right: bool) -> String {
     match client.begin(line) {
-        Begun::Asked(Question::Login { .. }) => {
+        Begun::Asked(Query::Login { .. }) => {
             let mut out = Vec::new();
             let mut writer = Writer::new(&mut out, resp::Protocol::Resp2);
             redis::finish_login(&mut client.session, is_right, Now::at(NOW), &mut writer);
@@ -68,7 +70,7 @@ fn nobody_gets_in_without_a_password() {
     assert_eq!(client.local("CLIENT GETNAME"), "$2\\r\\nme\\r\\n");
     assert_eq!(client.local("RESET"), "+RESET\\r\\n");
     assert_eq!(client.local("GET k"), noauth);
-    let Begun::Asked(Question::Members(_)) = client.begin("STARLING NODE ADMIT {} 00") else {
+    let Begun::Asked(Query::Members(_)) = client.begin("STARLING NODE ADMIT {} 00") else {
         panic!("a node that joins has its own proof");
     };
 }
@@ -217,12 +219,12 @@ fn commands_that_wait_are_looked_at_as_others_are() {
 fn whoever_listens_is_told_nothing_any_more_that_it_may_not_hear() {
     let (mut client, guard) = client(&[("u", &format!("on #{HASH} +@all ~* &news &n*"))]);
     log_in(&mut client, "AUTH u x", true);
-    let said = |channel: &str| {
+    let publication = |channel: &str| {
         let (channel, payload) = (channel.as_bytes().to_vec(), b"x".to_vec());
-        Said { kind: Kind::Channel, channel, payload }
+        Publication { kind: Kind::Channel, channel, payload }
     };
-    let direct = Push::Message { said: said("news"), pattern: None };
-    let fitting = Push::Message { said: said("news"), pattern: Some(b"n*".to_vec()) };
+    let direct = Push::Message { publication: publication("news"), pattern: None };
+    let fitting = Push::Message { publication: publication("news"), pattern: Some(b"n*".to_vec()) };
     let monitored = Push::Command(b"1.0 get".to_vec());
     let may_receive = |client: &Client| {
         [&direct, &fitting, &monitored].map(|push| client.session.may_receive(push))
@@ -310,7 +312,7 @@ fn users_are_shown_and_changes_are_checked() {
     assert_eq!(client.local("ACL DRYRUN default GET k"), "+OK\\r\\n");
     assert!(client.local("ACL DRYRUN nobody GET k").contains("ERR User 'nobody' not found"));
     let setuser = "ACL SETUSER a >secret +get";
-    let Begun::Asked(Question::ChangeUsers(change)) = client.begin(setuser) else {
+    let Begun::Asked(Query::ChangeUsers(change)) = client.begin(setuser) else {
         panic!("the driver keeps users");
     };
     assert!(!format!("{change:?}").contains("secret"), "nobody prints passwords");

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-use merkle::{Ask, Tell, Walk, answer};
+use merkle::{Walk, WalkRequest, WalkResponse, answer};
 use wire::shard::StateSession;
 
 use crate::error::ReplicaError;
@@ -20,7 +20,7 @@ impl Replica {
 
     /// Returns the next request of a walk, or `None` when it is finished.
     #[must_use]
-    pub fn walk_request(&self, walk: &Walk) -> Option<Ask> {
+    pub fn walk_request(&self, walk: &Walk) -> Option<WalkRequest> {
         walk.ask(&self.tree)
     }
 
@@ -28,7 +28,7 @@ impl Replica {
     ///
     /// # Errors
     /// The answer does not fit the request; the walk has not moved.
-    pub fn walk_reply(&mut self, walk: &mut Walk, tell: &Tell) -> Result<(), ReplicaError> {
+    pub fn walk_reply(&mut self, walk: &mut Walk, tell: &WalkResponse) -> Result<(), ReplicaError> {
         walk.take(&mut self.tree, tell).map_err(|_| ReplicaError::Unexpected("answer to a walk"))
     }
 
@@ -36,7 +36,7 @@ impl Replica {
     ///
     /// # Errors
     /// The request is invalid.
-    pub fn walk_answer(&mut self, ask: &Ask) -> Result<Tell, ReplicaError> {
+    pub fn walk_answer(&mut self, ask: &WalkRequest) -> Result<WalkResponse, ReplicaError> {
         let reply = answer(&mut self.tree, ask, NODES_MAX);
         reply.map_err(|_| ReplicaError::Unexpected("ask of a walk"))
     }
@@ -48,8 +48,8 @@ impl Replica {
     pub fn snapshot_answer(
         &mut self,
         session: StateSession,
-        ask: &Ask,
-    ) -> Result<Tell, ReplicaError> {
+        ask: &WalkRequest,
+    ) -> Result<WalkResponse, ReplicaError> {
         let snapshot = self.snapshots.get_mut(session).ok_or(ReplicaError::SnapshotGone)?;
         let reply = answer(&mut snapshot.tree, ask, NODES_MAX);
         reply.map_err(|_| ReplicaError::Unexpected("ask of a walk"))

@@ -23,7 +23,7 @@ pub struct Leftover {
     /// The key.
     pub key: Vec<u8>,
     /// It has an expiry record.
-    pub has_end: bool,
+    pub has_expiry: bool,
     /// It has marks of a stream.
     pub has_marks: bool,
     /// It has floors of counters.
@@ -183,9 +183,9 @@ impl Replica {
 
 fn leftover(place: &[u8], key: KeyAddress<'_>, metadata: &KeyMetadata) -> Option<Leftover> {
     let has_floors = metadata.families().any(Family::is_floor);
-    let has_end = metadata.count(Family::KeyExpiry) > 0;
+    let has_expiry = metadata.count(Family::KeyExpiry) > 0;
     let (keyspace, key, place) = (key.keyspace, key.key.to_vec(), place.to_vec());
     let has_marks = metadata.count(Family::StreamMark) > 0;
-    let leftover = Leftover { keyspace, key, has_end, has_marks, has_floors, place };
-    (has_end || has_marks || has_floors).then_some(leftover)
+    let leftover = Leftover { keyspace, key, has_expiry, has_marks, has_floors, place };
+    (has_expiry || has_marks || has_floors).then_some(leftover)
 }

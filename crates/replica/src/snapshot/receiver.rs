@@ -111,7 +111,7 @@ impl Replica {
     /// # Errors The snapshot's horizon lies in this node's future; one side holds operations of an
     /// actor that was retired without them, which must be minted again first; or the rows here are
     /// damaged.
-    pub fn begin_taking(
+    pub fn begin_snapshot_sync(
         &mut self,
         store: &mut dyn Store,
         now: Millis,

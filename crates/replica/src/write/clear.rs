@@ -105,9 +105,9 @@ impl Replica {
     ) -> Result<bool, ReplicaError> {
         let mut found = false;
         let mut look = |column: &[u8], bytes: &[u8]| {
-            let has_end = |cell: Cell<'_>| cell.has_expiry();
+            let has_expiry = |cell: Cell<'_>| cell.has_expiry();
             found |= column.first() == Some(&(Family::KeyExpiry as u8))
-                || is_cell_column(column) && decode_cell(bytes).map_or(true, has_end);
+                || is_cell_column(column) && decode_cell(bytes).map_or(true, has_expiry);
             if found { ScanControl::Stop } else { ScanControl::Continue }
         };
         let next = first_group(Keyspace(keyspace.0 + 1), 0);

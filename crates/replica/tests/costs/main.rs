@@ -116,7 +116,7 @@ fn nothing_missing_costs_one_question() {
     let walk = taker.replica.start_walk();
     let ask = taker.replica.walk_request(&walk).unwrap();
     let tell = giver.replica.walk_answer(&ask).unwrap();
-    assert_eq!(tell, merkle::Tell::Same, "equal roots end a walk with its first message");
+    assert_eq!(tell, merkle::WalkResponse::Same, "equal roots end a walk with its first message");
 }
 
 /// B9: an empty node syncs a full snapshot for at most 1.02 x the live bytes.
@@ -131,7 +131,7 @@ fn an_empty_replica_takes_over_for_little_more_than_the_data() {
     let (shard, request) = (SHARD, REQUEST);
     let mut bytes = source.send(&Message::StateOpened { shard, request, opened: opened.clone() });
     let session = opened.session;
-    let mut taking = taker.replica.begin_taking(&mut taker.store, NOW, opened).unwrap();
+    let mut taking = taker.replica.begin_snapshot_sync(&mut taker.store, NOW, opened).unwrap();
     let mut after = None;
     loop {
         let (first, last) = (EVERY_KEY.first, EVERY_KEY.last);
@@ -171,7 +171,7 @@ fn a_stale_replica_takes_over_what_differs() {
 
     let opened = source.replica.open_snapshot(&mut source.store, NOW, Millis(0)).unwrap();
     let session = opened.session;
-    let mut taking = taker.replica.begin_taking(&mut taker.store, NOW, opened).unwrap();
+    let mut taking = taker.replica.begin_snapshot_sync(&mut taker.store, NOW, opened).unwrap();
     let mut walk = taker.replica.start_walk();
     let mut rounds = 0;
     while let Some(ask) = taker.replica.walk_request(&walk) {

@@ -160,7 +160,7 @@ fn no_state_is_taken_over_while_one_side_has_what_the_other_has_retired_without(
     let refuses = |taker: &mut Side, source: &mut Side| {
         let opened = source.replica.open_snapshot(&mut source.store, NOW, Millis(0)).unwrap();
         let error = taker.is_unchanged_by(|taker| {
-            taker.replica.begin_taking(&mut taker.store, NOW, opened).unwrap_err()
+            taker.replica.begin_snapshot_sync(&mut taker.store, NOW, opened).unwrap_err()
         });
         matches!(error, ReplicaError::Sealed { dot } if dot == Dot::new(retired, 2))
     };

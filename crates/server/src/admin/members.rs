@@ -146,7 +146,7 @@ impl Shared {
             "view": node.view_hash().to_string(),
             "epoch": node.view_epoch().0,
             "at_rest": is_at_rest,
-            "heard_by_all": node.is_heard_by_all(),
+            "heard_by_all": node.is_view_acknowledged(),
             "members": members.collect::<Vec<_>>(),
             "progress": progress(&node.progress(), clock::now()),
         })

@@ -1,6 +1,6 @@
 //! Predicts the latency and staleness of each consistency level from this node's measurements.
 
-use node::pbs::{Datacenter, Peer, Question, Quorum, predict};
+use node::pbs::{Datacenter, Peer, Quorum, Scenario, predict};
 use node::{Histogram, Introspection, MemberStatus};
 use serde_json::{Value, json};
 
@@ -102,7 +102,7 @@ fn row(
             std::iter::repeat_n(Peer { datacenter: Datacenter(at), trips: &site.trips }, others)
         })
         .collect();
-    let question = Question { peers: &peers, write, reader, read };
+    let question = Scenario { peers: &peers, write, reader, read };
     // The same measurements give the same prediction.
     let prediction = predict(question, DRAWS, &mut fastrand::Rng::with_seed(1))?;
     Some(json!({

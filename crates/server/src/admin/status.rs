@@ -6,7 +6,7 @@ use node::{
     ClockStatus, Coverage, Introspection, Kept, MemberStatus, PeerStatus, Status,
     VerificationStatus,
 };
-use redis::Question;
+use redis::Query;
 use resp::Writer;
 use serde_json::{Value, json};
 
@@ -34,33 +34,31 @@ pub(crate) struct PeerReport {
 
 impl Shared {
     /// Answers a query that needs only the local node.
-    pub(crate) fn answer(&self, session: SessionId, question: &Question, writer: &mut Writer<'_>) {
+    pub(crate) fn answer(&self, session: SessionId, question: &Query, writer: &mut Writer<'_>) {
         match question {
-            Question::Status => writer.bulk(self.describe().to_string().as_bytes()),
-            Question::Token => {
+            Query::Status => writer.bulk(self.describe().to_string().as_bytes()),
+            Query::Token => {
                 let token = self.node.borrow().session_token(session);
                 writer.bulk(token.to_string().as_bytes());
             }
-            Question::Members(words) => match self.members(words) {
+            Query::Members(words) => match self.members(words) {
                 Ok(answer) => writer.bulk(answer.to_string().as_bytes()),
                 Err(error) => writer.error_fmt(format_args!("{error}")),
             },
             // The connection answers this itself.
-            Question::Last => writer.null(),
-            Question::AdoptToken(token) => {
-                match self.node.borrow_mut().adopt_token(session, token) {
-                    Ok(()) => writer.ok(),
-                    Err(error) => writer.error_fmt(format_args!("ERR {error}")),
-                }
-            }
+            Query::Last => writer.null(),
+            Query::AdoptToken(token) => match self.node.borrow_mut().adopt_token(session, token) {
+                Ok(()) => writer.ok(),
+                Err(error) => writer.error_fmt(format_args!("ERR {error}")),
+            },
             // Slow requests run in a task of the connection, and are not passed here.
-            Question::Login { .. }
-            | Question::ChangeUsers(_)
-            | Question::AwaitConverged(_)
-            | Question::ChangeConsistency { .. }
-            | Question::KillScript { .. }
-            | Question::Password { .. }
-            | Question::Trace { .. } => writer.error("ERR this request cannot be answered here"),
+            Query::Login { .. }
+            | Query::ChangeUsers(_)
+            | Query::AwaitConverged(_)
+            | Query::ChangeConsistency { .. }
+            | Query::KillScript { .. }
+            | Query::Password { .. }
+            | Query::Trace { .. } => writer.error("ERR this request cannot be answered here"),
         }
     }
 

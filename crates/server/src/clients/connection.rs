@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use api::{Call, Outcome, SessionId};
-use redis::{ClientHub, ClientId, Guard, Push, Question, Session, UnblockReason};
+use redis::{ClientHub, ClientId, Guard, Push, Query, Session, UnblockReason};
 use tokio::task::spawn_local;
 use tokio::time::Instant;
 
@@ -100,11 +100,11 @@ impl Client {
     /// Serves the client until either side closes the connection.
     pub(crate) async fn run(self: &Rc<Self>, clients: &Clients) -> io::Result<()> {
         while let Some(wants) = self.wants() {
-            if self.state.borrow().may_go_on() {
+            if self.state.borrow().may_resume() {
                 clients.queue(self);
             }
             let retry_at = self.retry_at();
-            let may_go_on = tokio::select! {
+            let may_resume = tokio::select! {
                 ready = self.socket.readable(), if wants.reading.is_some() => {
                     ready?;
                     if self.read(clients)? {
@@ -125,7 +125,7 @@ impl Client {
                     self.has_unread()
                 }
             };
-            if may_go_on {
+            if may_resume {
                 clients.inbox.room().await;
                 self.take_commands(clients);
                 clients.track_blocking(self);
@@ -215,7 +215,7 @@ impl Client {
     /// has lost the permission to run it.
     pub(crate) fn retry(&self) -> Option<(Ticket, Vec<Call>)> {
         let state = &mut *self.state.borrow_mut();
-        if state.replies.blocked().is_some_and(|blocked| !state.session.may_go_on(blocked)) {
+        if state.replies.blocked().is_some_and(|blocked| !state.session.may_resume(blocked)) {
             state.close();
             self.changed.notify();
             return None;
@@ -354,24 +354,24 @@ impl Client {
     }
 
     /// Runs a slow request in its own task, and writes the reply when it completes.
-    pub(super) fn spawn_slow_request(self: &Rc<Self>, clients: &Clients, question: Question) {
+    pub(super) fn spawn_slow_request(self: &Rc<Self>, clients: &Clients, question: Query) {
         let (client, metadata) = (Rc::clone(self), Rc::clone(&clients.metadata));
         let (peer_queries, shared) = (clients.peer_queries(), Rc::clone(&clients.shared));
         spawn_local(async move {
             let answer = match (question, peer_queries) {
-                (Question::Trace { keyspace, key }, Some(peer_queries)) => {
+                (Query::Trace { keyspace, key }, Some(peer_queries)) => {
                     let document = trace::trace(&peer_queries, keyspace, &key).await;
                     let refused = || Answer::Refused("NOREPLICAS no owner answered".into());
                     document.map_or_else(refused, |document| Answer::Text(document.to_string()))
                 }
-                (Question::AwaitConverged(ms), Some(peer_queries)) => {
+                (Query::AwaitConverged(ms), Some(peer_queries)) => {
                     let timeout = Duration::from_millis(ms);
                     Answer::Count(wait_converged::converged(&peer_queries, timeout).await.into())
                 }
-                (Question::KillScript { is_function }, Some(peer_queries)) => {
+                (Query::KillScript { is_function }, Some(peer_queries)) => {
                     peer_queries.end_script(is_function).await
                 }
-                (Question::Login { user, password }, _) => {
+                (Query::Login { user, password }, _) => {
                     metadata.accounts.log_in(client.address, &user, password.bytes()).await
                 }
                 (question, _) => metadata.answer(question).await,

@@ -11,7 +11,7 @@
 use causality::Millis;
 use cells::Keyspace;
 use codec::Coded;
-use redis::{BlockedKey, BusyScript, Kind, ReadyKey, Said, Wakes};
+use redis::{BlockedKey, BusyScript, Kind, Publication, ReadyKey, Wakes};
 use wire::{Message, RequestId};
 
 use super::invalidations::Invalidation;
@@ -24,7 +24,7 @@ const SUBSCRIBED: u8 = 6;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PeerMessage {
     /// A Pub/Sub message.
-    Said(Said),
+    Publication(Publication),
     /// A client of the sender has been blocked on a key since the given time.
     BlockedKey(BlockedKey, Millis),
     /// The receiver's clients blocked on a key may retry.
@@ -49,10 +49,12 @@ impl PeerMessage {
         let none: &[u8] = &[];
         let coded;
         let (kind, keyspace, moment, name, payload) = match self {
-            Self::Said(Said { kind: Kind::Shard, channel, payload }) => {
+            Self::Publication(Publication { kind: Kind::Shard, channel, payload }) => {
                 (1, 0, 0, channel, payload.as_slice())
             }
-            Self::Said(Said { channel, payload, .. }) => (0, 0, 0, channel, payload.as_slice()),
+            Self::Publication(Publication { channel, payload, .. }) => {
+                (0, 0, 0, channel, payload.as_slice())
+            }
             Self::Subscribed { is_renewal } => {
                 (SUBSCRIBED, 0, u64::from(*is_renewal), &Vec::new(), none)
             }
@@ -94,8 +96,10 @@ impl PeerMessage {
         let (name, payload) = (name.to_vec(), payload.to_vec());
         let key = (Keyspace(u32::from_le_bytes(*keyspace)), name.clone());
         match kind {
-            0 => Some(Self::Said(Said { kind: Kind::Channel, channel: name, payload })),
-            1 => Some(Self::Said(Said { kind: Kind::Shard, channel: name, payload })),
+            0 => {
+                Some(Self::Publication(Publication { kind: Kind::Channel, channel: name, payload }))
+            }
+            1 => Some(Self::Publication(Publication { kind: Kind::Shard, channel: name, payload })),
             2 => Some(Self::BlockedKey(key, Millis(u64::from_le_bytes(*moment)))),
             3 => Some(Self::ReadyKey((key, Wakes::First))),
             5 => Some(Self::ReadyKey((key, Wakes::AllHere))),
@@ -120,8 +124,16 @@ mod tests {
         let (channel, payload) = (b"news".to_vec(), b"\r\n\0".to_vec());
         let key = (Keyspace(3), b"jobs".to_vec());
         let all = [
-            PeerMessage::Said(Said { kind: Kind::Channel, channel: channel.clone(), payload }),
-            PeerMessage::Said(Said { kind: Kind::Shard, channel, payload: Vec::new() }),
+            PeerMessage::Publication(Publication {
+                kind: Kind::Channel,
+                channel: channel.clone(),
+                payload,
+            }),
+            PeerMessage::Publication(Publication {
+                kind: Kind::Shard,
+                channel,
+                payload: Vec::new(),
+            }),
             PeerMessage::BlockedKey(key.clone(), Millis(7)),
             PeerMessage::ReadyKey((key.clone(), Wakes::First)),
             PeerMessage::ReadyKey((key, Wakes::AllHere)),

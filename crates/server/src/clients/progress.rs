@@ -2,7 +2,7 @@
 
 use api::Call;
 use causality::{Instant, Millis};
-use redis::{BlockedKey, Question};
+use redis::{BlockedKey, Query};
 
 use super::replies::Ticket;
 
@@ -25,7 +25,7 @@ pub(super) enum Begun {
     /// It needs these calls.
     Calls(Ticket, Vec<Call>),
     /// It waits for a slow request, such as a login.
-    SlowRequest(Question),
+    SlowRequest(Query),
     /// It must be started again once all earlier commands are answered.
     Later,
     /// It must be started again at this time, because of `CLIENT PAUSE`.

@@ -233,7 +233,7 @@ impl Replies {
                 self.blocked = Some(blocked);
                 None
             }
-            Step::Reply | Step::Ask(_) | Step::Close => None,
+            Step::Reply | Step::Query(_) | Step::Close => None,
         }
     }
 
@@ -345,7 +345,7 @@ impl Replies {
                     self.output.extend_from_slice(&behind);
                     return None;
                 }
-                Step::Reply | Step::Ask(_) | Step::Close => self.measure(command, timing, before),
+                Step::Reply | Step::Query(_) | Step::Close => self.measure(command, timing, before),
             }
             self.update_estimate((self.output.len() - before) / outcomes.all.len().max(1));
             self.behind_size -= behind.len();

@@ -6,7 +6,7 @@ use api::{Call, PointResult};
 use cells::Keyspace;
 use node::{Event, Micros};
 use redis::PointCommand;
-use redis::{AcksWanted, Now, Pending, Question, Session, Step};
+use redis::{AcksWanted, Now, Pending, Query, Session, Step};
 use resp::{ProtocolError, Trust, Writer};
 use tokio::time::Instant;
 
@@ -93,7 +93,7 @@ impl State {
     }
 
     /// Whether there is room again for commands that are left.
-    pub(super) fn may_go_on(&self) -> bool {
+    pub(super) fn may_resume(&self) -> bool {
         self.left == Left::NoRoom && self.may_take()
     }
 
@@ -228,7 +228,7 @@ impl State {
         args: &[&[u8]],
         (now, at): (Now, &mut Micros),
     ) -> Begun {
-        if let Some(until) = self.session.held_up(args, now.instant) {
+        if let Some(until) = self.session.paused_until(args, now.instant) {
             return Begun::Paused(until);
         }
         let (session, view, read) = (&mut self.session, clients.view(), (args, *at));
@@ -257,9 +257,9 @@ impl State {
                 }
                 Begun::Calls(ticket, calls)
             }
-            Step::Wait(_) | Step::Ask(_) if !self.replies.is_settled() => Begun::Later,
+            Step::Wait(_) | Step::Query(_) if !self.replies.is_settled() => Begun::Later,
             Step::Wait(blocked) => {
-                if let Some(AcksWanted { count, is_durable, .. }) = blocked.spread() {
+                if let Some(AcksWanted { count, is_durable, .. }) = blocked.acks_wanted() {
                     let mut node = clients.shared.node.borrow_mut();
                     self.wait =
                         Some(node.begin_wait(self.session.session_id(), *count, *is_durable));
@@ -268,7 +268,7 @@ impl State {
                 self.replies.block(blocked);
                 Begun::Now
             }
-            Step::Ask(question) => self.ask(clients, question),
+            Step::Query(question) => self.ask(clients, question),
             Step::Close => {
                 self.is_closing = true;
                 Begun::Now
@@ -277,20 +277,20 @@ impl State {
     }
 
     /// Answers a query to the driver, or defers it if it is slow.
-    fn ask(&mut self, clients: &Clients, question: Question) -> Begun {
+    fn ask(&mut self, clients: &Clients, question: Query) -> Begun {
         match question {
-            Question::Last => {
+            Query::Last => {
                 let session = &mut self.session;
                 self.replies.write(|writer| session.write_last(writer));
                 Begun::Now
             }
-            Question::Login { .. }
-            | Question::ChangeUsers(_)
-            | Question::AwaitConverged(_)
-            | Question::ChangeConsistency { .. }
-            | Question::KillScript { .. }
-            | Question::Trace { .. }
-            | Question::Password { .. } => {
+            Query::Login { .. }
+            | Query::ChangeUsers(_)
+            | Query::AwaitConverged(_)
+            | Query::ChangeConsistency { .. }
+            | Query::KillScript { .. }
+            | Query::Trace { .. }
+            | Query::Password { .. } => {
                 self.has_slow_request = true;
                 Begun::SlowRequest(question)
             }

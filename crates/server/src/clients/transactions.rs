@@ -8,7 +8,9 @@ use std::collections::VecDeque;
 use api::{Call, Outcome};
 use causality::Millis;
 use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
-use redis::{BUSY_FUNCTION, BUSY_SCRIPT, EventClasses, Execution, Now, ReadyKey, Said, World};
+use redis::{
+    BUSY_FUNCTION, BUSY_SCRIPT, EventClasses, Execution, Now, Publication, ReadyKey, World,
+};
 
 use super::{Clients, PeerMessage};
 use crate::clock;
@@ -45,7 +47,7 @@ pub(super) struct Running {
 /// The keyspace events and wake-ups that are deferred until a transaction is answered.
 #[derive(Debug, Default)]
 pub(super) struct Notifications {
-    events: Vec<Said>,
+    events: Vec<Publication>,
     /// Keys that blocked clients may wait for.
     fed: Vec<ReadyKey>,
 }
@@ -80,13 +82,13 @@ impl World for NodeWorld<'_> {
         outcome
     }
 
-    fn is_late(&mut self) -> bool {
+    fn should_yield(&mut self) -> bool {
         let now = clock::steady();
-        let is_late = now >= self.until;
-        if is_late {
+        let should_yield = now >= self.until;
+        if should_yield {
             self.until = Micros(now.0 + SLICE_MICROS);
         }
-        is_late
+        should_yield
     }
 
     fn log(&mut self, level: u8, text: &[u8]) {
@@ -153,7 +155,7 @@ impl Clients {
             let (id, event_classes) = (running.command.id(), running.run.event_classes());
             let mut here = NodeWorld { clients: self, node, now, until, id, event_classes };
             let slices = if running.since.is_none() { FIRST_TURN_SLICES } else { 1 };
-            let reply = (0..slices).find_map(|_| running.run.go_on(at, &view, &mut here));
+            let reply = (0..slices).find_map(|_| running.run.resume(at, &view, &mut here));
             if running.run.is_caching() {
                 self.send_invalidations(node, now, running.run.take_reads().as_ref());
             }

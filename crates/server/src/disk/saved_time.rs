@@ -11,7 +11,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use node::KeptTime;
+use node::SavedTime;
 use serde::Deserialize;
 
 const NAME: &str = "clock.toml";
@@ -24,17 +24,17 @@ struct Record {
 }
 
 /// Reads the offset, if it was saved since the last boot.
-pub(crate) fn read(directory: &Path) -> Option<KeptTime> {
+pub(crate) fn read(directory: &Path) -> Option<SavedTime> {
     let text = fs::read_to_string(directory.join(NAME)).ok()?;
     let record: Record = toml::from_str(&text).ok()?;
     let Record { machine_start, ahead_ms, is_certain } = record;
-    (machine_start == boot_id()?).then_some(KeptTime { ahead_ms, is_certain })
+    (machine_start == boot_id()?).then_some(SavedTime { ahead_ms, is_certain })
 }
 
 /// Saves the offset. It needs no fsync, since a reboot invalidates it.
-pub(crate) fn write(directory: &Path, kept: KeptTime) -> io::Result<()> {
+pub(crate) fn write(directory: &Path, kept: SavedTime) -> io::Result<()> {
     let Some(machine_start) = boot_id() else { return Ok(()) };
-    let KeptTime { ahead_ms, is_certain } = kept;
+    let SavedTime { ahead_ms, is_certain } = kept;
     let text = format!(
         "machine_start = \"{machine_start}\"\nahead_ms = {ahead_ms}\nis_certain = {is_certain}\n"
     );
@@ -59,7 +59,7 @@ mod tests {
     fn it_is_of_use_until_the_machine_starts_anew() {
         let directory = TempDir::new().unwrap();
         assert_eq!(read(directory.path()), None);
-        let kept = KeptTime { ahead_ms: -7, is_certain: true };
+        let kept = SavedTime { ahead_ms: -7, is_certain: true };
         write(directory.path(), kept).unwrap();
         let is_named = boot_id().is_some();
         assert_eq!(read(directory.path()), Some(kept).filter(|_| is_named));

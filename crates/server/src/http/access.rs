@@ -8,8 +8,8 @@ use std::net::IpAddr;
 
 use api::{Batch, ListEnd, ListOperation, Operation, StringOperation, ZsetOperation};
 use cells::Keyspace;
-use http::{Problem, Question, Request, Step};
-use redis::{User, Wish};
+use http::{Problem, Query, Request, Step};
+use redis::{AccessRequest, User};
 
 use super::Http;
 use crate::metadata::Answer;
@@ -24,14 +24,14 @@ pub(super) struct ClientIdentity {
 impl Http {
     /// Checks the permissions of the authenticated user. A public route has no user.
     pub(super) fn authorize(&self, name: Option<&str>, step: &mut Step) -> Result<(), Problem> {
-        if matches!(step, Step::Reply(_) | Step::Ask(Question::Live | Question::Ready)) {
+        if matches!(step, Step::Reply(_) | Step::Query(Query::Live | Query::Ready)) {
             return Ok(());
         }
         let name = name.ok_or_else(anonymous)?;
         let user = self.metadata.accounts.guard().active(name);
         let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
-        let check = |user: &User, wish: Wish<'_>| {
-            let checked = user.check_access(wish);
+        let check = |user: &User, access_request: AccessRequest<'_>| {
+            let checked = user.check_access(access_request);
             checked.map_err(|denial| Problem::forbidden(&denial.text(name)))
         };
         match step {
@@ -39,28 +39,31 @@ impl Http {
                 match &call.operation {
                     Operation::Batch(Batch { parts, .. }) => {
                         let mut parts =
-                            parts.iter().map(|part| wish(part.keyspace, &part.operation));
-                        parts.try_for_each(|wish| check(&user, wish))?;
+                            parts.iter().map(|part| access_request(part.keyspace, &part.operation));
+                        parts.try_for_each(|access_request| check(&user, access_request))?;
                     }
-                    operation => check(&user, wish(call.keyspace, operation))?,
+                    operation => check(&user, access_request(call.keyspace, operation))?,
                 }
                 let checked = user.check_call(call);
                 checked.map_err(|denial| Problem::forbidden(&denial.text(name)))
             }),
-            Step::Ask(Question::Trace { keyspace, key }) => {
+            Step::Query(Query::Trace { keyspace, key }) => {
                 let database = keyspace.0.saturating_sub(1);
                 let command = "starling|siblings";
-                check(&user, Wish { command, database, key: Some(key), is_write: false })
+                check(&user, AccessRequest { command, database, key: Some(key), is_write: false })
             }
-            Step::Ask(Question::Keys { keyspace, .. }) => {
+            Step::Query(Query::Keys { keyspace, .. }) => {
                 let database = keyspace.0.saturating_sub(1);
-                check(&user, Wish { command: "scan", database, key: None, is_write: false })
+                check(
+                    &user,
+                    AccessRequest { command: "scan", database, key: None, is_write: false },
+                )
             }
             // It reveals the key names of all users.
-            Step::Ask(
-                Question::Conflicts | Question::BeginRepair { .. } | Question::AcceptLosses { .. },
+            Step::Query(
+                Query::Conflicts | Query::BeginRepair { .. } | Query::AcceptLosses { .. },
             ) => check(&user, about_the_node("starling|node")),
-            Step::Ask(_) => check(&user, about_the_node("starling|status")),
+            Step::Query(_) => check(&user, about_the_node("starling|status")),
             Step::Reply(_) => Ok(()),
         }
     }
@@ -82,7 +85,7 @@ impl Http {
         }
         let guard = self.metadata.accounts.guard();
         let certified = client.certified.clone().filter(|name| guard.active(name).is_some());
-        let name = certified.or_else(|| guard.nobody());
+        let name = certified.or_else(|| guard.anonymous_user());
         name.ok_or_else(anonymous)
     }
 }
@@ -92,14 +95,14 @@ fn anonymous() -> Problem {
 }
 
 /// The permission for an administrative command without a key.
-fn about_the_node(command: &'static str) -> Wish<'static> {
-    Wish { command, database: 0, key: None, is_write: false }
+fn about_the_node(command: &'static str) -> AccessRequest<'static> {
+    AccessRequest { command, database: 0, key: None, is_write: false }
 }
 
 /// The permission for an operation's command. Its keys are checked with the call.
-fn wish(keyspace: Keyspace, operation: &Operation) -> Wish<'static> {
+fn access_request(keyspace: Keyspace, operation: &Operation) -> AccessRequest<'static> {
     let database = keyspace.0.saturating_sub(1);
-    Wish { command: command(operation), database, key: None, is_write: false }
+    AccessRequest { command: command(operation), database, key: None, is_write: false }
 }
 
 /// The equivalent Redis command.

@@ -146,8 +146,8 @@ async fn next(http: &Http, socket: &Socket, input: &mut Input<'_>) -> io::Result
             Ok(Parsed::Complete { request, .. }) => return Ok(Next::Request(request)),
             Ok(Parsed::Incomplete { is_waiting, .. }) => {
                 if is_waiting {
-                    let go_on = b"HTTP/1.1 100 Continue\r\n\r\n";
-                    write_all(socket, go_on, Instant::now() + WRITE_TIMEOUT).await?;
+                    let resume = b"HTTP/1.1 100 Continue\r\n\r\n";
+                    write_all(socket, resume, Instant::now() + WRITE_TIMEOUT).await?;
                 }
             }
             Err(error) => return Ok(Next::Refusal(error.into())),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, keyspaces};
 use cells::Keyspace;
 use http::{
-    Pending, Problem, Question, Request, Response, SESSION_HEADER, SLOPPY_HEADER, Session, Step,
+    Pending, Problem, Query, Request, Response, SESSION_HEADER, SLOPPY_HEADER, Session, Step,
     TextFormat, finish,
 };
 
@@ -44,8 +44,8 @@ impl Http {
         let step = step.unwrap_or_else(|problem| Step::Reply(problem.response()));
         Some(match step {
             Step::Reply(response) => response,
-            Step::Ask(Question::Watch) => return None,
-            Step::Ask(question) => self.answer(question).await,
+            Step::Query(Query::Watch) => return None,
+            Step::Query(question) => self.answer(question).await,
             Step::Calls { calls, pending, session: Some(session) } => {
                 self.call_in_session(session, calls, pending).await
             }
@@ -100,37 +100,35 @@ impl Http {
         marked(finish(pending, outcomes), is_sloppy).with(SESSION_HEADER, token.to_string())
     }
 
-    async fn answer(&self, question: Question) -> Response {
+    async fn answer(&self, question: Query) -> Response {
         match question {
-            Question::Live => health::live(),
-            Question::Ready => health::ready(&self.shared, self.is_closing.get()),
-            Question::Metrics(format) => self.metrics(format),
-            Question::Trace { keyspace, key } => {
+            Query::Live => health::live(),
+            Query::Ready => health::ready(&self.shared, self.is_closing.get()),
+            Query::Metrics(format) => self.metrics(format),
+            Query::Trace { keyspace, key } => {
                 match trace::trace(&self.peer_queries, keyspace, &key).await {
                     Some(document) => Response::json(200, &document),
                     None => Problem::busy("no owner of the key answered").response(),
                 }
             }
-            Question::Predict => {
+            Query::Predict => {
                 let seen = self.shared.introspect();
                 let members = self.shared.active_members();
                 Response::json(200, &prediction::describe(&self.shared.config, &members, &seen))
             }
-            Question::Keys { keyspace, level, from, limit } => {
+            Query::Keys { keyspace, level, from, limit } => {
                 self.scan(KeyScan { keyspace, level, from, limit }).await
             }
-            Question::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
-            Question::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),
-            Question::Repairs => repairs::list(&self.shared),
-            Question::Repair { id } => repairs::get(&self.shared, id),
-            Question::BackgroundTasks => background_tasks::list(&self.shared),
-            Question::Conflicts => background_tasks::conflicts(&self.shared),
-            Question::Cluster => Response::json(200, &self.cluster().await),
-            Question::Convergence | Question::Watch => {
-                Response::json(200, &self.convergence().await)
-            }
-            Question::Node => Response::json(200, &self.shared.describe()),
-            Question::Keyspaces => Response::json(200, &self.keyspaces()),
+            Query::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
+            Query::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),
+            Query::Repairs => repairs::list(&self.shared),
+            Query::Repair { id } => repairs::get(&self.shared, id),
+            Query::BackgroundTasks => background_tasks::list(&self.shared),
+            Query::Conflicts => background_tasks::conflicts(&self.shared),
+            Query::Cluster => Response::json(200, &self.cluster().await),
+            Query::Convergence | Query::Watch => Response::json(200, &self.convergence().await),
+            Query::Node => Response::json(200, &self.shared.describe()),
+            Query::Keyspaces => Response::json(200, &self.keyspaces()),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::{Problem, Response};
-use node::{ClockStatus, Standing};
+use node::{ClockAgreement, ClockStatus};
 use serde_json::{Value, json};
 
 use crate::clock;
@@ -60,16 +60,18 @@ fn time(status: ClockStatus) -> (&'static str, String) {
     let ClockStatus { standing, ahead_ms, is_certain } = status;
     let seconds = Duration::from_millis(ahead_ms.unsigned_abs());
     let detail = match standing {
-        Standing::Wrong { .. } if ahead_ms > 0 => format!("{seconds:?} ahead of most members"),
-        Standing::Wrong { .. } => format!("{seconds:?} behind most members"),
-        Standing::Scattered => "no majority of the members shows the same time".to_owned(),
-        Standing::Unknown => "too few members are reachable to compare clocks".to_owned(),
-        Standing::Right if !is_certain => {
+        ClockAgreement::Wrong { .. } if ahead_ms > 0 => {
+            format!("{seconds:?} ahead of most members")
+        }
+        ClockAgreement::Wrong { .. } => format!("{seconds:?} behind most members"),
+        ClockAgreement::NoMajority => "no majority of the members shows the same time".to_owned(),
+        ClockAgreement::Unknown => "too few members are reachable to compare clocks".to_owned(),
+        ClockAgreement::Right if !is_certain => {
             "cluster time is not confirmed yet: expired data is not removed".to_owned()
         }
-        Standing::Right => "agrees with most members".to_owned(),
+        ClockAgreement::Right => "agrees with most members".to_owned(),
     };
-    (if standing == Standing::Right && is_certain { "pass" } else { "warn" }, detail)
+    (if standing == ClockAgreement::Right && is_certain { "pass" } else { "warn" }, detail)
 }
 
 /// Whether there is space for ordinary writes.

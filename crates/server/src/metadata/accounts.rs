@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use api::{Operation, Outcome};
-use redis::{Guard, Question, User, Users, UsersChange};
+use redis::{Guard, Query, User, Users, UsersChange};
 use ring::hmac;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -63,28 +63,26 @@ impl Accounts {
     }
 
     /// Runs a request that changes users or generates a password.
-    pub(super) async fn answer(&self, question: Question) -> Answer {
+    pub(super) async fn answer(&self, question: Query) -> Answer {
         match question {
-            Question::ChangeUsers(UsersChange::Set { name, words }) => {
+            Query::ChangeUsers(UsersChange::Set { name, words }) => {
                 let done = self.set(&name, words).await;
                 done.map_or_else(Answer::Refused, |()| Answer::Done)
             }
-            Question::ChangeUsers(UsersChange::Remove(names)) => {
+            Query::ChangeUsers(UsersChange::Remove(names)) => {
                 self.remove(&names).await.map_or_else(Answer::Refused, Answer::Count)
             }
-            Question::Password { digits } => Answer::Text(passwords::random_digits(digits)),
-            Question::Login { .. }
-            | Question::Status
-            | Question::Trace { .. }
-            | Question::Token
-            | Question::Last
-            | Question::AwaitConverged(_)
-            | Question::ChangeConsistency { .. }
-            | Question::KillScript { .. }
-            | Question::Members(_)
-            | Question::AdoptToken(_) => {
-                Answer::Refused("ERR no node is available to answer".into())
-            }
+            Query::Password { digits } => Answer::Text(passwords::random_digits(digits)),
+            Query::Login { .. }
+            | Query::Status
+            | Query::Trace { .. }
+            | Query::Token
+            | Query::Last
+            | Query::AwaitConverged(_)
+            | Query::ChangeConsistency { .. }
+            | Query::KillScript { .. }
+            | Query::Members(_)
+            | Query::AdoptToken(_) => Answer::Refused("ERR no node is available to answer".into()),
         }
     }
 

@@ -163,7 +163,7 @@ impl Handshaker {
         if side == Side::Accepts {
             framed.send(&proven).await?;
         }
-        framed.encoder.speak(version);
+        framed.encoder.set_version(version);
         Ok(theirs.node)
     }
 

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use sim::{Mutation, Plan, Profile, carry_out};
+use sim::{Mutation, Plan, Profile, run_plan};
 
 /// The most worlds a wrong rule may survive.
 const SEEDS_MAX: u64 = 4_000;
@@ -21,7 +21,7 @@ fn plan(number: u64) -> (Plan, &'static str) {
 /// What a plan comes to under a wrong rule: how it was noticed, if it was.
 fn noticed(mut plan: Plan, mutation: Mutation) -> Option<String> {
     plan.setup.mutation = Some(mutation);
-    match catch_unwind(AssertUnwindSafe(|| carry_out(&plan))) {
+    match catch_unwind(AssertUnwindSafe(|| run_plan(&plan))) {
         Ok(outcome) => outcome.err().map(|violation| violation.to_string()),
         Err(_) => Some("an assertion of the node".into()),
     }
@@ -42,7 +42,7 @@ fn check_caught(mutation: Mutation) {
     let how: String = how.chars().take(90).collect();
     println!("{mutation:?}: caught in world {number} ({name}): {how}");
     let (plan, name) = plan(number);
-    assert_eq!(carry_out(&plan).err(), None, "{name}: the rule itself fails in world {number}");
+    assert_eq!(run_plan(&plan).err(), None, "{name}: the rule itself fails in world {number}");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn check_part(part: usize) {
 fn wrong_rules_of_coordination_are_caught() {
     check_caught(Mutation::Node(node::Mutation::HintCountsAsOwner));
     check_caught(Mutation::Node(node::Mutation::RepeatedAnswerCounts));
-    check_caught(Mutation::Node(node::Mutation::RemovalLooksHereOnly));
+    check_caught(Mutation::Node(node::Mutation::RemovalReadsLocalOnly));
 }
 
 /// Wrong rules of members, each with a world of `members` that is known to break by it.
@@ -87,18 +87,18 @@ fn check_caught_in(name: &str, mutation: Mutation, mut seeds: impl Iterator<Item
     let caught = seeds.find_map(|seed| noticed(draw(seed), mutation).map(|how| (seed, how)));
     let (seed, how) = caught.unwrap_or_else(|| panic!("{mutation:?} survived them all ({name})"));
     println!("{mutation:?}: caught in world {seed} ({name}): {how}");
-    assert_eq!(carry_out(&draw(seed)).err(), None, "the rule itself fails in world {seed}");
+    assert_eq!(run_plan(&draw(seed)).err(), None, "the rule itself fails in world {seed}");
 }
 
 #[test]
 fn wrong_rules_of_primaries_are_caught() {
-    check_caught_in("ordered", Mutation::Node(node::Mutation::PrimaryPassedOver), 28..400);
+    check_caught_in("ordered", Mutation::Node(node::Mutation::PrimaryBypassed), 28..400);
 }
 
 #[test]
 fn wrong_rules_that_break_applications_are_caught() {
-    use node::Mutation::{FencedLocally, PrimaryPassedOver, WatermarkIgnored};
-    for mutation in [PrimaryPassedOver, WatermarkIgnored, FencedLocally] {
+    use node::Mutation::{FencedLocally, PrimaryBypassed, WatermarkIgnored};
+    for mutation in [PrimaryBypassed, WatermarkIgnored, FencedLocally] {
         check_caught_in("applications", Mutation::Node(mutation), 0..100);
     }
 }

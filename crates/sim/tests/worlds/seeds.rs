@@ -4,7 +4,7 @@
 //! runs its seed again, and `STARLING_TRACE=1` beside it tells every event. `STARLING_FIRST_SEED`
 //! begins elsewhere than at 0, for seeds not yet run.
 
-use sim::{Failure, Plan, Profile, carry_out, replay, run, shrink};
+use sim::{Failure, Plan, Profile, replay, run, run_plan, shrink};
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
@@ -157,7 +157,7 @@ fn telling_changes_nothing() {
     let plan = Plan::draw(3, profile("small").setup(3));
     let mut lines = 0;
     let told = replay(&plan, |_| lines += 1);
-    assert_eq!(told, carry_out(&plan));
+    assert_eq!(told, run_plan(&plan));
     assert!(lines > 100);
 }
 
@@ -390,7 +390,7 @@ fn named_seeds() {
 fn a_node_comes_back_after_thirty_days() {
     for seed in 0..number("STARLING_SEEDS").unwrap_or(4).div_ceil(20) {
         let plan = Plan::away(seed);
-        match carry_out(&plan) {
+        match run_plan(&plan) {
             Ok(report) => assert!(report.promised_count * 3 > report.attempted_count),
             Err(violation) => fail(&Failure { profile: "away", plan, violation }),
         }

@@ -230,7 +230,7 @@ mod tests {
                 outcome = Err(Violation { checker: "a promise", at_ms: 1_200 + seed, text });
             }
             summary.add(seed, &plan, outcome.clone(), Measures::default());
-            outcome = sim::carry_out(&plan);
+            outcome = sim::run_plan(&plan);
         }
         summary.finish();
         let text = summary.text();

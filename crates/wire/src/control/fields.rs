@@ -1,4 +1,4 @@
-//! How the values in news are laid out: numbers as varints, lists with a count in front.
+//! Field encodings of control messages: numbers as varints, lists with a count in front.
 
 use codec::{DecodeError, Reader, put_slice, put_varint};
 

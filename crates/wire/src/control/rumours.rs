@@ -47,7 +47,7 @@ impl Field for Option<Value> {
 impl Field for Start {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Afresh => out.push(0),
+            Self::FullResync => out.push(0),
             Self::After(version) => {
                 out.push(1);
                 version.put(out);
@@ -57,7 +57,7 @@ impl Field for Start {
 
     fn get(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         match reader.byte()? {
-            0 => Ok(Self::Afresh),
+            0 => Ok(Self::FullResync),
             1 => Field::get(reader).map(Self::After),
             _ => Err(DecodeError::Unknown("start")),
         }
@@ -156,7 +156,7 @@ mod tests {
         };
         Delta {
             identity: identity(rng),
-            start: if rng.bool() { Start::Afresh } else { Start::After(Version(rng.u64(..))) },
+            start: if rng.bool() { Start::FullResync } else { Start::After(Version(rng.u64(..))) },
             through: Version(rng.u64(..)),
             latest: Version(rng.u64(..)),
             floor: Version(rng.u64(..)),
@@ -218,9 +218,9 @@ mod tests {
     #[test]
     fn every_message_comes_back_and_no_part_of_one_does() {
         for seed in 0..2_000 {
-            let news = ControlMessage::Rumours(message(&mut fastrand::Rng::with_seed(seed)));
-            let bytes = news.encode();
-            assert_eq!(ControlMessage::decode(&bytes).as_ref(), Ok(&news), "seed {seed}");
+            let control = ControlMessage::Rumours(message(&mut fastrand::Rng::with_seed(seed)));
+            let bytes = control.encode();
+            assert_eq!(ControlMessage::decode(&bytes).as_ref(), Ok(&control), "seed {seed}");
             for end in 0..bytes.len() {
                 assert!(ControlMessage::decode(&bytes[..end]).is_err(), "seed {seed}, {end} bytes");
             }
@@ -233,8 +233,8 @@ mod tests {
         let claim = Claim::Suspect { accusers: vec![NodeId(1); ACCUSER_COUNT_MAX + 1] };
         let subject = identity(&mut rng);
         let rumors = vec![Rumor { subject, incarnation: Incarnation(0), claim }];
-        let news = ControlMessage::Rumours(Message { rumors, ..message(&mut rng) });
-        assert_eq!(ControlMessage::decode(&news.encode()), Err(DecodeError::Limit("accusers")));
+        let control = ControlMessage::Rumours(Message { rumors, ..message(&mut rng) });
+        assert_eq!(ControlMessage::decode(&control.encode()), Err(DecodeError::Limit("accusers")));
     }
 
     #[test]

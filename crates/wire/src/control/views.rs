@@ -195,11 +195,11 @@ mod tests {
         Roster { view, contacts: vec![(MemberId(1), contact)] }
     }
 
-    fn check(news: &ControlMessage) {
-        let bytes = news.encode();
-        assert_eq!(ControlMessage::decode(&bytes).as_ref(), Ok(news));
+    fn check(control: &ControlMessage) {
+        let bytes = control.encode();
+        assert_eq!(ControlMessage::decode(&bytes).as_ref(), Ok(control));
         for end in 0..bytes.len() {
-            assert!(ControlMessage::decode(&bytes[..end]).is_err(), "{end} bytes of {news:?}");
+            assert!(ControlMessage::decode(&bytes[..end]).is_err(), "{end} bytes of {control:?}");
         }
     }
 
@@ -215,7 +215,7 @@ mod tests {
         check(&ControlMessage::Roster(roster()));
         check(&ControlMessage::ReportsWanted { view, shards: vec![ShardId(0), ShardId(1023)] });
         check(&ControlMessage::Reports { view, reports: vec![report] });
-        check(&ControlMessage::Passed { from: 1, to: 2, news: Box::from(*b"news") });
+        check(&ControlMessage::Passed { from: 1, to: 2, control: Box::from(*b"news") });
         check(&ControlMessage::AppliedWanted {
             request: 7,
             clocks: vec![MintedIn { shard: ShardId(3), clock: Clock::new() }],

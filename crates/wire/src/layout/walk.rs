@@ -7,7 +7,7 @@
 //! ```
 
 use codec::DecodeError;
-use merkle::{Ask, ChildSums, Depth, Digest, FANOUT, Fingerprint, NodeRef, Tell};
+use merkle::{ChildSums, Depth, Digest, FANOUT, Fingerprint, NodeRef, WalkRequest, WalkResponse};
 
 use super::{BodyReader, BodyWriter, Layout};
 
@@ -18,7 +18,7 @@ const SAME: u8 = 0;
 const CHILDREN: u8 = 1;
 const SHALLOW: u8 = 2;
 
-impl Layout for Ask {
+impl Layout for WalkRequest {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         match self {
             Self::Open { root, count } => {
@@ -45,7 +45,7 @@ impl Layout for Ask {
     }
 }
 
-impl Layout for Tell {
+impl Layout for WalkResponse {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         match self {
             Self::Same => writer.byte(SAME),

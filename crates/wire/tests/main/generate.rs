@@ -4,7 +4,7 @@ use causality::{
     Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Run, Sealed,
 };
 use cells::{Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
-use merkle::{Ask, Depth, Digest, FANOUT, Fingerprint, NodeRef, Tell};
+use merkle::{Depth, Digest, FANOUT, Fingerprint, NodeRef, WalkRequest, WalkResponse};
 use wire::shard::{
     Comparison, Detail, Group, KeySum, LostVersion, Member, Names, OpsRequest, OpsResponse,
     Reinstate, Rest, SealedPart, Sealing, StateCell, StateCells, StateCellsWanted, StateClear,
@@ -251,27 +251,27 @@ impl Generator {
         }
     }
 
-    fn ask(&mut self) -> Ask {
+    fn ask(&mut self) -> WalkRequest {
         if self.rng.bool() {
-            return Ask::Open { root: Digest(self.rng.u128(..)), count: self.number() };
+            return WalkRequest::Open { root: Digest(self.rng.u128(..)), count: self.number() };
         }
         let node = |rng: &mut fastrand::Rng| {
             let level = rng.u32(..=6);
             NodeRef::from_bits(level << 24 | rng.u32(..1 << (4 * level))).unwrap()
         };
-        Ask::Nodes((0..self.small()).map(|_| node(&mut self.rng)).collect())
+        WalkRequest::Nodes((0..self.small()).map(|_| node(&mut self.rng)).collect())
     }
 
-    fn tell(&mut self) -> Tell {
+    fn tell(&mut self) -> WalkResponse {
         let depth = Depth::new(self.rng.u8(1..=6)).unwrap();
         match self.rng.u8(..3) {
-            0 => Tell::Same,
-            1 => Tell::Shallow { depth },
+            0 => WalkResponse::Same,
+            1 => WalkResponse::Shallow { depth },
             _ => {
                 let sums = (0..self.small())
                     .map(|_| std::array::from_fn::<_, FANOUT, _>(|_| Fingerprint(self.rng.u64(..))))
                     .collect();
-                Tell::Children { depth, sums }
+                WalkResponse::Children { depth, sums }
             }
         }
     }

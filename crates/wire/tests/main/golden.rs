@@ -9,7 +9,7 @@ use causality::{
     Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Run, Sealed,
 };
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
-use merkle::{Ask, Depth, Digest, FANOUT, Fingerprint, NodeRef, Tell};
+use merkle::{Depth, Digest, FANOUT, Fingerprint, NodeRef, WalkRequest, WalkResponse};
 use wire::shard::{
     Comparison, Detail, Group, KeySum, LostVersion, Member, Names, OpsRequest, OpsResponse,
     Reinstate, Rest, SealedPart, Sealing, StateCell, StateCells, StateCellsWanted, StateClear,
@@ -180,12 +180,13 @@ fn sample(kind: Kind) -> Message {
         }
         Kind::StateClosed => Message::StateClosed { shard, session },
         Kind::Ask => {
-            let ask = Ask::Nodes(vec![NodeRef::ROOT, NodeRef::from_bits(0x0200_00ff).unwrap()]);
+            let ask =
+                WalkRequest::Nodes(vec![NodeRef::ROOT, NodeRef::from_bits(0x0200_00ff).unwrap()]);
             Message::Ask { shard, request, session, ask }
         }
         Kind::Tell => {
             let sums = vec![[Fingerprint(0x0a0b); FANOUT]];
-            let tell = Tell::Children { depth: Depth::new(2).unwrap(), sums };
+            let tell = WalkResponse::Children { depth: Depth::new(2).unwrap(), sums };
             Message::Tell { shard, request, session, tell }
         }
         Kind::Summary => {
@@ -256,12 +257,12 @@ fn rarer_forms_stay_what_they_are_too() {
     let given = |given| Message::Given { shard, request, given };
     check(given(OpsResponse::StateNeeded), "010201");
     check(given(OpsResponse::SealedNeeded), "010202");
-    let ask = Ask::Open { root: Digest(DIGEST), count: 300 };
+    let ask = WalkRequest::Open { root: Digest(DIGEST), count: 300 };
     let digest = "000102030405060708090a0b0c0d0e0f";
     check(Message::Ask { shard, request, session, ask }, &format!("01020300{digest}ac02"));
     let tell = |tell| Message::Tell { shard, request, session, tell };
-    check(tell(Tell::Same), "01020300");
-    check(tell(Tell::Shallow { depth: Depth::MIN }), "0102030201");
+    check(tell(WalkResponse::Same), "01020300");
+    check(tell(WalkResponse::Shallow { depth: Depth::MIN }), "0102030201");
     let sealing = |sealing| Message::Sealing { shard, request, sealing };
     let (actor, ballot, counters) = (Actor::from_bits(0x0102_0304), 5, Counters::up_to(6));
     let spelled = "00000403020100000000";

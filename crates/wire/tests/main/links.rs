@@ -153,7 +153,7 @@ fn a_message_that_is_too_long_leaves_the_link_as_it_was() {
 #[test]
 fn a_frame_of_another_version_is_refused_by_name() {
     let mut encoder = encoder();
-    encoder.speak(ProtocolVersion(3));
+    encoder.set_version(ProtocolVersion(3));
     let bytes = encoded(&mut encoder, &Message::Gossip(Box::default()));
     let refused = scan(&bytes, FrameLimit::default()).unwrap_err();
     assert_eq!(refused.to_string(), "a frame of protocol version 3: this node speaks 1 to 1");

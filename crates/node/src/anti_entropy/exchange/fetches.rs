@@ -20,7 +20,7 @@ const OPEN_COUNT_MAX: usize = 16;
 /// The fetches in flight; at most one per shard.
 #[derive(Debug, Default)]
 pub(crate) struct OpenFetches {
-    open: BTreeMap<u16, Ask>,
+    open: BTreeMap<u16, OpenFetch>,
     /// Queued shards, each with the peer to fetch from.
     waiting: BTreeMap<u16, NodeId>,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Moment {
 }
 
 #[derive(Debug)]
-struct Ask {
+struct OpenFetch {
     peer: NodeId,
     deadline: Instant,
     /// Another peer whose clock has differed meanwhile.
@@ -56,7 +56,7 @@ impl OpenFetches {
         }
         self.waiting.remove(&shard);
         let deadline = moment.now.plus(TIMEOUT_MS);
-        self.open.insert(shard, Ask { peer, deadline, next: None });
+        self.open.insert(shard, OpenFetch { peer, deadline, next: None });
         true
     }
 
@@ -99,7 +99,7 @@ impl OpenFetches {
     }
 }
 
-impl Ask {
+impl OpenFetch {
     /// Whether the fetch has timed out. Time in the local queue does not count against the peer.
     fn is_silent(&self, Moment { now, waited_ms }: Moment) -> bool {
         self.deadline.plus(waited_ms) <= now

@@ -7,7 +7,7 @@
 use causality::NodeId;
 use wire::{ControlMessage, ShardId};
 
-use crate::cluster::gossiping::send_news;
+use crate::cluster::gossiping::send_control;
 use crate::cluster::shard_reports::SHARDS_PER_REQUEST;
 use crate::context::Context;
 
@@ -32,6 +32,6 @@ pub(super) fn probe_unlinked(cx: &mut Context) {
     let view = cx.view_hash();
     for (peer, mut shards) in questions {
         shards.truncate(SHARDS_PER_REQUEST);
-        send_news(cx, peer, &ControlMessage::ReportsWanted { view, shards });
+        send_control(cx, peer, &ControlMessage::ReportsWanted { view, shards });
     }
 }

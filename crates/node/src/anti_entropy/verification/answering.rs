@@ -1,7 +1,7 @@
 //! The responder's side of verification: it answers from the live replica and keeps no session.
 
 use causality::NodeId;
-use merkle::Ask;
+use merkle::WalkRequest;
 use wire::shard::{Comparison, LostVersion, StateCellsWanted, StateSession, Summary};
 use wire::{Message, RequestId, ShardId};
 
@@ -110,7 +110,7 @@ pub(crate) fn on_tree_request(
     from: NodeId,
     shard: ShardId,
     request: RequestId,
-    ask: &Ask,
+    ask: &WalkRequest,
 ) {
     let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
     if let Ok(tell) = replica.walk_answer(ask) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use causality::{Instant, Millis, NodeId};
-use merkle::Tell;
+use merkle::WalkResponse;
 use replica::Condition;
 use wire::shard::{Comparison, Detail, StateCellsWanted, StateSession};
 use wire::{Message, RequestId, ShardId};
@@ -316,11 +316,11 @@ impl Verification {
         from: NodeId,
         shard: u16,
         request: RequestId,
-        tell: &Tell,
+        tell: &WalkResponse,
     ) {
         let size = match tell {
-            Tell::Children { sums, .. } => sums.len() * size_of::<merkle::ChildSums>(),
-            Tell::Same | Tell::Shallow { .. } => 0,
+            WalkResponse::Children { sums, .. } => sums.len() * size_of::<merkle::ChildSums>(),
+            WalkResponse::Same | WalkResponse::Shallow { .. } => 0,
         };
         self.charge(ENVELOPE_SIZE + size);
         let Some(check) = self.asked(cx.now, from, shard, request) else { return };

@@ -48,7 +48,7 @@ impl Verification {
             self.end_check(cx, shard.0, Verdict::Unknown);
             return;
         };
-        if cx.is_mutated(Mutation::MendedByRemoval) {
+        if cx.is_mutated(Mutation::RepairedByRemoval) {
             #[cfg(feature = "mutation")]
             for lost in &found.lost_there {
                 let replica = cx.replicas.get_mut(shard.0).expect("it was found above");
@@ -98,9 +98,9 @@ impl Verification {
         shard: u16,
         given: &Reinstate,
     ) {
-        let is_uncounted = cx.is_mutated(Mutation::MendedUncounted);
+        let is_uncounted = cx.is_mutated(Mutation::RepairedUncounted);
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        if cx.mutation == Some(Mutation::MendedUnproven) {
+        if cx.mutation == Some(Mutation::RepairedUnproven) {
             #[cfg(feature = "mutation")]
             replica.mutate(Some(replica::Mutation::ReinstatedUnproven));
         }

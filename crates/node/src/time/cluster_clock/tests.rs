@@ -44,7 +44,7 @@ impl Node {
     }
 
     /// Its process is started, perhaps where an earlier one has left off.
-    fn start(&mut self, now: u64, kept: Option<KeptTime>, latest: Option<Millis>) {
+    fn start(&mut self, now: u64, kept: Option<SavedTime>, latest: Option<Millis>) {
         let clocks = Clocks { now: self.instant(now), wall: self.wall(now), kept };
         self.clock = ClusterClock::new(&clocks, latest, ROUND_MS);
     }
@@ -222,7 +222,7 @@ fn where_nobody_can_say_who_is_right_all_go_by_one_time_and_trust_it_not() {
     world.rounds(3);
     world.check(0, 50);
     assert_eq!(world.are_certain(), [false; 2]);
-    assert_eq!(world.nodes[0].clock.status().standing, Standing::Scattered);
+    assert_eq!(world.nodes[0].clock.status().standing, ClockAgreement::NoMajority);
     world.nodes[0].wall_ahead_ms = 0;
     world.nodes[0].start(world.now, None, None);
     world.rounds(3);

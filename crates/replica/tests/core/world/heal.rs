@@ -69,7 +69,7 @@ impl World {
     }
 
     fn take_whole_state(&mut self, taker: usize, giver: usize) -> Found {
-        self.begin_taking(taker, giver)?;
+        self.begin_snapshot_sync(taker, giver)?;
         while !self.takings.is_empty() {
             self.continue_taking(0, 1 << 20)?;
         }

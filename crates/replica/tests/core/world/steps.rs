@@ -273,7 +273,7 @@ impl World {
     fn take_state(&mut self) -> Found {
         if self.takings.is_empty() || self.rng.u8(0..4) == 0 {
             let Some((taker, source)) = self.some_pair() else { return Ok(()) };
-            return self.begin_taking(taker, source);
+            return self.begin_snapshot_sync(taker, source);
         }
         let at = self.rng.usize(0..self.takings.len());
         if self.rng.u8(0..12) == 0 {
@@ -284,7 +284,7 @@ impl World {
         self.continue_taking(at, budget)
     }
 
-    pub fn begin_taking(&mut self, taker: usize, source: usize) -> Found {
+    pub fn begin_snapshot_sync(&mut self, taker: usize, source: usize) -> Found {
         let (taker_now, source_now) = (self.clock_of(taker), self.clock_of(source));
         if self.nodes[taker].replica.condition() != Condition::Serving {
             return Ok(());
@@ -299,7 +299,7 @@ impl World {
             Err(error) => return Err(format!("open snapshot: {error}")),
         };
         let node = &mut self.nodes[taker];
-        match node.replica.begin_taking(&mut node.store, taker_now, opened) {
+        match node.replica.begin_snapshot_sync(&mut node.store, taker_now, opened) {
             Ok(staged) => {
                 let is_walked = self.rng.bool();
                 let ranges = match is_walked {
