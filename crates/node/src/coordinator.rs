@@ -107,10 +107,10 @@ impl Coordinator {
     /// Whether the pending calls have reached their limit, in number or in bytes.
     fn is_full(&self, cx: &Context) -> bool {
         let (count, bytes) = self.forwards.load();
+        let (held_count, held_bytes) = self.pipelines.load();
         let limits = &cx.config.coordination;
-        self.calls.waiting.len() + count + self.parked.len() + self.pipelines.held_count()
-            >= limits.calls_max
-            || self.calls.bytes + bytes >= limits.call_bytes_max
+        self.calls.waiting.len() + count + self.parked.len() + held_count >= limits.calls_max
+            || self.calls.bytes + bytes + held_bytes >= limits.call_bytes_max
     }
 
     /// Whether a transaction spans several turns, so that other calls must wait.

@@ -189,7 +189,9 @@ impl Coordinator {
             }
             let outcome = Outcome::Failed(CallError::Unanswered);
             let is_write = held.incoming.call.operation.is_write();
-            if is_write && !cx.is_mutated(Mutation::LostWriteHandedOn) {
+            if is_write && !cx.is_mutated(Mutation::LostWriteHandedOn)
+                || self.pipelines.is_before_write(held.incoming.client)
+            {
                 cx.reply(held.incoming.client, outcome);
             } else {
                 self.forward_to_next(cx, held, outcome);

@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 use super::call::IncomingCall;
 use crate::context::Context;
 use crate::event::RequestId;
+use crate::format::call_format;
 
 /// The sessions with calls in flight or held back.
 #[derive(Debug, Default)]
@@ -28,18 +29,28 @@ pub(crate) struct Pipelines {
     /// Sessions whose first held call may be free to start.
     ready: BTreeSet<SessionId>,
     held_count: usize,
+    held_bytes: usize,
     last_number: u64,
 }
 
 #[derive(Debug, Default)]
 struct Pipeline {
     groups: SmallVec<[Group; 1]>,
-    /// By their numbers, each with its shard.
-    held: BTreeMap<u64, (u16, IncomingCall)>,
+    /// By their numbers.
+    held: BTreeMap<u64, Held>,
     /// Held calls do not time out before this; it moves on while earlier calls are answered.
     deadline: Instant,
     /// A primary has refused a call, so the next one pauses before it is sent.
     needs_backoff: bool,
+}
+
+/// A call that waits for earlier ones of its session.
+#[derive(Debug)]
+pub(super) struct Held {
+    pub(super) position: Position,
+    pub(super) shard: u16,
+    pub(super) incoming: IncomingCall,
+    size: usize,
 }
 
 /// Calls that are in flight together.
@@ -49,6 +60,8 @@ struct Group {
     count: usize,
     /// Names its sequence, if it is one.
     id: u64,
+    /// The number of its last write.
+    last_write: u64,
 }
 
 /// A call's place among those of its session.
@@ -74,14 +87,6 @@ pub(super) enum Mode {
     Sequence(NodeId),
 }
 
-/// A held call that is next in its session.
-pub(super) struct Released {
-    pub(super) position: Position,
-    pub(super) shard: u16,
-    pub(super) incoming: IncomingCall,
-    pub(super) needs_backoff: bool,
-}
-
 impl Access {
     fn conflicts_with(self, other: Self) -> bool {
         let overlaps = self.shard.zip(other.shard).is_none_or(|(one, other)| one == other);
@@ -90,8 +95,9 @@ impl Access {
 }
 
 impl Pipelines {
-    pub(super) const fn held_count(&self) -> usize {
-        self.held_count
+    /// The number and the bytes of the held calls.
+    pub(super) const fn load(&self) -> (usize, usize) {
+        (self.held_count, self.held_bytes)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
@@ -113,25 +119,35 @@ impl Pipelines {
     }
 
     pub(super) fn hold(&mut self, position: Position, shard: u16, incoming: IncomingCall) {
-        self.open
-            .entry(position.session)
-            .or_default()
-            .held
-            .insert(position.number, (shard, incoming));
+        let size = call_format::encode(&incoming.call).len();
+        self.insert(Held { position, shard, incoming, size });
+    }
+
+    fn insert(&mut self, held: Held) {
         self.held_count += 1;
+        self.held_bytes += held.size;
+        self.open.entry(held.position.session).or_default().held.insert(held.position.number, held);
     }
 
     /// Records that a call is in flight; returns the id of its sequence.
-    pub(super) fn begin(&mut self, client: RequestId, position: Position, access: Access) -> u64 {
+    pub(super) fn begin(
+        &mut self,
+        client: RequestId,
+        position: Position,
+        access: Access,
+        is_write: bool,
+    ) -> u64 {
+        let last_write = if is_write { position.number } else { 0 };
         self.in_flight.insert(client, (position, access.shard));
         let pipeline = self.open.entry(position.session).or_default();
         pipeline.needs_backoff = false;
         if let Some(group) = pipeline.groups.iter_mut().find(|group| group.access == access) {
             group.count += 1;
+            group.last_write = group.last_write.max(last_write);
             return group.id;
         }
         self.last_number += 1;
-        pipeline.groups.push(Group { access, count: 1, id: self.last_number });
+        pipeline.groups.push(Group { access, count: 1, id: self.last_number, last_write });
         self.last_number
     }
 
@@ -164,6 +180,14 @@ impl Pipelines {
         }
     }
 
+    /// Whether a write was sent after this call of a sequence. A retry could then see that write.
+    pub(super) fn is_before_write(&self, client: RequestId) -> bool {
+        self.in_flight.get(&client).is_some_and(|(position, shard)| {
+            let mut groups = self.open[&position.session].groups.iter();
+            groups.any(|group| group.access.shard == *shard && group.last_write > position.number)
+        })
+    }
+
     /// Holds a call of a sequence again that had no effect, and closes the sequence.
     pub(super) fn retry(&mut self, shard: u16, incoming: IncomingCall) {
         let client = incoming.client;
@@ -178,16 +202,16 @@ impl Pipelines {
     }
 
     /// Takes the first held call of a ready session. The caller starts it, or puts it back.
-    pub(super) fn release(&mut self) -> Option<Released> {
+    /// Also returns whether it must pause first.
+    pub(super) fn release(&mut self) -> Option<(Held, bool)> {
         loop {
             let session = *self.ready.first()?;
             if let Some(pipeline) = self.open.get_mut(&session) {
-                if let Some((number, (shard, mut incoming))) = pipeline.held.pop_first() {
+                if let Some((_, mut held)) = pipeline.held.pop_first() {
                     self.held_count -= 1;
-                    incoming.deadline = incoming.deadline.max(pipeline.deadline);
-                    let (position, needs_backoff) =
-                        (Position { session, number }, pipeline.needs_backoff);
-                    return Some(Released { position, shard, incoming, needs_backoff });
+                    self.held_bytes -= held.size;
+                    held.incoming.deadline = held.incoming.deadline.max(pipeline.deadline);
+                    return Some((held, pipeline.needs_backoff));
                 }
                 if pipeline.groups.is_empty() {
                     self.open.remove(&session);
@@ -198,9 +222,9 @@ impl Pipelines {
     }
 
     /// Holds a released call until another call of its session has ended.
-    pub(super) fn put_back(&mut self, position: Position, shard: u16, incoming: IncomingCall) {
-        self.ready.remove(&position.session);
-        self.hold(position, shard, incoming);
+    pub(super) fn put_back(&mut self, held: Held) {
+        self.ready.remove(&held.position.session);
+        self.insert(held);
     }
 }
 

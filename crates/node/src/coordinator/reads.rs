@@ -192,7 +192,7 @@ fn is_cut_off(cx: &Context, shard: u16, call: &Call) -> bool {
 }
 
 /// Whether a primary has what a level asks for, so that it need not look at other owners.
-fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool {
+pub(super) fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool {
     if matches!(level, Level::One | Level::LocalOne | Level::LocalQuorum) {
         return true;
     }

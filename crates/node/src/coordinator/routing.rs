@@ -7,8 +7,8 @@ use super::call::IncomingCall;
 use super::envelope::{ForwardedCall, Way};
 use super::forwards::{PEER_CALL_BIT, PeerCall};
 use super::open_transactions::RunTime;
-use super::pipelines::{Access, Mode, Position, Released};
-use super::reads::needs_no_read_phase;
+use super::pipelines::{Access, Held, Mode, Position};
+use super::reads::{is_met_by_primary, needs_no_read_phase};
 use super::sessions::Needs;
 use super::{Coordinator, Parked, counting_near, envelope};
 use crate::cluster::levels::Counting;
@@ -55,20 +55,17 @@ impl Coordinator {
         let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
         while cx.counts.elements < work_end {
             work_end -= 1;
-            let Some(Released { position, shard, incoming, needs_backoff }) =
-                self.pipelines.release()
-            else {
-                return;
-            };
+            let Some((held, needs_backoff)) = self.pipelines.release() else { return };
+            let Held { position, shard, ref incoming, .. } = held;
             let route =
                 if needs_backoff { Route::Later } else { self.route(cx, shard, &incoming.call) };
             let access = access(cx, shard, &incoming.call, route);
             if self.pipelines.must_hold(position, access) {
-                self.pipelines.put_back(position, shard, incoming);
+                self.pipelines.put_back(held);
             } else if incoming.deadline <= cx.now {
                 cx.fail(incoming.client, CallError::Busy);
             } else {
-                self.start(cx, shard, incoming, route, (position, access));
+                self.start(cx, shard, held.incoming, route, (position, access));
             }
         }
     }
@@ -83,14 +80,14 @@ impl Coordinator {
         route: Route,
         (position, access): (Position, Access),
     ) {
-        let client = incoming.client;
+        let (client, is_write) = (incoming.client, incoming.call.operation.is_write());
         // The driver runs a transaction later, perhaps over several turns.
         let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
         if let Mode::Sequence(_) = access.mode {
-            let sequence = self.pipelines.begin(client, position, access);
+            let sequence = self.pipelines.begin(client, position, access, is_write);
             self.dispatch(cx, shard, incoming, route, Way::Sequence(sequence));
         } else if !self.dispatch(cx, shard, incoming, route, Way::Primary) || is_atomic {
-            self.pipelines.begin(client, position, access);
+            self.pipelines.begin(client, position, access, is_write);
         }
     }
 
@@ -263,13 +260,16 @@ pub(super) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
 /// Decides with which calls of its session a call may be in flight.
 #[inline]
 fn access(cx: &Context, shard: u16, call: &Call, route: Route) -> Access {
-    let is_ordered = cx.has_primaries()
-        && call.order == CallOrder::Primary
-        && needs_no_read_phase(cx, shard, call);
-    let spans_all = is_ordered && cx.topology.has_same_candidates()
+    let is_local = |level| is_met_by_primary(cx, shard, level);
+    let is_ordered = cx.has_primaries() && call.order == CallOrder::Primary;
+    // Beyond the datacenter, one order for all keys would cost a round trip for each call.
+    let spans_all = is_ordered
+        && is_local(call.read)
+        && is_local(call.write)
+        && cx.topology.has_same_candidates()
         || matches!(call.operation, Operation::Atomic { spans_all: true, .. });
     let mode = match route {
-        Route::Primary(node) if is_ordered => Mode::Sequence(node),
+        Route::Primary(node) if needs_no_read_phase(cx, shard, call) => Mode::Sequence(node),
         _ if spans_all || call.operation.is_write() => Mode::Exclusive,
         _ => Mode::Read,
     };

@@ -1,6 +1,8 @@
 //! The pipelined calls of a session take effect in the order in which they were sent.
 
-use api::{Call, CallOrder, Level, Lifetime, Operation, Outcome, SessionId, SetCondition};
+use api::{
+    Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, SessionId, SetCondition,
+};
 use node::Mutation;
 
 use crate::net::{Net, call, id};
@@ -26,6 +28,29 @@ const LEASE_GAP: Fault = |net, round| {
     }
 };
 
+fn start(datacenters: &[u32], seed: u64) -> Net {
+    let mut net = Net::start_with(datacenters, seed, |config| {
+        config.coordination.has_primaries = true;
+        config.coordination.call_bytes_max = 1 << 20;
+        config.request_timeout_ms = 2_000;
+    });
+    net.run(2_500);
+    net
+}
+
+fn set(value: &str) -> Operation {
+    Operation::Set {
+        value: value.into(),
+        lifetime: Lifetime::Forever,
+        condition: SetCondition::Always,
+    }
+}
+
+fn pipelined(key: &str, level: Level, operation: Operation) -> Call {
+    let (order, session) = (CallOrder::Primary, Some(SessionId(1)));
+    Call { order, session, read: level, write: level, ..call(key, operation) }
+}
+
 /// Sends calls without waiting for replies; each reply depends on the call before it.
 fn check(
     net: &mut Net,
@@ -36,11 +61,10 @@ fn check(
     let mut expected = Vec::new();
     for round in 0..ROUNDS {
         fault(net, round);
-        let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
-        let set = Operation::Set { value: round.to_string().into(), lifetime, condition };
+
         for (operation, outcome) in [
             (Operation::Delete, Outcome::Integer(i64::from(round >= 3))),
-            (set, Outcome::Done),
+            (set(&round.to_string()), Outcome::Done),
             (Operation::Increment { by: 100 }, Outcome::Integer(round + 100)),
             (Operation::Get, Outcome::Value((round + 100).to_string().into())),
         ] {
@@ -73,15 +97,50 @@ pub fn calls_keep_their_order(seed: u64, mutation: Option<Mutation>) -> Result<(
     ];
     for (case, (datacenters, nodes, consistency, fault)) in cases.into_iter().enumerate() {
         for node in nodes {
-            let mut net = Net::start_with(datacenters, seed, |config| {
-                config.coordination.has_primaries = true;
-                config.request_timeout_ms = 2_000;
-            });
-            net.run(2_500);
+            let mut net = start(datacenters, seed);
             net.mutate(mutation);
             check(&mut net, node, consistency, fault)
                 .map_err(|found| format!("seed {seed}, case {case}, node {node}: {found}"))?;
         }
     }
     Ok(())
+}
+
+#[test]
+fn a_read_is_not_retried_after_a_later_write_may_have_run() {
+    let mut net = start(&[3], 1);
+    net.mute(id(2));
+    for operation in [Operation::Get, set("later"), Operation::Get] {
+        net.ask_later(id(2), pipelined("k", Level::LocalQuorum, operation));
+    }
+    net.run(50);
+    net.unmute_all();
+    net.kill(id(1));
+    net.run(2_000);
+    let outcomes: Vec<_> = net.take_replies().into_iter().map(|(_, outcome, _)| outcome).collect();
+    let lost = Outcome::Failed(CallError::Unanswered);
+    assert_eq!(outcomes, [lost.clone(), lost, Outcome::Value(b"later".into())]);
+}
+
+#[test]
+fn calls_on_different_shards_cross_datacenters_together() {
+    let mut net = start(&[3, 3], 1);
+    (4..=6).for_each(|node| net.slow_down(id(node), 100));
+    for shard in 0..16 {
+        let key = (0..).map(|n: u32| n.to_string()).find(|key| net.shard_of(key) == shard).unwrap();
+        let operation = if shard % 2 == 0 { Operation::Get } else { set("v") };
+        net.ask_later(id(2), pipelined(&key, Level::Quorum, operation));
+    }
+    net.run(400);
+    assert_eq!(net.take_replies().len(), 16);
+}
+
+#[test]
+fn held_calls_count_against_the_memory_limit() {
+    let mut net = start(&[3], 1);
+    net.ask_later(id(1), pipelined("k", Level::All, Operation::Get));
+    (0..3).for_each(|_| {
+        _ = net.ask_later(id(1), pipelined("k", Level::All, set(&"v".repeat(600_000))));
+    });
+    assert!(matches!(net.take_replies()[..], [(_, Outcome::Failed(CallError::Busy), _)]));
 }
