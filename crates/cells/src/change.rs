@@ -108,6 +108,17 @@ pub trait ReadCells {
         zset::count_visible(self, key)
     }
 
+    /// As [`Self::scan`], for a visitor that wants only columns with a prefix: the scan need not
+    /// pass the expired cells after them.
+    fn scan_prefix(
+        &mut self,
+        key: KeyAddress<'_>,
+        (_prefix, from): (&[u8], &[u8]),
+        visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
+    ) -> Result<(), ReadError> {
+        self.scan(key, from, visit)
+    }
+
     /// The number of fields of a hash or members of a sorted set, if it is known without a scan.
     fn cardinality(&mut self, key: KeyAddress<'_>, part: Part) -> Result<Option<u64>, ReadError> {
         let _ = (key, part);

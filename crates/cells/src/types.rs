@@ -36,5 +36,5 @@ pub use elements::{Elements, Scores};
 pub use error::TypeError;
 pub use fixed::Fixed;
 pub use item::Item;
-pub use key_expiry::KeyExpiry;
+pub use key_expiry::{ExpiredVersions, KeyExpiry};
 pub use position::{POSITION_SIZE_MAX, between};

@@ -29,7 +29,7 @@ use crate::mutation::calls::{call_time, carried_out, is_pretended};
 use crate::primaries::Primaries;
 use batches::{execute_batch, version};
 use contexts::Contexts;
-use outcomes::{Evaluated, Executed, Stop, call_error, mint, replica_error};
+use outcomes::{Evaluated, Executed, Stop, call_error, mint, replica_error, stored_count};
 use receipts::execute_once;
 use shards::execute_on_shard;
 use streams::stream_replication;
@@ -101,8 +101,11 @@ fn execute_on_key(
     };
     let replica = replica.ok_or(CallError::NoOwner)?;
     let mut draft = Draft::new(replica.next_dot()).with_history(cx.topology.history());
-    let group = replica.lend_group();
     let limits = &cx.config.coordination;
+    if stored_count(&call.operation) > limits.command_writes_max {
+        return Err(CallError::TooManyWrites);
+    }
+    let group = replica.lend_group();
     let reader = replica.reader(&mut cx.store, read_time).over(group);
     let mut reader = reader.with_budget(limits.command_reads_max as u64);
     let outcome = match on_stream {
@@ -114,7 +117,9 @@ fn execute_on_key(
     let read = (limits.command_reads_max as u64).saturating_sub(reader.budget_left().unwrap_or(0));
     cx.counts.elements += read + written as u64;
     if reader.budget_left().is_none() {
-        return Err(CallError::TooManyReads);
+        // A deletion reads only the counters that it has to reset.
+        let is_deletion = call.operation == Operation::Delete;
+        return Err(if is_deletion { CallError::TooManyWrites } else { CallError::TooManyReads });
     }
     if written > limits.command_writes_max {
         return Err(CallError::TooManyWrites);

@@ -5,5 +5,6 @@ mod expiry;
 pub(crate) mod key_metadata;
 pub(crate) mod ranks;
 mod rebuild;
+pub(crate) mod reused_keys;
 pub(crate) mod scores;
 pub(crate) mod totals;

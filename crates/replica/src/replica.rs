@@ -21,6 +21,7 @@ use crate::anti_entropy::tree_resize::TreeResize;
 use crate::error::ReplicaError;
 use crate::format::{decode_record, decode_state, encode_state};
 use crate::index::ranks::Ranks;
+use crate::index::reused_keys::ReusedKeys;
 use crate::index::totals::Totals;
 use crate::point_operations::WriteBuffers;
 use crate::sealing::Freeze;
@@ -94,6 +95,7 @@ pub struct Replica {
     pub(crate) totals: Totals,
     /// Cached ranks in large sorted sets.
     pub(crate) ranks: Ranks,
+    pub(crate) reused_keys: ReusedKeys,
     pub(crate) cached_hash: Option<CachedHash>,
     pub(crate) conflict_log: ConflictLog,
     pub(crate) changes: ChangedKeys,
@@ -166,6 +168,7 @@ impl Replica {
             by_key: LogKeyIndex::default(),
             totals: Totals::default(),
             ranks: Ranks::default(),
+            reused_keys: ReusedKeys::default(),
             cached_hash: None,
             conflict_log: ConflictLog::default(),
             changes: ChangedKeys::default(),

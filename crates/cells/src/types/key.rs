@@ -425,7 +425,7 @@ fn has_element<R: ReadCells>(
         return Ok(cells.read(key, &family.column(&[]), |cell| !cell.live.is_empty())?);
     }
     let mut is_found = false;
-    cells.scan(key, &[family as u8], &mut |column, _| {
+    cells.scan_prefix(key, (&[family as u8], &[family as u8]), &mut |column, _| {
         is_found = column.first() == Some(&(family as u8));
         ReadControl::Stop
     })?;

@@ -18,7 +18,7 @@
 //! the expiry itself.
 
 use causality::format::{put_clock, read_clock};
-use causality::{Clock, Dots, Millis, SKEW_BOUND_MS};
+use causality::{Clock, Dot, Dots, HybridTime, Millis, SKEW_BOUND_MS};
 use codec::{DecodeError, Reader};
 
 use super::{Draft, TypeError};
@@ -38,24 +38,26 @@ const NAMED: u8 = 2;
 pub struct KeyExpiry {
     expiry: Millis,
     /// The versions that expire then.
-    expiring: Scope,
+    expiring: ExpiredVersions,
     /// The versions hidden by earlier expiries.
-    expired: Scope,
+    expired: ExpiredVersions,
     dots: Dots,
 }
 
-/// Some of a key's versions.
+/// The versions of a key that an expiry covers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Scope {
+pub struct ExpiredVersions {
     /// All with an earlier time.
     before: Millis,
     /// And these, whatever their time.
     named: Clock,
 }
 
-impl Scope {
-    fn holds(&self, version: &Version<'_>) -> bool {
-        version.time.millis() < self.before || self.named.contains(version.dot)
+impl ExpiredVersions {
+    /// Whether the version with this dot and time is one of them.
+    #[must_use]
+    pub fn contains(&self, dot: Dot, time: HybridTime) -> bool {
+        time.millis() < self.before || self.named.contains(dot)
     }
 
     fn is_empty(&self) -> bool {
@@ -76,8 +78,8 @@ impl KeyExpiry {
     pub fn of(cell: &Cell<'_>) -> Result<Self, TypeError> {
         let mut record = Self {
             expiry: if cell.live.is_empty() { NEVER } else { Millis(0) },
-            expiring: Scope::default(),
-            expired: Scope::default(),
+            expiring: ExpiredVersions::default(),
+            expired: ExpiredVersions::default(),
             dots: cell.dots(),
         };
         for version in &cell.live {
@@ -102,8 +104,10 @@ impl KeyExpiry {
     /// own, and hiding a floor would undo a counter's reset.
     #[must_use]
     pub fn hides(&self, family: Family, version: &Version<'_>, now: Millis) -> bool {
-        let is_covered =
-            || self.expired.holds(version) || self.expiry <= now && self.expiring.holds(version);
+        let is_covered = || {
+            self.expired.contains(version.dot, version.time)
+                || self.expiry <= now && self.expiring.contains(version.dot, version.time)
+        };
         expires_with_key(family) && is_covered()
     }
 
@@ -125,12 +129,19 @@ impl KeyExpiry {
         moments.filter(|moment| *moment > Millis(0) && *moment != NEVER)
     }
 
-    /// Changes or removes the key's expiry.
-    pub fn change<R: ReadCells>(&self, cells: &R, expiry: Option<Millis>, draft: &mut Draft) {
-        let (expiry, mut expired) = (expiry.unwrap_or(NEVER), self.expired.clone());
-        if self.expiry <= cells.now() {
+    /// Returns the versions that have expired by `now`.
+    #[must_use]
+    pub fn expired_at(&self, now: Millis) -> ExpiredVersions {
+        let mut expired = self.expired.clone();
+        if self.expiry <= now {
             expired.add(&self.expiring);
         }
+        expired
+    }
+
+    /// Changes or removes the key's expiry.
+    pub fn change<R: ReadCells>(&self, cells: &R, expiry: Option<Millis>, draft: &mut Draft) {
+        let (expiry, expired) = (expiry.unwrap_or(NEVER), self.expired_at(cells.now()));
         let column = Family::KeyExpiry.column(&[]);
         if expiry == NEVER && expired.is_empty() {
             draft.remove(column, self.dots.clone());
@@ -182,7 +193,7 @@ pub(crate) const fn expires_with_key(family: Family) -> bool {
     }
 }
 
-fn encode(expiry: Millis, expiring: &Clock, expired: &Scope) -> Vec<u8> {
+fn encode(expiry: Millis, expiring: &Clock, expired: &ExpiredVersions) -> Vec<u8> {
     let mut payload = [expiry.0.to_be_bytes(), expired.before.0.to_be_bytes()].concat();
     if expiring.is_empty() && expired.named.is_empty() {
         payload.push(UNNAMED);
@@ -195,12 +206,12 @@ fn encode(expiry: Millis, expiring: &Clock, expired: &Scope) -> Vec<u8> {
 }
 
 /// Reads when a key expires, what expires then, and what has expired before.
-fn decode(payload: &[u8]) -> Result<(Millis, Scope, Scope), DecodeError> {
+fn decode(payload: &[u8]) -> Result<(Millis, ExpiredVersions, ExpiredVersions), DecodeError> {
     let mut reader = Reader::new(payload);
     let mut moment = || reader.array().map(u64::from_be_bytes).map(Millis);
     let (expiry, expired_before) = (moment()?, moment()?);
-    let mut expiring = Scope { before: expiry, named: Clock::new() };
-    let mut expired = Scope { before: expired_before, named: Clock::new() };
+    let mut expiring = ExpiredVersions { before: expiry, named: Clock::new() };
+    let mut expired = ExpiredVersions { before: expired_before, named: Clock::new() };
     if !reader.is_empty() {
         let is_named = match reader.byte()? {
             UNNAMED => false,

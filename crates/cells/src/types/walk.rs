@@ -37,7 +37,9 @@ pub(crate) fn walk_from<R: ReadCells>(
 ) -> Result<(), TypeError> {
     assert!(from.starts_with(prefix), "the walk starts inside its prefix");
     let mut failed = Ok(());
-    cells.scan(key, from, &mut |column, cell| step(prefix, column, cell, visit, &mut failed))?;
+    cells.scan_prefix(key, (prefix, from), &mut |column, cell| {
+        step(prefix, column, cell, visit, &mut failed)
+    })?;
     failed
 }
 

@@ -10,7 +10,7 @@ use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::execute;
-use super::outcomes::Executed;
+use super::outcomes::{Executed, stored_count};
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
@@ -113,10 +113,7 @@ const fn is_refusal(error: &CallError) -> bool {
 
 /// Checks in advance, since a hash is replaced by a deletion and a write.
 fn check_writes(cx: &Context, batch: &Batch) -> Result<(), CallError> {
-    let counts = batch.parts.iter().map(|part| match &part.operation {
-        Operation::MapSet { fields } => fields.len(),
-        _ => 0,
-    });
+    let counts = batch.parts.iter().map(|part| stored_count(&part.operation));
     let fits = counts.max().unwrap_or(0) <= cx.config.coordination.command_writes_max;
     if fits { Ok(()) } else { Err(CallError::TooManyWrites) }
 }

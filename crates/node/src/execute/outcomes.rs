@@ -1,6 +1,6 @@
 //! What the operations of all data types share: their outcomes and errors, and minting a draft.
 
-use api::{CallError, Outcome};
+use api::{CallError, ListOperation, Operation, Outcome, ZsetOperation};
 use causality::Millis;
 use cells::types::key::Kind;
 use cells::types::{Draft, TypeError, key};
@@ -126,4 +126,15 @@ fn check_key_copies(key: KeyAddress<'_>, draft: &Draft) -> Result<(), ReplicaErr
         return Err(ReplicaError::TooLarge { what: "key times elements", limit: SIZE_MAX });
     }
     Ok(())
+}
+
+/// How many elements an operation stores whatever the key holds, for refusing it early.
+pub(super) const fn stored_count(operation: &Operation) -> usize {
+    match operation {
+        Operation::MapSet { fields } => fields.len(),
+        Operation::SetReplace { members } => members.len(),
+        Operation::List(ListOperation::Replace { values }) => values.len(),
+        Operation::Zset(ZsetOperation::Replace { members }) => members.len(),
+        _ => 0,
+    }
 }

@@ -7,11 +7,10 @@ use causality::{Clock, Millis};
 use cells::types::KeyExpiry;
 use cells::types::counter::Part;
 use cells::types::zset::{self, Toward};
-use cells::{
-    Cell, CellAddress, Families, Family, KeyAddress, Keyspace, ReadCells, ReadControl, ReadError,
-};
+use cells::{Cell, Families, Family, KeyAddress, Keyspace, ReadCells, ReadControl, ReadError};
 use storage::{Row, ScanControl, Store};
 
+use super::budget::{BYTES_PER_ROW, Budget, ELEMENT, ROW};
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{GROUP_PREFIX_SIZE, REGISTER, is_cell_column, put_group};
@@ -29,8 +28,7 @@ pub struct Reader<'a> {
     shows_all: bool,
     pub(crate) group: Vec<u8>,
     here: Option<CurrentKey>,
-    /// Counts down with each element that a scan visits; scans fail at zero.
-    budget: u64,
+    budget: Budget,
 }
 
 /// The group of the key that was read or written last, so that the next access to the same key need
@@ -104,7 +102,7 @@ impl Replica {
             shows_all: false,
             group: Vec::new(),
             here: None,
-            budget: u64::MAX,
+            budget: Budget::of(u64::MAX),
         }
     }
 
@@ -134,24 +132,24 @@ impl Reader<'_> {
     /// Limits how many elements its scans may visit in all.
     #[must_use]
     pub fn with_budget(self, count: u64) -> Self {
-        Self { budget: count.saturating_add(1), ..self }
+        Self { budget: Budget::of(count), ..self }
     }
 
     /// How many more they may visit; `None` once a scan has failed for that reason.
     #[must_use]
-    pub const fn budget_left(&self) -> Option<u64> {
-        self.budget.checked_sub(1)
+    pub fn budget_left(&self) -> Option<u64> {
+        self.budget.elements_left()
     }
 
-    /// Runs a scan that calls [`spend`] for each element.
+    /// Runs a scan of the score index within the budget.
     fn budgeted(
         &mut self,
-        scan: impl FnOnce(&mut Self, &mut u64) -> Result<(), ReplicaError>,
+        scan: impl FnOnce(&mut Self, &mut Budget) -> Result<(), ReplicaError>,
     ) -> Result<(), ReadError> {
         let mut budget = self.budget;
         scan(self, &mut budget)?;
         self.budget = budget;
-        if budget == 0 { Err(ReadError("too many elements".into())) } else { Ok(()) }
+        budget.check()
     }
 
     /// Returns the group buffer, for [`Replica::keep_group`].
@@ -195,16 +193,47 @@ impl Reader<'_> {
         self.here.as_ref().expect("a key was entered")
     }
 
+    /// Whether the key's expiry hides stored cells, which its counts and its index include.
+    fn has_hidden_cells(&mut self) -> Result<bool, ReplicaError> {
+        let hidden = &self.here.as_ref().expect("a key was entered").hidden;
+        let Some(record) = hidden.key_expiry.as_ref().filter(|_| hidden.hides_any()) else {
+            return Ok(false);
+        };
+        let (expired, mut is_found) = (record.expired_at(self.now), false);
+        if self.replica.reused_keys.holds_none(&self.group, &expired) {
+            return Ok(false);
+        }
+        let from = Row { shard: self.replica.shard, group: &self.group, column: REGISTER };
+        self.store.scan_group(from, &mut |column, bytes| {
+            let Some(family) = Family::from_byte(column[0]) else { return ScanControl::Stop };
+            let is_hidden = |cell: Cell<'_>| {
+                cell.live.iter().any(|version| record.hides(family, version, hidden.now))
+            };
+            is_found = decode_cell(bytes).map_or(true, is_hidden);
+            if is_found { ScanControl::Stop } else { ScanControl::Continue }
+        })?;
+        if !is_found {
+            self.replica.reused_keys.insert(&self.group, expired);
+        }
+        Ok(is_found)
+    }
+
+    /// Visits the visible cells whose columns have a prefix, each at a `cost` to the budget.
     fn visit_visible(
         &mut self,
-        from: &[u8],
+        (prefix, from): (&[u8], &[u8]),
         direction: Direction,
+        cost: u64,
         visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
-    ) -> Result<(), ReplicaError> {
+    ) -> Result<(), ReadError> {
+        let budget = &mut self.budget;
         let mut failed = Ok(());
         let replica = self.replica;
         let hidden = &self.here.as_ref().expect("a key was entered").hidden;
         let mut look = |column: &[u8], bytes: &[u8]| {
+            if !column.starts_with(prefix) {
+                return ScanControl::Stop;
+            }
             if !is_cell_column(column) {
                 // After the cells are derived rows, one per member of a sorted set.
                 let is_behind = column.first() >= Some(&SCORE_COLUMN);
@@ -213,10 +242,14 @@ impl Reader<'_> {
             match decode_cell(bytes) {
                 Ok(mut cell) => {
                     hidden.hide(column, &mut cell);
-                    if !cell.live.is_empty() && visit(column, &cell) == ReadControl::Stop {
-                        return ScanControl::Stop;
+                    let control = match cell.live.is_empty() {
+                        true => budget.spend(ROW, || ReadControl::Continue),
+                        false => budget.spend(cost, || visit(column, &cell)),
+                    };
+                    match control {
+                        ReadControl::Stop => ScanControl::Stop,
+                        ReadControl::Continue => ScanControl::Continue,
                     }
-                    ScanControl::Continue
                 }
                 Err(source) => {
                     failed = Err(replica.damaged("row", source));
@@ -226,27 +259,24 @@ impl Reader<'_> {
         };
         let from = from.min(&[SCORE_COLUMN]);
         let at = Row { shard: replica.shard, group: &self.group, column: from };
-        match direction {
-            Direction::Up => self.store.scan_group(at, &mut look)?,
-            Direction::Down => self.store.scan_group_back(at, &mut look)?,
-        }
-        failed
+        let scanned = match direction {
+            Direction::Up => self.store.scan_group(at, &mut look),
+            Direction::Down => self.store.scan_group_back(at, &mut look),
+        };
+        scanned.map_err(ReplicaError::from).and(failed)?;
+        self.budget.check()
     }
 
-    fn count_visible(&mut self, key: KeyAddress<'_>, family: Family) -> Result<u64, ReplicaError> {
+    fn count_visible(&mut self, key: KeyAddress<'_>, family: Family) -> Result<u64, ReadError> {
         self.enter(key)?;
         let may_expire = family == Family::MapField && self.here().metadata.has_expiring_fields();
-        if !may_expire && !self.here().hidden.hides_any() {
+        if !may_expire && !self.has_hidden_cells()? {
             return Ok(self.here().metadata.count(family));
         }
         // Some of the cells may have expired: look at each.
         let mut count = 0;
         let from = family.column(&[]);
-        self.visit_visible(&from, Direction::Up, &mut |column, _| {
-            let cell = CellAddress { key, column };
-            if cell.family() != Some(family) {
-                return ReadControl::Stop;
-            }
+        self.visit_visible((&from, &from), Direction::Up, ROW, &mut |_, _| {
             count += 1;
             ReadControl::Continue
         })?;
@@ -258,11 +288,6 @@ impl Reader<'_> {
 enum Direction {
     Up,
     Down,
-}
-
-fn spend(budget: &mut u64, visit: impl FnOnce() -> ReadControl) -> ReadControl {
-    *budget = budget.saturating_sub(1);
-    if *budget == 0 { ReadControl::Stop } else { visit() }
 }
 
 impl From<ReplicaError> for ReadError {
@@ -283,6 +308,11 @@ impl ReadCells for Reader<'_> {
         let at = Row { shard: replica.shard, group: &self.group, column };
         let bytes = self.store.get(at).map_err(ReplicaError::from)?;
         let Some(bytes) = bytes else { return Ok(see(&Cell::default())) };
+        // A command can name one large element many times.
+        if bytes.len() >= BYTES_PER_ROW && column != REGISTER {
+            self.budget.spend((bytes.len() / BYTES_PER_ROW) as u64, || ReadControl::Continue);
+            self.budget.check()?;
+        }
         let mut cell = decode_cell(bytes).map_err(|source| replica.damaged("row", source))?;
         self.here.as_ref().expect("a key was entered").hidden.hide(column, &mut cell);
         Ok(see(&cell))
@@ -294,12 +324,17 @@ impl ReadCells for Reader<'_> {
         from: &[u8],
         visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
     ) -> Result<(), ReadError> {
+        self.scan_prefix(key, (&[], from), visit)
+    }
+
+    fn scan_prefix(
+        &mut self,
+        key: KeyAddress<'_>,
+        range: (&[u8], &[u8]),
+        visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
+    ) -> Result<(), ReadError> {
         self.enter(key)?;
-        self.budgeted(|reader, budget| {
-            reader.visit_visible(from, Direction::Up, &mut |at, cell| {
-                spend(budget, || visit(at, cell))
-            })
-        })
+        self.visit_visible(range, Direction::Up, ELEMENT, visit)
     }
 
     fn scan_back(
@@ -309,15 +344,11 @@ impl ReadCells for Reader<'_> {
         visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
     ) -> Result<(), ReadError> {
         self.enter(key)?;
-        self.budgeted(|reader, budget| {
-            reader.visit_visible(from, Direction::Down, &mut |at, cell| {
-                spend(budget, || visit(at, cell))
-            })
-        })
+        self.visit_visible((&[], from), Direction::Down, ELEMENT, visit)
     }
 
     fn count(&mut self, key: KeyAddress<'_>, family: Family) -> Result<u64, ReadError> {
-        self.count_visible(key, family).map_err(ReadError::from)
+        self.count_visible(key, family)
     }
 
     fn scan_scores(
@@ -328,12 +359,12 @@ impl ReadCells for Reader<'_> {
         visit: &mut dyn FnMut(&[u8]) -> ReadControl,
     ) -> Result<(), ReadError> {
         self.enter(key)?;
-        if self.here().hidden.hides_any() {
+        if self.has_hidden_cells()? {
             // The index ignores expiry: read the visible members instead.
             return zset::sort_and_visit(self, key, from, toward, visit);
         }
         self.budgeted(|reader, budget| {
-            reader.visit_scores(from, toward, &mut |at| spend(budget, || visit(at)))
+            reader.visit_scores(from, toward, &mut |at| budget.spend(ELEMENT, || visit(at)))
         })
     }
 
@@ -344,17 +375,17 @@ impl ReadCells for Reader<'_> {
         visit: &mut dyn FnMut(&[u8]) -> ReadControl,
     ) -> Result<(), ReadError> {
         self.enter(key)?;
-        if self.here().hidden.hides_any() {
+        if self.has_hidden_cells()? {
             return zset::skip_and_visit(self, key, from, visit);
         }
         self.budgeted(|reader, budget| {
-            reader.visit_ranks(from, &mut |at| spend(budget, || visit(at)))
+            reader.visit_ranks(from, &mut |at| budget.spend(ELEMENT, || visit(at)))
         })
     }
 
     fn count_before(&mut self, key: KeyAddress<'_>, place: &[u8]) -> Result<u64, ReadError> {
         self.enter(key)?;
-        if self.here().hidden.hides_any() {
+        if self.has_hidden_cells()? {
             return zset::walk_to(self, key, place);
         }
         self.rank_of(place).map_err(ReadError::from)
@@ -362,7 +393,7 @@ impl ReadCells for Reader<'_> {
 
     fn count_scores(&mut self, key: KeyAddress<'_>) -> Result<u64, ReadError> {
         self.enter(key)?;
-        if self.here().hidden.hides_any() {
+        if self.has_hidden_cells()? {
             return zset::count_visible(self, key);
         }
         Ok(self.here().metadata.count_scores())
@@ -370,9 +401,11 @@ impl ReadCells for Reader<'_> {
 
     fn cardinality(&mut self, key: KeyAddress<'_>, part: Part) -> Result<Option<u64>, ReadError> {
         self.enter(key)?;
-        let CurrentKey { metadata, hidden, .. } = self.here();
+        if part == Part::String || self.has_hidden_cells()? {
+            return Ok(None);
+        }
+        let metadata = &self.here().metadata;
         Ok(match part {
-            _ if hidden.hides_any() => None,
             Part::Zset => Some(metadata.count_scores()),
             Part::Map if self.shows_all || !metadata.has_expiring_fields() => {
                 metadata.counter_fields().map(|count| count + metadata.count(Family::MapField))

@@ -158,6 +158,7 @@ impl Replica {
         let mut group = std::mem::take(&mut self.scratch.group);
         let mut row = std::mem::take(&mut self.scratch.row);
         let key_hash = put_group(op.cell.key, &mut group);
+        self.reused_keys.forget_if(&group, |expired| expired.contains(op.dot, op.time));
         let done = self.change_cell(store, op, before, (&group, key_hash), &mut row);
         self.scratch.group = group;
         self.scratch.row = row;

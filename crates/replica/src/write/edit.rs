@@ -145,6 +145,9 @@ impl Replica {
         let mut group = std::mem::take(&mut self.scratch.group);
         encode_cell(new, &mut row);
         let key_hash = put_group(address.key, &mut group);
+        self.reused_keys.forget_if(&group, |expired| {
+            new.live.iter().any(|version| expired.contains(version.dot, version.time))
+        });
         let target = Target { address, key_hash, group: &group, row: &row };
         let done = self.commit_edit(store, &target, &edit);
         self.scratch.row = row;

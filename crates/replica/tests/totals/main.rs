@@ -39,8 +39,17 @@ impl Side {
     }
 
     fn act_on(&mut self, key: KeyAddress<'_>, now: Millis, rng: &mut Rng) {
+        self.run(key, now, |cells, draft| write(cells, key, rng, draft));
+    }
+
+    fn run(
+        &mut self,
+        key: KeyAddress<'_>,
+        now: Millis,
+        command: impl FnOnce(&mut replica::Reader<'_>, &mut Draft) -> Result<(), TypeError>,
+    ) {
         let mut draft = Draft::new(self.replica.next_dot());
-        write(&mut self.replica.reader(&mut self.store, now), key, rng, &mut draft).unwrap();
+        command(&mut self.replica.reader(&mut self.store, now), &mut draft).unwrap();
         if draft.clears_key() {
             self.replica.mint_clear(&mut self.store, now, key).unwrap();
         }
@@ -219,4 +228,30 @@ fn lengths_do_not_count_rows_that_were_lost() {
         side.replica.accept_rows(&mut side.store).unwrap();
         side.check_collections(now, BUSY_KEY, &format!("seed {seed}"));
     }
+}
+
+#[test]
+fn a_key_that_is_reused_after_its_expiry_uses_its_index_until_an_old_write_arrives() {
+    let ([mut side, mut late], start) = ([1, 2].map(Side::new), Millis(1_000_000));
+    let now = start.plus(60_000);
+    let add = |side: &mut Side, now, member: u8| {
+        side.run(BUSY_KEY, now, |cells, draft| {
+            zset::add(cells, BUSY_KEY, &[member], 1.0, draft).map(drop)
+        });
+    };
+    add(&mut side, start, 0);
+    add(&mut late, start, 200);
+    side.run(BUSY_KEY, start, |cells, draft| {
+        key::expire(cells, BUSY_KEY, start.plus(1), draft).map(drop)
+    });
+    (1..=100).for_each(|member| add(&mut side, now, member));
+    let count = |side: &mut Side, budget| {
+        zset::count(&mut side.replica.reader(&mut side.store, now).with_budget(budget), BUSY_KEY)
+            .ok()
+    };
+    assert_eq!(count(&mut side, 10), None, "the expired member is still stored");
+    side.run(BUSY_KEY, start, |cells, draft| zset::remove(cells, BUSY_KEY, &[0], draft).map(drop));
+    assert_eq!(count(&mut side, 10), Some(100));
+    side.pull(now, &mut late);
+    assert_eq!(count(&mut side, 1_000), Some(100));
 }

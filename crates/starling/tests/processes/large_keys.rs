@@ -65,6 +65,25 @@ fn counters_are_counted_and_paged_without_reading_them_all() {
     }
 }
 
+#[test]
+fn expired_elements_and_large_values_make_no_command_quadratic() {
+    let node = Lone::start(LIMITS);
+    let client = &mut connect(&node);
+    for (key, add) in [("h", "'HINCRBY', 'h', i, 1"), ("s", "'SADD', 's', i")] {
+        fill(client, 2_000, add);
+        assert_eq!(ask(client, &format!("PEXPIRE {key} 1")), "1");
+        until("it has expired", TIMEOUT, || {
+            (ask(client, &format!("EXISTS {key}")) == "0").then_some(())
+        });
+    }
+    let pairs: Vec<String> = (1..=500).map(|field| format!("{field} v")).collect();
+    assert_eq!(ask(client, &format!("HSET h {}", pairs.join(" "))), "500");
+    fill(client, 1_500, "'SADD', 's', 'new' .. i");
+    assert!(ask(client, "SRANDMEMBER s -100").contains("command_reads_max"));
+    assert_eq!(ask(client, &format!("HSET large f {}", "v".repeat(1 << 20))), "1");
+    assert!(ask(client, "HTTL large FIELDS 5 f f f f f").contains("command_reads_max"));
+}
+
 /// With a cost that is quadratic in the counters, these deletions take minutes.
 #[test]
 fn large_keys_are_deleted_and_stay_deleted() {

@@ -1,0 +1,36 @@
+//! Limits how much one command may read.
+
+use cells::{ReadControl, ReadError};
+
+/// The cost of an element that is handed to a data type, and of a row that is only passed.
+pub(super) const ELEMENT: u64 = 8;
+pub(super) const ROW: u64 = 1;
+
+/// So many bytes of a row that is looked up cost as much as passing one.
+pub(super) const BYTES_PER_ROW: usize = 128;
+
+/// The cost that is left; `None` once it was exceeded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Budget(Option<u64>);
+
+impl Budget {
+    pub(super) const fn of(elements: u64) -> Self {
+        Self(Some(elements.saturating_mul(ELEMENT)))
+    }
+
+    pub(super) fn elements_left(self) -> Option<u64> {
+        self.0.map(|cost| cost / ELEMENT)
+    }
+
+    /// Runs `visit` if its cost fits; stops the scan otherwise.
+    #[inline]
+    pub(super) fn spend(&mut self, cost: u64, visit: impl FnOnce() -> ReadControl) -> ReadControl {
+        self.0 = self.0.and_then(|left| left.checked_sub(cost));
+        if self.0.is_some() { visit() } else { ReadControl::Stop }
+    }
+
+    #[inline]
+    pub(super) fn check(self) -> Result<(), ReadError> {
+        self.0.map(drop).ok_or_else(|| ReadError("too many elements".into()))
+    }
+}
