@@ -144,7 +144,7 @@ mod tests {
             ended(&done),
             "node 2: 64 shards read and compared in 1.2 s; 3 versions were lost and are back, 0 \
              were given to others; 7 comparisons could not be made: an owner does not answer; 1 \
-             shards had rows that did not add up"
+             shards had rows that did not match their digest"
         );
     }
 }
