@@ -152,6 +152,8 @@ pub(crate) struct Primaries {
     in_sync: BTreeSet<(NodeId, u16)>,
     /// Acknowledgements of owners that may still have lacked something: owner, shard, call.
     early: BTreeSet<(NodeId, u16, RequestId)>,
+    /// By follower and shard: the latest write that it acknowledged out of order.
+    unordered: BTreeMap<(NodeId, u16), RequestId>,
     /// The earliest time at which this node steps down unless claims are confirmed.
     tenure_end: Option<Instant>,
     next_claim: Instant,

@@ -309,6 +309,11 @@ impl Primaries {
                 let acknowledged = early.map(|(.., request)| request).collect();
                 let (owner, shard, claim) = (from, *shard, number);
                 cx.emit(Effect::FollowerInSync { owner, shard, claim, acknowledged });
+                // Such a write counts only through a claim that was made after it.
+                if self.unordered.get(&(owner, shard)).is_some_and(|write| *write > claim) {
+                    self.in_sync.remove(&(owner, shard));
+                    self.claim_soon(cx.now);
+                }
             }
         }
     }
@@ -353,8 +358,12 @@ impl Primaries {
         if counting == Counting::All || !cx.topology.is_near(owner) || is_mutated {
             return true;
         }
-        if !is_in_order && self.in_sync.remove(&(owner, shard)) {
-            self.claim_soon(cx.now);
+        if !is_in_order {
+            let latest = self.unordered.entry((owner, shard)).or_insert(request);
+            *latest = request.max(*latest);
+            if self.in_sync.remove(&(owner, shard)) {
+                self.claim_soon(cx.now);
+            }
         }
         let is_in_sync = counting == Counting::Unled
             || self.in_sync.contains(&(owner, shard))
@@ -407,6 +416,7 @@ impl Primaries {
         self.unlinked.insert(peer, now);
         self.in_sync.retain(|(node, _)| *node != peer);
         self.early.retain(|(node, ..)| *node != peer);
+        self.unordered.retain(|(node, _), _| *node != peer);
         self.confirmed.remove(&peer);
     }
 }
