@@ -29,12 +29,21 @@ pub(crate) enum Way {
     Through,
     /// As the primary, if it has run all earlier calls of this sequence.
     Sequence(u64),
+    /// The same, or as a proxy that passes the whole sequence on to one primary.
+    SequenceThrough(u64),
 }
 
 impl Way {
     /// Whether the call has a place in the order of a primary.
     pub(crate) const fn is_ordered(self) -> bool {
-        matches!(self, Self::Primary | Self::Through | Self::Sequence(_))
+        matches!(self, Self::Primary | Self::Through | Self::Sequence(_) | Self::SequenceThrough(_))
+    }
+
+    pub(super) const fn sequence(self) -> Option<u64> {
+        match self {
+            Self::Sequence(id) | Self::SequenceThrough(id) => Some(id),
+            _ => None,
+        }
     }
 }
 
@@ -78,10 +87,11 @@ pub(super) fn ask(
         Way::Unled => out.push(1),
         Way::Primary => out.push(2),
         Way::Through => out.push(3),
-        Way::Sequence(id) => {
-            out.push(4);
-            put_varint(&mut out, id);
-        }
+        Way::Sequence(_) => out.push(4),
+        Way::SequenceThrough(_) => out.push(5),
+    }
+    if let Some(id) = way.sequence() {
+        put_varint(&mut out, id);
     }
     match needs {
         Needs::Nothing => out.push(u8::from(wants_seen)),
@@ -105,6 +115,7 @@ pub(super) fn read_ask(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
         2 => Way::Primary,
         3 => Way::Through,
         4 => Way::Sequence(reader.varint()?),
+        5 => Way::SequenceThrough(reader.varint()?),
         _ => return Err(DecodeError::Unknown("way")),
     };
     let (needs, wants_seen) = match reader.byte()? {

@@ -103,7 +103,11 @@ impl Coordinator {
                 Outcome::Failed(CallError::Busy) => {
                     cx.reply(held.incoming.client, outcome);
                 }
-                _ if matches!(held.way, Way::Sequence(_)) => {
+                // A proxy leaves the retry to the node that knows the order.
+                _ if held.way.sequence().is_some() && held.incoming.call.session.is_none() => {
+                    cx.reply(held.incoming.client, outcome);
+                }
+                _ if held.way.sequence().is_some() => {
                     self.pipelines.retry(held.shard, held.incoming);
                 }
                 _ => self.park(cx, held.shard, held.incoming),

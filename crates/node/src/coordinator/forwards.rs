@@ -17,6 +17,7 @@ use crate::context::Context;
 use crate::event::RequestId;
 use crate::ledger::histogram::Micros;
 use crate::mutation::Mutation;
+use crate::primaries::route::Route;
 use crate::requests::{ByRequest, Deadlines};
 
 /// Request ids of calls taken from peers have the top bit set; drivers' ids do not.
@@ -47,9 +48,8 @@ pub(crate) struct Forwards {
     /// Calls taken from peers, by the request id they have here.
     pub(super) taken: BTreeMap<RequestId, PeerCall>,
     pub(super) next_taken: u64,
-    /// Peers' sequences in which a call did not run at once: that call, and until when later ones
-    /// may still arrive.
-    interrupted: BTreeMap<(NodeId, u64), (RequestId, Instant)>,
+    /// Peers' sequences in which a call did not run here at once.
+    sequences: BTreeMap<(NodeId, u64), PeerSequence>,
 }
 
 /// Hedged reads: second requests, sent because the first owner took longer than usual.
@@ -91,6 +91,15 @@ pub(super) struct PeerCall {
     pub(super) written: Vec<(u16, Clock)>,
 }
 
+#[derive(Debug)]
+struct PeerSequence {
+    /// The primary to which it is passed on; `None` if it is interrupted.
+    primary: Option<NodeId>,
+    last_call: RequestId,
+    /// Until when later calls may still arrive.
+    until: Instant,
+}
+
 impl Forwards {
     pub(super) fn insert(&mut self, request: wire::RequestId, forwarded: Box<Forwarded>) {
         self.deadlines.insert(forwarded.timeout_at(), request);
@@ -109,22 +118,33 @@ impl Forwards {
         Some(forwarded)
     }
 
-    /// Has the rest of a peer's sequence refused, so that it does not overtake `call`.
-    pub(super) fn interrupt(&mut self, cx: &Context, from: NodeId, way: Way, call: RequestId) {
-        if let Way::Sequence(id) = way {
-            self.interrupted.insert((from, id), (call, cx.deadline().plus(INTERRUPTED_MS)));
+    /// Lets the rest of a peer's sequence follow `last_call` to a primary, or has it refused.
+    pub(super) fn pin_sequence(
+        &mut self,
+        cx: &Context,
+        (from, way): (NodeId, Way),
+        last_call: RequestId,
+        primary: Option<NodeId>,
+    ) {
+        if let Some(id) = way.sequence() {
+            let until = cx.deadline().plus(INTERRUPTED_MS);
+            // An interrupted sequence is kept for as long as the call that interrupted it.
+            if self.sequences.get(&(from, id)).is_none_or(|known| known.primary.is_some()) {
+                self.sequences.insert((from, id), PeerSequence { primary, last_call, until });
+            }
         }
     }
 
-    pub(super) fn is_interrupted(&self, cx: &Context, from: NodeId, way: Way) -> bool {
-        matches!(way, Way::Sequence(id) if self.interrupted.contains_key(&(from, id)))
-            && !cx.is_mutated(Mutation::SequenceContinued)
+    /// Whether a peer's call could overtake an earlier one of its sequence on this route.
+    pub(super) fn could_overtake(&self, (from, way): (NodeId, Way), route: Route) -> bool {
+        let sequence = way.sequence().and_then(|id| self.sequences.get(&(from, id)));
+        sequence.is_some_and(|sequence| sequence.primary.map(Route::Primary) != Some(route))
     }
 
-    /// Forgets the interrupted sequences that their senders have closed or given up by now.
+    /// Forgets the sequences that their senders have closed or given up by now.
     pub(crate) fn forget_sequences(&mut self, cx: &Context) {
-        self.interrupted.retain(|_, (call, until)| {
-            if self.taken.contains_key(call) {
+        self.sequences.retain(|_, PeerSequence { last_call, until, .. }| {
+            if self.taken.contains_key(last_call) {
                 *until = cx.deadline().plus(INTERRUPTED_MS);
             }
             cx.now < *until

@@ -85,6 +85,8 @@ pub(super) enum Mode {
     Read,
     /// Part of a sequence to this primary.
     Sequence(NodeId),
+    /// Part of a sequence through this proxy.
+    SequenceThrough(NodeId),
 }
 
 impl Access {

@@ -36,7 +36,7 @@ impl Coordinator {
         let route = self.route(cx, shard, &incoming.call);
         let session = incoming.call.session.filter(|_| !cx.is_mutated(Mutation::PipelineUnordered));
         let Some(session) = session else {
-            self.dispatch(cx, shard, incoming, route, Way::Primary);
+            self.dispatch(cx, shard, incoming, route, None);
             return;
         };
         let position = self.pipelines.next_position(session);
@@ -59,7 +59,14 @@ impl Coordinator {
             let Held { position, shard, ref incoming, .. } = held;
             let route =
                 if needs_backoff { Route::Later } else { self.route(cx, shard, &incoming.call) };
-            let access = access(cx, shard, &incoming.call, route);
+            let mut access = access(cx, shard, &incoming.call, route);
+            // Only for held calls: a proxy retries a single call itself.
+            if let Route::Through(node) = route
+                && cx.topology.is_near(node)
+                && needs_no_read_phase(cx, shard, &incoming.call)
+            {
+                access.mode = Mode::SequenceThrough(node);
+            }
             if self.pipelines.must_hold(position, access) {
                 self.pipelines.put_back(held);
             } else if incoming.deadline <= cx.now {
@@ -83,10 +90,10 @@ impl Coordinator {
         let (client, is_write) = (incoming.client, incoming.call.operation.is_write());
         // The driver runs a transaction later, perhaps over several turns.
         let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
-        if let Mode::Sequence(_) = access.mode {
+        if let Mode::Sequence(_) | Mode::SequenceThrough(_) = access.mode {
             let sequence = self.pipelines.begin(client, position, access, is_write);
-            self.dispatch(cx, shard, incoming, route, Way::Sequence(sequence));
-        } else if !self.dispatch(cx, shard, incoming, route, Way::Primary) || is_atomic {
+            self.dispatch(cx, shard, incoming, route, Some(sequence));
+        } else if !self.dispatch(cx, shard, incoming, route, None) || is_atomic {
             self.pipelines.begin(client, position, access, is_write);
         }
     }
@@ -106,7 +113,7 @@ impl Coordinator {
         shard: u16,
         mut incoming: IncomingCall,
         route: Route,
-        to_primary: Way,
+        sequence: Option<u64>,
     ) -> bool {
         let is_here = match route {
             Route::Here => true,
@@ -126,11 +133,13 @@ impl Coordinator {
             Route::Near => self.forward(cx, shard, incoming),
             Route::Primary(node) => {
                 self.primaries.counts.passed_on += 1;
-                self.forward_to(cx, node, shard, (incoming, to_primary), Vec::new());
+                let way = sequence.map_or(Way::Primary, Way::Sequence);
+                self.forward_to(cx, node, shard, (incoming, way), Vec::new());
             }
             Route::Through(node) => {
                 self.primaries.counts.passed_on += 1;
-                self.forward_to(cx, node, shard, (incoming, Way::Through), Vec::new());
+                let way = sequence.map_or(Way::Through, Way::SequenceThrough);
+                self.forward_to(cx, node, shard, (incoming, way), Vec::new());
             }
             Route::Later => self.park(cx, shard, incoming),
         }
@@ -150,7 +159,7 @@ impl Coordinator {
             } else if incoming.deadline <= cx.now {
                 cx.fail(incoming.client, CallError::NoPrimary);
             } else if route != Route::Later {
-                self.dispatch(cx, shard, incoming, route, Way::Primary);
+                self.dispatch(cx, shard, incoming, route, None);
             } else if since.plus(TIMEOUT_MS) <= cx.now && cx.serves(shard) {
                 self.coordinate(cx, shard, incoming, Counting::Unled);
             } else {
@@ -189,13 +198,8 @@ impl Coordinator {
         }
         match shard {
             None => cx.fail(here, CallError::EmptyKey),
-            Some(_) if self.forwards.is_interrupted(cx, from, way) => {
-                cx.fail(here, CallError::NoPrimary);
-            }
             Some(shard) if way.is_ordered() => {
-                if !self.on_forward_as_primary(cx, shard, incoming, way) {
-                    self.forwards.interrupt(cx, from, way, here);
-                }
+                self.on_forward_as_primary(cx, shard, incoming, (from, way));
             }
             Some(shard) if cx.serves(shard) => {
                 let counting = counting_near(cx, &incoming.call);
@@ -211,16 +215,32 @@ impl Coordinator {
     }
 
     /// Handles a call from a peer that takes this node for the primary, or for a proxy to it.
-    /// Returns whether it has run.
     fn on_forward_as_primary(
         &mut self,
         cx: &mut Context,
         shard: u16,
         incoming: IncomingCall,
-        way: Way,
-    ) -> bool {
-        match self.route(cx, shard, &incoming.call) {
-            Route::Here => return self.coordinate(cx, shard, incoming, Counting::Led),
+        sender @ (from, way): (NodeId, Way),
+    ) {
+        let (client, route) = (incoming.client, self.route(cx, shard, &incoming.call));
+        let mut passed_to = None;
+        match route {
+            _ if self.forwards.could_overtake(sender, route)
+                && !cx.is_mutated(Mutation::SequenceContinued) =>
+            {
+                cx.fail(client, CallError::NoPrimary);
+            }
+            Route::Here => {
+                if self.coordinate(cx, shard, incoming, Counting::Led) {
+                    return;
+                }
+            }
+            Route::Primary(node) if let Way::SequenceThrough(id) = way => {
+                // Should two sequences get the same id, calls are only refused and retried.
+                let way = Way::Sequence(id ^ u64::from(from.0) << 32);
+                passed_to = Some(node);
+                self.forward_to(cx, node, shard, (incoming, way), Vec::new());
+            }
             Route::Later => self.park(cx, shard, incoming),
             Route::Primary(node) if way == Way::Through => {
                 self.forward_to(cx, node, shard, (incoming, Way::Primary), Vec::new());
@@ -230,7 +250,7 @@ impl Coordinator {
                 cx.fail(incoming.client, CallError::NoPrimary);
             }
         }
-        false
+        self.forwards.pin_sequence(cx, sender, client, passed_to);
     }
 
     /// Runs elections and claims when they are due, and routes the calls that wait for a primary.

@@ -28,6 +28,16 @@ const LEASE_GAP: Fault = |net, round| {
     }
 };
 
+/// Node 2 reaches the primary through node 3, until that takes the shards over.
+const PROXY: Fault = |net, round| {
+    if round == 0 {
+        net.cut(id(1), id(2));
+        net.run(2_000);
+    } else if round == 30 {
+        net.nodes.get_mut(&id(1)).unwrap().resign();
+    }
+};
+
 fn start(datacenters: &[u32], seed: u64) -> Net {
     let mut net = Net::start_with(datacenters, seed, |config| {
         config.coordination.has_primaries = true;
@@ -86,7 +96,7 @@ fn check(
 
 pub fn calls_keep_their_order(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let usual = (CallOrder::Primary, Level::LocalQuorum);
-    let cases: [(&[u32], _, _, Fault); 7] = [
+    let cases: [(&[u32], _, _, Fault); 8] = [
         (&[3], 1..=1, (CallOrder::Near, Level::LocalQuorum), NO_FAULT),
         (&[5], 4..=5, (CallOrder::Near, Level::LocalQuorum), NO_FAULT),
         (&[3, 3], 1..=2, (CallOrder::Primary, Level::Quorum), NO_FAULT),
@@ -94,6 +104,7 @@ pub fn calls_keep_their_order(seed: u64, mutation: Option<Mutation>) -> Result<(
         (&[3], 1..=3, usual, HAND_OVER),
         (&[5], 1..=3, usual, HAND_OVER),
         (&[3], 1..=2, usual, LEASE_GAP),
+        (&[3], 2..=2, usual, PROXY),
     ];
     for (case, (datacenters, nodes, consistency, fault)) in cases.into_iter().enumerate() {
         for node in nodes {
@@ -143,4 +154,15 @@ fn held_calls_count_against_the_memory_limit() {
         _ = net.ask_later(id(1), pipelined("k", Level::All, set(&"v".repeat(600_000))));
     });
     assert!(matches!(net.take_replies()[..], [(_, Outcome::Failed(CallError::Busy), _)]));
+}
+
+#[test]
+fn a_pipeline_passes_a_proxy_in_a_few_round_trips() {
+    let mut net = start(&[3], 1);
+    PROXY(&mut net, 0);
+    for _ in 0..100 {
+        net.ask_later(id(2), pipelined("k", Level::LocalQuorum, Operation::Get));
+    }
+    net.run(100);
+    assert_eq!(net.take_replies().len(), 100);
 }
