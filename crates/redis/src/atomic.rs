@@ -13,12 +13,13 @@ mod script_forwarding;
 mod script_store;
 mod scripts;
 
-use api::{Call, Check, Consistency, Level, Operation, Outcome};
+use api::{Batch, Call, Check, Consistency, Level, Operation, Outcome, Part};
 
 use crate::command::{Flag, Group};
 use crate::continuation::{Caller, Next, Then, unexpected_outcome};
 use crate::families::blocking::Blocking;
 use crate::request::Request;
+use crate::slot::shard_of;
 use crate::{Pending, Step, table};
 pub use execution::{Execution, World};
 use format::{Commands, ForwardedCommand};
@@ -32,7 +33,7 @@ pub(crate) use scripts::{Manage, RunOptions, ScriptCommand, ScriptRef, Scripts, 
 const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];
 
 /// Replaces a multi-key or multi-round step by one call that runs the whole command on the primary.
-/// Returns other steps unchanged.
+/// Without such a primary, calls on one shard become a batch. Returns other steps unchanged.
 pub(crate) fn forward_if_needed(step: Step, request: &Request<'_, '_>) -> Step {
     let Step::Calls { calls, pending } = &step else { return step };
     // `NOLOOP` needs the writer's client id, which only a forwarded command carries.
@@ -42,13 +43,39 @@ pub(crate) fn forward_if_needed(step: Step, request: &Request<'_, '_>) -> Step {
     let is_of_shard = |call: &Call| matches!(call.operation, Operation::OnShard { .. });
     let is_blocking = request.command.flags.contains(&Flag::Blocking);
     let is_settling = matches!(request.command.group, Group::Transactions | Group::Scripting);
-    if is_one || is_blocking || is_settling || calls.iter().any(is_of_shard) || !is_atomic(request)
-    {
+    if is_one || is_blocking || is_settling || calls.iter().any(is_of_shard) {
         return step;
+    }
+    if !is_atomic(request) {
+        return batch_if_one_shard(step, request);
     }
     let Some(first) = calls.first() else { return step };
     let is_write = request.command.flags.contains(&Flag::Write);
     send(request, first.key.clone(), &ForwardedCommand::of(request), is_write)
+}
+
+/// Joins the calls of a command, so that no other call on their shard runs between them.
+fn batch_if_one_shard(step: Step, request: &Request<'_, '_>) -> Step {
+    let Step::Calls { calls, pending } = step else { return step };
+    let shard = |call: &Call| shard_of(&call.key, request.view.shard_count);
+    let fits = |call: &Call| {
+        shard(call) == shard(&calls[0]) && !matches!(call.operation, Operation::Batch(_))
+    };
+    let is_nested = request.session.is_atomic || request.session.is_batching;
+    if is_nested || calls.len() < 2 || !pending.is_last_round() || !calls.iter().all(fits) {
+        return Step::Calls { calls, pending };
+    }
+    let (key, count) = (calls[0].key.clone(), calls.len());
+    let part = |Call { keyspace, key, operation, .. }| Part { keyspace, key, operation };
+    let batch = Batch::of(calls.into_iter().map(part).collect());
+    let calls = vec![pending.caller.make(key, Operation::Batch(batch))];
+    let reply = pending.then;
+    let then = Then::write_any(move |outcomes, writer| match outcomes {
+        [Outcome::Batch(parts)] => reply.run(parts, writer).map(drop),
+        [failed @ Outcome::Failed(_)] => reply.run(&vec![failed.clone(); count], writer).map(drop),
+        _ => Err(unexpected_outcome()),
+    });
+    Step::Calls { calls, pending: Pending { then, ..pending } }
 }
 
 /// Forwards each attempt of a blocking move to the primary; `None` if it cannot run atomically.

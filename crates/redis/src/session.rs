@@ -52,6 +52,8 @@ pub struct Session {
     pub(crate) consistency: Option<Consistency>,
     /// This is a temporary session that executes a forwarded command.
     pub(crate) is_atomic: bool,
+    /// `EXEC` is starting its commands, and will batch their calls itself.
+    pub(crate) is_batching: bool,
     /// The shard to which a forwarded command is confined, if any.
     pub(crate) only_shard: Option<u16>,
     /// The scripting command that the execution must start next.
@@ -108,6 +110,7 @@ impl Session {
             database: Database::default(),
             consistency: None,
             is_atomic: false,
+            is_batching: false,
             only_shard: None,
             script_command: None,
             read_keys: None,

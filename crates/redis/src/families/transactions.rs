@@ -153,7 +153,10 @@ fn plan(request: &mut Request<'_, '_>, command: &[Vec<u8>]) -> Planned {
     let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
     let mut reply = Vec::new();
     let mut writer = resp::Writer::new(&mut reply, request.session.protocol);
-    match crate::begin(request.session, &args, request.now, request.view, &mut writer) {
+    request.session.is_batching = true;
+    let step = crate::begin(request.session, &args, request.now, request.view, &mut writer);
+    request.session.is_batching = false;
+    match step {
         Step::Calls { calls, pending } => Planned::Calls(calls, pending),
         Step::Reply | Step::Close => Planned::Replied(reply),
         Step::Wait(blocked) => {

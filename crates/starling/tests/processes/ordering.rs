@@ -175,3 +175,17 @@ fn every_node_names_the_primary_that_it_has_voted_for() {
         (master(2) == master(3) && master(2) != lost).then_some(())
     });
 }
+
+#[test]
+fn a_command_on_one_shard_is_atomic_with_spread_primaries() {
+    let cluster = Cluster::start_with("primaries = \"spread\"");
+    let (mut writer, mut reader) = (cluster.client(1), cluster.client(2));
+    // More calls than a node handles in one turn.
+    let read: Vec<&str> = ["MGET"].into_iter().chain(std::iter::repeat_n("n", 20_000)).collect();
+    for _ in 0..3 {
+        reader.send(&read).unwrap();
+        (0..100).for_each(|_| _ = ask(&mut writer, "INCR n"));
+        let Reply::Array(values) = reader.receive().unwrap() else { panic!("MGET has failed") };
+        assert!(values.iter().all(|value| *value == values[0]));
+    }
+}
