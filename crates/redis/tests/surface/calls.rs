@@ -16,9 +16,17 @@ fn calls(client: &mut Client, line: &str) -> Vec<Call> {
     }
 }
 
+/// Turns the batch of a command on one shard back into calls.
+fn unbatched(calls: Vec<Call>) -> Vec<Call> {
+    let [call @ Call { operation: Operation::Batch(batch), .. }] = &calls[..] else { return calls };
+    let single =
+        |api::Part { keyspace, key, operation }| Call { keyspace, key, operation, ..*call };
+    batch.parts.iter().cloned().map(single).collect()
+}
+
 /// Checks the keys and operations, in order, of a command on a new connection.
 fn check(line: &str, expected: &[(&str, Operation)]) {
-    let made = calls(&mut Client::new(), line);
+    let made = unbatched(calls(&mut Client::new(), line));
     let expected: Vec<_> = expected
         .iter()
         .map(|(key, operation)| Call {
@@ -173,7 +181,7 @@ fn writes_of_one_command_are_about_different_keys() {
             true => format!("DEL {}", keys.join(" ")),
             false => format!("MSET {} 1", keys.join(" 0 ")),
         };
-        let made = calls(&mut Client::new(), &line);
+        let made = unbatched(calls(&mut Client::new(), &line));
         let mut distinct = keys.clone();
         distinct.sort();
         distinct.dedup();
