@@ -6,10 +6,10 @@ use redis::{ClientId, ClusterView, Now, Session};
 
 use super::*;
 
-/// Opens the calls of `MGET` with so many keys.
+/// Opens the calls of `MGET` with so many keys, of two shards so that they are not batched.
 fn open(replies: &mut Replies, keys: usize) -> Ticket {
     let mut args: Vec<&[u8]> = vec![b"MGET"];
-    args.extend(std::iter::repeat_n(b"k".as_slice(), keys));
+    args.extend([b"a".as_slice(), b"b"].into_iter().cycle().take(keys));
     begin(replies, &args)
 }
 
@@ -21,7 +21,7 @@ fn begin(replies: &mut Replies, args: &[&[u8]]) -> Ticket {
         process: 1,
         started,
         nodes: vec![],
-        shard_count: 1,
+        shard_count: 2,
         ranges: vec![],
         has_one_primary: false,
         has_one_datacenter: true,
