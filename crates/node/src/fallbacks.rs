@@ -5,12 +5,12 @@
 //! be, and is handed to the owners by hints. Operations come from a coordinator that asks this node
 //! to stand in, or are minted here when no owner can be reached.
 //!
-//! Invariants: a fallback replica mints as an actor of its own, whose incarnation no other fallback
-//! replica ever had; it ends only when every operation has reached the owners that it is kept for,
+//! Invariants: a fallback replica mints as an [`actor`] that no other replica of its shard ever
+//! had; it ends only when every operation has reached the owners that it is kept for,
 //! and the actor is sealed; an operation that no owner is known to hold is kept for as long as that
 //! takes.
 
-pub(crate) mod journal;
+pub(crate) mod actor;
 pub(crate) mod late;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ use replica::{Replica, ReplicaError, Settings};
 use storage::{Entry, Store};
 
 use crate::error::OpenError;
-use journal::{Journal, is_fallback};
+use actor::{fallback_actor, is_fallback};
 
 /// What a hint costs besides its operation.
 const HINT_SIZE: u32 = 64;
@@ -52,8 +52,9 @@ struct Owed {
 #[derive(Debug)]
 pub(crate) struct Fallbacks {
     open: BTreeMap<u16, Fallback>,
-    journal: Journal,
-    me: NodeId,
+    actor: Actor,
+    /// The shards in which `actor` is sealed or being sealed.
+    spent: BTreeSet<u16>,
     /// A fallback replica is stored under its shard's number plus this.
     shard_count: u16,
     bytes: u64,
@@ -69,8 +70,7 @@ impl Fallbacks {
         entries: &[Entry],
         now: Millis,
     ) -> Result<(Self, Vec<(NodeId, OpRef)>), OpenError> {
-        let mut journal = Journal::open((2 * shard_count, incarnation), store, entries)
-            .map_err(|source| OpenError::Shard { shard: 2 * shard_count, source })?;
+        let actor = fallback_actor(me, incarnation);
         let (mut open, mut hints, mut bytes) = (BTreeMap::new(), Vec::new(), 0);
         for shard in 0..shard_count {
             let damaged = |source| OpenError::Shard { shard, source };
@@ -80,8 +80,7 @@ impl Fallbacks {
             if !has_entries && !has_state {
                 continue;
             }
-            let incarnation = journal.next(store, now).map_err(damaged)?;
-            let actor = Actor::new(me, incarnation);
+
             let mut replica =
                 Replica::open(at, actor, Settings::default(), store).map_err(damaged)?;
             for entry in entries.iter().filter(|entry| entry.shard == at) {
@@ -96,7 +95,7 @@ impl Fallbacks {
             }
             open.insert(shard, fallback);
         }
-        Ok((Self { open, journal, me, shard_count, bytes }, hints))
+        Ok((Self { open, actor, spent: BTreeSet::new(), shard_count, bytes }, hints))
     }
 
     pub(crate) fn replica(&self, shard: u16) -> Option<&Replica> {
@@ -161,12 +160,10 @@ impl Fallbacks {
         &mut self,
         store: &mut dyn Store,
         shard: u16,
-        now: Millis,
     ) -> Result<&mut Replica, ReplicaError> {
         if !self.open.contains_key(&shard) {
-            let actor = self.new_actor(store, now)?;
             let at = self.shard_count + shard;
-            let replica = Replica::open(at, actor, Settings::default(), store)?;
+            let replica = Replica::open(at, self.actor, Settings::default(), store)?;
             let fallback = Fallback { replica, owed: BTreeMap::new(), sealed: BTreeSet::new() };
             self.open.insert(shard, fallback);
         }
@@ -204,8 +201,15 @@ impl Fallbacks {
     }
 
     /// Switches to a new node incarnation.
-    pub(crate) const fn begin_incarnation(&mut self, incarnation: Incarnation) {
-        self.journal.begin_incarnation(incarnation);
+    pub(crate) fn begin_incarnation(&mut self, now: Millis, incarnation: Incarnation) {
+        self.actor = fallback_actor(self.actor.node(), incarnation);
+        self.spent.clear();
+        self.open.values_mut().for_each(|fallback| fallback.replica.reincarnate(now, self.actor));
+    }
+
+    /// Whether the node needs a new incarnation before a shard's fallback replica mints again.
+    pub(crate) fn is_actor_spent(&self, shard: u16) -> bool {
+        self.spent.contains(&shard)
     }
 
     /// The bytes of the operations that are kept for others.
@@ -219,23 +223,7 @@ impl Fallbacks {
 
     /// Writes every state, so that a checkpoint of the store covers it.
     pub(crate) fn save(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
-        self.save_names(store)?;
         self.open.values_mut().try_for_each(|fallback| fallback.replica.save_state(store))
-    }
-
-    /// Saves the journal of incarnations that fallback replicas have used.
-    pub(crate) fn save_names(&self, store: &mut dyn Store) -> Result<(), ReplicaError> {
-        self.journal.save(store)
-    }
-
-    /// A known-wrong rule: reuses an actor.
-    pub(crate) const fn repeat_names(&mut self) {
-        self.journal.repeat();
-    }
-
-    fn new_actor(&mut self, store: &mut dyn Store, now: Millis) -> Result<Actor, ReplicaError> {
-        let incarnation: Incarnation = self.journal.next(store, now)?;
-        Ok(Actor::new(self.me, incarnation))
     }
 }
 
@@ -269,7 +257,8 @@ impl Fallbacks {
     /// The next own actor that has minted in a fallback replica and is not sealed.
     pub(crate) fn unsealed(&self, shard: u16) -> Option<Actor> {
         let Fallback { replica, sealed, .. } = self.open.get(&shard)?;
-        let is_own = |actor: &Actor| actor.node() == self.me && is_fallback(actor.incarnation());
+        let is_own =
+            |actor: &Actor| actor.node() == self.actor.node() && is_fallback(actor.incarnation());
         replica
             .clock()
             .iter()
@@ -278,19 +267,11 @@ impl Fallbacks {
             .find(|actor| !sealed.contains(actor))
     }
 
-    /// Has a fallback replica mint as another actor from now on, so that this one can be sealed.
-    pub(crate) fn stop_minting(
-        &mut self,
-        store: &mut dyn Store,
-        shard: u16,
-        actor: Actor,
-        now: Millis,
-    ) -> Result<(), ReplicaError> {
-        if self.replica(shard).is_some_and(|replica| replica.actor() == actor) {
-            let next = self.new_actor(store, now)?;
-            self.replica_mut(shard).expect("it is open").reincarnate(now, next);
+    /// Ends minting as an actor in a shard, so that it can be sealed.
+    pub(crate) fn stop_minting(&mut self, shard: u16, actor: Actor) {
+        if actor == self.actor {
+            self.spent.insert(shard);
         }
-        Ok(())
     }
 
     /// Deletes a fallback replica. If the store fails, it is delivered again after a restart.

@@ -53,7 +53,7 @@ pub use coordinator::open_transactions::RunTime;
 pub use error::OpenError;
 pub use event::WaitProgress;
 pub use event::{AtomicCommand, Event, KeyOf, Outbox, RequestId};
-pub use fallbacks::journal::is_fallback_actor;
+pub use fallbacks::actor::is_fallback_actor;
 pub use fallbacks::late::is_late_name;
 pub use ledger::histogram::{Histogram, Micros};
 pub use ledger::report::{Arrivals, LedgerReport, PeerLag, Reads};

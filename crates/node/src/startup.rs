@@ -14,13 +14,14 @@
 use std::collections::BTreeSet;
 
 use api::{Call, CallError};
-use causality::{Clock, Incarnation, Instant, NodeId};
+use causality::{Actor, Clock, Incarnation, Instant, NodeId};
 use wire::{ControlMessage, Message, MintedIn, ShardId};
 
 use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
 use crate::config::Origin;
 use crate::context::Context;
 use crate::event::RequestId;
+use crate::fallbacks::actor::fallback_actor;
 use crate::fallbacks::late::LAST_INCARNATION;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
@@ -135,11 +136,18 @@ impl Startup {
 }
 
 /// Sends a starting peer its own incarnation and dots, as far as they are known here.
-pub(crate) fn on_known_wanted(cx: &mut Context, waiting_ops: &WaitingOps, from: NodeId) {
+pub(crate) fn on_known_wanted(
+    cx: &mut Context,
+    waiting_ops: &WaitingOps,
+    from: NodeId,
+    assumed: Incarnation,
+) {
+    let is_relevant = |actor: Actor| {
+        actor.node() == from && actor.incarnation().0 <= LAST_INCARNATION
+            || actor == fallback_actor(from, assumed)
+    };
     let minted = |(shard, clock): (u16, Clock)| {
-        let own = clock
-            .iter()
-            .filter(|(actor, _)| actor.node() == from && actor.incarnation().0 <= LAST_INCARNATION);
+        let own = clock.iter().filter(|(actor, _)| is_relevant(*actor));
         let mut minted = Clock::new();
         own.for_each(|(actor, counters)| minted.insert_all(actor, counters));
         (!minted.is_empty()).then_some(MintedIn { shard: ShardId(shard), clock: minted })
@@ -153,6 +161,9 @@ pub(crate) fn on_known_wanted(cx: &mut Context, waiting_ops: &WaitingOps, from: 
 /// Returns a notice if a peer has dots of this node that the local replica lacks.
 fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) -> Option<Notice> {
     let shard = shard.0;
+    if let Some(used) = clock.get(fallback_actor(cx.config.me, cx.config.incarnation)) {
+        return Some(Notice::BehindItself { shard, peer, unknown: used.highest() });
+    }
     let replica = cx.replicas.get(shard)?;
     // A bootstrapping or damaged replica is expected to lack its own operations.
     if cx.transfers.lacks(shard) || cx.is_damaged(shard) || replica.covers(clock) {

@@ -16,7 +16,7 @@ use causality::{Actor, Clock, Counters, Incarnation, Millis, NodeId, Sealed};
 use super::bootstrap::refill;
 use super::views::adopt_roster;
 use crate::context::Context;
-use crate::fallbacks::journal::EPOCH_SECONDS;
+use crate::fallbacks::actor::node_incarnation;
 use crate::fallbacks::late::LAST_INCARNATION;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
@@ -24,6 +24,9 @@ use crate::time::notice::ClockNotice;
 
 /// How far a node's write times may be ahead of cluster time: they follow peers' times that far.
 const AHEAD_MS_MAX: u64 = 1_000;
+
+/// Seconds from 1970 to 2020, where incarnations begin.
+const EPOCH_SECONDS: u64 = 1_577_836_800;
 
 /// The last incarnation derived from the time, in 2053; there is room for a million after it.
 const LAST_MOMENT: u32 = LAST_INCARNATION - (1 << 20);
@@ -71,8 +74,7 @@ pub(super) fn detect_newer_incarnation(cx: &mut Context, told: Incarnation) {
 /// Begins a new incarnation because one replica may lack, or is about to forget, its own dots.
 pub(crate) fn begin_incarnation_for(cx: &mut Context, shard: u16) {
     cx.out.notices.push(Notice::Renewed { shard });
-    rename(cx, Incarnation::default());
-    announce_incarnation(cx);
+    advance_incarnation(cx);
 }
 
 /// Begins a new incarnation if local writes carry future timestamps. Later writes would get still
@@ -82,8 +84,7 @@ pub(super) fn check_write_times(cx: &mut Context) {
     let ahead_ms = latest.unwrap_or_default().minus(cx.time().0).0;
     if ahead_ms > AHEAD_MS_MAX && cx.clock.is_agreed() {
         cx.out.notices.push(Notice::Clock(ClockNotice::WrittenAhead { ahead_ms }));
-        rename(cx, Incarnation::default());
-        announce_incarnation(cx);
+        advance_incarnation(cx);
     }
 }
 
@@ -101,6 +102,13 @@ pub(super) fn check_horizons(cx: &mut Context) {
     }
 }
 
+/// Begins a new incarnation without doubting the local data.
+pub(crate) fn advance_incarnation(cx: &mut Context) {
+    rename(cx, Incarnation::default());
+    announce_incarnation(cx);
+}
+
+/// Begins a new incarnation after a rollback: the local data is stale.
 pub(crate) fn begin_incarnation(cx: &mut Context, above: Incarnation) {
     renew_incarnation(cx, above);
     announce_incarnation(cx);
@@ -127,7 +135,7 @@ fn rename(cx: &mut Context, above: Incarnation) {
         .iter_mut()
         .map(|(_, replica)| replica)
         .for_each(|replica| replica.reincarnate(time, me));
-    cx.fallbacks.begin_incarnation(next);
+    cx.fallbacks.begin_incarnation(time, next);
     cx.out.incarnation = Some(next);
     cx.out.is_checkpoint_due = true;
 }
@@ -135,8 +143,9 @@ fn rename(cx: &mut Context, above: Incarnation) {
 /// An incarnation above all that are known of, here or elsewhere.
 fn next_incarnation(cx: &Context, above: Incarnation) -> Incarnation {
     let clocks = cx.replicas.values().map(replica::Replica::whole_clock);
-    let lived = clocks.filter_map(|clock| last_incarnation_in(cx, &clock));
-    let known = lived.max().unwrap_or_default().max(above).max(cx.config.incarnation);
+    let clocks = clocks.chain(cx.fallbacks.clocks().map(|(_, clock)| clock));
+    let used = clocks.filter_map(|clock| last_incarnation_in(cx, &clock));
+    let known = used.max().unwrap_or_default().max(above).max(cx.config.incarnation);
     incarnation_after(known, cx.time())
 }
 
@@ -144,7 +153,7 @@ fn next_incarnation(cx: &Context, above: Incarnation) -> Incarnation {
 pub(crate) fn last_incarnation_in(cx: &Context, clock: &Clock) -> Option<Incarnation> {
     let mine = clock.iter().map(|(actor, _)| actor);
     let mine = mine.filter(|actor| actor.node() == cx.config.me);
-    let incarnations = mine.map(Actor::incarnation);
+    let incarnations = mine.map(node_incarnation);
     incarnations.filter(|incarnation| incarnation.0 <= LAST_INCARNATION).max()
 }
 

@@ -13,8 +13,8 @@ use wire::{Contact, Roster, RosterHash};
 
 use crate::config::{Config, Origin};
 
-/// The roster's shard number in the store: after the shards, the fallback replicas and their
-/// journal.
+/// The roster's shard number in the store: after the shards, the fallback replicas and one that is
+/// no longer used.
 const fn place(shards: u16) -> u16 {
     2 * shards + 1
 }

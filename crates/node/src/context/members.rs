@@ -8,7 +8,7 @@ use crate::cluster::levels::Owners;
 use crate::cluster::liveness::Liveness;
 use crate::cluster::membership::LOAD_KEY;
 use crate::cluster::roster;
-use crate::fallbacks::journal::is_fallback;
+use crate::fallbacks::actor::is_fallback;
 use crate::fallbacks::late::is_late;
 use crate::mutation::Mutation;
 

@@ -10,6 +10,7 @@ use super::fallback_nodes::fallback_nodes;
 use super::sessions::Needs;
 use super::writes::{lack_of_space, refusal};
 use super::{Coordinator, counting_near};
+use crate::cluster::incarnations::advance_incarnation;
 use crate::cluster::levels::{FallbackNode, Requirement};
 use crate::context::Context;
 use crate::event::ReplyTo;
@@ -81,11 +82,10 @@ impl Coordinator {
                     return Err(error);
                 }
             }
-            let (time, is_new) = (cx.time(), cx.fallbacks.replica(shard).is_none());
-            if is_new && cx.is_mutated(Mutation::FallbackNameReused) {
-                cx.fallbacks.repeat_names();
+            if cx.fallbacks.is_actor_spent(shard) && !cx.is_mutated(Mutation::FallbackNameReused) {
+                advance_incarnation(cx);
             }
-            let fallback = cx.fallbacks.fallback(&mut cx.store, shard, time);
+            let fallback = cx.fallbacks.fallback(&mut cx.store, shard);
             fallback.map_err(|error| replica_error(&error))?;
         }
         execute(cx, &self.primaries, (shard, ReplicaKind::Fallback), call)

@@ -9,7 +9,7 @@ use cells::Op;
 use replica::{Applied, Replica, ReplicaError};
 use storage::Store;
 
-use super::journal::is_fallback;
+use super::actor::is_fallback;
 
 /// Set in the incarnations of late dots; a node's own incarnation never gets that high.
 const LATE_BIT: u32 = 1 << 30;

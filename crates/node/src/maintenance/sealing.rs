@@ -135,15 +135,13 @@ impl SealingRounds {
     /// Seals and closes the fallback replicas whose operations have all been delivered.
     pub(crate) fn close_fallbacks(&mut self, cx: &mut Context) {
         for shard in cx.fallbacks.delivered() {
-            let time = cx.time();
             let unsealed = cx.fallbacks.unsealed(shard);
-            let Some(actor) = unsealed.filter(|_| !cx.is_mutated(Mutation::FallbackNotSealed))
-            else {
-                cx.fallbacks.close(&mut cx.store, shard);
-                continue;
-            };
-            if cx.fallbacks.stop_minting(&mut cx.store, shard, actor, time).is_ok() {
-                self.start_sealing(cx, shard, actor);
+            if let Some(actor) = unsealed {
+                cx.fallbacks.stop_minting(shard, actor);
+            }
+            match unsealed.filter(|_| !cx.is_mutated(Mutation::FallbackNotSealed)) {
+                Some(actor) => self.start_sealing(cx, shard, actor),
+                None => cx.fallbacks.close(&mut cx.store, shard),
             }
         }
     }

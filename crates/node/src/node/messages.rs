@@ -142,8 +142,8 @@ impl Node<dyn Store> {
                 let told = PeerClock { asked: Instant(asked), time, wall, trust };
                 on_clock(cx, from, told);
             }
-            ControlMessage::KnownWanted { .. } => {
-                on_known_wanted(cx, &replication.waiting_ops, from);
+            ControlMessage::KnownWanted { incarnation } => {
+                on_known_wanted(cx, &replication.waiting_ops, from, Incarnation(incarnation));
             }
             ControlMessage::Known { incarnation, minted } => {
                 startup.on_known(cx, from, Incarnation(incarnation), &minted);

@@ -50,6 +50,7 @@ impl<S: Store + 'static> Node<S> {
         }
         let at = started.max(latest(&replicas).unwrap_or_default());
         let fallback = replay(&mut replicas, &mut store, (me, config.shard_count), at)?;
+        drop_journal(&mut store, 2 * config.shard_count)?;
         let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
         let whose = (config.me, config.incarnation, config.shard_count);
@@ -112,10 +113,18 @@ impl Node<dyn Store> {
         }
         known(&self.cx).write(&mut self.cx.store, self.cx.config.shard_count)?;
         if self.cx.is_mutated(Mutation::FallbacksForgotten) {
-            return self.cx.fallbacks.save_names(&mut self.cx.store);
+            return Ok(());
         }
         self.cx.fallbacks.save(&mut self.cx.store)
     }
+}
+
+/// Deletes the journal of fallback actors that earlier releases kept: it would pin a log segment.
+fn drop_journal(store: &mut dyn Store, shard: u16) -> Result<(), OpenError> {
+    if store.state(shard)?.is_some() {
+        store.drop_shard(shard)?;
+    }
+    Ok(())
 }
 
 fn open_shard(store: &mut dyn Store, shard: u16, me: Actor) -> Result<Replica, OpenError> {

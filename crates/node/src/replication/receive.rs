@@ -93,7 +93,7 @@ impl Replication {
             return Outcome::Busy;
         }
         for op in ops {
-            let Ok(replica) = cx.fallbacks.fallback(&mut cx.store, shard, time) else {
+            let Ok(replica) = cx.fallbacks.fallback(&mut cx.store, shard) else {
                 return Outcome::Busy;
             };
             if replica.apply(&mut cx.store, time, &op.borrow()).is_err() {

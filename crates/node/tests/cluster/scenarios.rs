@@ -195,3 +195,28 @@ fn every_scenario_notices_its_wrong_rule() {
         assert!(is_noticed, "{mutation:?} is not noticed");
     }
 }
+
+/// Owners took the repeated dots for duplicates, and acknowledged writes were lost.
+#[test]
+fn fallback_writes_survive_repeated_restores_of_one_backup() {
+    let mut net = Net::start(&[6], 1);
+    let owners = net.owners("k");
+    let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
+    let write_without_owners = |net: &mut Net, sum: u8| {
+        net.run(10_000);
+        net.isolate(other);
+        net.ask(other, at(Level::Any, add()));
+        net.heal();
+        net.run(30_000);
+        let sum = Outcome::Value(sum.to_string().into_bytes());
+        assert_eq!(net.ask(owners[0], at(Level::One, Operation::Get)), sum);
+    };
+    net.restart_as(other, 63);
+    write_without_owners(&mut net, 1);
+    let (store, _) = net.copy_of(other);
+    // The third start repeats an incarnation, which only peers can detect.
+    for (sum, incarnation) in [(2, 64), (3, 65), (4, 65)] {
+        net.put_back(other, (store.clone(), causality::Incarnation(incarnation)));
+        write_without_owners(&mut net, sum);
+    }
+}

@@ -423,3 +423,9 @@ fn a_bootstrap_waits_for_what_its_writes_supersede() {
 fn a_clock_reading_from_before_a_reboot_is_ignored() {
     run(1_225_001_058, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
 }
+
+/// The next fallback actor came from a counter on disk, which a restored backup rolled back.
+#[test]
+fn a_restored_node_does_not_reuse_a_fallback_actor() {
+    run(1_225_202_926, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
+}

@@ -1,0 +1,34 @@
+//! The actor that fallback replicas mint as.
+//!
+//! It derives from the node's incarnation, and so depends on nothing that a restored backup could
+//! roll back. A shard uses it once: after it is sealed there, the node needs a new incarnation.
+
+use causality::{Actor, Incarnation, NodeId};
+
+/// Incarnations of fallback replicas have the top bit set; those of nodes do not.
+const FALLBACK_BIT: u32 = 1 << 31;
+
+/// The second bit keeps new actors above those of earlier releases, which are still sealed.
+const FALLBACK_BASE: u32 = FALLBACK_BIT | 1 << 30;
+
+/// Returns the actor of a node's fallback replicas during one of its incarnations.
+pub(crate) const fn fallback_actor(node: NodeId, incarnation: Incarnation) -> Actor {
+    Actor::new(node, Incarnation(incarnation.0 | FALLBACK_BASE))
+}
+
+/// Returns the incarnation that a node was in when it minted as an actor.
+pub(crate) fn node_incarnation(actor: Actor) -> Incarnation {
+    let incarnation = actor.incarnation();
+    incarnation.0.checked_sub(FALLBACK_BASE).map_or(incarnation, Incarnation)
+}
+
+/// Returns whether an actor mints for a fallback replica, not for a node's own shards.
+#[must_use]
+pub const fn is_fallback_actor(actor: Actor) -> bool {
+    is_fallback(actor.incarnation())
+}
+
+/// Returns whether an incarnation is one of a fallback replica.
+pub(crate) const fn is_fallback(incarnation: Incarnation) -> bool {
+    incarnation.0 & FALLBACK_BIT != 0
+}
