@@ -260,8 +260,8 @@ mod tests {
     fn predicted(trips: &Histogram, (owners, read, write): (usize, usize, usize)) -> Prediction {
         let peers = peers(trips, owners - 1);
         let (read, write) = (of_all(read), of_all(write));
-        let question = Scenario { peers: &peers, write, reader: HERE, read };
-        predict(question, DRAWS, &mut fastrand::Rng::with_seed(1)).unwrap()
+        let scenario = Scenario { peers: &peers, write, reader: HERE, read };
+        predict(scenario, DRAWS, &mut fastrand::Rng::with_seed(1)).unwrap()
     }
 
     #[test]
@@ -274,36 +274,36 @@ mod tests {
         }
     }
 
-    /// Of two owners, one has the write when it is answered, and the other one later. A read at ONE
-    /// is taken by either; one at the second owner sees the write when the leg there is over.
+    /// Two owners: one has the write when it is acknowledged, the other after a one-way delay. A
+    /// read at ONE goes to either.
     #[test]
-    fn a_case_small_enough_to_count_comes_out_as_counted() {
+    fn a_two_owner_prediction_matches_the_exact_probability() {
         const LEG: u64 = 1 << 10;
         let trips = histogram([2 * LEG - 1]);
         let prediction = predicted(&trips, (2, 1, 1));
         for (after, expected) in [(0, 0.5), (LEG / 2, 0.5), (2 * LEG, 1.0)] {
             let found = prediction.seen_after(after);
-            assert!((found - expected).abs() < 0.02, "{found} after {after}, counted {expected}");
+            assert!((found - expected).abs() < 0.02, "{found} after {after}, expected {expected}");
         }
         assert_eq!(prediction.write_latency.max(), 0, "the writer has it at once");
-        assert!(prediction.everywhere.quantile(0.0) >= LEG - 1, "the other one has it a leg later");
+        assert!(prediction.everywhere.quantile(0.0) >= LEG - 1, "at least a one-way delay");
     }
 
     #[test]
-    fn readers_in_another_datacenter_wait_for_the_way_there_and_no_longer() {
+    fn remote_readers_see_a_write_after_the_one_way_delay() {
         let (near, far) = (histogram([200]), histogram([160_000]));
         let peers = [(HERE, &near), (THERE, &far), (THERE, &far)]
             .map(|(datacenter, trips)| Peer { datacenter, trips });
         let ask = |reader, read| {
             let write = Quorum { within: Some(HERE), answers: 2 };
-            let question = Scenario { peers: &peers, write, reader, read };
-            predict(question, DRAWS, &mut fastrand::Rng::with_seed(1)).unwrap()
+            let scenario = Scenario { peers: &peers, write, reader, read };
+            predict(scenario, DRAWS, &mut fastrand::Rng::with_seed(1)).unwrap()
         };
         let at_one = |reader| ask(reader, Quorum { within: Some(reader), answers: 1 });
         assert!((at_one(HERE).seen_after(0) - 1.0).abs() < f64::EPSILON);
         let remote = at_one(THERE);
         assert!(remote.seen_after(10_000) < f64::EPSILON);
-        // A histogram is off by a sixteenth.
+        // The histogram's error is up to 1/16.
         assert!((79_000..87_000).contains(&remote.wait_for(0.999)), "{}", remote.wait_for(0.999));
         assert_eq!(remote.read_latency.max(), 0);
         // A read across datacenters pays the round trip, and sees the writes in transit.
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn more_answers_and_more_time_never_make_it_worse() {
+    fn larger_quorums_and_longer_waits_improve_visibility() {
         let mut rng = fastrand::Rng::with_seed(3);
         let trips = histogram((0..500).map(|_| rng.u64(100..10_000)));
         let one = predicted(&trips, (3, 1, 1));
@@ -328,13 +328,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_predicted_from_nothing_or_for_quorums_that_cannot_be() {
+    fn there_is_no_prediction_without_samples_or_for_impossible_quorums() {
         let (trips, none) = (histogram([5]), Histogram::new());
         let is_predicted = |trips, reader, read, write| {
             let peers = peers(trips, 2);
             let (read, write) = (of_all(read), of_all(write));
-            let question = Scenario { peers: &peers, write, reader, read };
-            predict(question, 10, &mut fastrand::Rng::with_seed(1)).is_some()
+            let scenario = Scenario { peers: &peers, write, reader, read };
+            predict(scenario, 10, &mut fastrand::Rng::with_seed(1)).is_some()
         };
         assert!(is_predicted(&trips, HERE, 1, 1));
         assert!(!is_predicted(&none, HERE, 1, 1));

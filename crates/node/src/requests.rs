@@ -145,52 +145,52 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_are_what_trees_would_be() {
+    fn requests_and_deadlines_match_btree_models() {
         let mut rng = fastrand::Rng::with_seed(3);
-        let (mut things, mut tree) = (ByRequest::default(), BTreeMap::new());
+        let (mut requests, mut tree) = (ByRequest::default(), BTreeMap::new());
         let (mut deadlines, mut dues) = (Deadlines::default(), BTreeSet::new());
         let mut next = 1_000;
         for step in 0..20_000_u64 {
-            // Sometimes a request waits for long, and sometimes none is left.
+            // Alternate between filling and draining.
             let is_filling = step % 2_000 < 1_000;
             if rng.u8(..10) < if is_filling { 7 } else { 2 } {
                 next += rng.u64(1..4);
                 let at = Instant(step / 10 + rng.u64(..3) * 50);
-                things.insert(RequestId(next), Box::new(at));
+                requests.insert(RequestId(next), Box::new(at));
                 tree.insert(RequestId(next), at);
                 deadlines.insert(at, RequestId(next));
                 dues.insert((at, RequestId(next)));
             } else if let Some((request, at)) = tree.iter().nth(rng.usize(..20)) {
                 let (request, at) = (*request, *at);
-                assert_eq!(things.remove(request).as_deref(), Some(&at));
-                assert_eq!(things.remove(request), None);
+                assert_eq!(requests.remove(request).as_deref(), Some(&at));
+                assert_eq!(requests.remove(request), None);
                 tree.remove(&request);
                 deadlines.remove(at, request);
                 deadlines.remove(at, request);
                 dues.remove(&(at, request));
             }
-            assert_eq!(things.len(), tree.len());
+            assert_eq!(requests.len(), tree.len());
             assert_eq!(deadlines.first(), dues.first().copied());
             assert!(deadlines.due.len() <= 2 * (dues.len() + EMPTY_MAX + 1), "{step}");
             if step % 100 == 0 {
-                assert!(things.iter().eq(tree.iter().map(|(request, at)| (*request, at))));
+                assert!(requests.iter().eq(tree.iter().map(|(request, at)| (*request, at))));
                 assert!(deadlines.iter().eq(dues.iter().copied()));
                 let probed = RequestId(next - rng.u64(..50));
-                assert_eq!(things.get(probed), tree.get(&probed));
+                assert_eq!(requests.get(probed), tree.get(&probed));
             }
         }
     }
 
     #[test]
-    fn what_comes_late_finds_its_place() {
-        let (mut things, mut deadlines) = (ByRequest::default(), Deadlines::default());
+    fn out_of_order_inserts_are_sorted() {
+        let (mut requests, mut deadlines) = (ByRequest::default(), Deadlines::default());
         for number in [7, 3, 9] {
-            things.insert(RequestId(number), Box::new(number));
+            requests.insert(RequestId(number), Box::new(number));
             deadlines.insert(Instant(number), RequestId(number));
         }
-        assert!(things.iter().map(|(_, number)| *number).eq([3, 7, 9]));
+        assert!(requests.iter().map(|(_, number)| *number).eq([3, 7, 9]));
         assert_eq!(deadlines.first(), Some((Instant(3), RequestId(3))));
-        assert_eq!(things.get(RequestId(2)), None);
-        assert_eq!(things.get_mut(RequestId(100)), None);
+        assert_eq!(requests.get(RequestId(2)), None);
+        assert_eq!(requests.get_mut(RequestId(100)), None);
     }
 }

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn each_level_asks_for_its_owners() {
+    fn each_level_requires_the_right_owners() {
         for level in [Level::Any, Level::One, Level::LocalOne] {
             check(level, &[], false);
             check(level, &[2], true);
@@ -273,20 +273,20 @@ mod tests {
     }
 
     #[test]
-    fn while_shards_move_the_level_is_met_before_and_after() {
+    fn a_moving_shard_needs_the_level_among_old_and_new_owners() {
         let after = (4..=9).map(|id| Owner { node: NodeId(id), is_local: id > 6, ..owners()[3] });
         let mut requirement = Requirement::new(Level::Quorum, &owners());
         requirement.widen(&[after.collect(), owners()]);
         for node in [1, 2, 3, 4] {
             requirement.answered(NodeId(node));
         }
-        assert!(!requirement.is_met(), "one of six owners of after is no quorum");
+        assert!(!requirement.is_met(), "one of six new owners is not a quorum");
         let missed = |nodes: &[u32]| match requirement.missed(|node| nodes.contains(&node.0)) {
             CallError::NotEnoughReplicas { needed, answered, .. } => (needed, answered),
             other => panic!("{other}"),
         };
-        assert_eq!(missed(&[1, 2, 3, 4]), (4, 1), "the error is about the owners of after");
-        assert_eq!(missed(&[7, 8, 9]), (4, 0), "and of before");
+        assert_eq!(missed(&[1, 2, 3, 4]), (4, 1), "the error counts the new owners");
+        assert_eq!(missed(&[7, 8, 9]), (4, 0), "the error counts the old owners");
         for node in [5, 8, 9] {
             requirement.answered(NodeId(node));
         }
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_level_implies_holds_for_whoever_meets_it() {
+    fn implies_matches_a_check_of_every_owner_subset() {
         let near: Owners = owners().iter().filter(|owner| owner.is_local).copied().collect();
         let levels = [
             Level::One,
@@ -310,17 +310,17 @@ mod tests {
         for (owners, level) in [owners(), near].iter().flat_map(|of| levels.map(|one| (of, one))) {
             for other in levels {
                 let [one, other] = [level, other].map(|level| Requirement::new(level, owners));
-                let all_who_meet_it = (0_u32..1 << owners.len()).all(|who| {
-                    let takes_part = |node: NodeId| who & 1 << (node.0 - 1) != 0;
+                let is_implied = (0_u32..1 << owners.len()).all(|subset| {
+                    let takes_part = |node: NodeId| subset & 1 << (node.0 - 1) != 0;
                     !one.can_be_met(takes_part) || other.can_be_met(takes_part)
                 });
-                assert_eq!(one.implies(&other), all_who_meet_it, "{level} and {}", other.level);
+                assert_eq!(one.implies(&other), is_implied, "{level} and {}", other.level);
             }
         }
     }
 
     #[test]
-    fn strangers_do_not_count() {
+    fn non_owners_do_not_count() {
         check(Level::One, &[9], false);
     }
 }

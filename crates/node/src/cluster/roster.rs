@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn rosters_merge_to_the_same_in_any_order() {
+    fn roster_merge_is_order_independent() {
         for seed in 0..500 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let mut rosters: Vec<Roster> = (0..3).map(|_| random_roster(&mut rng)).collect();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_comes_back_and_damage_is_an_error() {
+    fn a_stored_roster_round_trips_and_truncation_is_an_error() {
         let mut rng = fastrand::Rng::with_seed(3);
         let (roster, base) = (random_roster(&mut rng), random_roster(&mut rng).view);
         let kept = Known { roster, base, bootstrapping: vec![0, 7, 1023] };

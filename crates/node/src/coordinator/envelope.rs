@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_session_needs_and_sees_travels_with_the_call() {
+    fn forwarded_calls_and_answers_round_trip_with_session_state() {
         let mut clock = Clock::new();
         clock.insert(Dot::new(Actor::from_bits(3), 4));
         let mut call = Call {
@@ -206,14 +206,14 @@ mod tests {
                 assert_eq!(asked.timeout_ms, 700);
                 assert_eq!(asked.wants_seen, session.is_some() || needs != Needs::Nothing);
                 assert_eq!(asked.call.staleness, Some(Staleness(0)));
-                assert_eq!(asked.call.session, None, "a session stays at its node");
+                assert_eq!(asked.call.session, None, "the session id is not forwarded");
             }
         }
         for (seen, is_sloppy) in [(None, false), (None, true), (Some(clock), true)] {
             let written = seen.iter().map(|clock| (300, clock.clone())).collect();
-            let told = ForwardedAnswer { outcome: Outcome::Done, seen, written, is_sloppy };
-            let bytes = answer(&told);
-            assert_eq!(read_answer(&bytes), Ok(told));
+            let sent = ForwardedAnswer { outcome: Outcome::Done, seen, written, is_sloppy };
+            let bytes = answer(&sent);
+            assert_eq!(read_answer(&bytes), Ok(sent));
             assert!(read_answer(&bytes[..bytes.len() - 1]).is_err());
         }
     }

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_usual_is_known_after_enough_answers_and_forgotten() {
+    fn latency_estimates_need_enough_samples_and_expire() {
         let (mut latencies, peer) = (Latencies::default(), NodeId(1));
         latencies.turn(Instant(0));
         assert_eq!((latencies.usual(peer), latencies.slowest_ms(peer)), (0, None));
@@ -121,13 +121,13 @@ mod tests {
         let slowest = latencies.slowest_ms(peer).unwrap();
         assert!((9..=11).contains(&slowest), "{slowest}");
         latencies.turn(Instant(WINDOW_MS));
-        assert_eq!(latencies.usual(peer), 10, "still of the window before");
+        assert_eq!(latencies.usual(peer), 10, "the previous window still counts");
         latencies.turn(Instant(2 * WINDOW_MS));
         assert_eq!((latencies.usual(peer), latencies.slowest_ms(peer)), (0, None));
     }
 
     #[test]
-    fn extra_questions_are_one_in_twenty() {
+    fn one_request_in_twenty_may_be_hedged() {
         let mut budget = HedgeBudget::default();
         assert!(!budget.take());
         let extra = (0..10_000).filter(|_| {

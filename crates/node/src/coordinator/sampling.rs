@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_are_the_part_that_was_asked_for() {
+    fn the_sampler_matches_the_requested_rate() {
         for (part, expected) in [(0, 0), (1, 10), (100, 1_000), (THOUSAND, 10_000)] {
             let mut sampler = Sampler::default();
             let sampled = (0..10_000).filter(|_| sampler.is_sampled(part)).count();

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_seen_elsewhere_is_needed_until_it_is_here() {
+    fn a_session_requires_remote_clocks_until_a_local_read() {
         let mut sessions = Sessions::default();
         assert_eq!(needs(&sessions, 1, 3), Needs::Nothing);
         sessions.saw(SessionId(1), 3, &clock(1));
@@ -252,16 +252,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_forgotten_is_asked_of_a_quorum_and_nothing_else_is() {
+    fn only_evicted_shards_require_a_quorum_read() {
         let mut sessions = Sessions::default();
         sessions.touch(ME, 9_000, Touch::Read);
         for shard in 0..=u16::try_from(SEEN_MAX).unwrap() {
             assert_eq!(needs(&sessions, 1, 5_000), Needs::Nothing);
             sessions.saw(SessionId(1), shard, &clock(1));
         }
-        assert_eq!(needs(&sessions, 1, 0), Needs::Forgotten, "the oldest made room");
+        assert_eq!(needs(&sessions, 1, 0), Needs::Forgotten, "the oldest entry was evicted");
         assert!(matches!(needs(&sessions, 1, 1), Needs::Clock(_)));
-        assert_eq!(needs(&sessions, 1, 9_000), Needs::Nothing, "the session was here");
+        assert_eq!(needs(&sessions, 1, 9_000), Needs::Nothing, "this shard was read locally");
         sessions.end(SessionId(1));
         assert_eq!(needs(&sessions, 1, 0), Needs::Nothing);
     }

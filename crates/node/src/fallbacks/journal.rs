@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_incarnation_comes_twice() {
+    fn incarnations_are_not_reused() {
         let mut store = MemoryStore::new();
         let place = (9, Incarnation(INCARNATION_COUNT));
         let mut journal = Journal::open(place, &mut store, &[]).unwrap();
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn no_incarnation_comes_again_when_the_disk_is_lost() {
+    fn incarnations_are_not_reused_after_disk_loss() {
         let now = Millis((EPOCH_SECONDS + 200_000_000) * 1_000);
         let mut seen = std::collections::BTreeSet::new();
         for incarnation in 1..INCARNATION_COUNT {

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_incarnation_has_one_late_name_and_that_has_none() {
+    fn only_regular_dots_have_a_late_dot() {
         let dot = |incarnation| Dot::new(Actor::new(NodeId(3), Incarnation(incarnation)), 7);
         let late = late_name(dot(LATE_BIT - 1)).unwrap();
         assert!(is_late_name(late.actor) && !is_late_name(dot(LATE_BIT - 1).actor));

@@ -393,7 +393,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_outcome_round_trips_and_no_prefix_is_one() {
+    fn every_outcome_round_trips_and_truncation_is_an_error() {
         let dot = Dot::new(Actor::from_bits(77), 3);
         let sibling = Sibling { dot, time: HybridTime::from_bits(9), value: b"v".to_vec() };
         let missed = CallError::NotEnoughReplicas {

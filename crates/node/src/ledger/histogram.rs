@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_hold_what_falls_into_them_and_are_at_most_a_sixteenth_wide() {
+    fn buckets_are_contiguous_with_a_relative_width_of_at_most_a_sixteenth() {
         let mut last = 0;
         for value in (0..20_000).chain((20..40).map(|power| (1 << power) + 12_345)) {
             let at = bucket_of(value);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_are_close_to_the_sorted_truth() {
+    fn quantiles_are_close_to_the_exact_values() {
         let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..100 {
             let shift = rng.u32(0..30);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn merging_is_recording_everything_in_one() {
+    fn merging_equals_recording_into_one_histogram() {
         let mut rng = fastrand::Rng::with_seed(2);
         let (mut left, mut right, mut all) = (Histogram::new(), Histogram::new(), Histogram::new());
         for _ in 0..1_000 {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_one_says_zero() {
+    fn quantiles_of_an_empty_histogram_are_zero() {
         assert_eq!(Histogram::new().quantile(0.99), 0);
     }
 }

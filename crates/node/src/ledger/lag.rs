@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lag_follows_what_is_seen_within_its_bounds() {
+    fn lag_follows_observed_ages_within_its_bounds() {
         let mut lag = Lag::default();
         let start = Instant(1_000_000);
         let arrive = |lag: &mut Lag, now: Instant, age: u64| {

@@ -14,7 +14,7 @@ fn owners(ids: &[u32]) -> Vec<NodeId> {
     ids.iter().copied().map(NodeId).collect()
 }
 
-/// One request, as it is.
+/// The true state of one write request.
 struct Write {
     shard: u16,
     minted: Minted,
@@ -22,7 +22,7 @@ struct Write {
     is_answered: BTreeSet<NodeId>,
 }
 
-struct World {
+struct Model {
     ledger: Ledger,
     owners: Vec<NodeId>,
     writes: Vec<Write>,
@@ -31,7 +31,7 @@ struct World {
     now: Micros,
 }
 
-impl World {
+impl Model {
     fn new(seed: u64) -> Self {
         Self {
             ledger: Ledger::default(),
@@ -55,24 +55,24 @@ impl World {
         self.writes.push(Write { shard, minted, lacking, is_answered: BTreeSet::new() });
     }
 
-    /// Some owner applies some write; the answer may get lost.
+    /// A random owner applies a random write; the acknowledgement may be lost.
     fn apply(&mut self) {
         if self.writes.is_empty() {
             return;
         }
         let at = self.rng.usize(0..self.writes.len());
         let owner = self.owners[self.rng.usize(0..self.owners.len())];
-        let is_heard = self.rng.u8(0..3) > 0;
+        let is_acknowledged = self.rng.u8(0..3) > 0;
         let write = &mut self.writes[at];
         write.lacking.remove(&owner);
-        if is_heard && write.is_answered.insert(owner) {
+        if is_acknowledged && write.is_answered.insert(owner) {
             let request = write.minted.request;
             self.ledger.acknowledged(self.now, write.shard, request, owner);
         }
     }
 
     /// An owner reports its clock.
-    fn tell(&mut self) {
+    fn report_clock(&mut self) {
         let owner = self.owners[self.rng.usize(0..self.owners.len())];
         let shard = SHARDS[self.rng.usize(0..2)];
         let mut clock = Clock::new();
@@ -90,7 +90,7 @@ impl World {
     fn change_owners(&mut self) {
         self.owners = owners([&[2, 3, 4][..], &[3, 5], &[2, 4, 5]][self.rng.usize(0..3)]);
         let everyone: BTreeSet<NodeId> = self.owners.iter().copied().collect();
-        // What had converged before, stays so; what had not must reach the new owners too.
+        // Converged writes stay converged; the rest must also reach the new owners.
         for write in self.writes.iter_mut().filter(|write| !write.lacking.is_empty()) {
             let came = everyone.iter().filter(|owner| !write.is_answered.contains(owner));
             let lacking = came.filter(|owner| owner.0 == 5 || write.lacking.contains(owner));
@@ -101,7 +101,7 @@ impl World {
         }
     }
 
-    /// What is reported converged has converged; nothing is counted twice or lost.
+    /// Checks that convergence is never over-reported and that each write is counted once.
     fn check(&self) {
         let report = self.ledger.report(self.now, |_| None);
         let count = |write: &Write| write.minted.count();
@@ -119,11 +119,11 @@ impl World {
         }
     }
 
-    /// Every owner applies everything and says so.
+    /// Every owner applies all writes and reports its clock.
     fn settle(&mut self) {
         self.writes.iter_mut().for_each(|write| write.lacking.clear());
         for _ in 0..200 {
-            self.tell();
+            self.report_clock();
         }
         self.check();
         let report = self.ledger.report(self.now, |_| None);
@@ -135,67 +135,67 @@ impl World {
 }
 
 #[test]
-fn what_is_reported_converged_is_and_everything_is_in_the_end() {
+fn convergence_is_reported_eventually_and_never_early() {
     for seed in 0..200 {
-        let mut world = World::new(seed);
+        let mut model = Model::new(seed);
         for _ in 0..300 {
-            world.now.0 += world.rng.u64(0..500);
-            match world.rng.u8(0..10) {
-                0..=3 => world.write(),
-                4..=8 => world.apply(),
-                _ => world.tell(),
+            model.now.0 += model.rng.u64(0..500);
+            match model.rng.u8(0..10) {
+                0..=3 => model.write(),
+                4..=8 => model.apply(),
+                _ => model.report_clock(),
             }
-            world.check();
+            model.check();
         }
-        world.settle();
+        model.settle();
     }
 }
 
 #[test]
-fn a_change_of_owners_restates_what_is_open() {
+fn open_writes_converge_after_owner_changes() {
     for seed in 0..50 {
-        let mut world = World::new(seed);
+        let mut model = Model::new(seed);
         for round in 0..200 {
-            world.now.0 += 10;
-            match world.rng.u8(0..10) {
-                0..=4 => world.write(),
-                _ => world.apply(),
+            model.now.0 += 10;
+            match model.rng.u8(0..10) {
+                0..=4 => model.write(),
+                _ => model.apply(),
             }
             if round % 40 == 39 {
-                world.change_owners();
+                model.change_owners();
             }
-            let report = world.ledger.report(world.now, |_| None);
+            let report = model.ledger.report(model.now, |_| None);
             assert!(report.converged <= report.minted);
         }
-        world.settle();
+        model.settle();
     }
 }
 
 #[test]
-fn an_owner_away_for_long_costs_bounded_memory_and_is_closed_by_its_clock() {
-    let mut world = World::new(1);
+fn an_absent_owner_costs_bounded_memory_and_its_clock_closes_the_writes() {
+    let mut model = Model::new(1);
     let (away, here) = (NodeId(4), owners(&[2, 3]));
     for _ in 0..40_000 {
-        world.now.0 += 100;
-        world.write();
-        let at = world.writes.len() - 1;
+        model.now.0 += 100;
+        model.write();
+        let at = model.writes.len() - 1;
         for owner in &here {
-            let write = &mut world.writes[at];
+            let write = &mut model.writes[at];
             write.lacking.remove(owner);
             let request = write.minted.request;
-            world.ledger.acknowledged(world.now, write.shard, request, *owner);
+            model.ledger.acknowledged(model.now, write.shard, request, *owner);
         }
     }
-    assert!(world.ledger.watched <= 2 * 4_097, "{}", world.ledger.watched);
-    let report = world.ledger.report(world.now, |_| None);
+    assert!(model.ledger.watched <= 2 * 4_097, "{}", model.ledger.watched);
+    let report = model.ledger.report(model.now, |_| None);
     let lag = report.peers.iter().find(|peer| peer.id == away).unwrap();
     assert_eq!(lag.writes_behind, report.minted);
-    assert_eq!(lag.behind_micros, Some(world.now.since(Micros(1_100))));
-    world.settle();
+    assert_eq!(lag.behind_micros, Some(model.now.since(Micros(1_100))));
+    model.settle();
 }
 
 #[test]
-fn many_sets_of_owners_are_joined_without_losing_count() {
+fn merging_many_owner_sets_keeps_counts_exact() {
     let mut ledger = Ledger::default();
     let all: Vec<NodeId> = (2..10).map(NodeId).collect();
     let mut rng = fastrand::Rng::with_seed(1);
@@ -214,7 +214,7 @@ fn many_sets_of_owners_are_joined_without_losing_count() {
 }
 
 #[test]
-fn a_shard_with_one_owner_has_converged_at_once() {
+fn writes_to_a_single_owner_converge_immediately() {
     let mut ledger = Ledger::default();
     let minted = Minted { request: wire::RequestId(1), first: 1, last: 3, at: Micros(5) };
     ledger.minted((1, me()), std::iter::empty(), minted);
@@ -223,7 +223,7 @@ fn a_shard_with_one_owner_has_converged_at_once() {
 }
 
 #[test]
-fn times_run_from_minting_to_hearing() {
+fn latency_is_measured_from_minting_to_acknowledgement() {
     let mut ledger = Ledger::default();
     let minted = Minted { request: wire::RequestId(1), first: 1, last: 1, at: Micros(1_000) };
     ledger.minted((1, me()), owners(&[2, 3]).into_iter(), minted);

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_work_counts_what_comes_on_top_and_tells_when_it_will_end() {
+    fn a_task_counts_added_work_and_estimates_its_end() {
         let mut tasks = BackgroundTasks::default();
         note_round(&mut tasks, 10, &[(TaskKind::Hints, 100)]);
         note_round(&mut tasks, 12, &[(TaskKind::Hints, 150)]);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_at_once_is_not_kept_and_only_the_last_are() {
+    fn task_history_skips_short_tasks_and_is_bounded() {
         let mut tasks = BackgroundTasks::default();
         note_round(&mut tasks, 1, &[(TaskKind::Exchange, 1)]);
         note_round(&mut tasks, 2, &[]);

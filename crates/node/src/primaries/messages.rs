@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn news_come_as_they_were_told() {
+    fn messages_round_trip_and_truncation_is_an_error() {
         let mut clock = Clock::new();
         clock.insert(Dot::new(Actor::from_bits(3), 4));
         let shards = vec![0, 1, 2, 7, 9, 10, u16::MAX];

@@ -1,4 +1,4 @@
-//! Batches: order, isolation at one coordinator, checks, and through other nodes.
+//! Batches: order, isolation at one coordinator, version checks and forwarding.
 
 use api::{Batch, CallError, Check, Lifetime, Operation, Outcome, Part, SetCondition};
 use cells::Keyspace;
@@ -28,7 +28,7 @@ fn version(net: &mut Net, node: u32, key: &str) -> i64 {
 }
 
 #[test]
-fn parts_see_what_the_parts_before_them_did() {
+fn each_part_sees_the_effects_of_earlier_parts() {
     for node in 1..=5 {
         let mut net = Net::start(&[5], u64::from(node));
         let parts = vec![
@@ -54,7 +54,7 @@ fn parts_see_what_the_parts_before_them_did() {
 }
 
 #[test]
-fn a_key_that_has_changed_stops_everything() {
+fn a_changed_key_aborts_the_batch() {
     let mut net = Net::start(&[3], 1);
     let changes = [
         set("v"),
@@ -83,9 +83,8 @@ fn a_key_that_has_changed_stops_everything() {
     }
 }
 
-/// Every owner names the same version once it has the same operations.
 #[test]
-fn owners_that_hold_the_same_name_the_same_version() {
+fn converged_owners_report_the_same_key_version() {
     let mut net = Net::start(&[3], 2);
     net.ask(id(1), call("{a}", Operation::SetAdd { members: vec![b"m".to_vec()] }));
     net.run(100);
@@ -94,9 +93,8 @@ fn owners_that_hold_the_same_name_the_same_version() {
     assert!(versions.iter().all(|one| *one == versions[0]), "{versions:?}");
 }
 
-/// Two clients of one node that check and write: one of two goes through, always.
 #[test]
-fn of_two_that_checked_the_same_one_writes() {
+fn exactly_one_of_two_concurrent_checked_batches_succeeds() {
     let mut net = Net::start(&[3], 3);
     net.ask(id(1), call("{a}", set("0")));
     for round in 0..50 {
@@ -109,7 +107,7 @@ fn of_two_that_checked_the_same_one_writes() {
         net.run(500);
         let replies = net.take_replies();
         let (_, first, _) = replies.into_iter().find(|(one, ..)| *one == first).unwrap();
-        // Either may be the first to have looked at what the other owners have.
+        // Either batch may finish reading the other owners first.
         let refused = [first, second].iter().filter(|one| **one == Outcome::Nothing).count();
         assert_eq!(refused, 1, "round {round}");
     }
@@ -118,7 +116,7 @@ fn of_two_that_checked_the_same_one_writes() {
 }
 
 #[test]
-fn what_is_no_part_of_the_shard_is_refused_and_the_rest_is_done() {
+fn invalid_parts_fail_and_the_other_parts_run() {
     let mut net = Net::start(&[3], 4);
     let elsewhere = (0..100).map(|number| format!("key-{number}"));
     let parts: Vec<Part> = elsewhere.map(|key| part(&key, set("v"))).collect();

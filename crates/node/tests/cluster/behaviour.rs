@@ -1,4 +1,4 @@
-//! What a small cluster must do: levels, convergence, forwarding, snapshot sync.
+//! Basic cluster behaviour: levels, convergence, forwarding, snapshot sync.
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 
@@ -14,7 +14,7 @@ fn value(text: &str) -> Outcome {
 }
 
 #[test]
-fn what_a_quorum_wrote_every_node_shows() {
+fn a_quorum_write_reaches_every_node() {
     let mut net = Net::start(&[3], 1);
     assert_eq!(net.ask(id(1), call("k", set("v"))), Outcome::Done);
     net.run(50);
@@ -36,7 +36,7 @@ fn a_quorum_read_sees_a_quorum_write_at_once() {
 }
 
 #[test]
-fn a_cut_node_still_serves_one_and_says_what_quorum_lacks() {
+fn an_isolated_node_accepts_writes_at_one_and_refuses_quorum_writes() {
     let mut net = Net::start(&[3], 2);
     net.cut(id(3), id(1));
     net.cut(id(3), id(2));
@@ -57,12 +57,12 @@ fn a_cut_node_still_serves_one_and_says_what_quorum_lacks() {
     assert!(net.is_converged());
     let siblings = net.ask(id(2), call("k", Operation::Siblings));
     let Outcome::Siblings(siblings) = siblings else { panic!("{siblings:?}") };
-    assert_eq!(siblings.versions.len(), 2, "the loser of the tie stays inspectable");
+    assert_eq!(siblings.versions.len(), 2, "the losing version remains a sibling");
     assert_eq!(siblings.versions[0].value, b"alone");
 }
 
 #[test]
-fn increments_on_both_sides_of_a_cut_all_count() {
+fn increments_on_all_sides_of_a_partition_count() {
     let mut net = Net::start(&[3], 3);
     net.cut(id(1), id(2));
     net.cut(id(1), id(3));
@@ -103,7 +103,7 @@ fn adds_survive_a_concurrent_removal() {
 }
 
 #[test]
-fn a_node_that_owns_nothing_of_a_key_hands_the_call_on() {
+fn a_non_owner_forwards_the_call() {
     let mut net = Net::start(&[6], 5);
     for number in 0..40 {
         let key = format!("key{number}");
@@ -154,7 +154,7 @@ fn an_expired_key_is_gone_everywhere_and_stays_gone() {
 }
 
 #[test]
-fn logs_are_pruned_once_everybody_has_everything() {
+fn logs_are_truncated_once_all_owners_have_converged() {
     let mut net = Net::start(&[3], 8);
     for number in 0..200 {
         assert_eq!(net.ask(id(1), call(&format!("k{number}"), set("v"))), Outcome::Done);
@@ -162,12 +162,12 @@ fn logs_are_pruned_once_everybody_has_everything() {
     net.run(5_000);
     for (node, held) in &mut net.nodes {
         let entries: usize = (0..16).map(|shard| held.store_mut().entry_count(shard)).sum();
-        assert_eq!(entries, 0, "node {node:?} keeps what nobody needs");
+        assert_eq!(entries, 0, "node {node:?} still has log entries");
     }
 }
 
 #[test]
-fn one_seed_twice_is_the_same_run() {
+fn the_same_seed_gives_the_same_run() {
     let run = || {
         let mut net = Net::start(&[3], 9);
         for number in 0..50u32 {

@@ -1,29 +1,29 @@
-//! Members come and go under writes: joins, leaves, removals, replacements, crashes and cuts.
+//! Membership churn under writes: joins, leaves, removals, replacements, crashes and partitions.
 //!
-//! What must hold, whatever the seed: no write that a quorum acknowledged is lost, and a quorum
-//! read that begins after it shows it; counters count every acknowledged increment once; at the end
-//! all agree on the members, every shard has its owners, they hold the same, and no other node
-//! keeps anything; only dismissed members have left. Every known-wrong rule breaks one of these.
+//! For every seed: no write acknowledged by a quorum is lost, and later quorum reads return it.
+//! Counters count every acknowledged increment once. At the end all nodes agree on the members,
+//! each shard is identical on its owners and absent elsewhere, and only members that the operator
+//! removed have left. Every mutation violates one of these.
 //!
-//! `STARLING_SEEDS` says how many seeds to run, `STARLING_SEED` runs one.
+//! `STARLING_SEEDS` sets the number of seeds; `STARLING_SEED` runs one.
 
 mod checks;
 mod clients;
 mod machine;
 mod returning;
-mod world;
+mod sim;
 
 use node::Mutation;
 
-use world::World;
+use sim::Sim;
 
-/// Runs one seed; the error says what was broken.
-fn run(seed: u64, mutation: Option<Mutation>) -> Result<world::Tally, String> {
-    let mut world = World::start(seed, mutation);
-    world.churn()?;
-    world.calm()?;
-    checks::everything(&mut world)?;
-    Ok(world.tally)
+/// Runs one seed; the error describes the violation.
+fn run(seed: u64, mutation: Option<Mutation>) -> Result<sim::Tally, String> {
+    let mut sim = Sim::start(seed, mutation);
+    sim.churn()?;
+    sim.settle()?;
+    checks::everything(&mut sim)?;
+    Ok(sim.tally)
 }
 
 fn seeds(default: u64) -> std::ops::Range<u64> {
@@ -35,8 +35,8 @@ fn seeds(default: u64) -> std::ops::Range<u64> {
 }
 
 #[test]
-fn members_come_and_go_and_no_acknowledged_write_is_lost() {
-    let mut total = world::Tally::default();
+fn membership_churn_loses_no_acknowledged_write() {
+    let mut total = sim::Tally::default();
     for seed in seeds(11) {
         let tally = run(seed, None);
         let tally = tally.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
@@ -44,14 +44,14 @@ fn members_come_and_go_and_no_acknowledged_write_is_lost() {
     }
     println!("{total:?}");
     if seeds(11).count() > 5 {
-        assert!(total.promised * 2 > total.attempted, "promising nothing is no feat: {total:?}");
+        assert!(total.acked * 2 > total.attempted, "too few calls succeeded: {total:?}");
         let did_all = total.joined > 5 && total.left > 5 && total.removed + total.replaced > 1;
         assert!(did_all, "{total:?}");
     }
 }
 
-/// A wrong rule, and a seed that is known to break by it: tried first, to be quick.
-const WRONG: [(Mutation, u64); Mutation::OF_MEMBERS.len()] = [
+/// Each mutation with a seed known to catch it, which is tried first.
+const MUTATIONS: [(Mutation, u64); Mutation::OF_MEMBERS.len()] = [
     (Mutation::DroppedEarly, 0),
     (Mutation::LevelInOldOwnersOnly, 30),
     (Mutation::ServedBeforeReady, 16),
@@ -60,8 +60,8 @@ const WRONG: [(Mutation, u64); Mutation::OF_MEMBERS.len()] = [
 ];
 
 #[test]
-fn every_known_wrong_rule_is_caught() {
-    for (mutation, known) in WRONG {
+fn every_membership_mutation_is_caught() {
+    for (mutation, known) in MUTATIONS {
         let mut seeds = [known].into_iter().chain(0..300);
         let is_caught =
             |seed: &u64| run(*seed, Some(mutation)).is_err() && run(*seed, None).is_ok();
@@ -69,7 +69,7 @@ fn every_known_wrong_rule_is_caught() {
         assert!(caught.is_some(), "{mutation:?} was not caught by any of 300 seeds");
         println!("{mutation:?}: caught by seed {caught:?}");
     }
-    assert!(Mutation::OF_MEMBERS.iter().all(|one| WRONG.iter().any(|(wrong, _)| wrong == one)));
+    assert!(Mutation::OF_MEMBERS.iter().all(|one| MUTATIONS.iter().any(|(wrong, _)| wrong == one)));
 }
 
 #[test]

@@ -18,16 +18,16 @@ fn set(value: &str, lifetime: Lifetime) -> Operation {
     Operation::Set { value: value.into(), lifetime, condition: SetCondition::Always }
 }
 
-/// Starts all machines again before any of them hears from another.
+/// Restarts all nodes in isolation, then reconnects them.
 fn restart_all_at(net: &mut Net, ahead_ms: u64) {
     (1..=3).for_each(|node| net.isolate(id(node)));
     (1..=3).for_each(|node| net.restart_at(id(node), ahead_ms));
     net.heal();
 }
 
-/// A node that is cut off starts with its clock ahead: for it, the value has expired.
+/// An isolated node restarts with its clock ahead, so it sees the value as expired.
 #[test]
-fn what_seems_to_have_ended_and_is_written_over_does_not_come_back() {
+fn a_value_overwritten_while_it_appears_expired_is_not_resurrected() {
     let mut net = Net::start(&[3], 1);
     let end = Lifetime::Until(Millis(net.now.0 + HOUR_MS / 2));
     for key in ["a", "b"] {
@@ -50,10 +50,9 @@ fn what_seems_to_have_ended_and_is_written_over_does_not_come_back() {
     assert!(net.is_converged());
 }
 
-/// All machines run with a date that is ahead, until it is believed; then they are started again
-/// with the right one.
+/// All nodes run with a future date until they trust it, then restart with the right date.
 #[test]
-fn keys_live_as_long_as_they_should_after_all_clocks_were_ahead() {
+fn ttls_are_correct_after_all_clocks_were_ahead() {
     let mut net = Net::start(&[3], 2);
     net.ask(id(1), call("n", Operation::Increment { by: 1 }));
     restart_all_at(&mut net, HOUR_MS);
@@ -62,7 +61,7 @@ fn keys_live_as_long_as_they_should_after_all_clocks_were_ahead() {
     restart_all_at(&mut net, 0);
     net.run(20_000);
     let time = |net: &Net| net.nodes[&id(2)].time(net.instant());
-    assert!(time(&net).0.abs_diff(net.now.0) < 1_000, "{:?} is {:?}", net.now, time(&net));
+    assert!(time(&net).0.abs_diff(net.now.0) < 1_000, "{:?} against {:?}", net.now, time(&net));
     let end = Lifetime::Until(time(&net).plus(60_000));
     assert_eq!(net.ask(id(1), call("k", set("v", end))), Outcome::Done);
     for key in ["n", "m"] {
@@ -81,12 +80,12 @@ fn keys_live_as_long_as_they_should_after_all_clocks_were_ahead() {
     }
     net.run(HOUR_MS / 4);
     assert!(net.is_converged());
-    // No replica has more than the others: what was removed by the wrong date is lost for all.
+    // No repair is pending: all replicas removed the same data under the wrong date.
     let mending = net.nodes.values().map(|node| node.status().verification.mending_count);
     assert_eq!(mending.sum::<usize>(), 0);
 }
 
-/// All machines come up with a date that is ahead, and an operator sets it right after a while.
+/// All nodes restart with a future date, which an operator later corrects.
 fn left_after_a_wrong_date(mutation: Option<Mutation>) -> Vec<Outcome> {
     let mut net = Net::start(&[3], 3);
     net.mutate(mutation);
@@ -104,7 +103,7 @@ fn left_after_a_wrong_date(mutation: Option<Mutation>) -> Vec<Outcome> {
 }
 
 #[test]
-fn nothing_is_removed_by_a_date_that_may_be_wrong() {
+fn expiry_removes_nothing_while_time_is_uncertain() {
     let all = [Outcome::Value(b"v".to_vec()), Outcome::Values(vec![b"m".to_vec()])];
     assert_eq!(left_after_a_wrong_date(None), all);
     assert_ne!(left_after_a_wrong_date(Some(Mutation::TimeTrusted)), all);

@@ -1,5 +1,4 @@
-//! What one command costs in rows that are read, written or passed over, in small collections and
-//! in large ones: writes of elements and counts must cost the same.
+//! Rows touched per command. Element writes and counts must not depend on collection size.
 
 use api::{
     Amount, Bound, Call, CallOrder, Counted, Level, ListEnd, ListOperation, Operation, Order,
@@ -105,12 +104,12 @@ impl Store for Counting {
 }
 
 /// One node that owns everything.
-struct Lone {
+struct SingleNode {
     node: Node<Counting>,
     asked: u64,
 }
 
-impl Lone {
+impl SingleNode {
     fn start() -> Self {
         let me = NodeId(1);
         let member = MemberConfig { id: me, datacenter: "d".into(), rack: "r".into() };
@@ -131,14 +130,14 @@ impl Lone {
         };
         let store = Counting { inner: MemoryStore::new(), touched: 0 };
         let mut node = Node::open(config, store, Clocks::at(Millis(990_000))).unwrap();
-        // It looks for others first.
+        // Let startup peer discovery finish.
         for now in (990_000..=1_000_000).step_by(250) {
             node.handle(Instant(now), Event::Woken, &mut Outbox::default());
         }
         Self { node, asked: 0 }
     }
 
-    /// Carries an operation out; returns how many rows it touched.
+    /// Runs an operation and returns the number of rows it touched.
     fn cost(&mut self, operation: Operation) -> u64 {
         self.asked += 1;
         let request = RequestId(self.asked);
@@ -169,10 +168,9 @@ fn score(number: u32) -> Score {
     Score::new(f64::from(number % 100)).unwrap()
 }
 
-/// A type's name, a write of its numbered element, and how its elements are counted.
+/// A collection type: its name, the write of element `n`, and its count operation.
 type Kind = (&'static str, fn(u32) -> Operation, Option<Operation>);
 
-/// What writes one element of each kind of collection, and what counts them.
 fn kinds() -> [Kind; 6] {
     let list_count = Operation::List(ListOperation::Count);
     let zset_count = || Operation::Zset(ZsetOperation::Count);
@@ -214,43 +212,43 @@ fn kinds() -> [Kind; 6] {
 #[test]
 fn elements_cost_the_same_in_a_large_collection_as_in_a_small_one() {
     for (kind, write, count) in kinds() {
-        let mut lone = Lone::start();
-        let costs: Vec<u64> = (0..LARGE).map(|number| lone.cost(write(number))).collect();
+        let mut single = SingleNode::start();
+        let costs: Vec<u64> = (0..LARGE).map(|number| single.cost(write(number))).collect();
         // The very first elements find nothing, and cost less.
         let first: u64 = costs[100..600].iter().sum();
         let last: u64 = costs[costs.len() - 500..].iter().sum();
         assert!(last * 10 <= first * 11, "{kind}: 500 elements cost {first}, later {last}");
         if let Some(count) = count {
-            let cost = lone.cost(count);
+            let cost = single.cost(count);
             assert!(cost < 12, "counting the elements of a {kind} touches {cost} rows");
         }
     }
 }
 
 #[test]
-fn ends_of_a_large_sorted_set_and_members_at_random_cost_little() {
+fn edge_ranges_and_random_picks_of_a_large_sorted_set_touch_few_rows() {
     let (_, write, _) = kinds()[3];
-    let mut lone = Lone::start();
-    (0..LARGE).for_each(|number| _ = lone.cost(write(number)));
+    let mut single = SingleNode::start();
+    (0..LARGE).for_each(|number| _ = single.cost(write(number)));
     let range = |start, stop| {
         let range = ZsetRange::Rank { start, stop };
         let order = Order::Rising;
         Operation::Zset(ZsetOperation::Range { range, order, skip: 0, limit: u64::MAX })
     };
     for (start, stop) in [(0, 99), (-100, -1)] {
-        let cost = lone.cost(range(start, stop));
+        let cost = single.cost(range(start, stop));
         assert!(cost < 130, "a hundred members from {start} on touch {cost} rows");
     }
     let pick = Pick { amount: Amount::Distinct(1), seed: 3 };
-    let cost = lone.cost(Operation::Zset(ZsetOperation::Pick { pick }));
+    let cost = single.cost(Operation::Zset(ZsetOperation::Pick { pick }));
     assert!(cost < 100, "one member at random touches {cost} rows");
 }
 
 #[test]
-fn ranks_are_counted_once() {
+fn repeated_rank_queries_use_the_rank_index() {
     let (_, write, _) = kinds()[3];
-    let mut lone = Lone::start();
-    (0..LARGE).for_each(|number| _ = lone.cost(write(number)));
+    let mut single = SingleNode::start();
+    (0..LARGE).for_each(|number| _ = single.cost(write(number)));
     let score = |score: i32| Bound::Included(Score::new(score.into()).unwrap());
     let by_rank = ZsetRange::Rank { start: 2_500, stop: 2_509 };
     let by_score = ZsetRange::Score { min: score(30), max: score(69) };
@@ -262,20 +260,20 @@ fn ranks_are_counted_once() {
         ("a count", ZsetOperation::CountIn { range: by_score }, 2_200),
     ] {
         let operation = Operation::Zset(operation);
-        lone.cost(operation.clone());
-        // Writes in between take nothing away of what is known.
-        (LARGE..LARGE + 10).for_each(|number| _ = lone.cost(write(number)));
-        let cost = lone.cost(operation);
+        single.cost(operation.clone());
+        // Intervening writes do not invalidate the index.
+        (LARGE..LARGE + 10).for_each(|number| _ = single.cost(write(number)));
+        let cost = single.cost(operation);
         assert!(cost < most, "{what} touches {cost} rows");
     }
 }
 
 #[test]
-fn a_member_popped_at_random_costs_little() {
-    let mut lone = Lone::start();
-    (0..LARGE).for_each(|n| _ = lone.cost(Operation::SetAdd { members: vec![name(n)] }));
+fn a_random_pop_touches_few_rows() {
+    let mut single = SingleNode::start();
+    (0..LARGE).for_each(|n| _ = single.cost(Operation::SetAdd { members: vec![name(n)] }));
     for seed in 0..100 {
-        let cost = lone.cost(Operation::SetPop { limit: 1, seed });
+        let cost = single.cost(Operation::SetPop { limit: 1, seed });
         assert!(cost < 100, "one member touches {cost} rows");
     }
 }

@@ -8,12 +8,12 @@ use wire::shard::LostVersion;
 
 use crate::net::{Net, call, id};
 
-/// What a check found.
-type Found = Result<(), String>;
+/// The error describes the violation.
+type CheckResult = Result<(), String>;
 
 const KEYS: u64 = 60;
 
-fn check(holds: bool, what: impl Fn() -> String) -> Found {
+fn check(holds: bool, what: impl Fn() -> String) -> CheckResult {
     if holds { Ok(()) } else { Err(what()) }
 }
 
@@ -44,7 +44,7 @@ fn start(seed: u64, mutation: Option<Mutation>) -> Net {
     net
 }
 
-/// Loses a row of a shard at a node, and makes another senseless.
+/// Drops one row of a replica and corrupts another.
 fn damage(net: &mut Net, node: u32, shard: u16) {
     let node = net.nodes.get_mut(&id(node)).unwrap();
     let live: Vec<LostVersion> = node.live_versions(shard);
@@ -52,7 +52,7 @@ fn damage(net: &mut Net, node: u32, shard: u16) {
     node.garble(shard, &live[1]);
 }
 
-/// A shard with a few keys, and those.
+/// Returns a shard with more than three keys, and its keys.
 fn shard_with_keys(net: &Net) -> (u16, Vec<u64>) {
     let keys_of = |shard: u16| -> Vec<u64> {
         (0..KEYS).filter(|at| net.shard_of(&format!("k{at}")) == shard).collect()
@@ -61,7 +61,7 @@ fn shard_with_keys(net: &Net) -> (u16, Vec<u64>) {
     shards.into_iter().find(|(_, keys)| keys.len() > 3).expect("sixty keys in sixteen shards")
 }
 
-fn nothing_is_said_to_be_absent(net: &mut Net, node: u32, keys: &[u64]) -> Found {
+fn check_no_false_misses(net: &mut Net, node: u32, keys: &[u64]) -> CheckResult {
     for at in keys {
         let outcome = net.ask(id(node), call(&format!("k{at}"), Operation::Get));
         let is_true = outcome == value(*at) || matches!(outcome, Outcome::Failed(_));
@@ -70,9 +70,9 @@ fn nothing_is_said_to_be_absent(net: &mut Net, node: u32, keys: &[u64]) -> Found
     Ok(())
 }
 
-fn all_is_there(net: &mut Net) -> Found {
-    check(net.is_converged(), || "the owners do not hold the same".into())?;
-    check(net.named_twice.is_empty(), || format!("named twice: {:?}", net.named_twice))?;
+fn check_all_keys(net: &mut Net) -> CheckResult {
+    check(net.is_converged(), || "not converged".into())?;
+    check(net.reused_dots.is_empty(), || format!("reused dots: {:?}", net.reused_dots))?;
     for at in 0..KEYS {
         for node in 1..=3 {
             let outcome = net.ask(id(node), call(&format!("k{at}"), Operation::Get));
@@ -81,17 +81,17 @@ fn all_is_there(net: &mut Net) -> Found {
     }
     let damaged = net.nodes.values().map(|node| node.verification().damaged_count);
     let damaged: usize = damaged.sum();
-    check(damaged == 0, || format!("{damaged} shards are damaged still"))
+    check(damaged == 0, || format!("{damaged} shards are still damaged"))
 }
 
-/// Keys of a shard that are not among the usual ones.
+/// Unused keys of a shard.
 fn other_keys(net: &Net, shard: u16, count: usize) -> Vec<String> {
     let keys = (0..).map(|at| format!("alone{at}"));
     keys.filter(|key| net.shard_of(key) == shard).take(count).collect()
 }
 
-/// What only the damaged owner has takes several rounds to be given away.
-fn much_is_known_to_the_damaged_alone(seed: u64, mutation: Option<Mutation>) -> Found {
+/// The damaged owner has unreplicated writes that take several rounds to transfer.
+fn damaged_owner_has_a_backlog(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = start(seed, mutation);
     let (shard, _) = shard_with_keys(&net);
     net.isolate(id(2));
@@ -111,14 +111,14 @@ fn much_is_known_to_the_damaged_alone(seed: u64, mutation: Option<Mutation>) -> 
         for node in 1..=3 {
             let outcome = net.ask(id(node), call(key, Operation::Get));
             let is_there = matches!(&outcome, Outcome::Value(value) if value.len() == 1 << 20);
-            check(is_there, || format!("{key} at node {node} is not there"))?;
+            check(is_there, || format!("{key} is missing at node {node}"))?;
         }
     }
-    all_is_there(&mut net)
+    check_all_keys(&mut net)
 }
 
 /// One owner is damaged, and has taken a write that no other owner has.
-fn one_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> Found {
+fn one_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = start(seed, mutation);
     let (shard, keys) = shard_with_keys(&net);
     net.isolate(id(2));
@@ -127,12 +127,12 @@ fn one_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> Found {
     check(written == Outcome::Done, || format!("{written:?}"))?;
     damage(&mut net, 2, shard);
     net.restart(id(2));
-    nothing_is_said_to_be_absent(&mut net, 2, &keys)?;
+    check_no_false_misses(&mut net, 2, &keys)?;
     net.run(5_000);
-    nothing_is_said_to_be_absent(&mut net, 2, &keys)?;
+    check_no_false_misses(&mut net, 2, &keys)?;
     net.heal();
     for _ in 0..20 {
-        nothing_is_said_to_be_absent(&mut net, 2, &keys)?;
+        check_no_false_misses(&mut net, 2, &keys)?;
         net.run(200);
     }
     net.run(10_000);
@@ -140,21 +140,23 @@ fn one_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> Found {
         let outcome = net.ask(id(node), call(&alone, Operation::Get));
         check(outcome == value(7), || format!("{alone} at node {node}: {outcome:?}"))?;
     }
-    // What is minted there from now on has names that were never given.
+    // New writes at the rebuilt replica must not reuse dots.
     for at in &keys {
         net.ask(id(2), call(&format!("k{at}"), set(*at)));
     }
     net.run(5_000);
-    all_is_there(&mut net)?;
+    check_all_keys(&mut net)?;
     let rebuilt = net.nodes[&id(2)].verification().counts.rebuilt;
     check(rebuilt == 1, || format!("{rebuilt} shards rebuilt"))?;
-    let is_told = |notice: &Notice| matches!(notice, Notice::Emptied { shard: at } if *at == shard);
-    let told = net.notices.iter().filter(|(who, notice)| *who == id(2) && is_told(notice)).count();
-    check(told == 1, || format!("told {told} times"))
+    let is_reported =
+        |notice: &Notice| matches!(notice, Notice::Emptied { shard: at } if *at == shard);
+    let reported =
+        net.notices.iter().filter(|(who, notice)| *who == id(2) && is_reported(notice)).count();
+    check(reported == 1, || format!("{reported} notices"))
 }
 
-/// Damage that is met by a read is found, and the shard is fetched again while the node runs.
-fn found_while_it_runs(seed: u64, mutation: Option<Mutation>) -> Found {
+/// A read detects damage, and the shard is rebuilt without a restart.
+fn damage_found_by_a_read(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = start(seed, mutation);
     let (shard, keys) = shard_with_keys(&net);
     let node = net.nodes.get_mut(&id(2)).unwrap();
@@ -165,13 +167,13 @@ fn found_while_it_runs(seed: u64, mutation: Option<Mutation>) -> Found {
     let failed = outcomes.iter().filter(|one| matches!(one, Outcome::Failed(_))).count();
     check(failed == 1, || format!("{outcomes:?}"))?;
     net.run(15_000);
-    all_is_there(&mut net)?;
+    check_all_keys(&mut net)?;
     let counts = net.nodes[&id(2)].verification().counts;
     check(counts.rebuilt == 1, || format!("{counts:?}"))
 }
 
-/// Every owner is damaged: nothing is emptied, nothing is answered, until a person decides.
-fn every_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> Found {
+/// Every owner is damaged: the shard is neither cleared nor served until an operator decides.
+fn every_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = start(seed, mutation);
     let (shard, keys) = shard_with_keys(&net);
     for node in 1..=3 {
@@ -180,7 +182,7 @@ fn every_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> Found {
     }
     for _ in 0..10 {
         for node in 1..=3 {
-            nothing_is_said_to_be_absent(&mut net, node, &keys)?;
+            check_no_false_misses(&mut net, node, &keys)?;
         }
         net.run(3_000);
     }
@@ -196,7 +198,7 @@ fn every_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> Found {
     })?;
     let left = node.accept_rows(Instant(now.0), shard).map_err(|error| error.to_string())?;
     net.run(20_000);
-    check(net.is_converged(), || "the owners do not hold the same".into())?;
+    check(net.is_converged(), || "not converged".into())?;
     let mut shown = 0;
     for at in &keys {
         let first = net.ask(id(1), call(&format!("k{at}"), Operation::Get));
@@ -208,40 +210,40 @@ fn every_owner_is_damaged(seed: u64, mutation: Option<Mutation>) -> Found {
     }
     check(shown == left && left == keys.len() as u64 - 2, || format!("{shown} of {left}"))?;
     let damaged = net.nodes.values().map(|node| node.verification().damaged_count);
-    check(damaged.sum::<usize>() == 0, || "damaged still".into())
+    check(damaged.sum::<usize>() == 0, || "still damaged".into())
 }
 
-const SCENARIOS: [fn(u64, Option<Mutation>) -> Found; 4] = [
+const SCENARIOS: [fn(u64, Option<Mutation>) -> CheckResult; 4] = [
     one_owner_is_damaged,
-    much_is_known_to_the_damaged_alone,
-    found_while_it_runs,
+    damaged_owner_has_a_backlog,
+    damage_found_by_a_read,
     every_owner_is_damaged,
 ];
 
 #[test]
-fn a_damaged_shard_is_emptied_only_when_all_that_it_knew_is_elsewhere() {
-    assert_eq!(much_is_known_to_the_damaged_alone(1, None), Ok(()));
+fn a_damaged_shard_is_cleared_only_after_its_writes_are_replicated() {
+    assert_eq!(damaged_owner_has_a_backlog(1, None), Ok(()));
 }
 
 #[test]
-fn a_damaged_shard_is_not_used_and_fetched_again_with_nothing_lost() {
+fn a_damaged_shard_is_quarantined_and_rebuilt_without_loss() {
     (0..4).for_each(|seed| assert_eq!(one_owner_is_damaged(seed, None), Ok(()), "seed {seed}"));
 }
 
 #[test]
-fn damage_that_a_read_meets_is_mended_while_the_node_runs() {
-    (0..4).for_each(|seed| assert_eq!(found_while_it_runs(seed, None), Ok(()), "seed {seed}"));
+fn damage_found_by_a_read_is_repaired_online() {
+    (0..4).for_each(|seed| assert_eq!(damage_found_by_a_read(seed, None), Ok(()), "seed {seed}"));
 }
 
 #[test]
-fn where_every_owner_is_damaged_a_person_decides() {
+fn damage_on_every_owner_requires_an_operator() {
     (0..4).for_each(|seed| assert_eq!(every_owner_is_damaged(seed, None), Ok(()), "seed {seed}"));
 }
 
 #[test]
-fn rules_that_are_wrong_on_purpose_are_noticed() {
+fn every_damage_mutation_is_caught() {
     for mutation in Mutation::OF_DAMAGE {
-        let noticed = SCENARIOS.iter().find_map(|run| run(1, Some(mutation)).err());
-        println!("{mutation:?}: {}", noticed.expect("a wrong rule is noticed"));
+        let caught = SCENARIOS.iter().find_map(|run| run(1, Some(mutation)).err());
+        println!("{mutation:?}: {}", caught.expect("the mutation is caught"));
     }
 }

@@ -1,5 +1,4 @@
-//! The exchange under load and at rest: what is shipped twice, what a round costs, how fast it
-//! repairs.
+//! The exchange under load and when idle: duplicates, cost per round, and time to repair.
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use node::ExchangeCounts;
@@ -38,7 +37,7 @@ fn counts(net: &Net) -> ExchangeCounts {
 }
 
 #[test]
-fn writes_under_way_are_not_shipped_twice() {
+fn in_flight_writes_are_not_sent_twice() {
     for seed in 0..2 {
         let mut net = Net::start(&[3], seed);
         write_for(&mut net, 3, 2_500);
@@ -49,11 +48,11 @@ fn writes_under_way_are_not_shipped_twice() {
 }
 
 #[test]
-fn what_is_lost_under_load_is_shipped_once() {
+fn writes_lost_under_load_are_resent_once() {
     let (mut taken, mut known) = (0, 0);
     for seed in 0..8 {
         let mut net = Net::start(&[3], seed);
-        net.lose_of_replication(0.02);
+        net.drop_replication(0.02);
         let writes = write_for(&mut net, 3, 2_500);
         net.run(3_000);
         assert!(net.is_converged(), "seed {seed}");
@@ -62,7 +61,7 @@ fn what_is_lost_under_load_is_shipped_once() {
         assert!(counts.taken > writes / 50, "seed {seed}: {counts:?}");
         (taken, known) = (taken + counts.taken, known + counts.known);
     }
-    assert!(known * 100 <= taken, "{known} known of {taken}");
+    assert!(known * 100 <= taken, "{known} duplicates of {taken}");
 }
 
 #[test]
@@ -81,7 +80,7 @@ fn a_round_between_equal_nodes_is_one_small_message() {
 }
 
 #[test]
-fn a_healed_cut_is_mended_within_a_round_and_the_lag() {
+fn a_healed_partition_converges_within_one_round_plus_the_lag() {
     for seed in 0..8 {
         let mut net = Net::start(&[3], seed);
         net.cut(id(3), id(1));
@@ -96,7 +95,7 @@ fn a_healed_cut_is_mended_within_a_round_and_the_lag() {
 }
 
 #[test]
-fn across_datacenters_one_pair_mends_a_shard_for_all() {
+fn one_pair_of_owners_repairs_a_shard_across_datacenters() {
     for seed in 0..4 {
         let mut net = Net::start(&[3, 3], seed);
         for left in 1..=3 {
@@ -121,11 +120,11 @@ fn a_single_open_link_between_datacenters_suffices() {
         }
         write_for(&mut net, 6, 300);
         net.run(15_000);
-        assert!(net.is_converged(), "seed {seed}: the one pair has its turn too");
+        assert!(net.is_converged(), "seed {seed}: the connected pair must be elected");
     }
 }
 
-/// Few keys, written often: what there is now is less than what has led to it.
+/// Node 3 misses many writes to few keys, so a snapshot is smaller than the log.
 fn start_far_behind(seed: u64) -> Net {
     let mut net = Net::start_with(&[3], seed, |config| config.coordination.ops_given_max = 200);
     net.isolate(id(3));
@@ -157,7 +156,7 @@ fn write_and_read(net: &mut Net, through: &[u32]) {
 }
 
 #[test]
-fn who_missed_much_takes_the_state_and_answers_its_clients_meanwhile() {
+fn a_lagging_node_serves_clients_during_its_snapshot_sync() {
     for seed in 0..8 {
         let mut net = start_far_behind(seed);
         net.run(5);
@@ -170,7 +169,7 @@ fn who_missed_much_takes_the_state_and_answers_its_clients_meanwhile() {
 }
 
 #[test]
-fn a_quorum_that_needs_who_takes_the_state_waits_for_it() {
+fn a_quorum_waits_for_a_required_owner_to_finish_its_snapshot_sync() {
     for seed in 0..8 {
         let mut net = start_far_behind(seed);
         net.isolate(id(2));

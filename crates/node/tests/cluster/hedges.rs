@@ -12,7 +12,7 @@ fn at_one(operation: Operation) -> Call {
     call
 }
 
-/// A cluster, a node that owns nothing of the key, and it knows how fast the owners are.
+/// Returns a cluster, a non-owner of the key that has latency samples, and the owners.
 fn warm(seed: u64, mutation: Option<Mutation>) -> (Net, NodeId, Vec<NodeId>) {
     let mut net = Net::start(&[6], seed);
     net.mutate(mutation);
@@ -30,7 +30,7 @@ fn hedges(net: &Net, node: NodeId) -> node::HedgeCounts {
 }
 
 #[test]
-fn a_read_does_not_wait_for_an_owner_that_stands_still() {
+fn a_read_does_not_wait_for_a_frozen_owner() {
     for seed in 0..6 {
         let (mut net, other, owners) = warm(seed, None);
         let before = hedges(&net, other);
@@ -47,7 +47,7 @@ fn a_read_does_not_wait_for_an_owner_that_stands_still() {
 }
 
 #[test]
-fn few_writes_wait_for_an_owner_that_stands_still() {
+fn few_writes_wait_for_a_frozen_owner() {
     for seed in 0..6 {
         let (mut net, other, owners) = warm(seed, None);
         net.freeze(owners[0]);
@@ -62,20 +62,20 @@ fn few_writes_wait_for_an_owner_that_stands_still() {
             net.ask(other, at_one(Operation::Increment { by: 1 }));
             waited = waited.max(net.now.0 - started.0);
         }
-        assert_eq!(net.forwards_sent_to(owners[0]), sent, "seed {seed}: it does not answer");
+        assert_eq!(net.forwards_sent_to(owners[0]), sent, "seed {seed}: it is frozen");
         assert!(waited < 60, "seed {seed}: {waited} ms");
     }
 }
 
 #[test]
-fn second_questions_are_a_small_part_of_all() {
+fn at_most_five_percent_of_reads_are_hedged() {
     let (net, other, _) = warm(1, None);
     let asked = hedges(&net, other).asked;
     assert!(asked * 20 <= 150, "{asked} of 150");
 }
 
 #[test]
-fn the_owner_that_answers_fast_is_asked() {
+fn calls_avoid_a_slow_owner_until_it_recovers() {
     for seed in 0..4 {
         let mut net = Net::start(&[6], seed);
         net.run(2_000);
@@ -99,11 +99,8 @@ fn the_owner_that_answers_fast_is_asked() {
     }
 }
 
-/// The owner that carries a write out stands still for a while.
-pub fn a_slow_write_is_carried_out_once(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+/// The owner that executes a write freezes for a while.
+pub fn a_slow_write_runs_once(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let (mut net, other, owners) = warm(seed, mutation);
     let slow = owners[usize::try_from(seed % 3).unwrap()];
     net.freeze(slow);
@@ -118,11 +115,8 @@ pub fn a_slow_write_is_carried_out_once(
     if sum == most { Ok(()) } else { Err(format!("{sum:?} after three increments")) }
 }
 
-/// The owner stands still until the client was told that it did not answer.
-pub fn what_nobody_waits_for_is_left_undone(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+/// The owners stay frozen until the call has timed out.
+pub fn a_timed_out_call_is_not_run(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let (mut net, other, owners) = warm(seed, mutation);
     owners.iter().for_each(|owner| net.freeze(*owner));
     let outcome = net.ask(other, at_one(Operation::Increment { by: 1 }));

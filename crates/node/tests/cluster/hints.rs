@@ -1,4 +1,4 @@
-//! What is kept for owners that are absent: bounded, handed over, never lost, never a storm.
+//! Hinted handoff and fallback replicas: limits, replay, durability and backoff.
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::{Incarnation, NodeId};
@@ -20,13 +20,13 @@ fn at(level: Level, key: &str, operation: Operation) -> api::Call {
     call
 }
 
-/// Clocks are compared so seldom that only hints can bring anything.
-fn rarely_compared(config: &mut Config) {
+/// Makes exchanges so rare that only hints can deliver missed writes.
+fn without_exchange(config: &mut Config) {
     config.exchange_interval_ms = 1_000 * MINUTE_MS;
 }
 
 /// Hints live for a minute, which is cheaper to wait for than three hours.
-fn brief(config: &mut Config) {
+fn short_hint_ttl(config: &mut Config) {
     config.coordination.hint_ttl_ms = MINUTE_MS;
 }
 
@@ -49,9 +49,9 @@ fn split(net: &Net, key: &str) -> (Vec<NodeId>, Vec<NodeId>) {
 }
 
 #[test]
-fn an_owner_that_lost_operations_gets_what_was_kept_for_it_without_a_storm() {
+fn hints_are_replayed_with_backoff() {
     for seed in 0..20 {
-        let mut net = Net::start_with(&[3], seed, rarely_compared);
+        let mut net = Net::start_with(&[3], seed, without_exchange);
         net.mute(id(3));
         for number in 0..50 {
             let key = format!("k{number}");
@@ -74,7 +74,7 @@ fn an_owner_that_lost_operations_gets_what_was_kept_for_it_without_a_storm() {
 }
 
 #[test]
-fn hints_that_clocks_have_made_needless_are_not_handed_over() {
+fn hints_covered_by_the_owners_clock_are_not_replayed() {
     let mut net = Net::start(&[3], 2);
     net.isolate(id(3));
     for number in 0..50 {
@@ -88,9 +88,9 @@ fn hints_that_clocks_have_made_needless_are_not_handed_over() {
 }
 
 #[test]
-fn hints_are_bounded_in_bytes_and_in_time_and_exchange_brings_the_rest() {
+fn hints_are_bounded_by_size_and_age_and_the_exchange_repairs_the_rest() {
     let mut net = Net::start_with(&[3], 3, |config| {
-        brief(config);
+        short_hint_ttl(config);
         config.coordination.hint_bytes_max = 1_000;
     });
     net.isolate(id(3));
@@ -109,9 +109,9 @@ fn hints_are_bounded_in_bytes_and_in_time_and_exchange_brings_the_rest() {
 }
 
 #[test]
-fn any_is_met_while_no_owner_can_be_reached_and_nothing_counts_twice() {
+fn writes_at_any_succeed_without_owners_and_apply_once() {
     for seed in 0..10 {
-        let mut net = Net::start_with(&[6], seed, brief);
+        let mut net = Net::start_with(&[6], seed, short_hint_ttl);
         let (owners, others) = split(&net, "n");
         assert_eq!((owners.len(), others.len()), (3, 3));
         owners.iter().for_each(|owner| net.isolate(*owner));
@@ -138,7 +138,7 @@ fn any_is_met_while_no_owner_can_be_reached_and_nothing_counts_twice() {
 }
 
 #[test]
-fn two_fallbacks_of_one_node_never_mint_the_same_names() {
+fn successive_fallback_replicas_never_reuse_dots() {
     let mut net = Net::start(&[6], 7);
     let (owners, others) = split(&net, "n");
     for round in 1..=5 {
@@ -160,15 +160,23 @@ fn fallback_nodes_count_in_sloppy_mode_and_the_reply_says_so() {
         let mut net = Net::start_with(&[6], seed, sloppy);
         let (owners, others) = split(&net, "k");
         let write = |value: &str| at(Level::Quorum, "k", set(value));
-        assert_eq!(net.ask_noting(owners[0], write("a")), (Outcome::Done, false));
+        assert_eq!(net.ask_with_sloppy(owners[0], write("a")), (Outcome::Done, false));
         net.isolate(owners[1]);
         net.isolate(owners[2]);
-        assert_eq!(net.ask_noting(owners[0], write("b")), (Outcome::Done, true), "seed {seed}");
+        assert_eq!(
+            net.ask_with_sloppy(owners[0], write("b")),
+            (Outcome::Done, true),
+            "seed {seed}"
+        );
         net.isolate(owners[0]);
-        assert_eq!(net.ask_noting(others[0], write("c")), (Outcome::Done, true), "seed {seed}");
+        assert_eq!(
+            net.ask_with_sloppy(others[0], write("c")),
+            (Outcome::Done, true),
+            "seed {seed}"
+        );
         let read = at(Level::Quorum, "k", Operation::Get);
         let c = Outcome::Value(b"c".to_vec());
-        assert_eq!(net.ask_noting(others[1], read), (c.clone(), true), "seed {seed}");
+        assert_eq!(net.ask_with_sloppy(others[1], read), (c.clone(), true), "seed {seed}");
         others.iter().for_each(|node| net.restart(*node));
         net.heal();
         net.run(20_000);
@@ -197,8 +205,8 @@ fn in_strict_mode_fallback_nodes_do_not_count() {
 }
 
 #[test]
-fn an_operation_of_a_fallback_outlives_any_time_while_no_owner_has_it() {
-    let mut net = Net::start_with(&[6], 11, brief);
+fn a_fallback_write_does_not_expire_until_an_owner_has_it() {
+    let mut net = Net::start_with(&[6], 11, short_hint_ttl);
     let (owners, others) = split(&net, "k");
     owners.iter().for_each(|owner| net.isolate(*owner));
     assert_eq!(net.ask(others[0], at(Level::Any, "k", set("v"))), Outcome::Done);
@@ -209,13 +217,13 @@ fn an_operation_of_a_fallback_outlives_any_time_while_no_owner_has_it() {
     assert_eq!(net.ask(owners[2], get), Outcome::Value(b"v".to_vec()));
 }
 
-/// Only a fallback node and one owner have a write, and that owner dies just before the time of the
-/// hint is over. It comes back without its disk.
+/// Only a fallback node and one owner have a write. The owner dies just before the hint expires,
+/// and returns without its disk.
 pub fn a_hint_outlives_an_owner_that_dies(
     seed: u64,
     mutation: Option<Mutation>,
 ) -> Result<(), String> {
-    let mut net = Net::start_with(&[6], seed, brief);
+    let mut net = Net::start_with(&[6], seed, short_hint_ttl);
     net.mutate(mutation);
     let (owners, others) = split(&net, "k");
     owners.iter().for_each(|owner| net.isolate(*owner));
@@ -227,11 +235,11 @@ pub fn a_hint_outlives_an_owner_that_dies(
     net.freeze(owners[0]);
     net.run(2_000);
     net.thaw(owners[0]);
-    net.put_back(owners[0], (MemoryStore::new(), Incarnation(2)));
+    net.restore(owners[0], (MemoryStore::new(), Incarnation(2)));
     net.heal();
     net.run(20_000);
     match net.ask(owners[2], at(Level::All, "k", Operation::Get)) {
         Outcome::Value(_) => Ok(()),
-        other => Err(format!("nobody has the write any more: {other:?}")),
+        other => Err(format!("the write is lost: {other:?}")),
     }
 }

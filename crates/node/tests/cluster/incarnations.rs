@@ -1,5 +1,5 @@
-//! Nodes that are put back to their own past: they begin a new incarnation, no name ever stands for
-//! two operations, and what was acknowledged stays.
+//! A node restored from a backup starts a new incarnation, reuses no dot and loses no acknowledged
+//! write.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use storage::MemoryStore;
 
 use crate::net::{Net, call, id};
 
-/// What a check found.
-type Found = Result<(), String>;
+/// The error describes the violation.
+type CheckResult = Result<(), String>;
 
 /// Every value that was acknowledged.
 type Acknowledged = BTreeMap<String, u64>;
@@ -21,7 +21,7 @@ fn set(value: u64) -> Operation {
     Operation::Set { value: value.to_le_bytes().into(), lifetime, condition }
 }
 
-fn check(holds: bool, what: impl Fn() -> String) -> Found {
+fn check(holds: bool, what: impl Fn() -> String) -> CheckResult {
     if holds { Ok(()) } else { Err(what()) }
 }
 
@@ -31,8 +31,8 @@ fn start(seed: u64, mutation: Option<Mutation>) -> Net {
     net
 }
 
-/// Writes some of a few keys through one node.
-fn write(net: &mut Net, node: u32, count: u64, acknowledged: &mut Acknowledged) -> Found {
+/// Writes random keys through one node.
+fn write(net: &mut Net, node: u32, count: u64, acknowledged: &mut Acknowledged) -> CheckResult {
     for _ in 0..count {
         let kind = if net.random(0..4) == 0 { "_k" } else { "k" };
         let (key, value) = (format!("{kind}{}", net.random(0..40)), net.random(1..u64::MAX));
@@ -45,10 +45,10 @@ fn write(net: &mut Net, node: u32, count: u64, acknowledged: &mut Acknowledged) 
     Ok(())
 }
 
-fn all_is_there(net: &mut Net, acknowledged: &Acknowledged) -> Found {
+fn check_all_keys(net: &mut Net, acknowledged: &Acknowledged) -> CheckResult {
     net.run(15_000);
-    check(net.is_converged(), || "the owners do not hold the same".into())?;
-    check(net.named_twice.is_empty(), || format!("named twice: {:?}", net.named_twice))?;
+    check(net.is_converged(), || "not converged".into())?;
+    check(net.reused_dots.is_empty(), || format!("reused dots: {:?}", net.reused_dots))?;
     for (key, value) in acknowledged {
         for node in 1..=3 {
             let expected = Outcome::Value(value.to_le_bytes().into());
@@ -59,73 +59,73 @@ fn all_is_there(net: &mut Net, acknowledged: &Acknowledged) -> Found {
     Ok(())
 }
 
-fn told(net: &Net, is: fn(&Notice) -> bool) -> usize {
+fn reported(net: &Net, is: fn(&Notice) -> bool) -> usize {
     net.notices.iter().filter(|(who, notice)| *who == id(2) && is(notice)).count()
 }
 
-/// A copy of the data is put back, and nothing here tells that it is one.
-fn a_copy_is_put_back(seed: u64, mutation: Option<Mutation>) -> Found {
+/// Restores a backup that the node cannot recognise as one from local state.
+fn restore_backup(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let (mut net, mut acknowledged) = (start(seed, mutation), Acknowledged::new());
     write(&mut net, 2, 40, &mut acknowledged)?;
-    let copy = net.copy_of(id(2));
+    let copy = net.backup(id(2));
     (1..=3).try_for_each(|node| write(&mut net, node, 40, &mut acknowledged))?;
-    net.put_back(id(2), copy);
+    net.restore(id(2), copy);
     write(&mut net, 2, 60, &mut acknowledged)?;
-    all_is_there(&mut net, &acknowledged)?;
+    check_all_keys(&mut net, &acknowledged)?;
     let incarnation = net.incarnation_of(id(2));
     check(incarnation > 1, || format!("incarnation {incarnation}"))?;
     let begun = net.nodes[&id(2)].status().incarnations_begun;
     check(begun == 1, || format!("{begun} incarnations begun"))?;
-    let count = told(&net, |notice| matches!(notice, Notice::BehindItself { .. }));
-    check(count == 1, || format!("told {count} times: {:?}", net.notices))
+    let count = reported(&net, |notice| matches!(notice, Notice::BehindItself { .. }));
+    check(count == 1, || format!("{count} notices: {:?}", net.notices))
 }
 
-/// The copy is of an incarnation whose names are retired by now.
-fn the_incarnation_is_over(seed: u64, mutation: Option<Mutation>) -> Found {
+/// Restores a backup of an incarnation that has since been retired.
+fn restore_retired_incarnation(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let (mut net, mut acknowledged) = (start(seed, mutation), Acknowledged::new());
     write(&mut net, 2, 40, &mut acknowledged)?;
-    let copy = net.copy_of(id(2));
+    let copy = net.backup(id(2));
     net.restart_as(id(2), 5);
     (1..=3).try_for_each(|node| write(&mut net, node, 20, &mut acknowledged))?;
     // The earlier incarnation is retired meanwhile.
     net.run(10_000);
-    net.put_back(id(2), copy);
+    net.restore(id(2), copy);
     write(&mut net, 2, 60, &mut acknowledged)?;
-    all_is_there(&mut net, &acknowledged)?;
+    check_all_keys(&mut net, &acknowledged)?;
     let incarnation = net.incarnation_of(id(2));
     check(incarnation > 5, || format!("incarnation {incarnation}"))
 }
 
-/// A node is put back again and again, also to copies of the same incarnation.
-fn again_and_again(seed: u64, mutation: Option<Mutation>) -> Found {
+/// Restores a node repeatedly, sometimes from the same backup.
+fn restore_repeatedly(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let (mut net, mut acknowledged) = (start(seed, mutation), Acknowledged::new());
     let mut copies: Vec<(MemoryStore, Incarnation)> = Vec::new();
     let mut incarnations = vec![1];
     for _ in 0..5 {
         write(&mut net, 2, 20, &mut acknowledged)?;
-        copies.push(net.copy_of(id(2)));
+        copies.push(net.backup(id(2)));
         write(&mut net, 2, 20, &mut acknowledged)?;
         write(&mut net, 3, 5, &mut acknowledged)?;
         let at = usize::try_from(net.random(0..copies.len() as u64)).unwrap();
         let copy = copies[at].clone();
-        net.put_back(id(2), copy);
+        net.restore(id(2), copy);
         write(&mut net, 2, 5, &mut acknowledged)?;
         net.run(2_500);
         let incarnation = net.incarnation_of(id(2));
         check(!incarnations.contains(&incarnation), || {
-            format!("incarnation {incarnation} is lived twice: {incarnations:?}")
+            format!("incarnation {incarnation} was reused: {incarnations:?}")
         })?;
         incarnations.push(incarnation);
     }
     write(&mut net, 2, 20, &mut acknowledged)?;
-    all_is_there(&mut net, &acknowledged)
+    check_all_keys(&mut net, &acknowledged)
 }
 
-/// The copy holds a write that no other node had when its incarnation was retired.
-fn the_copy_has_what_nobody_counts(seed: u64, mutation: Option<Mutation>) -> Found {
+/// The backup holds a write that no other node had when its incarnation was retired.
+fn restore_unreplicated_writes(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let (mut net, mut acknowledged) = (start(seed, mutation), Acknowledged::new());
     write(&mut net, 2, 40, &mut acknowledged)?;
-    let without = net.copy_of(id(2));
+    let without = net.backup(id(2));
     net.isolate(id(2));
     for (key, value) in [("alone", 7), ("k1", 8)] {
         let mut alone = call(key, set(value));
@@ -134,26 +134,26 @@ fn the_copy_has_what_nobody_counts(seed: u64, mutation: Option<Mutation>) -> Fou
         check(outcome == Outcome::Done, || format!("{key}: {outcome:?}"))?;
     }
     acknowledged.insert("alone".into(), 7);
-    let with = net.copy_of(id(2));
-    net.put_back(id(2), without);
+    let with = net.backup(id(2));
+    net.restore(id(2), without);
     net.restart_as(id(2), 5);
     net.heal();
     net.run(10_000);
     write(&mut net, 1, 5, &mut acknowledged)?;
-    net.put_back(id(2), with);
+    net.restore(id(2), with);
     net.run(5_000);
-    // Which of two writes to one key counts is not the point here.
+    // Either write to this key may win.
     acknowledged.remove("k1");
     write(&mut net, 2, 20, &mut acknowledged)?;
-    all_is_there(&mut net, &acknowledged)?;
-    let count = told(&net, |notice| matches!(notice, Notice::Uncounted { .. }));
-    check(count > 0, || format!("not told: {:?}", net.notices))
+    check_all_keys(&mut net, &acknowledged)?;
+    let count = reported(&net, |notice| matches!(notice, Notice::Uncounted { .. }));
+    check(count > 0, || format!("no notice: {:?}", net.notices))
 }
 
-/// A founder's disk is lost, and it is started again: it is not read before it has everything.
-fn a_founder_has_lost_its_disk(seed: u64, mutation: Option<Mutation>) -> Found {
+/// A founder restarts with an empty disk. It must not serve reads until it has caught up.
+fn a_founder_has_lost_its_disk(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = Net::start_with(&[3], seed, |config| {
-        // So that it has time to show what it does not have.
+        // Slow repair leaves time for a stale read.
         config.exchange_interval_ms = 4_000;
         config.verification.period_ms = 0;
     });
@@ -161,8 +161,8 @@ fn a_founder_has_lost_its_disk(seed: u64, mutation: Option<Mutation>) -> Found {
     net.mutate(mutation);
     (1..=3).try_for_each(|node| write(&mut net, node, 20, &mut acknowledged))?;
     net.run(10_000);
-    net.put_back(id(2), (MemoryStore::default(), Incarnation(9)));
-    // Soon: once it starts a snapshot sync, it forwards its reads anyway.
+    net.restore(id(2), (MemoryStore::default(), Incarnation(9)));
+    // Read early: once a snapshot sync starts, reads are forwarded anyway.
     net.run(20);
     for (key, value) in &acknowledged {
         let mut read = call(key, Operation::Get);
@@ -172,67 +172,69 @@ fn a_founder_has_lost_its_disk(seed: u64, mutation: Option<Mutation>) -> Found {
         check(outcome == expected, || format!("{key}, at once: {outcome:?}"))?;
     }
     net.run(30_000);
-    all_is_there(&mut net, &acknowledged)?;
-    let is_whole =
+    check_all_keys(&mut net, &acknowledged)?;
+    let is_bootstrapped =
         net.nodes[&id(2)].progress().shards_done == net.nodes[&id(2)].progress().shards_total;
-    check(is_whole, || "it is never whole".into())
+    check(is_bootstrapped, || "the bootstrap did not finish".into())
 }
 
-const SCENARIOS: [fn(u64, Option<Mutation>) -> Found; 3] =
-    [a_copy_is_put_back, the_incarnation_is_over, again_and_again];
+const SCENARIOS: [fn(u64, Option<Mutation>) -> CheckResult; 3] =
+    [restore_backup, restore_retired_incarnation, restore_repeatedly];
 
 #[test]
-fn who_is_put_back_to_its_past_begins_a_new_incarnation() {
-    (0..6).for_each(|seed| assert_eq!(a_copy_is_put_back(seed, None), Ok(()), "seed {seed}"));
-}
-
-#[test]
-fn a_incarnation_that_is_over_is_not_lived_again() {
-    (0..6).for_each(|seed| assert_eq!(the_incarnation_is_over(seed, None), Ok(()), "seed {seed}"));
+fn a_restored_node_starts_a_new_incarnation() {
+    (0..6).for_each(|seed| assert_eq!(restore_backup(seed, None), Ok(()), "seed {seed}"));
 }
 
 #[test]
-fn no_incarnation_is_lived_twice_however_often_a_node_is_put_back() {
-    (0..6).for_each(|seed| assert_eq!(again_and_again(seed, None), Ok(()), "seed {seed}"));
+fn a_retired_incarnation_is_not_reused() {
+    (0..6).for_each(|seed| {
+        assert_eq!(restore_retired_incarnation(seed, None), Ok(()), "seed {seed}")
+    });
 }
 
 #[test]
-fn what_only_an_old_copy_has_is_named_anew() {
-    let run = the_copy_has_what_nobody_counts;
+fn repeated_restores_never_reuse_an_incarnation() {
+    (0..6).for_each(|seed| assert_eq!(restore_repeatedly(seed, None), Ok(()), "seed {seed}"));
+}
+
+#[test]
+fn writes_found_only_in_a_backup_get_new_dots() {
+    let run = restore_unreplicated_writes;
     (0..6).for_each(|seed| assert_eq!(run(seed, None), Ok(()), "seed {seed}"));
     let wrong = Some(Mutation::UncountedKept);
-    assert!((0..3).any(|seed| run(seed, wrong).is_err()), "nobody notices that it is kept");
+    assert!((0..3).any(|seed| run(seed, wrong).is_err()), "the mutation was not caught");
 }
 
 #[test]
-fn a_founder_without_its_disk_is_not_read_before_it_has_everything() {
+fn a_founder_that_lost_its_disk_catches_up_before_serving_reads() {
     let run = a_founder_has_lost_its_disk;
     (0..6).for_each(|seed| assert_eq!(run(seed, None), Ok(()), "seed {seed}"));
     let wrong = Some(Mutation::LossIgnored);
-    assert!((0..3).any(|seed| run(seed, wrong).is_err()), "nobody notices the empty store");
+    assert!((0..3).any(|seed| run(seed, wrong).is_err()), "the mutation was not caught");
 }
 
 #[test]
-fn what_is_put_back_is_not_read_before_it_has_caught_up() {
+fn a_restored_node_catches_up_before_serving_reads() {
     let (mut net, mut acknowledged) = (start(9, None), Acknowledged::new());
     write(&mut net, 2, 40, &mut acknowledged).unwrap();
-    let copy = net.copy_of(id(2));
+    let copy = net.backup(id(2));
     (1..=3).for_each(|node| write(&mut net, node, 100, &mut acknowledged).unwrap());
-    net.put_back(id(2), copy);
+    net.restore(id(2), copy);
     let mut old = 0;
     for (key, value) in &acknowledged {
         let outcome = net.ask(id(2), call(key, Operation::Get));
         old += usize::from(outcome != Outcome::Value(value.to_le_bytes().into()));
     }
-    assert_eq!(old, 0, "reads that were answered from the past");
+    assert_eq!(old, 0, "stale reads");
 }
 
 #[test]
-fn rules_that_are_wrong_on_purpose_are_noticed() {
+fn every_incarnation_mutation_is_caught() {
     for mutation in Mutation::OF_INCARNATIONS {
         for (at, run) in SCENARIOS.iter().enumerate() {
             let caught = (0..3).any(|seed| run(seed, Some(mutation)).is_err());
-            assert!(caught, "scenario {at} does not notice {mutation:?}");
+            assert!(caught, "scenario {at} does not catch {mutation:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the ledger says of a cluster against what is true of it.
+//! Compares the ledger's reports with the true state of the cluster.
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
@@ -18,7 +18,7 @@ fn write(net: &mut Net, node: u32, key: &str) {
     net.ask_later(id(node), write);
 }
 
-fn look(net: &Net, node: u32) -> Introspection {
+fn introspect(net: &Net, node: u32) -> Introspection {
     net.nodes[&id(node)].introspect(net.instant())
 }
 
@@ -44,7 +44,7 @@ fn truth(net: &Net, minter: NodeId) -> (u64, u64) {
     (minted, everywhere)
 }
 
-/// What is reported converged is on every owner; each write is reported at most once.
+/// Checks that convergence is never over-reported and that each write is counted once.
 fn check(net: &Net, seed: u64) {
     for node in net.nodes.keys() {
         let (minted, everywhere) = truth(net, *node);
@@ -57,7 +57,7 @@ fn check(net: &Net, seed: u64) {
 }
 
 #[test]
-fn a_write_that_is_not_watched_is_noticed() {
+fn the_unwatched_writes_mutation_is_caught() {
     let ask = |mutation| {
         let mut net = Net::start(&[3], 1);
         net.mutate(mutation);
@@ -69,10 +69,10 @@ fn a_write_that_is_not_watched_is_noticed() {
     assert!(!ask(Some(Mutation::WritesUnwatched)));
 }
 
-/// A hostile minute: lost copies, cuts that come and go, writes at every node.
-fn hostile(datacenters: &[u32], seed: u64) -> Net {
+/// Writes at every node under message loss and changing partitions.
+fn run_with_faults(datacenters: &[u32], seed: u64) -> Net {
     let mut net = Net::start(datacenters, seed);
-    net.lose_of_replication(0.2);
+    net.drop_replication(0.2);
     let count = datacenters.iter().sum::<u32>();
     for _ in 0..300 {
         let (left, right) = (net.random(0..u64::from(count)), net.random(0..u64::from(count)));
@@ -95,11 +95,11 @@ fn number(at: u64) -> NodeId {
 }
 
 #[test]
-fn nothing_is_reported_converged_that_an_owner_lacks_and_everything_is_in_the_end() {
+fn convergence_is_reported_eventually_and_never_early() {
     for (datacenters, seed) in [&[3][..], &[5], &[3, 3]].into_iter().zip(0..).cycle().take(6) {
-        let mut net = hostile(datacenters, seed);
+        let mut net = run_with_faults(datacenters, seed);
         net.heal();
-        net.lose_of_replication(0.0);
+        net.drop_replication(0.0);
         net.run(20_000);
         assert!(net.is_converged(), "seed {seed}");
         for ledger in ledgers(&net) {
@@ -118,14 +118,14 @@ fn one_dead_link_does_not_hide_convergence() {
         net.run(20);
     }
     net.run(10_000);
-    assert!(net.is_converged(), "what node 3 has reaches both");
+    assert!(net.is_converged(), "writes propagate through node 3");
     for ledger in ledgers(&net) {
         assert_eq!(ledger.open(), 0, "{:?}", ledger.peers);
     }
 }
 
 #[test]
-fn times_are_bounds_of_the_true_ones() {
+fn reported_latencies_match_the_network_delay() {
     let mut net = Net::start(&[3], 4);
     for n in 0..500 {
         write(&mut net, 1 + n % 3, &format!("k{n}"));
@@ -134,7 +134,7 @@ fn times_are_bounds_of_the_true_ones() {
     net.run(50);
     for ledger in ledgers(&net) {
         assert_eq!(ledger.open(), 0);
-        // One way takes 1 to 7 ms here, so there and back 2 to 14, within a bucket's width.
+        // One way takes 1 to 7 ms, so a round trip takes 2 to 14, within a bucket's width.
         let (least, most) = (ledger.everywhere.quantile(0.0), ledger.everywhere.max());
         assert!(least >= 2_000 && most <= 14_000, "{least} to {most}");
         let ages = &ledger.arrivals["a"].ages;
@@ -144,14 +144,14 @@ fn times_are_bounds_of_the_true_ones() {
 }
 
 #[test]
-fn a_peer_away_is_behind_by_what_it_misses_and_since_when() {
+fn an_unreachable_peers_lag_is_reported_in_writes_and_time() {
     let mut net = Net::start(&[3], 5);
     net.isolate(id(3));
     for n in 0..40 {
         write(&mut net, 1, &format!("k{n}"));
         net.run(100);
     }
-    let ledger = look(&net, 1).ledger;
+    let ledger = introspect(&net, 1).ledger;
     let lag = |ledger: &LedgerReport, peer: u32| {
         ledger.peers.iter().find(|lag| lag.id == id(peer)).cloned().unwrap()
     };
@@ -160,35 +160,38 @@ fn a_peer_away_is_behind_by_what_it_misses_and_since_when() {
     assert_eq!(lag(&ledger, 2).writes_behind, 0);
     assert_eq!((ledger.open(), ledger.converged), (40, 0));
     net.heal();
-    // Hints of up to two seconds of age have stretched the lag.
+    // Hints up to two seconds old have increased the lag.
     net.run(4_000);
-    let ledger = look(&net, 1).ledger;
+    let ledger = introspect(&net, 1).ledger;
     assert_eq!(lag(&ledger, 3).writes_behind, 0);
     assert_eq!(ledger.closed_by_clock, 40);
     assert!(ledger.everywhere.quantile(1.0) >= 4_000_000);
 }
 
 #[test]
-fn conflicts_are_counted_where_values_meet_unseen() {
+fn only_concurrent_writes_count_as_conflicts() {
     let mut net = Net::start(&[3], 6);
     write(&mut net, 1, "calm");
     net.run(100);
     write(&mut net, 2, "calm");
     net.run(100);
-    assert_eq!(look(&net, 1).conflicts, 0, "a write that has seen the other is no conflict");
+    assert_eq!(introspect(&net, 1).conflicts, 0, "sequential writes do not conflict");
     write(&mut net, 1, "torn");
     write(&mut net, 2, "torn");
     net.run(100);
     for node in 1..=3 {
-        assert_eq!((look(&net, node).conflicts, look(&net, node).losers_removed), (1, 0));
+        assert_eq!(
+            (introspect(&net, node).conflicts, introspect(&net, node).losers_removed),
+            (1, 0)
+        );
     }
     write(&mut net, 3, "torn");
     net.run(100);
-    assert_eq!((look(&net, 1).conflicts, look(&net, 1).losers_removed), (1, 1));
+    assert_eq!((introspect(&net, 1).conflicts, introspect(&net, 1).losers_removed), (1, 1));
 }
 
 #[test]
-fn reads_that_compare_owners_tell_what_was_stale_and_for_how_long() {
+fn reads_of_several_owners_report_stale_replicas_and_their_age() {
     let mut net = Net::start(&[3], 7);
     let mut read = call("k", Operation::Get);
     read.read = Level::All;
@@ -196,20 +199,20 @@ fn reads_that_compare_owners_tell_what_was_stale_and_for_how_long() {
     net.run(500);
     net.ask(id(2), read.clone());
     net.run(50);
-    let reads = look(&net, 2).ledger.reads;
+    let reads = introspect(&net, 2).ledger.reads;
     assert_eq!((reads.compared, reads.stale), (2, 0));
-    // Its copies get lost; the read is what finds out.
-    net.lose_of_replication(1.0);
+    // Replication is dropped, so the read finds a stale replica.
+    net.drop_replication(1.0);
     write(&mut net, 1, "k");
     net.run(40);
     assert!(matches!(net.ask(id(2), read), Outcome::Value(_)));
-    let reads = look(&net, 2).ledger.reads;
+    let reads = introspect(&net, 2).ledger.reads;
     assert_eq!((reads.compared, reads.stale), (4, 1));
     assert!((40_000..=60_000).contains(&reads.age.max()), "{reads:?}");
 }
 
 #[test]
-fn a_node_that_starts_again_finishes_what_it_had_begun() {
+fn a_restarted_node_resumes_tracking_unconverged_writes() {
     let mut net = Net::start(&[3], 8);
     net.cut(id(1), id(2));
     net.cut(id(1), id(3));
@@ -218,11 +221,11 @@ fn a_node_that_starts_again_finishes_what_it_had_begun() {
         net.run(10);
     }
     net.restart(id(1));
-    let ledger = look(&net, 1).ledger;
-    assert_eq!((ledger.minted, ledger.converged), (20, 0), "taken up from the log");
+    let ledger = introspect(&net, 1).ledger;
+    assert_eq!((ledger.minted, ledger.converged), (20, 0), "recovered from the log");
     net.heal();
     net.run(4_000);
-    let ledger = look(&net, 1).ledger;
+    let ledger = introspect(&net, 1).ledger;
     assert_eq!((ledger.open(), ledger.converged), (0, 20));
     check(&net, 8);
 }

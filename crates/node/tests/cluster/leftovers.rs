@@ -1,4 +1,4 @@
-//! What deleted and ended keys leave behind goes, and nothing that shows changes by it.
+//! Leftover rows of deleted and expired keys are removed without changing visible data.
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::{Instant, NodeId};
@@ -7,13 +7,13 @@ use storage::{MemoryStore, ScanControl, Store as _};
 
 use crate::net::{Net, call, id};
 
-/// What a check found.
-type Found = Result<(), String>;
+/// The error describes the violation.
+type CheckResult = Result<(), String>;
 
 const SECOND_MS: u64 = 1_000;
 const HOUR_MS: u64 = 3_600 * SECOND_MS;
 
-fn check(holds: bool, what: impl Fn() -> String) -> Found {
+fn check(holds: bool, what: impl Fn() -> String) -> CheckResult {
     if holds { Ok(()) } else { Err(what()) }
 }
 
@@ -32,7 +32,7 @@ fn set(value: &str) -> Operation {
     Operation::Set { value: value.into(), lifetime, condition }
 }
 
-/// The rows of keys, at all nodes.
+/// Counts the rows of user keys over all nodes.
 fn rows(net: &mut Net) -> usize {
     let mut count = 0;
     for node in net.nodes.values_mut() {
@@ -72,8 +72,8 @@ fn number(net: &mut Net, node: NodeId, key: &str) -> Option<i64> {
     }
 }
 
-/// Sets, strings and counters end, are deleted, and begin anew.
-fn everything_goes(seed: u64, mutation: Option<Mutation>) -> Found {
+/// Sets, strings and counters expire, are deleted and are recreated.
+fn all_leftovers_are_removed(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = slow(seed, mutation);
     for at in 0..60u64 {
         let node = id(u32::try_from(net.random(0..3)).unwrap() + 1);
@@ -86,7 +86,7 @@ fn everything_goes(seed: u64, mutation: Option<Mutation>) -> Found {
         };
         net.ask(node, call(&key, operation));
     }
-    // More cells than one round empties.
+    // More cells than one round removes.
     for chunk in 0..8 {
         let many: Vec<String> = (0..100).map(|at| format!("{chunk}-{at}")).collect();
         let many: Vec<&str> = many.iter().map(String::as_str).collect();
@@ -113,7 +113,7 @@ fn everything_goes(seed: u64, mutation: Option<Mutation>) -> Found {
         check(large == 0, || format!("node {node}: {large} members came back"))?;
     }
     check(net.is_converged(), || "not converged".into())?;
-    // A member with its head, and an entry with its head.
+    // A set member and a counter entry, each with its key metadata row.
     let left = rows(&mut net);
     check(left == 3 * 4, || format!("{left} rows are left"))?;
     net.ask(id(1), call("k0", Operation::Delete));
@@ -123,9 +123,9 @@ fn everything_goes(seed: u64, mutation: Option<Mutation>) -> Found {
     check(left == 0, || format!("{left} rows are left in the end"))
 }
 
-/// What services make thousands of each second: sets and counters that end soon.
+/// A common workload: many sets and counters with short TTLs.
 #[test]
-fn keys_that_end_soon_are_gone_soon() {
+fn rows_of_short_lived_keys_are_removed_promptly() {
     let mut net = Net::start_with(&[3], 1, |config| config.verification.period_ms = 0);
     net.run(2 * SECOND_MS);
     let end = net.now.plus(60 * SECOND_MS);
@@ -145,7 +145,7 @@ fn keys_that_end_soon_are_gone_soon() {
 }
 
 /// A key expires on one side of a partition, after its expiry was extended on the other.
-fn an_expiry_is_extended_beyond_a_cut(seed: u64, mutation: Option<Mutation>) -> Found {
+fn extend_expiry_during_partition(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = slow(seed, mutation);
     let owners = [1, 2, 3].map(id);
     let end = net.now.plus(120 * SECOND_MS);
@@ -160,7 +160,7 @@ fn an_expiry_is_extended_beyond_a_cut(seed: u64, mutation: Option<Mutation>) -> 
     // An element that reaches no other node before the key has expired there.
     net.ask(id(3), at(Level::One, "b", add(&["late"])));
     net.run(HOUR_MS);
-    check(members(&mut net, id(3), "a") == 2, || "it ended where it must not".into())?;
+    check(members(&mut net, id(3), "a") == 2, || "the persisted key expired".into())?;
     net.heal();
     net.run(HOUR_MS);
     for node in owners {
@@ -171,13 +171,14 @@ fn an_expiry_is_extended_beyond_a_cut(seed: u64, mutation: Option<Mutation>) -> 
     check(net.is_converged(), || "not converged".into())
 }
 
-/// An increment is kept by a fallback node alone when its owner is lost and removed, and the
-/// counter is reset meanwhile. Its actor is not retired while the fallback node keeps it; but the
-/// fallback node's disk is lost, and found again later. The increment counts when it comes, and
-/// what was reset does not. Nothing when the placement does not give the roles that this takes.
+/// Only a fallback node has an increment when its owner dies and is removed. Meanwhile the counter
+/// is reset. The actor is retired only after the fallback node loses its disk. When that disk is
+/// restored, the increment must count and the reset amount must not.
+///
+/// Returns `None` if the placement does not suit the given roles.
 fn an_increment_outlives_its_owner(
     key: &str,
-    (gone, keeper): (usize, usize),
+    (gone, fallback): (usize, usize),
     mutation: Option<Mutation>,
 ) -> Result<Option<()>, String> {
     let mut net = Net::start_with(&[5], 1, |config| {
@@ -189,15 +190,15 @@ fn an_increment_outlives_its_owner(
     let owners = net.owners(key);
     let gone = owners[gone];
     let others: Vec<NodeId> = owners.into_iter().filter(|owner| *owner != gone).collect();
-    let is_stranger = |node: &NodeId| *node != gone && !others.contains(node);
-    let strangers: Vec<NodeId> = net.nodes.keys().copied().filter(is_stranger).collect();
-    let (keeper, gainer) = (strangers[keeper], strangers[1 - keeper]);
+    let is_non_owner = |node: &NodeId| *node != gone && !others.contains(node);
+    let non_owners: Vec<NodeId> = net.nodes.keys().copied().filter(is_non_owner).collect();
+    let (fallback, new_owner) = (non_owners[fallback], non_owners[1 - fallback]);
     net.ask(gone, at(Level::All, key, Operation::Increment { by: 5 }));
     net.run(2_000);
     // Its owner reaches only the fallback node, and is then lost.
-    for other in [others[0], others[1], gainer] {
+    for other in [others[0], others[1], new_owner] {
         net.cut(gone, other);
-        net.cut(keeper, other);
+        net.cut(fallback, other);
     }
     let outcome = net.ask(gone, at(Level::Quorum, key, Operation::Increment { by: 2 }));
     check(outcome == Outcome::Integer(7), || format!("{outcome:?}"))?;
@@ -211,24 +212,24 @@ fn an_increment_outlives_its_owner(
     node.change_members(Instant(now.0), &order).map_err(|error| error.to_string())?;
     net.run(300_000);
     let shard = net.shard_of(key);
-    if net.nodes[&others[0]].owners()[usize::from(shard)].contains(&keeper) {
+    if net.nodes[&others[0]].owners()[usize::from(shard)].contains(&fallback) {
         return Ok(None);
     }
-    let is_named = |net: &Net| {
-        let clocks = [others[0], others[1], gainer].map(|node| net.nodes[&node].open_clocks());
+    let is_in_a_clock = |net: &Net| {
+        let clocks = [others[0], others[1], new_owner].map(|node| net.nodes[&node].open_clocks());
         let mut clocks = clocks.iter().flatten().filter(|(held, _)| *held == shard);
         clocks.any(|(_, clock)| clock.iter().any(|(actor, _)| actor.node() == gone))
     };
-    check(is_named(&net), || "an actor was retired while its increment was on its way".into())?;
-    // The keeper's disk is lost, and put back when the actor has been retired.
-    let (store, incarnation) = net.copy_of(keeper);
-    net.put_back(keeper, (MemoryStore::new(), incarnation));
+    check(is_in_a_clock(&net), || "the actor was retired with an undelivered increment".into())?;
+    // The fallback node loses its disk, which is restored after the actor is retired.
+    let (store, incarnation) = net.backup(fallback);
+    net.restore(fallback, (MemoryStore::new(), incarnation));
     net.heal();
     net.run(120_000);
-    check(!is_named(&net), || "a clock names who was removed".into())?;
-    net.put_back(keeper, (store, incarnation));
+    check(!is_in_a_clock(&net), || "a clock still lists the removed node".into())?;
+    net.restore(fallback, (store, incarnation));
     net.run(120_000);
-    for node in [others[0], others[1], gainer] {
+    for node in [others[0], others[1], new_owner] {
         let shown = number(&mut net, node, key);
         check(shown == Some(2), || format!("{node:?} shows {shown:?} instead of 2"))?;
     }
@@ -237,7 +238,7 @@ fn an_increment_outlives_its_owner(
 }
 
 /// Tries keys and roles until the placement fits.
-fn any_increment_outlives_its_owner(_: u64, mutation: Option<Mutation>) -> Found {
+fn any_increment_outlives_its_owner(_: u64, mutation: Option<Mutation>) -> CheckResult {
     for at in 0..6 {
         for roles in [(0, 0), (1, 1), (2, 0), (0, 1), (1, 0), (2, 1)] {
             if an_increment_outlives_its_owner(&format!("c{at}"), roles, mutation)?.is_some() {
@@ -248,29 +249,29 @@ fn any_increment_outlives_its_owner(_: u64, mutation: Option<Mutation>) -> Found
     Err("no placement fits".into())
 }
 
-const SCENARIOS: [fn(u64, Option<Mutation>) -> Found; 3] =
-    [an_expiry_is_extended_beyond_a_cut, any_increment_outlives_its_owner, everything_goes];
+const SCENARIOS: [fn(u64, Option<Mutation>) -> CheckResult; 3] =
+    [extend_expiry_during_partition, any_increment_outlives_its_owner, all_leftovers_are_removed];
 
 #[test]
-fn nothing_is_left_of_what_has_ended_or_was_reset() {
-    assert_eq!(everything_goes(1, None), Ok(()));
+fn expired_and_reset_keys_leave_no_rows() {
+    assert_eq!(all_leftovers_are_removed(1, None), Ok(()));
 }
 
 #[test]
-fn a_longer_incarnation_given_beyond_a_cut_holds() {
-    (0..3).for_each(|seed| assert_eq!(an_expiry_is_extended_beyond_a_cut(seed, None), Ok(())));
+fn an_expiry_extended_during_a_partition_holds() {
+    (0..3).for_each(|seed| assert_eq!(extend_expiry_during_partition(seed, None), Ok(())));
 }
 
 #[test]
-fn an_increment_counts_also_when_its_owner_was_removed() {
+fn an_increment_survives_the_removal_of_its_owner() {
     assert_eq!(any_increment_outlives_its_owner(0, None), Ok(()));
 }
 
 #[test]
-fn rules_that_are_wrong_on_purpose_are_noticed() {
+fn every_leftover_mutation_is_caught() {
     for mutation in Mutation::OF_LEFTOVERS {
-        let noticed = SCENARIOS.iter().find_map(|run| run(1, Some(mutation)).err());
-        println!("{mutation:?}: {}", noticed.expect("a wrong rule is noticed"));
+        let caught = SCENARIOS.iter().find_map(|run| run(1, Some(mutation)).err());
+        println!("{mutation:?}: {}", caught.expect("the mutation is caught"));
     }
 }
 

@@ -12,7 +12,7 @@ fn seen_by_others(net: &Net, node: NodeId) -> Vec<Liveness> {
 }
 
 #[test]
-fn nodes_that_run_are_up() {
+fn running_nodes_are_up() {
     let mut net = Net::start(&[3, 2], 1);
     net.run(10_000);
     for node in 1..=5 {
@@ -42,7 +42,7 @@ fn a_frozen_node_is_suspected_then_down_then_up_again() {
 }
 
 #[test]
-fn a_cut_node_is_down_on_the_other_side_only_and_stays_an_owner() {
+fn a_node_is_down_only_across_the_broken_link_and_stays_an_owner() {
     let mut net = Net::start(&[3], 7);
     net.run(5_000);
     net.cut(id(1), id(2));

@@ -1,37 +1,37 @@
-//! A few nodes in one process: virtual time, a network that delays, cuts and loses.
+//! In-process clusters with virtual time, message delay, message loss and partitions.
 
-#![expect(unreachable_pub, reason = "a test binary has no outside")]
-#![expect(clippy::unwrap_used, reason = "a test reports and stops")]
+#![expect(unreachable_pub, reason = "a test binary exports nothing")]
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-mod absence;
+mod actor_retirement;
 mod batches;
 mod behaviour;
 mod churn;
 mod clocks;
+mod contexts;
 mod costs;
 mod damage;
 mod exchange;
-mod freshness;
 mod hedges;
 mod hints;
-mod housekeeping;
 mod incarnations;
 mod ledger;
 mod leftovers;
+mod levels;
 mod liveness;
+mod long_partition;
 mod net;
 mod pipelines;
 mod point_operations;
 mod primaries;
-mod promises;
 mod readiness;
 mod reads;
 mod relays;
 mod repairs;
-mod resolving;
 mod scenarios;
 mod sessions;
 mod shards;
+mod staleness;
 mod types;
 mod verification;
 mod views;

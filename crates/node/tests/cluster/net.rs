@@ -1,4 +1,4 @@
-//! The little world: nodes, links with a delay, and a clock that jumps to the next thing due.
+//! The test cluster: nodes, delayed links, and a clock that jumps to the next event.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use node::{Clocks, Config, Event, MemberConfig, Mutation, Node, Notice, Outbox, 
 use storage::MemoryStore;
 use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion, ShardId};
 
-/// A message under way, ordered by when it arrives and then by when it was sent.
+/// Orders in-flight messages by arrival time, then by send order.
 type Flight = (Millis, u64);
 
 pub struct Net {
@@ -18,10 +18,10 @@ pub struct Net {
     flights: BTreeMap<Flight, (NodeId, NodeId, Message)>,
     cuts: BTreeSet<(NodeId, NodeId)>,
     frozen: BTreeSet<NodeId>,
-    /// How much longer messages from a node take.
+    /// Extra delay, by sender.
     slow: BTreeMap<NodeId, u64>,
     forwards_sent_to: BTreeMap<NodeId, u64>,
-    /// Pairs between which everything is lost, with the links open.
+    /// Pairs whose messages are dropped while their link stays up.
     silent: BTreeSet<(NodeId, NodeId)>,
     replies: BTreeMap<RequestId, Outcome>,
     sloppy: BTreeSet<RequestId>,
@@ -29,17 +29,17 @@ pub struct Net {
     configs: BTreeMap<NodeId, Config>,
     /// Messages that carry operations, by recipient.
     batches_sent_to: BTreeMap<NodeId, u64>,
-    /// Those of coordinators that went from one datacenter to another.
-    pub batches_far: u64,
-    /// Nodes to which everything is lost, with their links open.
+    /// Replication messages sent between datacenters.
+    pub cross_datacenter_batches: u64,
+    /// Nodes whose inbound messages are dropped while their links stay up.
     muted: BTreeSet<NodeId>,
-    /// Nodes to which everything is lost that brings operations.
+    /// Nodes whose inbound messages are dropped if they carry operations.
     starved: BTreeSet<NodeId>,
     /// Snapshot requests: requester and source.
-    pub states_asked: BTreeSet<(NodeId, NodeId)>,
-    /// By how much the wall clocks of machines are ahead.
+    pub snapshot_requests: BTreeSet<(NodeId, NodeId)>,
+    /// The wall clock offset of each node.
     walls_ahead_ms: BTreeMap<NodeId, u64>,
-    /// The part of messages that arrive twice.
+    /// The fraction of messages that are duplicated.
     repeats: f64,
     /// When the latest forwarded call on each link arrives.
     last_forward: BTreeMap<(NodeId, NodeId), Millis>,
@@ -49,17 +49,17 @@ pub struct Net {
     /// slow.
     pub trace: Option<u64>,
     asked: u64,
-    /// The part of replicated writes that gets lost.
+    /// The fraction of replicated writes that are dropped.
     loss: f64,
     /// The sizes of the messages that compare clocks, by kind.
     pub sizes: BTreeMap<Kind, Vec<usize>>,
     /// Verification requests: time and requester.
     pub verifying: Vec<(Millis, NodeId)>,
-    /// Which operation each name stands for, of all that coordinators have sent.
-    named: BTreeMap<(ShardId, Dot), OwnedOp>,
-    /// Names that have stood for two.
-    pub named_twice: BTreeSet<(ShardId, Dot)>,
-    /// What the nodes wanted people to know.
+    /// Every operation that a coordinator sent, by dot.
+    ops_by_dot: BTreeMap<(ShardId, Dot), OwnedOp>,
+    /// Dots used for two different operations.
+    pub reused_dots: BTreeSet<(ShardId, Dot)>,
+    /// Operator notices, by node.
     pub notices: Vec<(NodeId, Notice)>,
     rng: fastrand::Rng,
     /// This node does not answer requests for missing operations.
@@ -70,7 +70,7 @@ pub const fn id(number: u32) -> NodeId {
     NodeId(number)
 }
 
-/// A call on a client's key, or on one of the cluster's own when it begins with an underscore.
+/// Builds a call. Keys that start with an underscore go to the system keyspace.
 pub fn call(key: &str, operation: Operation) -> Call {
     Call {
         keyspace: if key.starts_with('_') { Keyspace::OWN } else { Keyspace(1) },
@@ -84,7 +84,7 @@ pub fn call(key: &str, operation: Operation) -> Call {
     }
 }
 
-/// Whether a message brings a write, directly or through a relay.
+/// Whether a message carries a write, directly or through a relay.
 const fn is_batch(message: &Message) -> bool {
     matches!(message, Message::Replicate { .. } | Message::Relay { .. } | Message::Relayed { .. })
 }
@@ -95,23 +95,23 @@ impl Net {
         Self::start_with(datacenters, seed, |_| {})
     }
 
-    /// Starts nodes whose configurations differ from the usual one, and waits until they are read.
+    /// Starts nodes with a modified configuration and waits until they serve reads.
     pub fn start_with(datacenters: &[u32], seed: u64, change: impl Fn(&mut Config)) -> Self {
         let mut net = Self::found(datacenters, seed, change);
         let start = net.now;
-        // Founders are read once they have met.
-        let is_whole = |node: &Node<MemoryStore>| {
+        // Founders serve reads only after contacting each other.
+        let is_bootstrapped = |node: &Node<MemoryStore>| {
             let progress = node.progress();
             !node.is_starting() && progress.shards_done == progress.shards_total
         };
-        while !net.nodes.values().all(is_whole) {
-            assert!(net.now < start.plus(5_000), "the founders never met");
+        while !net.nodes.values().all(is_bootstrapped) {
+            assert!(net.now < start.plus(5_000), "the cluster did not form");
             net.run(1);
         }
         net
     }
 
-    /// Starts nodes that have not met yet.
+    /// Starts nodes without waiting for the cluster to form.
     pub fn found(datacenters: &[u32], seed: u64, change: impl Fn(&mut Config)) -> Self {
         let mut members = Vec::new();
         for (at, count) in (0u8..).zip(datacenters) {
@@ -160,10 +160,10 @@ impl Net {
             waits: Vec::new(),
             configs,
             batches_sent_to: BTreeMap::new(),
-            batches_far: 0,
+            cross_datacenter_batches: 0,
             muted: BTreeSet::new(),
             starved: BTreeSet::new(),
-            states_asked: BTreeSet::new(),
+            snapshot_requests: BTreeSet::new(),
             walls_ahead_ms: BTreeMap::new(),
             repeats: 0.0,
             last_forward: BTreeMap::new(),
@@ -174,8 +174,8 @@ impl Net {
             loss: 0.0,
             sizes: BTreeMap::new(),
             verifying: Vec::new(),
-            named: BTreeMap::new(),
-            named_twice: BTreeSet::new(),
+            ops_by_dot: BTreeMap::new(),
+            reused_dots: BTreeSet::new(),
             notices: Vec::new(),
             rng: fastrand::Rng::with_seed(seed),
             withheld: None,
@@ -189,12 +189,12 @@ impl Net {
         net
     }
 
-    /// What every monotonic clock shows.
+    /// The monotonic time, which is the same on all nodes.
     pub fn instant(&self) -> Instant {
         Instant(self.now.0)
     }
 
-    /// Cuts both ways between two nodes; what is under way is lost.
+    /// Cuts the link between two nodes and drops its in-flight messages.
     pub fn cut(&mut self, left: NodeId, right: NodeId) {
         for (from, to) in [(left, right), (right, left)] {
             if self.cuts.insert((from, to)) {
@@ -205,7 +205,7 @@ impl Net {
         self.flights.retain(|_, (from, to, _)| !cuts.contains(&(*from, *to)));
     }
 
-    /// Ends a node's process for ever, with its disk.
+    /// Destroys a node and its disk.
     pub fn kill(&mut self, node: NodeId) {
         self.isolate(node);
         self.nodes.remove(&node);
@@ -222,7 +222,7 @@ impl Net {
         }
     }
 
-    /// Ends the cut between two nodes.
+    /// Restores the link between two nodes.
     pub fn rejoin(&mut self, left: NodeId, right: NodeId) {
         for (from, to) in [(left, right), (right, left)] {
             if self.cuts.remove(&(from, to)) {
@@ -231,33 +231,33 @@ impl Net {
         }
     }
 
-    /// Stops a node's process with its links open: it neither takes nor says anything.
+    /// Pauses a node's process; its links stay up.
     pub fn freeze(&mut self, node: NodeId) {
         self.frozen.insert(node);
     }
 
-    /// Lets a frozen node go on; what was sent to it meanwhile waits for it.
+    /// Resumes a frozen node, which then receives its queued messages.
     pub fn thaw(&mut self, node: NodeId) {
         self.frozen.remove(&node);
     }
 
-    /// Lets everything that a node says take longer.
+    /// Delays every message that a node sends.
     pub fn slow_down(&mut self, node: NodeId, by_ms: u64) {
         self.slow.insert(node, by_ms);
     }
 
-    /// How many calls were handed to a node.
+    /// How many calls were forwarded to a node.
     pub fn forwards_sent_to(&self, node: NodeId) -> u64 {
         self.forwards_sent_to.get(&node).copied().unwrap_or(0)
     }
 
-    /// Loses everything between two nodes, with their links open.
+    /// Drops all messages between two nodes; their link stays up.
     pub fn drop_between(&mut self, left: NodeId, right: NodeId) {
         self.silent.extend([(left, right), (right, left)]);
     }
 
-    /// Ends all such silences.
-    pub fn speak_again(&mut self) {
+    /// Undoes every `drop_between`.
+    pub fn stop_dropping(&mut self) {
         self.silent.clear();
     }
 
@@ -268,8 +268,8 @@ impl Net {
         relay.map(|(_, to, _)| *to)
     }
 
-    /// Loses a part of the writes that coordinators send.
-    pub fn lose_of_replication(&mut self, part: f64) {
+    /// Drops a fraction of the writes that coordinators send.
+    pub fn drop_replication(&mut self, part: f64) {
         self.loss = part;
     }
 
@@ -277,7 +277,7 @@ impl Net {
         self.rng.u64(range)
     }
 
-    /// Asks and waits for the answer.
+    /// Sends a call and waits for its outcome.
     pub fn ask(&mut self, node: NodeId, call: Call) -> Outcome {
         let request = self.ask_later(node, call);
         let end = self.now.plus(5_000);
@@ -287,26 +287,26 @@ impl Net {
         self.replies.remove(&request).expect("every call is answered")
     }
 
-    /// Asks, and says too whether fallback nodes took part in the answer.
-    pub fn ask_noting(&mut self, node: NodeId, call: Call) -> (Outcome, bool) {
+    /// Sends a call and also returns whether fallback nodes took part.
+    pub fn ask_with_sloppy(&mut self, node: NodeId, call: Call) -> (Outcome, bool) {
         let outcome = self.ask(node, call);
         (outcome, self.sloppy.contains(&RequestId(self.asked)))
     }
 
-    /// Ends a node's process in order and starts it again on its store.
+    /// Restarts a node cleanly on the same store.
     pub fn restart(&mut self, node: NodeId) {
         let mut held = self.nodes.remove(&node).unwrap();
         held.save_states().unwrap();
         self.open_again(node, held.into_store());
     }
 
-    /// Starts a machine again, with its wall clock so far ahead.
+    /// Restarts a node with its wall clock `ahead_ms` ahead.
     pub fn restart_at(&mut self, node: NodeId, ahead_ms: u64) {
         self.walls_ahead_ms.insert(node, ahead_ms);
         self.restart(node);
     }
 
-    /// Sets the wall clock of a machine that runs.
+    /// Sets the wall clock of a running node.
     pub fn set_wall_clock(&mut self, node: NodeId, ahead_ms: u64) {
         self.walls_ahead_ms.insert(node, ahead_ms);
         let (now, wall) = (self.instant(), self.now.plus(ahead_ms));
@@ -329,28 +329,28 @@ impl Net {
         }
     }
 
-    /// Copies what a node's disk holds, as a backup does.
-    pub fn copy_of(&mut self, node: NodeId) -> (MemoryStore, Incarnation) {
+    /// Takes a backup of a node's disk.
+    pub fn backup(&mut self, node: NodeId) -> (MemoryStore, Incarnation) {
         let held = self.nodes.get_mut(&node).unwrap();
         held.save_states().unwrap();
         (held.store_mut().clone(), self.configs[&node].incarnation)
     }
 
-    /// Ends a node's process and starts it again on a copy that was made earlier, with everything
-    /// that could have told that it is one.
-    pub fn put_back(&mut self, node: NodeId, (store, incarnation): (MemoryStore, Incarnation)) {
+    /// Restarts a node from a backup. The incarnation is restored too, so the node cannot detect
+    /// the restore locally.
+    pub fn restore(&mut self, node: NodeId, (store, incarnation): (MemoryStore, Incarnation)) {
         self.configs.get_mut(&node).unwrap().incarnation = incarnation;
         *self.nodes.get_mut(&node).unwrap().store_mut() = store;
         let held = self.nodes.remove(&node).unwrap();
         self.open_again(node, held.into_store());
     }
 
-    /// The incarnation that a node is in.
+    /// A node's current incarnation.
     pub fn incarnation_of(&self, node: NodeId) -> u32 {
         self.configs[&node].incarnation.0
     }
 
-    /// Ends a node's process in order and starts it again in a new incarnation.
+    /// Restarts a node cleanly with a new incarnation.
     pub fn restart_as(&mut self, node: NodeId, incarnation: u32) {
         self.configs.get_mut(&node).unwrap().incarnation = Incarnation(incarnation);
         self.restart(node);
@@ -366,7 +366,7 @@ impl Net {
         self.batches_sent_to.get(&node).copied().unwrap_or(0)
     }
 
-    /// Loses everything that is sent to a node, with its links open.
+    /// Drops all messages to a node; its links stay up.
     pub fn mute(&mut self, node: NodeId) {
         self.muted.insert(node);
     }
@@ -375,7 +375,7 @@ impl Net {
         self.muted.clear();
     }
 
-    /// Keeps operations of others from a node, which hears everything else.
+    /// Drops only those messages to a node that carry operations.
     pub fn starve(&mut self, node: NodeId, is_starved: bool) {
         if is_starved {
             self.starved.insert(node)
@@ -399,18 +399,18 @@ impl Net {
         near.into_iter().for_each(|other| self.cut(node, other));
     }
 
-    /// Lets some messages arrive twice, apart from calls: links repeat nothing, only nodes do.
+    /// Duplicates a fraction of the messages, except forwarded calls, which nodes never resend.
     pub fn repeat_messages(&mut self, part: f64) {
         self.repeats = part;
     }
 
-    /// Breaks a rule at every node.
+    /// Enables a mutation on every node.
     pub fn mutate(&mut self, mutation: Option<Mutation>) {
         self.mutation = mutation;
         self.nodes.values_mut().for_each(|node| node.mutate(mutation));
     }
 
-    /// Takes the answers that have come, with whether fallback nodes took part.
+    /// Takes the replies so far, each with whether fallback nodes took part.
     pub fn take_replies(&mut self) -> Vec<(RequestId, Outcome, bool)> {
         let replies = std::mem::take(&mut self.replies).into_iter();
         let sloppy = &self.sloppy;
@@ -430,7 +430,7 @@ impl Net {
         self.configs[&node].datacenter.clone()
     }
 
-    /// The actors of fallback replicas that some owner still counts as able to mint.
+    /// The actors of fallback replicas that some owner has not sealed.
     pub fn fallback_actors(&self) -> Vec<Actor> {
         let clocks = self.nodes.values().flat_map(|node| node.open_clocks());
         let actors =
@@ -438,7 +438,7 @@ impl Net {
         actors.filter(|actor| actor.incarnation().0 >> 31 == 1).collect()
     }
 
-    /// Asks and does not wait.
+    /// Sends a call without waiting.
     pub fn ask_later(&mut self, node: NodeId, call: Call) -> RequestId {
         self.asked += 1;
         let request = RequestId(self.asked);
@@ -454,7 +454,7 @@ impl Net {
         self.now = end;
     }
 
-    /// Says whether all owners of every shard hold the same.
+    /// Whether all owners of every shard have equal clocks and digests.
     pub fn is_converged(&mut self) -> bool {
         let summaries: Vec<_> = self.nodes.values().map(|node| node.shard_summaries()).collect();
         let mut first = BTreeMap::new();
@@ -469,7 +469,7 @@ impl Net {
         let flight = flight.map(|((at, _), _)| *at);
         let running = self.nodes.iter().filter(|(id, _)| !self.frozen.contains(id));
         let wakes = running.filter_map(|(_, node)| node.next_deadline()).map(|at| Millis(at.0));
-        wakes.chain(flight).min().expect("nodes always want to be woken").max(self.now)
+        wakes.chain(flight).min().expect("nodes always have a deadline").max(self.now)
     }
 
     fn step(&mut self) {
@@ -495,8 +495,8 @@ impl Net {
         }
     }
 
-    /// Notes the size of a message that compares clocks; others are not worth the time.
-    fn weigh(&mut self, message: &Message) {
+    /// Records the size of a message that compares clocks. Encoding all messages is too slow.
+    fn record_size(&mut self, message: &Message) {
         let kind = message.kind();
         let kinds = [Kind::RootDigest, Kind::ShardDigests, Kind::Wanted, Kind::KeysWanted];
         if kinds.contains(&kind) {
@@ -507,16 +507,16 @@ impl Net {
         }
     }
 
-    /// Notes what operations are called.
-    fn note_names(&mut self, message: &Message) {
+    /// Records each operation's dot, to detect reuse.
+    fn record_dots(&mut self, message: &Message) {
         let (Message::Replicate { shard, ops, .. } | Message::Relay { shard, ops, .. }) = message
         else {
             return;
         };
         for op in ops.iter() {
             let name = (*shard, op.dot);
-            if self.named.entry(name).or_insert_with(|| op.clone()) != op {
-                self.named_twice.insert(name);
+            if self.ops_by_dot.entry(name).or_insert_with(|| op.clone()) != op {
+                self.reused_dots.insert(name);
             }
         }
     }
@@ -540,10 +540,10 @@ impl Net {
                 continue;
             }
             if is_batch(&message) && self.datacenter_of(to) != self.datacenter_of(peer) {
-                self.batches_far += 1;
+                self.cross_datacenter_batches += 1;
             }
-            self.note_names(&message);
-            self.weigh(&message);
+            self.record_dots(&message);
+            self.record_size(&message);
             if matches!(message.kind(), Kind::Summary | Kind::Ask | Kind::CellsWanted) {
                 self.verifying.push((self.now, to));
             }
@@ -551,7 +551,7 @@ impl Net {
                 *self.batches_sent_to.entry(peer).or_default() += 1;
             }
             if matches!(message, Message::StateWanted { .. }) {
-                self.states_asked.insert((to, peer));
+                self.snapshot_requests.insert((to, peer));
             }
             if matches!(message, Message::Forward { .. }) {
                 *self.forwards_sent_to.entry(peer).or_default() += 1;
@@ -573,18 +573,18 @@ impl Net {
             }
             let is_exact = matches!(message, Message::Forward { .. } | Message::Forwarded { .. });
             if !is_exact && self.repeats > 0.0 && self.rng.f64() < self.repeats {
-                self.fly(to, peer, message.clone());
+                self.enqueue(to, peer, message.clone());
             }
-            self.fly(to, peer, message);
+            self.enqueue(to, peer, message);
         }
     }
 
-    fn fly(&mut self, from: NodeId, to: NodeId, message: Message) {
+    fn enqueue(&mut self, from: NodeId, to: NodeId, message: Message) {
         self.sent += 1;
         let delay = self.rng.u64(1..8) + self.slow.get(&from).copied().unwrap_or(0);
         let mut arrives = self.now.plus(delay);
         if matches!(message, Message::Forward { .. }) {
-            // The order of a pipeline rests on that of the link; other messages may overtake.
+            // Pipelines rely on link order; other messages may be reordered.
             let last = self.last_forward.entry((from, to)).or_default();
             arrives = arrives.max(*last);
             *last = arrives;

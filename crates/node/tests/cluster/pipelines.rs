@@ -9,7 +9,7 @@ use crate::net::{Net, call, id};
 
 const ROUNDS: i64 = 60;
 
-/// What happens to the cluster before a round of calls.
+/// A fault injected before a round of calls.
 type Fault = fn(&mut Net, i64);
 
 const NO_FAULT: Fault = |_, _| {};
@@ -134,7 +134,7 @@ fn a_read_is_not_retried_after_a_later_write_may_have_run() {
 }
 
 #[test]
-fn calls_on_different_shards_cross_datacenters_together() {
+fn calls_on_different_shards_cross_datacenters_concurrently() {
     let mut net = start(&[3, 3], 1);
     (4..=6).for_each(|node| net.slow_down(id(node), 100));
     for shard in 0..16 {

@@ -1,4 +1,4 @@
-//! What is done without a call comes to what a call comes to, whatever the key holds.
+//! The fast path gives the same result as a call, whatever the key holds.
 
 use api::{
     Consistency, Level, Lifetime, Operation, Outcome, PointCall, PointOperation, PointResult,
@@ -23,7 +23,7 @@ fn names(rng: &mut fastrand::Rng, usual: &[u8]) -> Vec<Vec<u8>> {
     vec![if rng.bool() { usual.to_vec() } else { b"other".to_vec() }]
 }
 
-/// Something that is mostly done with a key, or anything else.
+/// A random write, usually of the key's main type.
 fn change(rng: &mut fastrand::Rng, key: &str, now: Millis) -> Operation {
     let soon = Millis(now.0 + rng.u64(1..400));
     let lifetime = if rng.u8(..4) == 0 { Lifetime::Until(soon) } else { Lifetime::Forever };
@@ -54,7 +54,7 @@ fn read(item: Item<'_>) -> Operation {
     }
 }
 
-/// What such a call is answered when there is this.
+/// The expected outcome of reading an item with this value.
 fn answer(item: Item<'_>, found: Option<Vec<u8>>) -> Outcome {
     match item {
         Item::String => found.map_or(Outcome::Nothing, Outcome::Value),
@@ -67,8 +67,8 @@ fn address(key: &str) -> KeyAddress<'_> {
     KeyAddress { keyspace: call(key, Operation::Get).keyspace, key: key.as_bytes() }
 }
 
-/// The same asked in a way that always takes a closer look, and what it finds.
-fn look_closely(
+/// Reads an item with an operation that never takes the fast path.
+fn read_by_call(
     net: &mut Net,
     node: NodeId,
     key: &str,
@@ -91,28 +91,29 @@ fn look_closely(
     }
 }
 
-/// Compares every node's point_read at a key with its answers to calls; returns how many were sure.
+/// Compares fast-path reads of a key with calls on every node. Returns the number of reads that the
+/// fast path served.
 fn compare(net: &mut Net, key: &str, session: SessionId) -> usize {
     let consistency = Consistency { read: Level::One, ..Consistency::default() };
-    let mut sure = 0;
+    let mut served = 0;
     for (node, item) in (1..=3).flat_map(|node| ITEMS.map(|item| (node, item))) {
         let (now, node, operation) = (net.instant(), id(node), PointOperation::Read(item));
         let call = PointCall { key: address(key), operation, consistency, session };
         let seen = net.nodes.get_mut(&node).unwrap().run_point(now, &call, |result| match result {
             PointResult::Read(found) => found.map(<[u8]>::to_vec),
-            other => panic!("{other:?} is no read"),
+            other => panic!("{other:?} is not a read"),
         });
         let Some(found) = seen else { continue };
-        sure += 1;
-        let looked = look_closely(net, node, key, item, session);
-        assert_eq!(looked, answer(item, found), "{key} {item:?} at {node:?}");
+        served += 1;
+        let by_call = read_by_call(net, node, key, item, session);
+        assert_eq!(by_call, answer(item, found), "{key} {item:?} at {node:?}");
     }
-    sure
+    served
 }
 
 #[test]
-fn a_point_read_shows_what_a_call_is_answered() {
-    let mut sure = 0;
+fn point_reads_match_calls() {
+    let mut served = 0;
     for seed in 0..40 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut net = Net::start(&[3], seed);
@@ -128,13 +129,13 @@ fn a_point_read_shows_what_a_call_is_answered() {
                 }
             }
             net.run(rng.u64(..120));
-            sure += compare(&mut net, key, SessionId(rng.u64(..3)));
+            served += compare(&mut net, key, SessionId(rng.u64(..3)));
         }
     }
-    assert!(sure > 8_000, "{sure} point_read were sure");
+    assert!(served > 8_000, "only {served} reads took the fast path");
 }
 
-/// Everything that a client can see of the keys, and what the node says of itself.
+/// All client-visible state of the keys, and the node's status.
 fn seen(net: &mut Net) -> Vec<String> {
     let mut seen = Vec::new();
     for key in KEYS {
@@ -148,8 +149,8 @@ fn seen(net: &mut Net) -> Vec<String> {
     seen
 }
 
-/// Carries out without a call what can be; nothing for the rest.
-fn do_plainly(
+/// Runs an operation on the fast path; `None` if it declines.
+fn run_fast_path(
     net: &mut Net,
     key: &str,
     operation: &Operation,
@@ -162,7 +163,7 @@ fn do_plainly(
 }
 
 #[test]
-fn a_node_alone_does_without_calls_what_calls_do() {
+fn fast_path_writes_match_calls_on_a_single_node() {
     let mut done: std::collections::BTreeMap<&str, usize> = std::collections::BTreeMap::new();
     for seed in 0..60 {
         let mut rng = fastrand::Rng::with_seed(seed);
@@ -174,7 +175,7 @@ fn a_node_alone_does_without_calls_what_calls_do() {
             asked.session = Some(session);
             let expected = calls.ask(id(1), asked.clone());
             let now = plain.instant();
-            let outcome = do_plainly(&mut plain, key, &asked.operation, session);
+            let outcome = run_fast_path(&mut plain, key, &asked.operation, session);
             let how = match (&outcome, &asked.operation) {
                 (None, _) => "alone",
                 (_, Operation::Set { .. }) => "set",
@@ -196,7 +197,7 @@ fn a_node_alone_does_without_calls_what_calls_do() {
 }
 
 #[test]
-fn a_cluster_comes_to_what_a_node_alone_does() {
+fn a_cluster_gives_the_same_results_as_a_single_node() {
     for seed in 0..20 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (mut alone, mut cluster) = (Net::start(&[1], seed), Net::start(&[3], seed));
@@ -215,7 +216,7 @@ fn a_cluster_comes_to_what_a_node_alone_does() {
             let expected = alone.ask(id(1), asked.clone());
             assert_eq!(cluster.ask(node, asked.clone()), expected, "seed {seed} {step}: {asked:?}");
             for item in ITEMS {
-                let expected = look_closely(&mut alone, id(1), key, item, SessionId(1));
+                let expected = read_by_call(&mut alone, id(1), key, item, SessionId(1));
                 let found = cluster.ask(node, call(key, read(item)));
                 assert_eq!(found, expected, "seed {seed} {step}: {asked:?}, {item:?}");
             }
@@ -225,7 +226,7 @@ fn a_cluster_comes_to_what_a_node_alone_does() {
 }
 
 #[test]
-fn nobody_else_is_passed_over() {
+fn the_fast_path_declines_writes_to_replicated_shards() {
     let mut net = Net::start(&[3], 1);
     let (now, node) = (net.instant(), net.nodes.get_mut(&id(1)).unwrap());
     let mut write = call("a", Operation::Increment { by: 1 });
@@ -237,6 +238,6 @@ fn nobody_else_is_passed_over() {
         condition: SetCondition::Always,
     };
     for operation in [set, write.operation] {
-        assert_eq!(do_plainly(&mut net, "a", &operation, SessionId(1)), None);
+        assert_eq!(run_fast_path(&mut net, "a", &operation, SessionId(1)), None);
     }
 }

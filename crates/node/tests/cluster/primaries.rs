@@ -1,6 +1,5 @@
-//! What an application that was written for one Redis relies on, asked at all nodes at once: ids
-//! come once, a lock has one holder, an element of a queue is handed out once, and a read shows
-//! what was answered before it.
+//! Single-Redis guarantees under concurrent clients on all nodes: ids are unique, a lock has one
+//! holder, a queue element is popped once, and a read sees all earlier acknowledged writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,29 +12,29 @@ use node::{Event, Mutation, Outbox, RequestId};
 
 use crate::net::{Net, call, id};
 
-/// What a client asks.
+/// A client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Asked {
+enum Request {
     Id,
     Lock(u64),
     Pop,
-    /// With the highest id that was answered when it was asked, by a node that is not cut off.
+    /// Holds the highest id acknowledged before the read began, or 0 on an isolated node.
     Read(i64),
 }
 
-/// Clients at every node, each of which asks again once it is answered.
+/// Closed-loop clients on every node.
 struct Race {
     net: Net,
-    open: BTreeMap<RequestId, (NodeId, Asked, Millis)>,
+    open: BTreeMap<RequestId, (NodeId, Request, Millis)>,
     ids: BTreeSet<i64>,
     locks: BTreeSet<u64>,
     popped: BTreeSet<Vec<u8>>,
     answered: u64,
     failed: u64,
     longest_ms: u64,
-    /// It reads what it has.
+    /// An isolated node, which may serve stale reads.
     cut_off: Option<NodeId>,
-    /// Clients there only read: none of them waits for others.
+    /// Clients of this node only read, so they never block on peers.
     read_at: Option<NodeId>,
     violations: Vec<String>,
 }
@@ -77,22 +76,22 @@ impl Race {
     fn ask(&mut self, node: NodeId) {
         let highest = self.ids.last().copied().filter(|_| self.cut_off != Some(node)).unwrap_or(0);
         let asked = match self.net.random(0..6) {
-            _ if self.read_at == Some(node) => Asked::Read(highest),
-            0 => Asked::Id,
+            _ if self.read_at == Some(node) => Request::Read(highest),
+            0 => Request::Id,
             // All try the same locks at about the same time.
-            1 => Asked::Lock(self.answered / 20),
-            2 => Asked::Pop,
-            _ => Asked::Read(highest),
+            1 => Request::Lock(self.answered / 20),
+            2 => Request::Pop,
+            _ => Request::Read(highest),
         };
         let call = match asked {
-            Asked::Id => ordered("ids", Operation::Increment { by: 1 }),
-            Asked::Read(_) => ordered("ids", Operation::Get),
-            Asked::Lock(number) => {
+            Request::Id => ordered("ids", Operation::Increment { by: 1 }),
+            Request::Read(_) => ordered("ids", Operation::Get),
+            Request::Lock(number) => {
                 let (value, lifetime) = (b"mine".to_vec(), Lifetime::Forever);
                 let condition = SetCondition::IfAbsent;
                 ordered(&format!("lock{number}"), Operation::Set { value, lifetime, condition })
             }
-            Asked::Pop => {
+            Request::Pop => {
                 let pop = ListOperation::Pop { end: ListEnd::Front, limit: 1 };
                 ordered("queue", Operation::List(pop))
             }
@@ -101,7 +100,7 @@ impl Race {
         self.open.insert(request, (node, asked, self.net.now));
     }
 
-    /// Lets time pass while four clients ask at each of some nodes.
+    /// Runs four clients on each of the given nodes.
     fn run(&mut self, nodes: &[u32], span_ms: u64) {
         let end = self.net.now.plus(span_ms);
         while self.net.now < end {
@@ -124,17 +123,17 @@ impl Race {
             }
             self.answered += 1;
             let is_right = match (asked, &outcome) {
-                (Asked::Id, Outcome::Integer(number)) => self.ids.insert(*number),
-                (Asked::Lock(number), Outcome::Done) => self.locks.insert(number),
-                (Asked::Lock(_), Outcome::Nothing) => true,
-                (Asked::Pop, Outcome::Values(values)) => {
+                (Request::Id, Outcome::Integer(number)) => self.ids.insert(*number),
+                (Request::Lock(number), Outcome::Done) => self.locks.insert(number),
+                (Request::Lock(_), Outcome::Nothing) => true,
+                (Request::Pop, Outcome::Values(values)) => {
                     values.iter().all(|value| self.popped.insert(value.clone()))
                 }
-                (Asked::Read(_), _) if self.cut_off == Some(node) => true,
-                (Asked::Read(least), Outcome::Value(value)) => {
+                (Request::Read(_), _) if self.cut_off == Some(node) => true,
+                (Request::Read(least), Outcome::Value(value)) => {
                     std::str::from_utf8(value).unwrap().parse::<i64>().unwrap() >= least
                 }
-                (Asked::Read(least), Outcome::Nothing) => least == 0,
+                (Request::Read(least), Outcome::Nothing) => least == 0,
                 _ => panic!("{asked:?}: {outcome:?}"),
             };
             if !is_right {
@@ -143,7 +142,7 @@ impl Race {
         }
     }
 
-    /// Three nodes, of which the first carries out what is asked about ids.
+    /// Three nodes, starting with the primary of the key `ids`.
     fn with_primary_first(&self, count: u32) -> [NodeId; 3] {
         let shard = self.net.shard_of("ids");
         let mut known = self.net.nodes.values();
@@ -152,40 +151,40 @@ impl Race {
         [0, 1, 2].map(|step| id((first + step) % count + 1))
     }
 
-    fn assert_right(&self) {
+    fn assert_no_violations(&self) {
         assert!(self.violations.is_empty(), "{:#?}", self.violations);
         assert!(self.answered > 100, "{} answered, {} failed", self.answered, self.failed);
     }
 }
 
 #[test]
-fn clients_at_three_nodes_are_served_as_by_one() {
+fn three_nodes_behave_like_one_server() {
     let mut race = Race::start(&[3], 1);
     race.run(&[1, 2, 3], 10_000);
-    race.assert_right();
+    race.assert_no_violations();
     assert_eq!(race.failed, 0);
-    // Messages overtake each other here, and then owners have to be asked what they lack.
+    // The test network reorders messages, which costs extra round trips.
     assert!(race.longest_ms < 150, "{} ms", race.longest_ms);
 }
 
-/// What goes wrong while clients ask.
+/// A fault injected while clients run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// A process stands still.
+    /// A process is paused.
     Frozen,
     /// A node is cut off from all others.
     CutOff,
     /// The link between two nodes is cut.
     Cut,
-    /// All is lost between two nodes whose link seems whole.
+    /// Messages between two nodes are dropped while their link stays up.
     Silent,
-    /// All is lost that a node says or is told, for less than the lease of a primary.
+    /// All messages from and to a node are dropped, for less than a primary's lease.
     Mute,
-    /// The same between two nodes, and one that both can reach forgets which primary it followed.
+    /// Messages between two nodes are dropped, and a third restarts and forgets its primary.
     Forgotten,
-    /// The links of a node break, and others take its process for gone.
-    TakenForGone,
-    /// A process ends and starts again, and is cut off soon.
+    /// A node's links break, and its peers wrongly conclude that its process has exited.
+    PresumedDead,
+    /// A node restarts and is isolated soon after.
     Restarted,
 }
 
@@ -196,20 +195,19 @@ const FAULTS: [Fault; 8] = [
     Fault::Silent,
     Fault::Mute,
     Fault::Forgotten,
-    Fault::TakenForGone,
+    Fault::PresumedDead,
     Fault::Restarted,
 ];
 
-/// Some faults, one after the other, while clients ask everywhere and a part of what primaries
-/// write is lost on its way.
-fn storm(
+/// Injects a series of faults while clients run on all nodes and some replication is dropped.
+fn run_with_faults(
     datacenters: &[u32],
     seed: u64,
     (faults, loss, mutation): (&[Fault], f64, Option<Mutation>),
 ) -> Race {
     let mut race = Race::start(datacenters, seed);
     race.net.mutate(mutation);
-    race.net.lose_of_replication(loss);
+    race.net.drop_replication(loss);
     let count: u32 = datacenters.iter().sum();
     let all: Vec<u32> = (1..=count).collect();
     for _ in 0..6 {
@@ -236,7 +234,7 @@ fn storm(
                 race.read_at = Some(one);
                 race.run(&all, 1_400);
                 race.read_at = None;
-                race.net.speak_again();
+                race.net.stop_dropping();
             }
             Fault::Forgotten => {
                 let [primary, other, third] = race.with_primary_first(count);
@@ -247,7 +245,7 @@ fn storm(
                 race.run(&all, 400);
                 race.read_at = None;
             }
-            Fault::TakenForGone => {
+            Fault::PresumedDead => {
                 race.net.isolate(one);
                 others.iter().for_each(|node| race.net.event(*node, Event::Gone(one)));
                 race.net.heal();
@@ -267,7 +265,7 @@ fn storm(
         race.run(&all, span_ms);
         race.net.heal();
         race.cut_off = None;
-        race.net.speak_again();
+        race.net.stop_dropping();
         let span_ms = race.net.random(10..2_000);
         race.run(&all, span_ms);
         if !race.violations.is_empty() {
@@ -278,13 +276,13 @@ fn storm(
 }
 
 #[test]
-fn no_fault_gives_an_id_a_lock_or_an_element_twice() {
+fn no_fault_duplicates_an_id_a_lock_or_a_pop() {
     for seed in 0..seeds() {
         let datacenters: &[u32] = if seed % 5 > 2 { &[5] } else { &[3] };
         let loss = [0.0, 0.1, 0.4][usize::try_from(seed % 3).unwrap()];
-        let race = storm(datacenters, seed, (&FAULTS, loss, None));
+        let race = run_with_faults(datacenters, seed, (&FAULTS, loss, None));
         assert_eq!(race.violations, Vec::<String>::new(), "seed {seed}");
-        race.assert_right();
+        race.assert_no_violations();
     }
 }
 
@@ -292,24 +290,25 @@ fn seeds() -> u64 {
     std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(20)
 }
 
-/// Each under the faults that show it.
+/// Each mutation runs under the faults that expose it.
 #[test]
-fn wrong_rules_of_primaries_are_noticed() {
+fn every_primary_mutation_is_caught() {
     let rules: [(Mutation, &[Fault], f64); 4] = [
-        (Mutation::TermsIgnored, &[Fault::TakenForGone], 0.0),
+        (Mutation::TermsIgnored, &[Fault::PresumedDead], 0.0),
         (Mutation::PrimaryNotCaughtUp, &[Fault::Frozen, Fault::CutOff], 0.1),
         (Mutation::VotesForgotten, &[Fault::Forgotten], 0.0),
         (Mutation::LeaseTooLong, &[Fault::Mute], 0.0),
     ];
     for (mutation, faults, loss) in rules {
-        let is_noticed =
-            |seed: &u64| !storm(&[3], *seed, (faults, loss, Some(mutation))).violations.is_empty();
-        assert!((0..40).any(|seed| is_noticed(&seed)), "{mutation:?}");
+        let is_caught = |seed: &u64| {
+            !run_with_faults(&[3], *seed, (faults, loss, Some(mutation))).violations.is_empty()
+        };
+        assert!((0..40).any(|seed| is_caught(&seed)), "{mutation:?}");
     }
 }
 
-/// A primary has written something that reached no peer, starts again and gives the next id, which
-/// alone reaches the others. Then it is cut off. Returns what it and the next primary answer.
+/// A primary makes a write that reaches no peer, restarts, and issues the next id. Only that write
+/// replicates. The primary is then isolated. Returns its reply and the next primary's.
 fn ids_around_a_restart(mutation: Option<Mutation>) -> [Outcome; 2] {
     let mut net = Net::start_with(&[3], 1, |config| {
         config.coordination.has_primaries = true;
@@ -318,9 +317,9 @@ fn ids_around_a_restart(mutation: Option<Mutation>) -> [Outcome; 2] {
     net.mutate(mutation);
     net.run(500);
     let next = || ordered("ids", Operation::Increment { by: 1 });
-    net.lose_of_replication(1.0);
+    net.drop_replication(1.0);
     net.ask_later(id(1), next());
-    net.lose_of_replication(0.0);
+    net.drop_replication(0.0);
     net.withheld = Some(id(1));
     net.restart_as(id(1), 2);
     let first = net.ask(id(1), next());
@@ -329,15 +328,15 @@ fn ids_around_a_restart(mutation: Option<Mutation>) -> [Outcome; 2] {
 }
 
 #[test]
-fn owners_count_once_they_have_what_the_primary_had_before() {
+fn an_acknowledgement_counts_only_if_the_owner_has_all_earlier_writes() {
     let [first, next] = ids_around_a_restart(None);
     assert!(matches!(first, Outcome::Failed(_)), "{first:?}");
     assert_eq!(next, Outcome::Integer(2));
     let [first, next] = ids_around_a_restart(Some(Mutation::GapsCount));
-    assert_eq!(first, next, "the wrong rule gives an id twice");
+    assert_eq!(first, next, "the mutation duplicates an id");
 }
 
-/// Three nodes of which the first is primary, and which do not compare clocks by themselves.
+/// Three nodes without a periodic exchange; the first is primary.
 fn without_exchange() -> Net {
     let mut net = Net::start_with(&[3], 1, |config| {
         config.coordination.has_primaries = true;
@@ -348,7 +347,7 @@ fn without_exchange() -> Net {
 }
 
 #[test]
-fn no_shard_is_handed_over_before_a_transaction_that_was_let_in_has_run() {
+fn handover_waits_for_an_admitted_transaction() {
     let mut net = without_exchange();
     let (now, mut out) = (net.instant().plus(1), Outbox::default());
     let node = net.nodes.get_mut(&id(1)).unwrap();
@@ -394,7 +393,7 @@ fn hints_of_other_shards_commit_no_stream_entry() {
     net.run(20_000);
     assert!(net.nodes[&id(1)].status().kept.hints.replayed > 20);
 
-    net.lose_of_replication(1.0);
+    net.drop_replication(1.0);
     net.ask_later(id(1), add);
     let from = ReadFrom::After(StreamId { millis: 0, sequence: 0 });
     let read = on_stream(StreamOperation::Read { from, limit: 10, reads: StreamReads::Complete });

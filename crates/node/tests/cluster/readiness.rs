@@ -1,4 +1,4 @@
-//! A node that says it is ready can be relied on: the next one may be taken down.
+//! Readiness: once a node reports ready, the next one can safely be taken down.
 
 use std::collections::BTreeMap;
 
@@ -20,24 +20,24 @@ fn ready(net: &Net, node: NodeId) -> Result<(), NotReady> {
     net.nodes[&node].check_ready(net.instant(), LAG_MS).map(|_| ())
 }
 
-/// Writes until a node is ready, and notes what was promised.
-fn write_until_ready(net: &mut Net, node: NodeId, promised: &mut BTreeMap<String, u64>) {
+/// Writes until a node is ready, and records the acknowledged values.
+fn write_until_ready(net: &mut Net, node: NodeId, acked: &mut BTreeMap<String, u64>) {
     let start = net.now;
     while ready(net, node).is_err() {
         assert!(net.now < start.plus(60_000), "{node:?}: {:?}", ready(net, node));
         let kind = if net.random(0..4) == 0 { "_k" } else { "k" };
         let (key, value) = (format!("{kind}{}", net.random(0..300)), net.random(1..u64::MAX));
         let asked = id(u32::try_from(net.random(1..4)).unwrap());
-        promised.remove(&key);
+        acked.remove(&key);
         if net.ask(asked, call(&key, set(value))) == Outcome::Done {
-            promised.insert(key, value);
+            acked.insert(key, value);
         }
         net.run(20);
     }
 }
 
-/// Counts nodes and not the owners of each shard, and a quarter of all writes is refused while all
-/// seems well.
+/// Counting nodes instead of each shard's owners would report health while a quarter of all writes
+/// fail.
 #[test]
 fn shards_without_enough_owners_are_counted() {
     let mut net = Net::start_with(&[6], 1, |_| {});
@@ -51,7 +51,7 @@ fn shards_without_enough_owners_are_counted() {
     let lost = |owners: &&Vec<NodeId>| owners.iter().filter(|owner| owner.0 >= 5).count();
     let coverage = net.nodes[&id(1)].coverage();
     let with = |count: usize| owners.iter().filter(|owners| lost(owners) >= count).count();
-    assert!(with(2) > 0, "the seed gives two lost nodes a shard in common");
+    assert!(with(2) > 0, "the two lost nodes must share a shard");
     assert_eq!(coverage.unavailable_at(Level::LocalQuorum), with(2));
     assert_eq!(coverage.unavailable_at(Level::All), with(1));
     assert_eq!(coverage.short_of_copies(), with(1));
@@ -61,15 +61,15 @@ fn shards_without_enough_owners_are_counted() {
 fn disks_are_replaced_in_turn_and_nothing_is_lost() {
     for seed in 0..6 {
         let mut net = Net::start(&[3], seed);
-        let mut promised = BTreeMap::new();
-        (1..=3).for_each(|node| write_until_ready(&mut net, id(node), &mut promised));
+        let mut acked = BTreeMap::new();
+        (1..=3).for_each(|node| write_until_ready(&mut net, id(node), &mut acked));
         for (incarnation, node) in (5..).zip([1, 2, 3, 1]) {
-            net.put_back(id(node), (MemoryStore::new(), Incarnation(incarnation)));
-            assert!(ready(&net, id(node)).is_err(), "it has nothing");
-            write_until_ready(&mut net, id(node), &mut promised);
+            net.restore(id(node), (MemoryStore::new(), Incarnation(incarnation)));
+            assert!(ready(&net, id(node)).is_err(), "its disk is empty");
+            write_until_ready(&mut net, id(node), &mut acked);
         }
-        assert!(promised.len() > 50);
-        for (key, value) in &promised {
+        assert!(acked.len() > 50);
+        for (key, value) in &acked {
             for node in 1..=3 {
                 let mut read = call(key, Operation::Get);
                 read.read = Level::LocalQuorum;
@@ -81,7 +81,7 @@ fn disks_are_replaced_in_turn_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_new_cluster_starts_with_most_of_its_founders() {
+fn a_new_cluster_starts_with_a_majority_of_its_founders() {
     let mut net = Net::found(&[3], 1, |_| {});
     net.kill(id(3));
     assert!(ready(&net, id(1)).is_err());
@@ -93,12 +93,12 @@ fn a_new_cluster_starts_with_most_of_its_founders() {
 }
 
 #[test]
-fn who_has_reached_nobody_since_its_start_is_not_ready() {
+fn a_node_is_not_ready_until_it_has_reached_a_peer() {
     let mut net = Net::start(&[3], 1);
     net.run(5_000);
     net.isolate(id(1));
     net.run(60_000);
-    assert_eq!(ready(&net, id(1)), Ok(()), "it had everything when it was cut off");
+    assert_eq!(ready(&net, id(1)), Ok(()), "it was up to date when isolated");
     net.restart(id(1));
     net.run(60_000);
     assert_eq!(ready(&net, id(1)), Err(NotReady::Alone));

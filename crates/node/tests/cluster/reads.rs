@@ -1,4 +1,4 @@
-//! Reads that look at other owners: what they take ahead of the exchange, and what they leave.
+//! Reads of several owners fetch only the data they need and leave the rest to the exchange.
 
 use api::{Level, Lifetime, Operation, Outcome, SessionId, SetCondition};
 use node::Mutation;
@@ -16,8 +16,8 @@ fn set(value: &[u8]) -> Operation {
     Operation::Set { value: value.to_vec(), lifetime, condition }
 }
 
-/// Three owners whose clocks are compared by reads alone.
-fn quiet(seed: u64, mutation: Option<Mutation>) -> Net {
+/// Three owners without a periodic exchange.
+fn without_exchange(seed: u64, mutation: Option<Mutation>) -> Net {
     let mut net = Net::start_with(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
     net.mutate(mutation);
     net.run(100);
@@ -28,8 +28,8 @@ fn taken(net: &Net, node: u32) -> u64 {
     net.nodes[&id(node)].status().exchange.taken
 }
 
-/// Writes that the third node does not hear of, all to one shard.
-fn write_unheard(net: &mut Net, count: usize) {
+/// Makes writes to one shard that node 3 misses.
+fn write_without_node_3(net: &mut Net, count: usize) {
     net.mute(id(3));
     for number in 0..count {
         net.ask_later(id(1), at(Level::One, &format!("{{shard}}{number}"), set(&[7; 512])));
@@ -39,47 +39,47 @@ fn write_unheard(net: &mut Net, count: usize) {
 }
 
 #[test]
-fn a_read_takes_its_key_and_not_the_shard() {
+fn a_read_fetches_only_its_key() {
     for count in [100, 6_000] {
-        let mut net = quiet(count, None);
-        write_unheard(&mut net, usize::try_from(count).unwrap());
-        for (at_once, key) in ["{shard}7", "{shard}99", "{shard}42"].into_iter().enumerate() {
+        let mut net = without_exchange(count, None);
+        write_without_node_3(&mut net, usize::try_from(count).unwrap());
+        for (index, key) in ["{shard}7", "{shard}99", "{shard}42"].into_iter().enumerate() {
             let value = net.ask(id(3), at(Level::Quorum, key, Operation::Get));
             assert_eq!(value, Outcome::Value(vec![7; 512]));
-            assert_eq!(taken(&net, 3), at_once as u64 + 1, "one operation for each read");
+            assert_eq!(taken(&net, 3), index as u64 + 1, "one operation for each read");
         }
         let nothing = net.ask(id(3), at(Level::Quorum, "{shard}none", Operation::Get));
         assert_eq!(nothing, Outcome::Nothing);
         net.ask(id(3), at(Level::All, "{shard}7", Operation::Get));
-        assert_eq!(taken(&net, 3), 3, "nothing is taken twice");
+        assert_eq!(taken(&net, 3), 3, "nothing is fetched twice");
     }
 }
 
 #[test]
-fn what_a_read_has_left_comes_with_the_exchange() {
+fn the_exchange_repairs_keys_that_a_read_skipped() {
     let mut net = Net::start(&[3], 5);
     net.run(100);
-    write_unheard(&mut net, 300);
+    write_without_node_3(&mut net, 300);
     net.ask(id(1), at(Level::One, "{shard}7", Operation::Delete));
     let value = net.ask(id(3), at(Level::All, "{shard}7", Operation::Get));
-    assert_eq!(value, Outcome::Nothing, "the removal comes with what it removes");
+    assert_eq!(value, Outcome::Nothing, "the delete is fetched with the write");
     net.run(5_000);
     assert!(net.is_converged());
 }
 
 #[test]
-fn a_removal_finds_its_key_alone() {
-    let mut net = quiet(3, None);
-    write_unheard(&mut net, 200);
+fn a_delete_fetches_only_its_key() {
+    let mut net = without_exchange(3, None);
+    write_without_node_3(&mut net, 200);
     let removed = net.ask(id(3), at(Level::Quorum, "{shard}7", Operation::Delete));
     assert_eq!(removed, Outcome::Integer(1));
     assert_eq!(taken(&net, 3), 1);
 }
 
 #[test]
-fn a_walk_over_a_shard_takes_all_of_it() {
-    let mut net = quiet(4, None);
-    write_unheard(&mut net, 200);
+fn a_shard_scan_fetches_the_whole_shard() {
+    let mut net = without_exchange(4, None);
+    write_without_node_3(&mut net, 200);
     let shard = net.shard_of("{shard}0");
     let operation = api::ShardOperation::Count;
     let mut walk = at(Level::Quorum, "", Operation::OnShard { shard, operation });
@@ -89,12 +89,12 @@ fn a_walk_over_a_shard_takes_all_of_it() {
     assert_eq!(taken(&net, 3), 200);
 }
 
-/// A session has written two keys of a shard, and goes on at an owner that has heard of neither.
-pub fn a_session_finds_all_that_it_has_seen(
+/// A session writes two keys of a shard, then moves to an owner that has neither.
+pub fn a_moved_session_reads_all_its_writes(
     seed: u64,
     mutation: Option<Mutation>,
 ) -> Result<(), String> {
-    let mut net = quiet(seed, mutation);
+    let mut net = without_exchange(seed, mutation);
     let session = SessionId(1);
     net.mute(id(3));
     for key in ["{shard}1", "{shard}2"] {
@@ -116,9 +116,9 @@ pub fn a_session_finds_all_that_it_has_seen(
     Ok(())
 }
 
-/// Two owners have the same first part of a key; what only one of them has comes after that.
+/// Two owners agree on the first page of a key; only one has a member beyond it.
 pub fn a_large_key_is_read_to_its_end(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let mut net = quiet(seed, mutation);
+    let mut net = without_exchange(seed, mutation);
     let add = |members| at(Level::One, "large", Operation::SetAdd { members });
     net.mute(id(1));
     let members = (0..1_000).map(|number| format!("{number:0500}").into_bytes()).collect();

@@ -1,4 +1,4 @@
-//! One copy of a write for each remote datacenter, and what becomes of it when a relay fails.
+//! Relays: one copy of a write per remote datacenter, and relay failures.
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
@@ -6,8 +6,8 @@ use node::Mutation;
 
 use crate::net::{Net, call, id};
 
-/// Two datacenters whose clocks are not compared: what arrives was sent by the coordinator.
-fn far(seed: u64, mutation: Option<Mutation>) -> Net {
+/// Two datacenters without a periodic exchange, so only replication delivers writes.
+fn two_datacenters(seed: u64, mutation: Option<Mutation>) -> Net {
     let mut net = Net::start_with(&[3, 3], seed, |config| config.exchange_interval_ms = 10_000_000);
     net.mutate(mutation);
     net.run(2_000);
@@ -30,25 +30,29 @@ fn holders(net: &mut Net, nodes: &[NodeId], member: u64) -> usize {
     nodes.iter().filter(has_it).count()
 }
 
-const FAR: [NodeId; 3] = [id(4), id(5), id(6)];
+const REMOTE: [NodeId; 3] = [id(4), id(5), id(6)];
 
 #[test]
-fn a_write_crosses_once_and_every_level_counts_owners() {
+fn a_write_crosses_datacenters_once_and_meets_its_level() {
     let levels = [Level::LocalOne, Level::Quorum, Level::EachQuorum, Level::All];
     for (seed, level) in (0..).zip(levels) {
-        let mut net = far(seed, None);
+        let mut net = two_datacenters(seed, None);
         for member in 0..30 {
-            let far_before = net.batches_far;
+            let far_before = net.cross_datacenter_batches;
             assert_eq!(net.ask(id(1), add(level, member)), Outcome::Integer(1));
             let least = match level {
                 Level::EachQuorum => 2,
                 Level::All => 3,
                 _ => 0,
             };
-            assert!(holders(&mut net, &FAR, member) >= least, "{level}");
+            assert!(holders(&mut net, &REMOTE, member) >= least, "{level}");
             net.run(50);
-            assert_eq!(net.batches_far - far_before, 1, "{level}: one copy for three owners");
-            assert_eq!(holders(&mut net, &FAR, member), 3);
+            assert_eq!(
+                net.cross_datacenter_batches - far_before,
+                1,
+                "{level}: one copy for three owners"
+            );
+            assert_eq!(holders(&mut net, &REMOTE, member), 3);
         }
         let counts = net.nodes[&id(1)].status().relays;
         assert_eq!((counts.saved, counts.resent), (60, 0));
@@ -56,9 +60,9 @@ fn a_write_crosses_once_and_every_level_counts_owners() {
 }
 
 #[test]
-fn a_relay_that_stands_still_is_replaced_before_the_call_fails() {
+fn a_frozen_relay_is_replaced_before_the_call_fails() {
     for seed in 0..8 {
-        let mut net = far(seed, None);
+        let mut net = two_datacenters(seed, None);
         net.freeze(id(4 + u32::try_from(seed % 3).unwrap()));
         for member in 0..6 {
             let outcome = net.ask(id(2), add(Level::EachQuorum, member));
@@ -73,23 +77,23 @@ fn without_relays_every_owner_is_sent_a_copy() {
     let mut net = Net::start_with(&[3, 3], 1, |config| config.coordination.relays = false);
     net.run(2_000);
     assert_eq!(net.ask(id(1), add(Level::All, 1)), Outcome::Integer(1));
-    assert_eq!(net.batches_far, 3);
+    assert_eq!(net.cross_datacenter_batches, 3);
 }
 
 /// Relayed messages are lost: in the remote datacenter only the relay has the write.
-pub fn a_relay_answers_for_itself_alone(
+pub fn a_relay_acknowledges_only_for_itself(
     seed: u64,
     mutation: Option<Mutation>,
 ) -> Result<(), String> {
-    let mut net = far(seed, mutation);
-    for left in FAR {
-        for right in FAR.into_iter().filter(|right| left < *right) {
+    let mut net = two_datacenters(seed, mutation);
+    for left in REMOTE {
+        for right in REMOTE.into_iter().filter(|right| left < *right) {
             net.drop_between(left, right);
         }
     }
     let started = net.now;
     let outcome = net.ask(id(1), add(Level::EachQuorum, 1));
-    let held = holders(&mut net, &FAR, 1);
+    let held = holders(&mut net, &REMOTE, 1);
     if outcome != Outcome::Integer(1) || held >= 2 {
         return Ok(());
     }
@@ -97,8 +101,8 @@ pub fn a_relay_answers_for_itself_alone(
 }
 
 /// Nothing fails, and no write waits for the relay timeout.
-pub fn a_relay_passes_a_write_on(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let mut net = far(seed, mutation);
+pub fn a_relay_forwards_the_write(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+    let mut net = two_datacenters(seed, mutation);
     let started = net.now;
     let outcome = net.ask(id(1), add(Level::All, 1));
     let took = net.now.0 - started.0;
@@ -108,29 +112,29 @@ pub fn a_relay_passes_a_write_on(seed: u64, mutation: Option<Mutation>) -> Resul
     Err(format!("{outcome:?} after {took} ms"))
 }
 
-/// The link to the relay breaks with the write on it.
+/// The link to the relay breaks while the write is in flight.
 pub fn a_lost_relay_is_replaced_at_once(
     seed: u64,
     mutation: Option<Mutation>,
 ) -> Result<(), String> {
-    let mut net = far(seed, mutation);
+    let mut net = two_datacenters(seed, mutation);
     let request = net.ask_later(id(1), add(Level::EachQuorum, 1));
-    let relay = net.relay_of_last_write().expect("a relay was asked");
+    let relay = net.relay_of_last_write().expect("a relayed write is in flight");
     net.cut(id(1), relay);
     net.run(30);
     let answered = net.take_replies().into_iter().find(|(of, ..)| *of == request);
     match answered {
         Some((_, Outcome::Integer(1), _)) => Ok(()),
         Some((_, Outcome::Failed(CallError::NotEnoughReplicas { .. }), _)) | None => {
-            Err("not answered although two owners far away are well".into())
+            Err("no success although two remote owners are reachable".into())
         }
         Some((_, other, _)) => Err(format!("{other:?}")),
     }
 }
 
-/// Three values after each other; the second is lost on its way to an owner far away. The third,
-/// which replaces the second, must not stand there beside the first.
-pub fn what_replaces_waits_for_what_it_replaces(
+/// A remote owner misses the second of three sequential writes. The third must not become a sibling
+/// of the first there.
+pub fn a_write_waits_for_its_dependencies(
     seed: u64,
     mutation: Option<Mutation>,
 ) -> Result<(), String> {
@@ -138,12 +142,12 @@ pub fn what_replaces_waits_for_what_it_replaces(
         let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
         call("k", Operation::Set { value: value.into(), lifetime, condition })
     };
-    let mut net = far(seed, mutation);
+    let mut net = two_datacenters(seed, mutation);
     net.ask(id(1), set("first"));
     net.run(100);
     net.ask_later(id(1), set("second"));
-    let relay = net.relay_of_last_write().expect("a relay was asked");
-    let other = FAR.into_iter().find(|node| *node != relay).expect("three are far away");
+    let relay = net.relay_of_last_write().expect("a relayed write is in flight");
+    let other = REMOTE.into_iter().find(|node| *node != relay).expect("three remote owners");
     net.drop_between(relay, other);
     net.run(30);
     net.ask(id(1), set("third"));

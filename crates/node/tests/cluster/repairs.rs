@@ -20,7 +20,7 @@ fn value(text: &str) -> Outcome {
     Outcome::Value(text.into())
 }
 
-/// Three owners whose clocks are compared by reads alone; the first has a write that no other has.
+/// Three owners without a periodic exchange; only the first has the write.
 fn ahead(seed: u64, repair: ReadRepair, per_mille: u32) -> Net {
     let mut net = Net::start_with(&[3], seed, |config| {
         config.exchange_interval_ms = 10_000_000;
@@ -42,7 +42,7 @@ fn repaired(net: &mut Net) -> usize {
 }
 
 #[test]
-fn who_is_found_behind_takes_what_it_misses_as_the_mode_says() {
+fn stale_owners_are_repaired_according_to_the_mode() {
     let modes = [(ReadRepair::Blocking, 1), (ReadRepair::Background, 1), (ReadRepair::Off, 0)];
     for (mode, expected) in modes {
         for seed in 0..6 {
@@ -82,12 +82,12 @@ fn an_owner_that_needs_a_snapshot_counts_for_a_read_once_it_has_it() {
 }
 
 #[test]
-fn reads_at_one_owner_repair_now_and_then() {
+fn a_sample_of_reads_at_one_triggers_repair() {
     let mut net = ahead(1, ReadRepair::Blocking, 100);
     for _ in 0..9 {
         assert_eq!(net.ask(id(3), at(Level::One, Operation::Get)), Outcome::Nothing);
     }
-    assert_eq!(net.ask(id(3), at(Level::One, Operation::Get)), Outcome::Nothing, "the tenth asks");
+    assert_eq!(net.ask(id(3), at(Level::One, Operation::Get)), Outcome::Nothing, "sampled read");
     net.run(40);
     assert_eq!(net.ask(id(3), at(Level::One, Operation::Get)), value("new"));
     let counts = net.nodes[&id(3)].status().repairs;
@@ -95,7 +95,7 @@ fn reads_at_one_owner_repair_now_and_then() {
     let mut net = ahead(2, ReadRepair::Off, 1_000);
     net.ask(id(3), at(Level::One, Operation::Get));
     net.run(40);
-    assert_eq!(net.ask(id(3), at(Level::One, Operation::Get)), Outcome::Nothing, "it is off");
+    assert_eq!(net.ask(id(3), at(Level::One, Operation::Get)), Outcome::Nothing, "repair is off");
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn no_more_owners_are_asked_than_the_level_needs() {
 }
 
 #[test]
-fn a_question_for_a_key_is_small() {
+fn a_key_fetch_request_fits_in_64_bytes() {
     let mut net = Net::start(&[3], 1);
     net.run(2_000);
     net.sizes.clear();
@@ -129,11 +129,8 @@ fn a_question_for_a_key_is_small() {
     assert!(sizes.iter().all(|size| *size <= 64), "{sizes:?}");
 }
 
-/// A write that one owner has is shown by a read at a quorum; then that owner is cut off.
-pub fn reads_at_a_quorum_do_not_go_back(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+/// A quorum read returns a write that only one owner has; that owner is then isolated.
+pub fn quorum_reads_are_monotonic(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let mut net = ahead(seed, ReadRepair::Blocking, 0);
     net.mutate(mutation);
     let shown = net.ask(id(1), at(Level::Quorum, Operation::Get));
@@ -145,8 +142,8 @@ pub fn reads_at_a_quorum_do_not_go_back(
     if again == shown { Ok(()) } else { Err(format!("{again:?} after {shown:?}")) }
 }
 
-/// One of two other owners stands still; either is enough.
-pub fn a_silent_owner_does_not_hold_a_read_up(
+/// One of the two other owners is frozen; either is enough for the quorum.
+pub fn a_frozen_owner_does_not_block_a_read(
     seed: u64,
     mutation: Option<Mutation>,
 ) -> Result<(), String> {
@@ -165,9 +162,9 @@ pub fn a_silent_owner_does_not_hold_a_read_up(
     Ok(())
 }
 
-/// Two owners had a string, and one of them has removed it since. The reader has heard of neither:
-/// the remover holds as little as the reader, until the reader finds the string at the other.
-pub fn who_holds_as_little_is_asked_again(
+/// Two owners had a string, and one has deleted it. The reader missed both writes, so it matches
+/// the deleting owner until it fetches the string from the other.
+pub fn a_matching_owner_is_reread_after_a_fetch(
     seed: u64,
     mutation: Option<Mutation>,
 ) -> Result<(), String> {

@@ -1,42 +1,42 @@
-//! Small scripted worlds, each of which breaks when one rule of coordination is wrong.
+//! Scripted scenarios, each of which catches a coordination mutation.
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use node::{Mutation, QuorumMode};
 
 use crate::net::{Net, call};
-use crate::{hedges, hints, housekeeping, reads, relays, repairs, resolving, views};
+use crate::{actor_retirement, contexts, hedges, hints, reads, relays, repairs, views};
 
-/// A world that says what was broken.
+/// The error describes the violation.
 type Scenario = fn(u64, Option<Mutation>) -> Result<(), String>;
 
-/// The rules that random worlds seldom meet, each with a world that needs it.
+/// Mutations that random runs rarely expose, each with a scenario that does.
 pub const SCENARIOS: [(Mutation, Scenario); 26] = [
-    (Mutation::OneFallbackForAll, one_stands_in_for_one),
+    (Mutation::OneFallbackForAll, a_fallback_counts_for_one_owner),
     (Mutation::LocalMetElsewhere, local_levels_stay_in_their_datacenter),
-    (Mutation::LostWriteHandedOn, a_write_is_carried_out_once),
+    (Mutation::LostWriteHandedOn, a_forwarded_write_runs_once),
     (Mutation::HintDroppedWhenSent, hints_are_kept_until_they_are_acknowledged),
-    (Mutation::TimeoutNotHinted, what_was_lost_is_handed_over),
-    (Mutation::FallbackNameReused, no_fallback_mints_under_an_old_name),
-    (Mutation::RemovalReadsLocalOnly, a_removal_finds_what_a_quorum_has),
-    (Mutation::SessionsTakeKeys, reads::a_session_finds_all_that_it_has_seen),
+    (Mutation::TimeoutNotHinted, a_timed_out_write_is_hinted),
+    (Mutation::FallbackNameReused, fallback_actors_are_not_reused),
+    (Mutation::RemovalReadsLocalOnly, a_quorum_delete_reads_a_quorum),
+    (Mutation::SessionsTakeKeys, reads::a_moved_session_reads_all_its_writes),
     (Mutation::RestForgotten, reads::a_large_key_is_read_to_its_end),
-    (Mutation::RelayCountsForAll, relays::a_relay_answers_for_itself_alone),
-    (Mutation::RelayDoesNotForward, relays::a_relay_passes_a_write_on),
-    (Mutation::RepairedLater, repairs::reads_at_a_quorum_do_not_go_back),
-    (Mutation::RestNeverAsked, repairs::a_silent_owner_does_not_hold_a_read_up),
-    (Mutation::DeadlineIgnored, hedges::what_nobody_waits_for_is_left_undone),
+    (Mutation::RelayCountsForAll, relays::a_relay_acknowledges_only_for_itself),
+    (Mutation::RelayDoesNotForward, relays::a_relay_forwards_the_write),
+    (Mutation::RepairedLater, repairs::quorum_reads_are_monotonic),
+    (Mutation::RestNeverAsked, repairs::a_frozen_owner_does_not_block_a_read),
+    (Mutation::DeadlineIgnored, hedges::a_timed_out_call_is_not_run),
     (Mutation::PipelineUnordered, crate::pipelines::calls_keep_their_order),
     (Mutation::SequenceContinued, crate::pipelines::calls_keep_their_order),
-    (Mutation::WritesHedged, hedges::a_slow_write_is_carried_out_once),
-    (Mutation::ContextIgnored, resolving::what_was_not_shown_stays),
+    (Mutation::WritesHedged, hedges::a_slow_write_runs_once),
+    (Mutation::ContextIgnored, contexts::unread_siblings_survive),
     (Mutation::LostRelayNotReplaced, relays::a_lost_relay_is_replaced_at_once),
-    (Mutation::EqualForEver, repairs::who_holds_as_little_is_asked_again),
-    (Mutation::EarlyApplied, relays::what_replaces_waits_for_what_it_replaces),
+    (Mutation::EqualForEver, repairs::a_matching_owner_is_reread_after_a_fetch),
+    (Mutation::EarlyApplied, relays::a_write_waits_for_its_dependencies),
     (Mutation::HolderPresumed, hints::a_hint_outlives_an_owner_that_dies),
-    (Mutation::RefusalForgotten, housekeeping::reads_miss_nothing_while_a_writer_is_retired),
+    (Mutation::RefusalForgotten, actor_retirement::reads_miss_nothing_while_a_writer_is_retired),
     (Mutation::ActedUnsettled, views::a_view_is_acted_on_when_all_have_it),
-    (Mutation::UnheardForgotten, views::who_is_cut_off_still_counts),
-    (Mutation::BegunWithAnything, views::a_shard_begins_with_what_its_owners_have),
+    (Mutation::UnheardForgotten, views::partitioned_old_owners_still_count),
+    (Mutation::BegunWithAnything, views::bootstrap_ignores_removed_members),
 ];
 
 fn at(level: Level, operation: Operation) -> api::Call {
@@ -65,8 +65,8 @@ fn refused(outcome: Outcome) -> Result<(), String> {
     }
 }
 
-/// Of four nodes two are down: two cannot be four, even with fallback nodes.
-fn one_stands_in_for_one(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+/// Two of three owners are down; the one fallback node must not count for both.
+fn a_fallback_counts_for_one_owner(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let sloppy = |config: &mut node::Config| config.coordination.quorum = QuorumMode::Sloppy;
     let mut net = Net::start_with(&[4], seed, sloppy);
     net.mutate(mutation);
@@ -76,7 +76,7 @@ fn one_stands_in_for_one(seed: u64, mutation: Option<Mutation>) -> Result<(), St
     refused(net.ask(owners[2], at(Level::All, set())))
 }
 
-/// No owner nearby can be reached; those of the other datacenter can.
+/// Only the owners in the remote datacenter are reachable.
 fn local_levels_stay_in_their_datacenter(
     seed: u64,
     mutation: Option<Mutation>,
@@ -90,8 +90,8 @@ fn local_levels_stay_in_their_datacenter(
     expect(&net.ask(other, at(Level::One, set())), &Outcome::Done)
 }
 
-/// The link to the owner that carries a call out breaks while it does.
-fn a_write_is_carried_out_once(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+/// The link to an owner breaks while it executes a forwarded call.
+fn a_forwarded_write_runs_once(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let mut net = Net::start(&[6], seed);
     net.mutate(mutation);
     net.run(2_000);
@@ -108,7 +108,7 @@ fn a_write_is_carried_out_once(seed: u64, mutation: Option<Mutation>) -> Result<
     expect(&net.ask(owners[0], at(Level::One, Operation::Get)), &one)
 }
 
-/// Everything sent to the owners is lost at the moment when their hints go out.
+/// Messages to the owners are dropped just when their hints are replayed.
 fn hints_are_kept_until_they_are_acknowledged(
     seed: u64,
     mutation: Option<Mutation>,
@@ -129,8 +129,8 @@ fn hints_are_kept_until_they_are_acknowledged(
     expect(&net.ask(owners[1], at(Level::One, Operation::Get)), &value)
 }
 
-/// What is sent to an owner is lost with its links open, and clocks are not compared.
-fn what_was_lost_is_handed_over(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+/// Messages to an owner are dropped while its links stay up and no exchange runs.
+fn a_timed_out_write_is_hinted(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let mut net = Net::start_with(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
     net.mutate(mutation);
     let owners = net.owners("k");
@@ -143,10 +143,7 @@ fn what_was_lost_is_handed_over(seed: u64, mutation: Option<Mutation>) -> Result
 }
 
 /// The same node is a fallback node of the same shard again and again.
-fn no_fallback_mints_under_an_old_name(
-    seed: u64,
-    mutation: Option<Mutation>,
-) -> Result<(), String> {
+fn fallback_actors_are_not_reused(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let mut net = Net::start(&[6], seed);
     net.mutate(mutation);
     let owners = net.owners("k");
@@ -162,8 +159,8 @@ fn no_fallback_mints_under_an_old_name(
     Ok(())
 }
 
-/// A key is removed through an owner that has not heard of it yet.
-fn a_removal_finds_what_a_quorum_has(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+/// A key is deleted through an owner that does not have it yet.
+fn a_quorum_delete_reads_a_quorum(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
     let mut net = Net::start_with(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
     net.mutate(mutation);
     let owners = net.owners("k");
@@ -178,20 +175,20 @@ fn a_removal_finds_what_a_quorum_has(seed: u64, mutation: Option<Mutation>) -> R
 }
 
 #[test]
-fn every_scenario_holds() {
+fn every_scenario_passes() {
     for (mutation, scenario) in SCENARIOS {
         for seed in 0..6 {
             if let Err(broken) = scenario(seed, None) {
-                panic!("seed {seed} of the world for {mutation:?}: {broken}");
+                panic!("seed {seed} of the scenario for {mutation:?}: {broken}");
             }
         }
     }
 }
 
 #[test]
-fn every_scenario_notices_its_wrong_rule() {
+fn every_scenario_catches_its_mutation() {
     for (mutation, scenario) in SCENARIOS {
-        let is_noticed = (0..40).any(|seed| scenario(seed, Some(mutation)).is_err());
-        assert!(is_noticed, "{mutation:?} is not noticed");
+        let is_caught = (0..40).any(|seed| scenario(seed, Some(mutation)).is_err());
+        assert!(is_caught, "{mutation:?} was not caught");
     }
 }

@@ -1,7 +1,7 @@
-//! Session guarantees: what a session wrote or read stays visible to it, on any node.
+//! Session guarantees: read-your-writes and monotonic reads, on any node.
 //!
-//! The checker knows nothing of clocks: one counter key only grows, so a session that sees it
-//! shrink has lost what it read, and one that sees less than it added has lost what it wrote.
+//! The checker uses counters that only grow, not clocks. A session must never see a counter shrink
+//! or miss its own increments.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ fn at_one(key: &str, operation: Operation, session: SessionId) -> Call {
 }
 
 /// Moves a session from one node to another.
-fn carry(net: &mut Net, session: SessionId, from: u32, to: u32) {
+fn move_session(net: &mut Net, session: SessionId, from: u32, to: u32) {
     let token = net.nodes[&id(from)].session_token(session);
     let there = net.nodes.get_mut(&id(to)).unwrap();
     there.adopt_token(session, &token).unwrap();
@@ -31,43 +31,43 @@ fn set(value: &str) -> Operation {
 }
 
 #[test]
-fn a_session_reads_its_writes_at_a_node_that_has_not_heard_of_them() {
+fn a_session_reads_its_writes_at_a_stale_node() {
     for seed in 0..50 {
         let mut net = Net::start(&[3], seed);
         let write = at_one("k", set("mine"), SESSION);
         assert_eq!(net.ask(id(1), write), Outcome::Done);
-        // Without the session, the other node answers with what it has: nothing yet.
-        let stranger = at_one("k", Operation::Get, SessionId(2));
-        assert_eq!(net.ask(id(3), stranger), Outcome::Nothing, "seed {seed}");
-        carry(&mut net, SESSION, 1, 3);
+        // Another session gets a stale read.
+        let other_session = at_one("k", Operation::Get, SessionId(2));
+        assert_eq!(net.ask(id(3), other_session), Outcome::Nothing, "seed {seed}");
+        move_session(&mut net, SESSION, 1, 3);
         let read = at_one("k", Operation::Get, SESSION);
         assert_eq!(net.ask(id(3), read), Outcome::Value(b"mine".to_vec()), "seed {seed}");
     }
 }
 
 #[test]
-fn a_session_ahead_of_every_owner_in_reach_is_refused_and_served_after_the_heal() {
+fn a_session_ahead_of_all_reachable_owners_fails_until_the_partition_heals() {
     let mut net = Net::start(&[3], 1);
     net.cut(id(1), id(2));
     net.cut(id(1), id(3));
     assert_eq!(net.ask(id(1), at_one("k", set("mine"), SESSION)), Outcome::Done);
-    carry(&mut net, SESSION, 1, 2);
+    move_session(&mut net, SESSION, 1, 2);
     let read = at_one("k", Operation::Get, SESSION);
     let refused = Outcome::Failed(CallError::SessionAhead);
     assert_eq!(net.ask(id(2), read.clone()), refused);
     assert_eq!(net.ask(id(2), at_one("k", set("later"), SESSION)), refused);
-    let stranger = at_one("k", Operation::Get, SessionId(2));
-    assert_eq!(net.ask(id(2), stranger), Outcome::Nothing, "others are served");
+    let other_session = at_one("k", Operation::Get, SessionId(2));
+    assert_eq!(net.ask(id(2), other_session), Outcome::Nothing, "others are served");
     net.heal();
     assert_eq!(net.ask(id(2), read), Outcome::Value(b"mine".to_vec()));
 }
 
 #[test]
-fn a_later_write_of_a_session_wins_wherever_it_is_made() {
+fn the_later_write_of_a_session_wins_on_any_node() {
     for seed in 0..50 {
         let mut net = Net::start(&[3], seed);
         assert_eq!(net.ask(id(1), at_one("k", set("first"), SESSION)), Outcome::Done);
-        carry(&mut net, SESSION, 1, 3);
+        move_session(&mut net, SESSION, 1, 3);
         assert_eq!(net.ask(id(3), at_one("k", set("second"), SESSION)), Outcome::Done);
         net.run(3_000);
         for node in 1..=3 {
@@ -81,7 +81,7 @@ fn a_later_write_of_a_session_wins_wherever_it_is_made() {
 }
 
 #[test]
-fn a_token_of_another_cluster_or_a_forged_one_changes_nothing() {
+fn a_forged_token_is_rejected() {
     let mut net = Net::start(&[3], 1);
     assert_eq!(net.ask(id(1), at_one("k", set("mine"), SESSION)), Outcome::Done);
     let mut token = net.nodes[&id(1)].session_token(SESSION);
@@ -93,15 +93,15 @@ fn a_token_of_another_cluster_or_a_forged_one_changes_nothing() {
     assert_eq!(net.ask(id(3), read), Outcome::Nothing, "nothing was adopted");
 }
 
-/// A session of the random world: where it is, and what it must see at least.
+/// A session's current node and the lowest counter values it may see.
 #[derive(Default)]
 struct Known {
     node: u32,
     counts: BTreeMap<String, i64>,
 }
 
-/// Sessions wander between nodes that own the keys and nodes that do not, under cuts.
-fn wander(seed: u64, nodes: u32) -> Result<u64, String> {
+/// Moves sessions between owners and non-owners, under partitions.
+fn random_run(seed: u64, nodes: u32) -> Result<u64, String> {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut net = Net::start(&[nodes], seed);
     let mut sessions: BTreeMap<u64, Known> = BTreeMap::new();
@@ -121,7 +121,7 @@ fn wander(seed: u64, nodes: u32) -> Result<u64, String> {
         let known = sessions.entry(name).or_default();
         let node = rng.u32(1..=nodes);
         if known.node != 0 && known.node != node {
-            carry(&mut net, SessionId(name), known.node, node);
+            move_session(&mut net, SessionId(name), known.node, node);
         }
         known.node = node;
         let key = format!("counter{}", rng.u32(..3));
@@ -148,12 +148,12 @@ fn wander(seed: u64, nodes: u32) -> Result<u64, String> {
 }
 
 #[test]
-fn sessions_that_wander_never_see_less_than_before() {
+fn moving_sessions_keep_monotonic_reads() {
     let count = std::env::var("STARLING_SEEDS").map_or(150, |count| count.parse().unwrap());
     let mut served = 0_u64;
     for seed in 0..count {
-        served += wander(seed, 3).unwrap_or_else(|error| panic!("{error}"));
-        served += wander(seed, 6).unwrap_or_else(|error| panic!("{error}"));
+        served += random_run(seed, 3).unwrap_or_else(|error| panic!("{error}"));
+        served += random_run(seed, 6).unwrap_or_else(|error| panic!("{error}"));
     }
     assert!(served > count * 60, "only {served} calls were served");
 }

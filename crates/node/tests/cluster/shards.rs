@@ -1,4 +1,4 @@
-//! Operations on whole shards: walking keys and clearing, at owners and through other nodes.
+//! Whole-shard operations: key scans and clears, local and forwarded.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +18,8 @@ fn on_shard(net: &mut Net, node: u32, shard: u16, operation: ShardOperation) -> 
     net.ask(id(node), call("", Operation::OnShard { shard, operation }))
 }
 
-/// Walks every shard with small steps, each asked of another node; `between` runs between steps.
-fn walk(net: &mut Net, count_max: u32, mut between: impl FnMut(&mut Net)) -> Vec<String> {
+/// Scans every shard in small pages through varying nodes; `between` runs after each page.
+fn scan(net: &mut Net, count_max: u32, mut between: impl FnMut(&mut Net)) -> Vec<String> {
     let mut found = Vec::new();
     let nodes = u32::try_from(net.nodes.len()).unwrap();
     for shard in 0..SHARDS {
@@ -29,8 +29,8 @@ fn walk(net: &mut Net, count_max: u32, mut between: impl FnMut(&mut Net)) -> Vec
             let operation = ShardOperation::Keys { from: at, count_max };
             let outcome = on_shard(net, node, shard, operation);
             let Outcome::Keys { keys, next } = outcome else { panic!("{outcome:?}") };
-            assert!(keys.len() <= count_max as usize, "keys do not share places here");
-            assert!(next.is_none_or(|next| next > at), "a walk goes on");
+            assert!(keys.len() <= count_max as usize, "no keys share a position here");
+            assert!(next.is_none_or(|next| next > at), "the cursor advances");
             found.extend(keys.into_iter().map(|(key, _)| String::from_utf8(key).unwrap()));
             from = next;
             between(net);
@@ -48,7 +48,7 @@ fn count(net: &mut Net, node: u32) -> i64 {
 }
 
 #[test]
-fn a_walk_meets_every_key_once_whichever_nodes_it_asks() {
+fn a_scan_returns_every_key_once_through_any_nodes() {
     for seed in 0..5 {
         let mut net = Net::start(&[5], seed);
         let keys: BTreeSet<String> = (0..200).map(|number| format!("key-{number}")).collect();
@@ -57,7 +57,7 @@ fn a_walk_meets_every_key_once_whichever_nodes_it_asks() {
             assert_eq!(outcome, Outcome::Done, "seed {seed}");
         }
         net.run(100);
-        let found = walk(&mut net, 7, |_| {});
+        let found = scan(&mut net, 7, |_| {});
         assert_eq!(found.len(), 200, "seed {seed}");
         assert_eq!(found.into_iter().collect::<BTreeSet<_>>(), keys, "seed {seed}");
         for node in 1..=5 {
@@ -66,9 +66,9 @@ fn a_walk_meets_every_key_once_whichever_nodes_it_asks() {
     }
 }
 
-/// Others come and go between any two steps, and collections have many rows for one key.
+/// Other keys are added and deleted between pages. Collections have many rows per key.
 #[test]
-fn keys_that_stay_are_found_while_others_come_and_go() {
+fn a_scan_returns_unchanged_keys_once_under_concurrent_writes() {
     for seed in 0..5 {
         let mut net = Net::start(&[3], seed);
         let stays = |number: u32| format!("stays-{number}");
@@ -81,7 +81,7 @@ fn keys_that_stay_are_found_while_others_come_and_go() {
             net.ask(id(1), call(&stays(number), operation));
         }
         let mut rng = fastrand::Rng::with_seed(seed);
-        let found = walk(&mut net, 2, |net| {
+        let found = scan(&mut net, 2, |net| {
             let other = format!("other-{}", rng.u32(..50));
             let operation = if rng.bool() { set(Lifetime::Forever) } else { Operation::Delete };
             net.ask(id(rng.u32(1..=3)), call(&other, operation));
@@ -94,7 +94,7 @@ fn keys_that_stay_are_found_while_others_come_and_go() {
 }
 
 #[test]
-fn what_has_expired_or_was_deleted_is_no_key_of_the_walk() {
+fn a_scan_skips_expired_and_deleted_keys() {
     let mut net = Net::start(&[3], 1);
     let end = Millis(net.now.0 + 400);
     net.ask(id(1), call("ends", set(Lifetime::Until(end))));
@@ -104,11 +104,11 @@ fn what_has_expired_or_was_deleted_is_no_key_of_the_walk() {
     net.run(50);
     assert_eq!(count(&mut net, 2), 2);
     net.run(500);
-    assert_eq!(walk(&mut net, 10, |_| {}), ["stays"]);
+    assert_eq!(scan(&mut net, 10, |_| {}), ["stays"]);
 }
 
 #[test]
-fn a_clear_takes_what_was_there_and_only_of_its_keyspaces() {
+fn a_clear_removes_only_existing_keys_of_its_keyspaces() {
     let mut net = Net::start(&[5], 2);
     for number in 0..100 {
         net.ask(id(1), call(&format!("key-{number}"), set(Lifetime::Forever)));
@@ -123,14 +123,14 @@ fn a_clear_takes_what_was_there_and_only_of_its_keyspaces() {
     net.ask(id(1), call("new", set(Lifetime::Forever)));
     net.run(3_000);
     assert!(net.is_converged());
-    assert_eq!(walk(&mut net, 10, |_| {}), ["new"]);
+    assert_eq!(scan(&mut net, 10, |_| {}), ["new"]);
     let mut other = call("key-7", Operation::Exists);
     other.keyspace = Keyspace(2);
     assert_eq!(net.ask(id(3), other), Outcome::Integer(1));
 }
 
 #[test]
-fn a_shard_that_is_none_and_a_key_that_is_none_are_refused() {
+fn an_invalid_shard_and_an_empty_key_are_refused() {
     let mut net = Net::start(&[3], 3);
     let outcome = on_shard(&mut net, 1, SHARDS, ShardOperation::Clear { keyspaces: vec![] });
     assert_eq!(outcome, Outcome::Failed(CallError::NoOwner));

@@ -1,5 +1,5 @@
-//! What each data type comes to when two datacenters write apart and meet again: one test for each
-//! sentence of the documentation.
+//! How each data type merges after two partitioned datacenters write to it: one test per documented
+//! rule.
 
 use api::{
     Bit, Comparison, Counted, Level, Lifetime, ListEnd, ListOperation, Operation, Order, Outcome,
@@ -12,8 +12,8 @@ use crate::net::{Net, call, id};
 const LEFT: u32 = 1;
 const RIGHT: u32 = 4;
 
-/// Two datacenters of three nodes that both know what was written first, cut apart.
-fn apart(seed: u64, first: &[(&str, Operation)]) -> Net {
+/// Replicates the `first` writes to two datacenters of three nodes, then partitions them.
+fn partitioned(seed: u64, first: &[(&str, Operation)]) -> Net {
     let mut net = Net::start(&[3, 3], seed);
     for (key, operation) in first {
         let outcome = net.ask(id(LEFT), call(key, operation.clone()));
@@ -101,9 +101,9 @@ fn values(values: &[&str]) -> Outcome {
 }
 
 #[test]
-fn strings_the_last_writer_wins_also_when_bytes_are_appended() {
+fn concurrent_appends_are_last_writer_wins() {
     for seed in 0..4 {
-        let mut net = apart(seed, &[("k", set("base"))]);
+        let mut net = partitioned(seed, &[("k", set("base"))]);
         let append =
             |bytes: &str| Operation::String(StringOperation::Append { bytes: bytes.into() });
         ask(&mut net, LEFT, "k", append("-left"));
@@ -113,8 +113,8 @@ fn strings_the_last_writer_wins_also_when_bytes_are_appended() {
 }
 
 #[test]
-fn bits_the_last_writer_wins_for_the_whole_string() {
-    let mut net = apart(1, &[]);
+fn concurrent_bit_writes_are_last_writer_wins_for_the_whole_string() {
+    let mut net = partitioned(1, &[]);
     let set = |offset| Operation::String(StringOperation::SetBit { offset, bit: Bit::Set });
     ask(&mut net, LEFT, "k", set(1));
     ask(&mut net, RIGHT, "k", set(7));
@@ -124,7 +124,7 @@ fn bits_the_last_writer_wins_for_the_whole_string() {
 
 #[test]
 fn decimal_increments_all_count() {
-    let mut net = apart(2, &[("k", set("10"))]);
+    let mut net = partitioned(2, &[("k", set("10"))]);
     let add = |by: &str| Operation::String(StringOperation::IncrementDecimal { by: by.into() });
     ask(&mut net, LEFT, "k", add("0.5"));
     ask(&mut net, RIGHT, "k", add("1.25"));
@@ -132,10 +132,10 @@ fn decimal_increments_all_count() {
 }
 
 #[test]
-fn fields_merge_one_by_one_and_increments_of_one_add_up() {
+fn hashes_merge_per_field_and_increments_add_up() {
     let field =
         |name: &str, value: &str| Operation::MapSet { fields: vec![(name.into(), value.into())] };
-    let mut net = apart(3, &[("h", field("shared", "1"))]);
+    let mut net = partitioned(3, &[("h", field("shared", "1"))]);
     let add = |by| Operation::MapIncrement { field: "shared".into(), by };
     ask(&mut net, LEFT, "h", field("left", "l"));
     ask(&mut net, LEFT, "h", add(10));
@@ -147,8 +147,8 @@ fn fields_merge_one_by_one_and_increments_of_one_add_up() {
 }
 
 #[test]
-fn scores_the_last_writer_wins_and_increments_add_up() {
-    let mut net = apart(4, &[("z", zadd("m", 1.0)), ("z", zadd("n", 1.0))]);
+fn scores_are_last_writer_wins_and_increments_add_up() {
+    let mut net = partitioned(4, &[("z", zadd("m", 1.0)), ("z", zadd("n", 1.0))]);
     ask(&mut net, LEFT, "z", zadd("m", 5.0));
     ask(&mut net, LEFT, "z", zincrby("n", 0.5));
     ask(&mut net, RIGHT, "z", zadd("m", 3.0));
@@ -160,8 +160,8 @@ fn scores_the_last_writer_wins_and_increments_add_up() {
 }
 
 #[test]
-fn a_member_that_is_added_and_taken_apart_stays() {
-    let mut net = apart(5, &[("z", zadd("m", 1.0))]);
+fn an_add_wins_over_a_concurrent_pop() {
+    let mut net = partitioned(5, &[("z", zadd("m", 1.0))]);
     let taken = Operation::Zset(ZsetOperation::Pop { order: Order::Rising, limit: 1 });
     assert_eq!(ask(&mut net, LEFT, "z", taken), scored(&[("m", 1.0)]));
     ask(&mut net, RIGHT, "z", zadd("m", 1.0));
@@ -169,9 +169,9 @@ fn a_member_that_is_added_and_taken_apart_stays() {
 }
 
 #[test]
-fn pushes_all_survive_each_side_in_its_order() {
+fn concurrent_pushes_all_survive_in_order() {
     for seed in 0..4 {
-        let mut net = apart(seed, &[("l", push(ListEnd::Back, &["base"]))]);
+        let mut net = partitioned(seed, &[("l", push(ListEnd::Back, &["base"]))]);
         ask(&mut net, LEFT, "l", push(ListEnd::Back, &["l1", "l2"]));
         ask(&mut net, RIGHT, "l", push(ListEnd::Back, &["r1", "r2"]));
         let Outcome::Values(found) = agreed(&mut net, "l", whole_list()) else { panic!() };
@@ -184,19 +184,19 @@ fn pushes_all_survive_each_side_in_its_order() {
 }
 
 #[test]
-fn an_element_that_both_sides_pop_is_handed_out_twice_and_gone_once() {
-    let mut net = apart(6, &[("l", push(ListEnd::Back, &["a", "b"]))]);
+fn concurrent_pops_return_the_same_element_and_remove_only_it() {
+    let mut net = partitioned(6, &[("l", push(ListEnd::Back, &["a", "b"]))]);
     assert_eq!(ask(&mut net, LEFT, "l", pop()), values(&["a"]));
     assert_eq!(ask(&mut net, RIGHT, "l", pop()), values(&["a"]));
     assert_eq!(agreed(&mut net, "l", whole_list()), values(&["b"]));
 }
 
 #[test]
-fn sketches_are_joined_and_no_addition_is_lost() {
+fn sketches_merge_without_losing_additions() {
     let add = |elements: &[&str]| Operation::SketchAdd {
         elements: elements.iter().map(|element| (*element).into()).collect(),
     };
-    let mut net = apart(7, &[("s", add(&["a"]))]);
+    let mut net = partitioned(7, &[("s", add(&["a"]))]);
     ask(&mut net, LEFT, "s", add(&["b", "c"]));
     ask(&mut net, RIGHT, "s", add(&["c", "d"]));
     let Outcome::Value(bytes) = agreed(&mut net, "s", Operation::SketchGet) else { panic!() };
@@ -205,20 +205,20 @@ fn sketches_are_joined_and_no_addition_is_lost() {
 }
 
 #[test]
-fn what_a_store_replaced_is_gone_and_what_came_meanwhile_stays() {
+fn replacing_a_set_keeps_concurrent_adds() {
     let replace = |members: &[&str]| Operation::SetReplace {
         members: members.iter().map(|member| (*member).into()).collect(),
     };
     let add = |member: &str| Operation::SetAdd { members: vec![member.into()] };
-    let mut net = apart(8, &[("s", replace(&["old", "older"]))]);
+    let mut net = partitioned(8, &[("s", replace(&["old", "older"]))]);
     ask(&mut net, LEFT, "s", replace(&["new"]));
     ask(&mut net, RIGHT, "s", add("added"));
     assert_eq!(agreed(&mut net, "s", Operation::SetMembers), values(&["added", "new"]));
 }
 
 #[test]
-fn of_two_ends_the_later_one_holds() {
-    let mut net = apart(9, &[("k", push(ListEnd::Back, &["a"]))]);
+fn the_later_of_two_concurrent_expiries_wins() {
+    let mut net = partitioned(9, &[("k", push(ListEnd::Back, &["a"]))]);
     let at = net.now.plus(3_600_000);
     ask(&mut net, LEFT, "k", Operation::ExpireAt { at: at.plus(5_000) });
     ask(&mut net, RIGHT, "k", Operation::ExpireAt { at });

@@ -1,5 +1,4 @@
-//! Owners with equal clocks and different rows are found, repaired by reinstatement, and reported;
-//! and the rules that are wrong on purpose are noticed.
+//! Verification detects, repairs and reports owners with equal clocks but different rows.
 
 use api::{Level, Lifetime, Operation, SetCondition};
 use causality::{HybridTime, Millis};
@@ -9,8 +8,8 @@ use wire::{Message, RequestId, ShardId};
 
 use crate::net::{Net, call, id};
 
-/// What a check found.
-type Found = Result<(), String>;
+/// The error describes the violation.
+type CheckResult = Result<(), String>;
 
 const PERIOD_MS: u64 = 10_000;
 
@@ -59,7 +58,7 @@ fn counts(net: &Net) -> VerificationCounts {
     sum
 }
 
-/// What every node holds live, which must be the same.
+/// Returns the live versions; fails if the nodes differ.
 fn live(net: &mut Net) -> Result<Vec<LostVersion>, String> {
     let shards = 0..16;
     let mut all = net
@@ -87,11 +86,11 @@ fn lose(net: &mut Net, count: usize) {
     }
 }
 
-fn check(holds: bool, what: impl Fn() -> String) -> Found {
+fn check(holds: bool, what: impl Fn() -> String) -> CheckResult {
     if holds { Ok(()) } else { Err(what()) }
 }
 
-fn all_pairs_are_compared(seed: u64, mutation: Option<Mutation>) -> Found {
+fn all_pairs_are_compared(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = start(seed, mutation);
     fill(&mut net, 40);
     for _ in 0..4 {
@@ -101,7 +100,7 @@ fn all_pairs_are_compared(seed: u64, mutation: Option<Mutation>) -> Found {
             check(status.pair_count == 32, || format!("{} pairs", status.pair_count))?;
             let oldest = status.oldest.expect("there are pairs");
             check(oldest >= net.instant().minus(PERIOD_MS + 1_000), || {
-                format!("at {:?} a pair waits since {oldest:?}", net.now)
+                format!("at {:?} a pair is unverified since {oldest:?}", net.now)
             })?;
         }
     }
@@ -109,7 +108,7 @@ fn all_pairs_are_compared(seed: u64, mutation: Option<Mutation>) -> Found {
     check((counts.different, counts.mended) == (0, 0), || format!("{counts:?}"))
 }
 
-fn what_is_lost_comes_back(seed: u64, mutation: Option<Mutation>) -> Found {
+fn lost_versions_are_reinstated(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = start(seed, mutation);
     fill(&mut net, 60);
     let before = live(&mut net)?;
@@ -121,14 +120,14 @@ fn what_is_lost_comes_back(seed: u64, mutation: Option<Mutation>) -> Found {
     check(counts.mended == 5 && counts.different > 0 && counts.unmended == 0, || {
         format!("{counts:?}")
     })?;
-    let told = |of: fn(&Notice) -> u64| net.notices.iter().map(|(_, one)| of(one)).sum::<u64>();
-    let mended = told(|one| if let Notice::Mended { count, .. } = one { *count } else { 0 });
-    let different = told(|one| u64::from(matches!(one, Notice::Different { .. })));
+    let reported = |of: fn(&Notice) -> u64| net.notices.iter().map(|(_, one)| of(one)).sum::<u64>();
+    let mended = reported(|one| if let Notice::Mended { count, .. } = one { *count } else { 0 });
+    let different = reported(|one| u64::from(matches!(one, Notice::Different { .. })));
     check(mended == 5 && different == counts.different, || format!("{:?}", net.notices))
 }
 
 /// Every node writes and removes all the time, and a version is lost meanwhile.
-fn under_load(seed: u64, mutation: Option<Mutation>) -> Found {
+fn under_load(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = start(seed, mutation);
     fill(&mut net, 60);
     let kept = live(&mut net)?;
@@ -154,7 +153,7 @@ fn under_load(seed: u64, mutation: Option<Mutation>) -> Found {
     check(after == kept, || format!("{} of {}", after.len(), kept.len()))
 }
 
-fn questions_stay_within_the_budget(seed: u64, mutation: Option<Mutation>) -> Found {
+fn requests_stay_within_the_limit(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let slow =
         VerificationConfig { period_ms: 500, bytes_per_second: 1 << 20, requests_per_second: 16 };
     let mut net = start_with(seed, mutation, slow);
@@ -168,15 +167,15 @@ fn questions_stay_within_the_budget(seed: u64, mutation: Option<Mutation>) -> Fo
             net.verifying.iter().filter(|(_, who)| *who == id(node)).map(|(at, _)| *at).collect();
         let seconds = (net.now.0 - start.0) / 1_000;
         check(asked.len() as u64 <= 16 * (seconds + 1), || {
-            format!("{} questions in {seconds} seconds", asked.len())
+            format!("{} requests in {seconds} seconds", asked.len())
         })?;
-        check(asked.len() as u64 >= 12 * seconds, || format!("only {} questions", asked.len()))?;
+        check(asked.len() as u64 >= 12 * seconds, || format!("only {} requests", asked.len()))?;
     }
     Ok(())
 }
 
-/// A version is offered by a replica that has not heard of its removal.
-fn offers_come_late(seed: u64, mutation: Option<Mutation>) -> Found {
+/// A replica that missed a version's removal tries to reinstate it.
+fn stale_reinstatement(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = start(seed, mutation);
     fill(&mut net, 3);
     let shard = net.shard_of("k2");
@@ -200,41 +199,41 @@ fn offers_come_late(seed: u64, mutation: Option<Mutation>) -> Found {
     check(refused == 1, || format!("{refused} refused"))
 }
 
-const SCENARIOS: [fn(u64, Option<Mutation>) -> Found; 5] = [
+const SCENARIOS: [fn(u64, Option<Mutation>) -> CheckResult; 5] = [
     all_pairs_are_compared,
-    what_is_lost_comes_back,
+    lost_versions_are_reinstated,
     under_load,
-    questions_stay_within_the_budget,
-    offers_come_late,
+    requests_stay_within_the_limit,
+    stale_reinstatement,
 ];
 
 #[test]
-fn what_was_removed_is_not_taken_back_from_who_has_not_heard_of_it() {
-    assert_eq!(offers_come_late(1, None), Ok(()));
+fn a_stale_replica_cannot_reinstate_a_deleted_version() {
+    assert_eq!(stale_reinstatement(1, None), Ok(()));
 }
 
 #[test]
-fn every_two_owners_compare_every_shard_once_in_a_period() {
+fn every_pair_of_owners_verifies_every_shard_each_period() {
     (0..2).for_each(|seed| assert_eq!(all_pairs_are_compared(seed, None), Ok(())));
 }
 
 #[test]
-fn what_is_lost_is_given_back_counted_and_told() {
-    (0..4).for_each(|seed| assert_eq!(what_is_lost_comes_back(seed, None), Ok(())));
+fn lost_versions_are_reinstated_counted_and_reported() {
+    (0..4).for_each(|seed| assert_eq!(lost_versions_are_reinstated(seed, None), Ok(())));
 }
 
 #[test]
-fn a_loss_is_told_from_operations_under_way_and_nothing_removed_returns() {
+fn verification_under_load_repairs_only_real_losses() {
     (0..2).for_each(|seed| assert_eq!(under_load(seed, None), Ok(())));
 }
 
 #[test]
-fn the_budget_bounds_what_is_asked() {
-    assert_eq!(questions_stay_within_the_budget(1, None), Ok(()));
+fn verification_requests_are_rate_limited() {
+    assert_eq!(requests_stay_within_the_limit(1, None), Ok(()));
 }
 
 #[test]
-fn rows_that_are_lost_on_disk_are_found_at_the_start_and_given_back() {
+fn rows_lost_on_disk_are_detected_at_startup_and_reinstated() {
     let mut net = start(3, None);
     fill(&mut net, 60);
     let before = live(&mut net).unwrap();
@@ -255,15 +254,15 @@ fn rows_that_are_lost_on_disk_are_found_at_the_start_and_given_back() {
     assert_eq!(mended.counts.mended, lost.len() as u64);
     assert_eq!((mended.mending_count, mended.damaged_count), (0, 0), "{mended:?}");
     let is_damage = |notice: &Notice| matches!(notice, Notice::Damaged { is_usable: true, .. });
-    let told = net.notices.iter().filter(|(who, notice)| *who == id(2) && is_damage(notice));
-    assert_eq!(told.count() as u64, mended.counts.damaged);
+    let reported = net.notices.iter().filter(|(who, notice)| *who == id(2) && is_damage(notice));
+    assert_eq!(reported.count() as u64, mended.counts.damaged);
 }
 
 fn repaired(net: &mut Net, node: u32) -> Repair {
     let end = net.now.plus(60_000);
     while net.now < end {
         net.run(100);
-        let last = net.nodes[&id(node)].repairs().last().expect("one was begun");
+        let last = net.nodes[&id(node)].repairs().last().expect("a repair was started");
         if last.ended.is_some() {
             return last;
         }
@@ -273,7 +272,7 @@ fn repaired(net: &mut Net, node: u32) -> Repair {
 }
 
 #[test]
-fn a_repair_reads_every_row_again_and_ends_with_nothing_missing() {
+fn a_manual_repair_scrubs_all_rows_and_reinstates_lost_ones() {
     let never = VerificationConfig { period_ms: 0, ..VerificationConfig::default() };
     let mut net = start_with(5, None, never);
     fill(&mut net, 200);
@@ -291,7 +290,7 @@ fn a_repair_reads_every_row_again_and_ends_with_nothing_missing() {
     let elsewhere = node.live_versions(lost[0].0).pop().unwrap();
     node.lose_unnoticed(lost[0].0, elsewhere.cell.borrow(), elsewhere.dot);
     net.run(5_000);
-    assert!(net.is_converged() || counts(&net).mended == 0, "nothing is compared by itself");
+    assert!(net.is_converged() || counts(&net).mended == 0, "periodic verification is off");
 
     let now = net.instant();
     let begun = net.nodes.get_mut(&id(2)).unwrap().begin_repair(now, None).unwrap();
@@ -313,7 +312,7 @@ fn a_repair_reads_every_row_again_and_ends_with_nothing_missing() {
 }
 
 #[test]
-fn a_repair_says_which_owners_it_could_not_reach() {
+fn a_repair_reports_unreachable_owners() {
     let mut net = start(6, None);
     fill(&mut net, 40);
     net.isolate(id(3));
@@ -322,15 +321,15 @@ fn a_repair_says_which_owners_it_could_not_reach() {
     let repair = repaired(&mut net, 1);
     assert!(!repair.is_clean(), "{repair:?}");
     assert_eq!((repair.shards_done, repair.skipped, repair.unmended), (16, 16, 0), "{repair:?}");
-    let nobody = net.nodes.get_mut(&id(1)).unwrap().begin_repair(now, Some(&[99].into()));
-    assert_eq!(nobody, Err(RepairError::NotOwned(99)));
+    let not_owned = net.nodes.get_mut(&id(1)).unwrap().begin_repair(now, Some(&[99].into()));
+    assert_eq!(not_owned, Err(RepairError::NotOwned(99)));
 }
 
 #[test]
-fn rules_that_are_wrong_on_purpose_are_noticed() {
+fn every_verification_mutation_is_caught() {
     for mutation in Mutation::OF_VERIFICATION {
         let caught =
             (0..5).any(|seed| SCENARIOS.iter().any(|run| run(seed, Some(mutation)).is_err()));
-        assert!(caught, "nothing notices {mutation:?}");
+        assert!(caught, "{mutation:?} was not caught");
     }
 }

@@ -1,5 +1,5 @@
-//! Members change, and some are cut off before they hear of it: a read from the old owners must see
-//! what the new owners acknowledged.
+//! Some nodes are partitioned before they learn of a membership change. A read from the old owners
+//! must see the writes that the new owners acknowledged.
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
@@ -14,10 +14,10 @@ struct Sides {
     unaware: NodeId,
 }
 
-/// A member leaves. The owner that finds out first that others have its shards is cut off, with the
-/// newest owner, from the two old owners that have not heard of it.
+/// A member leaves. The first owner to learn that it has left is partitioned, with the new owner,
+/// from the two old owners that do not know yet.
 fn cut_while_a_member_leaves(seed: u64, mutation: Option<Mutation>) -> Sides {
-    // The nodes look at the members one after the other.
+    // Staggered intervals make the nodes see the change at different times.
     let mut net = Net::start_with(&[4], seed, |config| {
         config.exchange_interval_ms = 1_000 + 150 * u64::from(config.me.0);
     });
@@ -51,7 +51,7 @@ fn write(Sides { net, aware, .. }: &mut Sides) -> Outcome {
     net.ask(*aware, write)
 }
 
-/// Right after the cut, the other side still reads by the owners of before.
+/// Right after the partition, the unaware side still reads from the old owners.
 pub fn a_view_is_acted_on_when_all_have_it(
     seed: u64,
     mutation: Option<Mutation>,
@@ -61,13 +61,16 @@ pub fn a_view_is_acted_on_when_all_have_it(
     let mut read = call("k", Operation::Get);
     read.read = Level::Quorum;
     match (written, sides.net.ask(sides.unaware, read)) {
-        (Outcome::Done, Outcome::Nothing) => Err("a promised write is not read".into()),
+        (Outcome::Done, Outcome::Nothing) => Err("the read misses an acknowledged write".into()),
         _ => Ok(()),
     }
 }
 
-/// Owners unaware of the change count for as long as they may be back in a moment.
-pub fn who_is_cut_off_still_counts(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+/// Owners unaware of the change still count during a short partition.
+pub fn partitioned_old_owners_still_count(
+    seed: u64,
+    mutation: Option<Mutation>,
+) -> Result<(), String> {
     let mut sides = cut_while_a_member_leaves(seed, mutation);
     sides.net.run(10_000);
     match write(&mut sides) {
@@ -77,7 +80,7 @@ pub fn who_is_cut_off_still_counts(seed: u64, mutation: Option<Mutation>) -> Res
 }
 
 /// A member that was removed while it was cut off comes back when its successor fetches the shards.
-pub fn a_shard_begins_with_what_its_owners_have(
+pub fn bootstrap_ignores_removed_members(
     seed: u64,
     mutation: Option<Mutation>,
 ) -> Result<(), String> {
@@ -107,10 +110,8 @@ pub fn a_shard_begins_with_what_its_owners_have(
     }
     net.rejoin(gone, newest);
     net.run(60_000);
-    match net.states_asked.contains(&(newest, gone)) {
-        true => {
-            Err("a member that was removed was asked for what its successor begins with".into())
-        }
+    match net.snapshot_requests.contains(&(newest, gone)) {
+        true => Err("the successor requested a snapshot from a removed member".into()),
         false => Ok(()),
     }
 }

@@ -45,7 +45,7 @@ fn an_owner_counts_once_it_has_the_write() {
 }
 
 #[test]
-fn a_wait_that_was_ended_reports_nothing() {
+fn ending_a_session_cancels_its_wait() {
     let mut net = start();
     net.isolate(id(3));
     write(&mut net, 1);
@@ -57,7 +57,7 @@ fn a_wait_that_was_ended_reports_nothing() {
 }
 
 #[test]
-fn a_wait_says_nothing_about_disks() {
+fn a_plain_wait_does_not_satisfy_a_durable_wait() {
     let mut net = start();
     write(&mut net, 1);
     assert_eq!(wait(&mut net, 1, false), 3);

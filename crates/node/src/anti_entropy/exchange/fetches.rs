@@ -117,13 +117,13 @@ mod tests {
     }
 
     #[test]
-    fn one_peer_is_asked_at_a_time_and_the_next_when_it_is_done() {
+    fn a_shard_is_fetched_from_one_peer_at_a_time() {
         let (mut fetches, now) = (OpenFetches::default(), at(10));
         assert!(fetches.begin(1, PEERS[0], now));
         assert!(!fetches.begin(1, PEERS[0], now));
         assert!(!fetches.begin(1, PEERS[1], now));
         assert!(fetches.begin(2, PEERS[1], now));
-        assert_eq!(fetches.end(1, PEERS[2], now), None, "it was not asked");
+        assert_eq!(fetches.end(1, PEERS[2], now), None, "no fetch is open with this peer");
         assert_eq!(fetches.end(1, PEERS[0], now), Some((1, PEERS[1])));
         assert!(!fetches.begin(1, PEERS[2], now));
         assert_eq!(fetches.end(1, PEERS[1], now), Some((1, PEERS[2])));
@@ -132,20 +132,23 @@ mod tests {
     }
 
     #[test]
-    fn silence_and_lost_links_end_a_question_and_answers_prolong_it() {
+    fn a_fetch_ends_on_timeout_or_link_loss_and_responses_extend_it() {
         let mut fetches = OpenFetches::default();
         assert!(fetches.begin(1, PEERS[0], at(10)));
         fetches.go_on(1, PEERS[0], Instant(11));
         assert!(!fetches.begin(1, PEERS[1], at(10 + TIMEOUT_MS)));
         let late = Instant(11 + TIMEOUT_MS);
-        assert!(!fetches.begin(1, PEERS[1], Moment { now: late, waited_ms: 1 }), "it may be here");
+        assert!(
+            !fetches.begin(1, PEERS[1], Moment { now: late, waited_ms: 1 }),
+            "the response may be queued"
+        );
         assert!(fetches.begin(1, PEERS[1], at(late.0)));
         fetches.forget(PEERS[1]);
         assert!(fetches.begin(1, PEERS[2], at(late.0)));
     }
 
     #[test]
-    fn few_shards_are_asked_for_at_once_and_the_others_follow() {
+    fn fetches_above_the_limit_are_queued() {
         let mut fetches = OpenFetches::default();
         let room = u16::try_from(OPEN_COUNT_MAX).unwrap();
         let asked = |shard: &u16| fetches.begin(*shard, PEERS[0], at(10));
@@ -156,6 +159,6 @@ mod tests {
         assert_eq!(fetches.end(7, PEERS[0], at(10)), None);
         assert!(fetches.begin(5, PEERS[1], at(10)));
         assert!(!fetches.begin(6, PEERS[1], at(10)));
-        assert!(fetches.begin(6, PEERS[1], at(10 + TIMEOUT_MS)), "who is silent makes room");
+        assert!(fetches.begin(6, PEERS[1], at(10 + TIMEOUT_MS)), "a timeout frees a slot");
     }
 }

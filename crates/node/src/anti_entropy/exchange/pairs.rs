@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn one_pair_across_datacenters_and_every_pair_in_its_turn() {
+    fn one_cross_datacenter_pair_is_elected_per_turn_in_rotation() {
         let owners = [owner(3, 0), owner(1, 0), owner(7, 1), owner(2, 0), owner(5, 1)];
         for shard in [0, 1, 700] {
             let mut seen = std::collections::BTreeSet::new();
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn within_a_datacenter_all_pairs_and_strangers_never() {
+    fn local_owners_always_pair_and_non_owners_never_do() {
         let owners = [owner(1, 0), owner(2, 0), owner(3, 0), owner(4, 1)];
         for turn in (0..9).map(Turn) {
             assert!(is_elected(&owners, 1, (NodeId(1), NodeId(3)), turn));

@@ -84,37 +84,37 @@ mod tests {
     const CONFIG: VerificationConfig =
         VerificationConfig { period_ms: 1, bytes_per_second: 10_000, requests_per_second: 40 };
 
-    /// Asks as often as it may for ten seconds, an answer of so many bytes each time.
-    fn asked(waiting: usize, answer_size: usize) -> usize {
-        let (mut rate_limit, mut asked) = (RateLimit::default(), 0);
+    /// Counts the requests allowed in ten seconds, given the size of each response.
+    fn requests(waiting: usize, answer_size: usize) -> usize {
+        let (mut rate_limit, mut requests) = (RateLimit::default(), 0);
         for now in 0..10_000 {
             rate_limit.refill(Instant(now), &CONFIG, waiting);
             while rate_limit.may_ask() {
-                asked += 1;
+                requests += 1;
                 rate_limit.spend_request();
                 rate_limit.spend_bytes(answer_size);
             }
         }
-        asked
+        requests
     }
 
     #[test]
-    fn what_is_asked_stays_within_both_rates() {
-        assert!((400..=440).contains(&asked(0, 10)), "{}", asked(0, 10));
-        assert!((100..=111).contains(&asked(0, 1_000)), "{}", asked(0, 1_000));
-        // One answer alone may cost more than a second.
-        assert!((2..=3).contains(&asked(0, 50_000)), "{}", asked(0, 50_000));
+    fn requests_stay_within_the_request_and_byte_rates() {
+        assert!((400..=440).contains(&requests(0, 10)), "{}", requests(0, 10));
+        assert!((100..=111).contains(&requests(0, 1_000)), "{}", requests(0, 1_000));
+        // One response may cost more than a second of budget.
+        assert!((2..=3).contains(&requests(0, 50_000)), "{}", requests(0, 50_000));
     }
 
     #[test]
     fn waiting_clients_slow_it_down_and_never_stop_it() {
-        assert!((200..=240).contains(&asked(32, 10)), "{}", asked(32, 10));
-        let least = asked(1_000_000, 10);
+        assert!((200..=240).contains(&requests(32, 10)), "{}", requests(32, 10));
+        let least = requests(1_000_000, 10);
         assert!((20..=61).contains(&least), "{least}");
     }
 
     #[test]
-    fn the_moment_it_names_is_when_it_may_ask() {
+    fn ready_at_predicts_when_the_next_request_is_allowed() {
         let mut rate_limit = RateLimit::default();
         rate_limit.refill(Instant(0), &CONFIG, 100);
         rate_limit.spend_bytes(12_345);

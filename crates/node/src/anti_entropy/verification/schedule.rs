@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_pairs_are_spread_and_gone_ones_forgotten() {
+    fn new_pairs_are_spread_over_the_period_and_removed_pairs_are_dropped() {
         let pairs: BTreeSet<Pair> = (0..100).map(|shard| (shard, NodeId(2))).collect();
         let mut schedule = Schedule::default();
         schedule.follow(Instant(50), (NodeId(1), 1_000), &pairs, |shard| shard == 7);

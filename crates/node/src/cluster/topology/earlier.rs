@@ -84,7 +84,7 @@ fn are_same(some: &[&Owner], others: &[&Owner]) -> bool {
 mod tests {
     use super::*;
 
-    /// Owners of two datacenters; negative numbers have moved on, those from ten on are far.
+    /// Owners in two datacenters. Negative ids are `MovedOn`; ids from 10 up are remote.
     fn owners(numbers: &[i32]) -> Vec<Owner> {
         let owner = |number: &i32| Owner {
             node: NodeId(number.unsigned_abs()),
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn owners_count_until_they_could_not_answer_a_quorum() {
+    fn previous_owners_count_until_they_cannot_form_a_quorum() {
         check(&[-1, -2, -3], &[1, 2, 4], &[], true);
         check(&[-1, -2, 3], &[1, 2, 4], &[], false);
         check(&[-1, -2, 3], &[1, 2, 4], &[3], true);
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datacenter_that_is_cut_off_counts_only_where_its_own_owners_changed() {
+    fn a_partitioned_datacenter_counts_only_if_its_owners_changed() {
         check(&[-1, -2, -3, 10, 11, 12], &[1, 2, 4, 10, 11, 12], &[10, 11, 12], true);
         check(&[-1, -2, 3, 10, 11, 12], &[1, 2, 4, 10, 11, 12], &[3, 10, 11, 12], false);
         check(&[-1, -2, -3, 10, 11, 12], &[1, 2, 3, 10, 11, 13], &[10, 11, 12], false);

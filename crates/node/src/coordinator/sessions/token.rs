@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_comes_back_and_nothing_near_it_does() {
+    fn a_token_round_trips_and_any_tampering_is_rejected() {
         let key = ContextKey::new([7; 16]);
         let bytes = token().seal(&key, 1);
         assert_eq!(Contents::open(&bytes, &key, 1), Ok(token()));
@@ -159,7 +159,7 @@ mod tests {
         let other = ContextKey::new([8; 16]);
         assert_eq!(Contents::open(&bytes, &other, 1), Err(TokenError::Foreign), "another secret");
         for at in 0..bytes.len() {
-            assert!(Contents::open(&bytes[..at], &key, 1).is_err(), "cut at {at}");
+            assert!(Contents::open(&bytes[..at], &key, 1).is_err(), "truncated at {at}");
             for bit in 0..8 {
                 let mut changed = bytes.clone();
                 changed[at] ^= 1 << bit;

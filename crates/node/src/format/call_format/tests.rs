@@ -67,7 +67,7 @@ fn operations() -> Vec<Operation> {
 }
 
 #[test]
-fn every_call_round_trips_and_no_prefix_is_one() {
+fn every_call_round_trips_and_truncation_is_an_error() {
     for (at, operation) in operations().into_iter().enumerate() {
         let (read, write) = (LEVELS[at % 9], LEVELS[(at + 4) % 9]);
         let key = b"key".to_vec();
@@ -83,7 +83,7 @@ fn every_call_round_trips_and_no_prefix_is_one() {
 }
 
 #[test]
-fn garbage_is_an_error_and_never_a_panic() {
+fn random_bytes_never_panic_the_decoder() {
     let mut rng = fastrand::Rng::with_seed(1);
     for _ in 0..20_000 {
         let bytes: Vec<u8> = (0..rng.usize(0..40)).map(|_| rng.u8(..)).collect();

@@ -1,4 +1,4 @@
-//! Clocks that are wrong, that are set, that run fast or slow: nodes agree all the same.
+//! Nodes agree on the time although their clocks are wrong, jump or drift.
 
 use fastrand::Rng;
 
@@ -9,19 +9,19 @@ const START: u64 = 1_700_000_000_000;
 const HOUR_MS: i64 = 3_600_000;
 const ROUND_MS: u64 = 1_000;
 
-/// A node with its two clocks, as seen in true time.
+/// A node with a monotonic clock and a wall clock, both derived from true time.
 struct Node {
     id: NodeId,
     clock: ClusterClock,
-    /// What the monotonic clock showed at the start.
+    /// The initial reading of the monotonic clock.
     base: u64,
-    /// By how many millionths it is fast.
+    /// Positive if the monotonic clock is fast.
     drift_ppm: i64,
     wall_ahead_ms: i64,
     is_cut_off: bool,
 }
 
-struct World {
+struct Cluster {
     nodes: Vec<Node>,
     now: u64,
     rng: Rng,
@@ -43,14 +43,14 @@ impl Node {
         signed(self.clock.time(self.instant(now)).0) - signed(now)
     }
 
-    /// Its process is started, perhaps where an earlier one has left off.
+    /// Starts the process, optionally with the time saved by an earlier one.
     fn start(&mut self, now: u64, kept: Option<SavedTime>, latest: Option<Millis>) {
         let clocks = Clocks { now: self.instant(now), wall: self.wall(now), kept };
         self.clock = ClusterClock::new(&clocks, latest, ROUND_MS);
     }
 }
 
-impl World {
+impl Cluster {
     fn new(seed: u64, walls_ahead_ms: &[i64]) -> Self {
         let mut rng = Rng::with_seed(seed);
         let node = |(number, ahead_ms): (u32, &i64)| {
@@ -70,7 +70,7 @@ impl World {
         Self { nodes, now: START, rng }
     }
 
-    /// Every node reads the clocks of all that it reaches, and compares them.
+    /// Every node reads the clocks of its reachable peers and adjusts its own.
     fn round(&mut self) {
         for at in 0..self.nodes.len() {
             self.now += ROUND_MS / self.nodes.len() as u64;
@@ -93,17 +93,17 @@ impl World {
         if self.nodes[at].is_cut_off || self.nodes[other].is_cut_off {
             return;
         }
-        // There and back, not equally fast.
+        // Network delay is asymmetric.
         let (there, back) = (self.rng.u64(0..10), self.rng.u64(0..10));
-        let (node, told) = (&self.nodes[at], &self.nodes[other]);
+        let (node, peer) = (&self.nodes[at], &self.nodes[other]);
         let arrived = node.instant(self.now);
         let error_ms = (there + back) / 2;
         let read = signed(arrived.0) - signed(error_ms);
         let then = self.now - back;
-        let time = signed(told.clock.time(told.instant(then)).0) - read;
-        let wall = signed(told.wall(then).0) - read;
-        let reading = Reading { at: arrived, error_ms, time, wall, trust: told.clock.trust() };
-        let id = told.id;
+        let time = signed(peer.clock.time(peer.instant(then)).0) - read;
+        let wall = signed(peer.wall(then).0) - read;
+        let reading = Reading { at: arrived, error_ms, time, wall, trust: peer.clock.trust() };
+        let id = peer.id;
         self.nodes[at].clock.read(id, reading);
     }
 
@@ -128,7 +128,7 @@ impl World {
 }
 
 #[test]
-fn a_minority_of_wrong_clocks_moves_nobody() {
+fn a_minority_of_wrong_clocks_does_not_shift_cluster_time() {
     for seed in 0..200 {
         let mut rng = Rng::with_seed(seed);
         let count = rng.usize(3..=7);
@@ -138,123 +138,123 @@ fn a_minority_of_wrong_clocks_moves_nobody() {
             false => rng.i64(-100..=100),
         };
         let walls: Vec<i64> = (0..count).map(wall).collect();
-        let mut world = World::new(seed, &walls);
-        world.rounds(3);
-        world.check(0, 250);
-        assert!(world.are_certain().iter().all(|is| *is), "seed {seed}: {walls:?}");
-        // Any clock may be set wrong later, and nodes may be started again by theirs.
+        let mut cluster = Cluster::new(seed, &walls);
+        cluster.rounds(3);
+        cluster.check(0, 250);
+        assert!(cluster.are_certain().iter().all(|is| *is), "seed {seed}: {walls:?}");
+        // Any wall clock may jump later, and its node may then restart.
         for _ in 0..20 {
-            let at = world.rng.usize(0..count);
-            let ahead_ms = world.rng.i64(-HOUR_MS..=HOUR_MS);
-            let before = std::mem::replace(&mut world.nodes[at].wall_ahead_ms, ahead_ms);
-            if world.rng.bool() {
-                let now = world.now;
-                world.nodes[at].start(now, None, Some(Millis(now - 5_000)));
+            let at = cluster.rng.usize(0..count);
+            let ahead_ms = cluster.rng.i64(-HOUR_MS..=HOUR_MS);
+            let before = std::mem::replace(&mut cluster.nodes[at].wall_ahead_ms, ahead_ms);
+            if cluster.rng.bool() {
+                let now = cluster.now;
+                cluster.nodes[at].start(now, None, Some(Millis(now - 5_000)));
             }
-            world.rounds(3);
-            world.check(0, 250);
-            world.nodes[at].wall_ahead_ms = before;
+            cluster.rounds(3);
+            cluster.check(0, 250);
+            cluster.nodes[at].wall_ahead_ms = before;
         }
     }
 }
 
 #[test]
-fn all_clocks_set_wrong_for_a_while_change_next_to_nothing() {
-    let mut world = World::new(1, &[0, 20, -30]);
-    world.rounds(5);
-    world.set_walls(HOUR_MS);
-    world.rounds(60);
-    world.check(0, 60_000 * CALENDAR_PERCENT / 100 + 100);
-    let ahead = world.nodes[0].clock.calendar_ahead_ms();
-    assert!((HOUR_MS - 1_000..=HOUR_MS).contains(&ahead), "the date is known: {ahead}");
-    world.set_walls(0);
-    world.rounds(120);
-    world.check(0, 50);
+fn a_temporary_jump_of_all_wall_clocks_barely_shifts_cluster_time() {
+    let mut cluster = Cluster::new(1, &[0, 20, -30]);
+    cluster.rounds(5);
+    cluster.set_walls(HOUR_MS);
+    cluster.rounds(60);
+    cluster.check(0, 60_000 * CALENDAR_PERCENT / 100 + 100);
+    let ahead = cluster.nodes[0].clock.calendar_ahead_ms();
+    assert!((HOUR_MS - 1_000..=HOUR_MS).contains(&ahead), "calendar offset: {ahead}");
+    cluster.set_walls(0);
+    cluster.rounds(120);
+    cluster.check(0, 50);
 }
 
 #[test]
-fn a_cluster_that_began_with_a_wrong_date_goes_on_and_comes_back_slowly() {
-    let mut world = World::new(2, &[HOUR_MS; 3]);
-    world.rounds(5);
-    world.check(HOUR_MS, 50);
-    world.set_walls(0);
-    world.rounds(100);
-    world.check(HOUR_MS - 1_000, 200);
-    assert_eq!(world.are_certain(), [true; 3]);
+fn a_wrong_initial_date_is_corrected_gradually() {
+    let mut cluster = Cluster::new(2, &[HOUR_MS; 3]);
+    cluster.rounds(5);
+    cluster.check(HOUR_MS, 50);
+    cluster.set_walls(0);
+    cluster.rounds(100);
+    cluster.check(HOUR_MS - 1_000, 200);
+    assert_eq!(cluster.are_certain(), [true; 3]);
 }
 
 #[test]
-fn after_all_machines_were_down_the_date_is_doubted_and_followed() {
-    let mut world = World::new(3, &[0; 3]);
-    world.rounds(5);
-    world.now += 60_000;
-    let (now, kept) = (world.now, Millis(world.now - 60_000));
-    world.set_walls(HOUR_MS);
-    world.nodes.iter_mut().for_each(|node| node.start(now, None, Some(kept)));
-    world.rounds(30);
-    world.check(HOUR_MS, 50);
-    assert_eq!(world.are_certain(), [false; 3], "nothing goes by such a date");
-    world.set_walls(0);
-    world.rounds(3);
-    world.check(0, 50);
-    world.rounds(usize::try_from(DOUBT_MS / ROUND_MS).unwrap());
-    assert_eq!(world.are_certain(), [true; 3]);
+fn after_a_full_outage_time_follows_wall_clocks_but_is_uncertain() {
+    let mut cluster = Cluster::new(3, &[0; 3]);
+    cluster.rounds(5);
+    cluster.now += 60_000;
+    let (now, kept) = (cluster.now, Millis(cluster.now - 60_000));
+    cluster.set_walls(HOUR_MS);
+    cluster.nodes.iter_mut().for_each(|node| node.start(now, None, Some(kept)));
+    cluster.rounds(30);
+    cluster.check(HOUR_MS, 50);
+    assert_eq!(cluster.are_certain(), [false; 3], "the date must not be trusted yet");
+    cluster.set_walls(0);
+    cluster.rounds(3);
+    cluster.check(0, 50);
+    cluster.rounds(usize::try_from(DOUBT_MS / ROUND_MS).unwrap());
+    assert_eq!(cluster.are_certain(), [true; 3]);
 }
 
 #[test]
-fn a_process_goes_on_where_the_one_before_has_left_off() {
-    let mut world = World::new(4, &[0; 3]);
-    world.rounds(5);
-    world.set_walls(HOUR_MS);
-    let now = world.now;
-    for node in &mut world.nodes {
+fn a_restarted_process_resumes_from_its_saved_time() {
+    let mut cluster = Cluster::new(4, &[0; 3]);
+    cluster.rounds(5);
+    cluster.set_walls(HOUR_MS);
+    let now = cluster.now;
+    for node in &mut cluster.nodes {
         let kept = node.clock.keep_anew();
         node.start(now, kept, Some(Millis(now)));
     }
-    world.rounds(10);
-    world.check(0, 200);
-    assert_eq!(world.are_certain(), [true; 3]);
+    cluster.rounds(10);
+    cluster.check(0, 200);
+    assert_eq!(cluster.are_certain(), [true; 3]);
 }
 
 #[test]
-fn where_nobody_can_say_who_is_right_all_go_by_one_time_and_trust_it_not() {
-    let mut world = World::new(5, &[5_000, 0]);
-    world.rounds(3);
-    world.check(0, 50);
-    assert_eq!(world.are_certain(), [false; 2]);
-    assert_eq!(world.nodes[0].clock.status().standing, ClockAgreement::NoMajority);
-    world.nodes[0].wall_ahead_ms = 0;
-    world.nodes[0].start(world.now, None, None);
-    world.rounds(3);
-    assert_eq!(world.are_certain(), [true; 2]);
+fn without_a_majority_nodes_agree_on_an_uncertain_time() {
+    let mut cluster = Cluster::new(5, &[5_000, 0]);
+    cluster.rounds(3);
+    cluster.check(0, 50);
+    assert_eq!(cluster.are_certain(), [false; 2]);
+    assert_eq!(cluster.nodes[0].clock.status().standing, ClockAgreement::NoMajority);
+    cluster.nodes[0].wall_ahead_ms = 0;
+    cluster.nodes[0].start(cluster.now, None, None);
+    cluster.rounds(3);
+    assert_eq!(cluster.are_certain(), [true; 2]);
 }
 
 #[test]
-fn who_starts_alone_with_a_wrong_clock_is_moved_and_moves_nobody() {
-    let mut world = World::new(6, &[0, 0, HOUR_MS]);
-    world.nodes[2].is_cut_off = true;
-    world.rounds(10);
-    assert_eq!(world.are_certain(), [true, true, false]);
-    world.nodes[2].is_cut_off = false;
-    world.rounds(2);
-    world.check(0, 50);
-    // Cut off again, it has kept time since.
-    world.nodes[2].is_cut_off = true;
-    world.rounds(600);
-    world.check(0, 300);
-    assert_eq!(world.are_certain(), [true; 3]);
+fn a_node_started_alone_with_a_wrong_clock_adopts_the_majority_time() {
+    let mut cluster = Cluster::new(6, &[0, 0, HOUR_MS]);
+    cluster.nodes[2].is_cut_off = true;
+    cluster.rounds(10);
+    assert_eq!(cluster.are_certain(), [true, true, false]);
+    cluster.nodes[2].is_cut_off = false;
+    cluster.rounds(2);
+    cluster.check(0, 50);
+    // When isolated again, it keeps the agreed time.
+    cluster.nodes[2].is_cut_off = true;
+    cluster.rounds(600);
+    cluster.check(0, 300);
+    assert_eq!(cluster.are_certain(), [true; 3]);
 }
 
 #[test]
-fn a_monotonic_clock_that_leaps_is_not_relied_on() {
-    let mut world = World::new(7, &[0; 3]);
-    world.rounds(5);
-    let due = world.nodes[0].instant(world.now);
-    world.nodes[0].base += 3_600_000;
-    let now = world.nodes[0].instant(world.now);
-    world.nodes[0].clock.look(now, due);
-    assert!(!world.nodes[0].clock.is_certain());
-    world.rounds(2);
-    world.check(0, 50);
-    assert_eq!(world.are_certain(), [true; 3]);
+fn a_monotonic_clock_jump_makes_time_uncertain() {
+    let mut cluster = Cluster::new(7, &[0; 3]);
+    cluster.rounds(5);
+    let due = cluster.nodes[0].instant(cluster.now);
+    cluster.nodes[0].base += 3_600_000;
+    let now = cluster.nodes[0].instant(cluster.now);
+    cluster.nodes[0].clock.look(now, due);
+    assert!(!cluster.nodes[0].clock.is_certain());
+    cluster.rounds(2);
+    cluster.check(0, 50);
+    assert_eq!(cluster.are_certain(), [true; 3]);
 }

@@ -1,4 +1,4 @@
-//! What must hold when the cluster has settled.
+//! Invariants of the settled cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,37 +7,37 @@ use causality::NodeId;
 use placement::MemberState;
 
 use super::clients::{call, counter_key, members_of, set_key};
-use super::world::World;
+use super::sim::Sim;
 
 /// Checks everything.
-pub fn everything(world: &mut World) -> Result<(), String> {
-    only_the_dismissed_have_gone(world)?;
-    every_shard_has_its_owners_and_nobody_else(world)?;
-    sets_hold_what_was_promised(world)?;
-    counters_are_exact(world)
+pub fn everything(sim: &mut Sim) -> Result<(), String> {
+    no_unrequested_removals(sim)?;
+    shards_are_only_on_their_owners(sim)?;
+    sets_hold_acked_members(sim)?;
+    counters_are_exact(sim)
 }
 
-fn only_the_dismissed_have_gone(world: &World) -> Result<(), String> {
-    let processes = world.machines.iter().filter_map(|machine| machine.process.as_ref());
+fn no_unrequested_removals(sim: &Sim) -> Result<(), String> {
+    let processes = sim.machines.iter().filter_map(|machine| machine.process.as_ref());
     for member in processes.flat_map(|node| node.members()) {
         let is_gone = member.state.is_out();
-        // A member may have died after keeping an order and before it answered.
-        if is_gone && !world.dismissed.contains(&member.id) && world.tally.crashed == 0 {
-            return Err(format!("{:?} was removed and nobody said so", member.id));
+        // A member may have crashed after storing a change but before replying.
+        if is_gone && !sim.dismissed.contains(&member.id) && sim.tally.crashed == 0 {
+            return Err(format!("{:?} was removed without a request", member.id));
         }
     }
     Ok(())
 }
 
-fn every_shard_has_its_owners_and_nobody_else(world: &World) -> Result<(), String> {
-    let processes = || world.machines.iter().filter_map(|machine| machine.process.as_ref());
-    let Some(first) = processes().next() else { return Err("nobody is up".into()) };
+fn shards_are_only_on_their_owners(sim: &Sim) -> Result<(), String> {
+    let processes = || sim.machines.iter().filter_map(|machine| machine.process.as_ref());
+    let Some(first) = processes().next() else { return Err("no node is up".into()) };
     let (owners, members) = (first.owners(), first.members());
     let mut in_datacenters: BTreeMap<&str, usize> = BTreeMap::new();
     for member in members.iter().filter(|member| member.state == MemberState::Active) {
         *in_datacenters.entry(&member.datacenter).or_default() += 1;
     }
-    let copies = usize::from(world.rules.replication);
+    let copies = usize::from(sim.settings.replication);
     let expected: usize = in_datacenters.values().map(|count| (*count).min(copies)).sum();
     for (shard, owners) in owners.iter().enumerate() {
         let distinct: BTreeSet<&NodeId> = owners.iter().collect();
@@ -45,10 +45,10 @@ fn every_shard_has_its_owners_and_nobody_else(world: &World) -> Result<(), Strin
             return Err(format!("shard {shard} has the owners {owners:?}, not {expected}"));
         }
     }
-    for machine in &world.machines {
+    for machine in &sim.machines {
         let Some(node) = &machine.process else { continue };
         if node.owners() != owners {
-            return Err(format!("n{} places shards otherwise", machine.id.0));
+            return Err(format!("n{} has a different placement", machine.id.0));
         }
         let held: BTreeSet<u16> = node.shard_summaries().iter().map(|(shard, _)| *shard).collect();
         let owned = (0u16..).zip(&owners).filter(|(_, owners)| owners.contains(&machine.id));
@@ -60,13 +60,13 @@ fn every_shard_has_its_owners_and_nobody_else(world: &World) -> Result<(), Strin
     Ok(())
 }
 
-fn sets_hold_what_was_promised(world: &mut World) -> Result<(), String> {
-    for (key, promised) in world.clients.members.clone() {
-        for at in world.present() {
-            let outcome = world.look(at, call(set_key(key), Operation::SetMembers))?;
-            let lost: Vec<u32> = promised.difference(&members_of(&outcome)).copied().collect();
+fn sets_hold_acked_members(sim: &mut Sim) -> Result<(), String> {
+    for (key, acked) in sim.clients.members.clone() {
+        for at in sim.present() {
+            let outcome = sim.call_and_wait(at, call(set_key(key), Operation::SetMembers))?;
+            let lost: Vec<u32> = acked.difference(&members_of(&outcome)).copied().collect();
             if !lost.is_empty() {
-                let id = world.machines[at].id;
+                let id = sim.machines[at].id;
                 return Err(format!("{id:?} has lost {lost:?} of s{key}: {outcome:?}"));
             }
         }
@@ -74,18 +74,18 @@ fn sets_hold_what_was_promised(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
-fn counters_are_exact(world: &mut World) -> Result<(), String> {
-    for (key, (promised, attempted)) in world.clients.counters.clone() {
-        for at in world.present() {
-            let outcome = world.look(at, call(counter_key(key), Operation::Get))?;
+fn counters_are_exact(sim: &mut Sim) -> Result<(), String> {
+    for (key, (acked, attempted)) in sim.clients.counters.clone() {
+        for at in sim.present() {
+            let outcome = sim.call_and_wait(at, call(counter_key(key), Operation::Get))?;
             let shown = match &outcome {
                 Outcome::Nothing => 0,
                 Outcome::Value(value) => std::str::from_utf8(value).unwrap().parse().unwrap(),
                 other => return Err(format!("n{key}: {other:?}")),
             };
-            // An increment without an answer may have been done, once.
-            if !(promised..=attempted).contains(&shown) {
-                return Err(format!("n{key} is {shown}, not {promised} to {attempted}"));
+            // An unacknowledged increment may have been applied, at most once.
+            if !(acked..=attempted).contains(&shown) {
+                return Err(format!("n{key} is {shown}, not {acked} to {attempted}"));
             }
         }
     }

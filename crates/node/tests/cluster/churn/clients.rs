@@ -1,4 +1,4 @@
-//! Clients that remember what they were promised.
+//! Clients that record their acknowledged writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use node::RequestId;
 const KEYS: u8 = 6;
 
 #[derive(Clone, Debug)]
-enum Asked {
+enum Request {
     Increment {
         key: u8,
     },
@@ -18,20 +18,20 @@ enum Asked {
         key: u8,
         member: u32,
     },
-    /// What was promised before the read began.
+    /// Holds the members acknowledged before the read began.
     Read {
         key: u8,
-        promised: BTreeSet<u32>,
+        acked: BTreeSet<u32>,
     },
 }
 
-/// What was asked and answered so far.
+/// The open calls and acknowledged writes of all clients.
 #[derive(Debug, Default)]
 pub struct Clients {
-    open: BTreeMap<RequestId, Asked>,
+    open: BTreeMap<RequestId, Request>,
     next: u64,
     pub attempted: u64,
-    pub promised: u64,
+    pub acked: u64,
     /// By key: acknowledged, attempted.
     pub counters: BTreeMap<u8, (i64, i64)>,
     pub members: BTreeMap<u8, BTreeSet<u32>>,
@@ -59,7 +59,7 @@ pub fn call(key: Vec<u8>, operation: Operation) -> Call {
 }
 
 impl Clients {
-    /// Asks something.
+    /// Generates a random call.
     pub fn ask(&mut self, rng: &mut Rng) -> (RequestId, Call) {
         self.next += 1;
         let (request, key) = (RequestId(self.next), rng.u8(..KEYS));
@@ -67,16 +67,16 @@ impl Clients {
             0 => {
                 self.counters.entry(key).or_default().1 += 1;
                 let increment = Operation::Increment { by: 1 };
-                (Asked::Increment { key }, call(counter_key(key), increment))
+                (Request::Increment { key }, call(counter_key(key), increment))
             }
             1 | 2 => {
                 let member = u32::try_from(self.next).unwrap();
                 let members = vec![member.to_string().into()];
-                (Asked::Add { key, member }, call(set_key(key), Operation::SetAdd { members }))
+                (Request::Add { key, member }, call(set_key(key), Operation::SetAdd { members }))
             }
             _ => {
-                let promised = self.members.get(&key).cloned().unwrap_or_default();
-                (Asked::Read { key, promised }, call(set_key(key), Operation::SetMembers))
+                let acked = self.members.get(&key).cloned().unwrap_or_default();
+                (Request::Read { key, acked }, call(set_key(key), Operation::SetMembers))
             }
         };
         self.attempted += 1;
@@ -84,21 +84,21 @@ impl Clients {
         (request, call)
     }
 
-    /// Takes an answer; one that contradicts an earlier promise is an error.
+    /// Records a reply. Fails if a read misses an acknowledged write.
     pub fn answered(&mut self, request: RequestId, outcome: &Outcome) -> Result<(), String> {
         let Some(asked) = self.open.remove(&request) else { return Ok(()) };
         if matches!(outcome, Outcome::Failed(_)) {
             return Ok(());
         }
-        self.promised += 1;
+        self.acked += 1;
         match asked {
-            Asked::Increment { key } => self.counters.entry(key).or_default().0 += 1,
-            Asked::Add { key, member } => {
+            Request::Increment { key } => self.counters.entry(key).or_default().0 += 1,
+            Request::Add { key, member } => {
                 self.members.entry(key).or_default().insert(member);
             }
-            Asked::Read { key, promised } => {
+            Request::Read { key, acked } => {
                 let shown = members_of(outcome);
-                let lost: Vec<_> = promised.difference(&shown).collect();
+                let lost: Vec<_> = acked.difference(&shown).collect();
                 if !lost.is_empty() {
                     return Err(format!("a quorum read of s{key} does not show {lost:?}"));
                 }

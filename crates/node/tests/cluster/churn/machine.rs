@@ -7,9 +7,9 @@ use wire::Roster;
 
 pub type Body = DurableStore;
 
-/// What is the same for all machines of a run.
+/// Settings shared by all machines of a run.
 #[derive(Clone, Copy, Debug)]
-pub struct Rules {
+pub struct Settings {
     /// Copies in each datacenter.
     pub replication: u8,
     pub exchange_interval_ms: u64,
@@ -19,14 +19,14 @@ pub struct Rules {
 pub struct Machine {
     pub id: NodeId,
     pub process: Option<Node<Body>>,
-    /// It was stopped for good.
+    /// Permanently stopped.
     pub is_dead: bool,
     pub datacenter: String,
     disk: SimDisk,
     incarnation: u32,
     founders: Vec<MemberConfig>,
     admitted: Option<Roster>,
-    rules: Rules,
+    settings: Settings,
     seed: u64,
 }
 
@@ -35,7 +35,7 @@ impl Machine {
         id: NodeId,
         datacenter: &str,
         founders: Vec<MemberConfig>,
-        rules: Rules,
+        settings: Settings,
         seed: u64,
     ) -> Self {
         Self {
@@ -47,12 +47,12 @@ impl Machine {
             incarnation: 0,
             founders,
             admitted: None,
-            rules,
+            settings,
             seed,
         }
     }
 
-    /// Says what the cluster answered when it admitted this machine's node.
+    /// Stores the roster that the cluster returned on admission.
     pub fn admit(&mut self, roster: Roster) {
         self.admitted = Some(roster);
     }
@@ -71,11 +71,11 @@ impl Machine {
         let (store, _) = opened.unwrap();
         self.incarnation += 1;
         let mut node = Node::open(self.config(), store, Clocks::at(now)).unwrap();
-        node.mutate(self.rules.mutation);
+        node.mutate(self.settings.mutation);
         self.process = Some(node);
     }
 
-    /// The process ends, and its disk is an empty one from now on.
+    /// Stops the process and replaces the disk with an empty one.
     pub fn lose_disk(&mut self) {
         self.process = None;
         self.seed += 1;
@@ -88,7 +88,7 @@ impl Machine {
         self.disk.crash(crash);
     }
 
-    /// Lets the process die in the middle of a coming write.
+    /// Schedules a crash during a later disk write.
     pub fn die_soon(&self, changes: u64) {
         self.disk.die_at(self.disk.change_count() + changes);
     }
@@ -97,7 +97,7 @@ impl Machine {
         self.act(now, |node, out| node.handle(Instant(now.0), event, out))
     }
 
-    /// Does something to the process, then gives the disk its due; a disk that fails ends it.
+    /// Runs an action on the node, then commits the turn. A disk error crashes the process.
     pub fn act(
         &mut self,
         now: Millis,
@@ -121,11 +121,11 @@ impl Machine {
             datacenter: self.datacenter.clone(),
             members: self.founders.clone(),
             shard_count: 8,
-            replication: self.rules.replication,
+            replication: self.settings.replication,
             cluster: 7,
             secret: ContextKey::new([1; 16]),
             request_timeout_ms: 800,
-            exchange_interval_ms: self.rules.exchange_interval_ms,
+            exchange_interval_ms: self.settings.exchange_interval_ms,
             coordination: node::CoordinationConfig::default(),
             verification: node::VerificationConfig::default(),
             gossip: GossipConfig {

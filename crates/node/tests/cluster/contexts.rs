@@ -1,4 +1,4 @@
-//! Contexts: a write supersedes the versions that its client was shown, and no other.
+//! Contexts: a write supersedes exactly the versions that its client read.
 
 use api::{
     Call, CallError, Level, Lifetime, Operation, Outcome, SealedContext, SetCondition, Siblings,
@@ -42,8 +42,8 @@ fn values(net: &mut Net, node: u32) -> Vec<Vec<u8>> {
     values
 }
 
-/// Three nodes that hear nothing of each other, each with a value of its own: `v1` to `v3`.
-fn apart(seed: u64) -> Net {
+/// Three isolated nodes with the values `v1` to `v3`.
+fn partitioned(seed: u64) -> Net {
     let mut net = Net::start(&[3], seed);
     for node in 1..=3 {
         net.isolate(id(node));
@@ -55,25 +55,25 @@ fn apart(seed: u64) -> Net {
     net
 }
 
-fn together(net: &mut Net) {
+fn heal_and_converge(net: &mut Net) {
     net.heal();
     net.run(3_000);
     assert!(net.is_converged());
 }
 
-/// A client was shown two of three values and writes over them.
-pub fn what_was_not_shown_stays(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let mut net = apart(seed);
+/// A client reads two of three siblings and overwrites them.
+pub fn unread_siblings_survive(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
+    let mut net = partitioned(seed);
     net.mutate(mutation);
     net.rejoin(id(1), id(2));
     net.run(3_000);
     let shown = siblings(&mut net, 1);
     assert_eq!(shown.versions.len(), 2, "seed {seed}");
-    together(&mut net);
+    heal_and_converge(&mut net);
     let done = net.ask(id(2), at_one(resolve(Some("merged"), &shown.context)));
-    // Under the wrong rule it is a plain write, which has no context to answer.
+    // The mutation makes it a plain write, which returns no context.
     assert!(matches!(done, Outcome::Value(_) | Outcome::Done), "{done:?}");
-    together(&mut net);
+    heal_and_converge(&mut net);
     for node in 1..=3 {
         let values = values(&mut net, node);
         if values != [b"merged".to_vec(), b"v3".to_vec()] {
@@ -84,13 +84,13 @@ pub fn what_was_not_shown_stays(seed: u64, mutation: Option<Mutation>) -> Result
 }
 
 #[test]
-fn what_was_shown_is_superseded_where_it_has_not_arrived_yet() {
+fn a_context_supersedes_versions_that_have_not_arrived_yet() {
     for seed in 0..20 {
-        let mut net = apart(seed);
+        let mut net = partitioned(seed);
         let first = siblings(&mut net, 1);
         let done = net.ask(id(2), at_one(resolve(Some("over v1"), &first.context)));
         assert!(matches!(done, Outcome::Value(_)), "{done:?}");
-        together(&mut net);
+        heal_and_converge(&mut net);
         for node in 1..=3 {
             let expected = [b"over v1".to_vec(), b"v2".to_vec(), b"v3".to_vec()];
             assert_eq!(values(&mut net, node), expected, "seed {seed}, n{node}");
@@ -99,13 +99,13 @@ fn what_was_shown_is_superseded_where_it_has_not_arrived_yet() {
 }
 
 #[test]
-fn what_was_shown_can_be_removed_and_nothing_else_goes() {
+fn a_delete_removes_only_the_versions_in_its_context() {
     for seed in 0..20 {
-        let mut net = apart(seed);
+        let mut net = partitioned(seed);
         let first = siblings(&mut net, 1);
-        together(&mut net);
+        heal_and_converge(&mut net);
         assert_eq!(net.ask(id(3), at_one(resolve(None, &first.context))), Outcome::Done);
-        together(&mut net);
+        heal_and_converge(&mut net);
         for node in 1..=3 {
             assert_eq!(values(&mut net, node), [b"v2".to_vec(), b"v3".to_vec()], "seed {seed}");
         }
@@ -116,7 +116,7 @@ fn what_was_shown_can_be_removed_and_nothing_else_goes() {
 }
 
 #[test]
-fn a_context_of_nothing_writes_beside_what_there_is() {
+fn an_empty_context_creates_a_sibling() {
     let mut net = Net::start(&[3], 1);
     let nothing = siblings(&mut net, 1);
     assert_eq!((nothing.value, nothing.versions.len()), (None, 0));
@@ -126,19 +126,23 @@ fn a_context_of_nothing_writes_beside_what_there_is() {
 }
 
 #[test]
-fn increments_that_are_here_count_as_shown() {
+fn a_resolution_supersedes_local_increments() {
     let mut net = Net::start(&[3], 1);
     net.ask(id(1), at_one(set("10")));
     net.ask(id(1), at_one(Operation::Increment { by: 5 }));
     let shown = siblings(&mut net, 1);
     assert_eq!(shown.value, Some(b"15".to_vec()));
-    assert_eq!(shown.versions[0].value, b"10", "as it was written");
+    assert_eq!(shown.versions[0].value, b"10", "the base value");
     net.ask(id(1), at_one(resolve(Some("15"), &shown.context)));
-    assert_eq!(siblings(&mut net, 1).value, Some(b"15".to_vec()), "and not 20");
+    assert_eq!(
+        siblings(&mut net, 1).value,
+        Some(b"15".to_vec()),
+        "the increment is not added again"
+    );
 }
 
 #[test]
-fn contexts_of_other_keys_and_forged_ones_change_nothing() {
+fn foreign_and_forged_contexts_are_rejected() {
     let mut net = Net::start(&[3], 1);
     net.ask(id(1), at_one(set("v")));
     let good = siblings(&mut net, 1).context;
@@ -157,7 +161,7 @@ fn contexts_of_other_keys_and_forged_ones_change_nothing() {
 }
 
 #[test]
-fn a_resolution_sets_the_expiry_it_says_and_needs_a_string() {
+fn a_resolution_sets_its_expiry_and_requires_a_string() {
     let mut net = Net::start(&[3], 1);
     net.ask(id(1), at_one(set("v")));
     let context = siblings(&mut net, 1).context;
@@ -166,7 +170,7 @@ fn a_resolution_sets_the_expiry_it_says_and_needs_a_string() {
     let operation = StringOperation::Resolve { value, lifetime: until, context };
     assert!(matches!(net.ask(id(1), at_one(Operation::String(operation))), Outcome::Value(_)));
     let held = siblings(&mut net, 1);
-    assert_eq!(Lifetime::Until(held.expiry.expect("it has one")), until);
+    assert_eq!(Lifetime::Until(held.expiry.expect("an expiry is set")), until);
     net.ask(id(1), at_one(Operation::Delete));
     net.ask(id(1), at_one(Operation::SetAdd { members: vec![b"m".to_vec()] }));
     let refused = net.ask(id(1), at_one(resolve(Some("w"), &held.context)));

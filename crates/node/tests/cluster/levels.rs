@@ -1,5 +1,5 @@
-//! Random calls at random levels under cuts, losses, repeated messages and restarts: every answer
-//! is held to what its level promises, and the end to what all answers promised.
+//! Random calls at random levels under partitions, message loss, duplication and restarts. Each
+//! reply must meet its level, and the final state must hold every acknowledged write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,29 +9,29 @@ use node::{Mutation, QuorumMode, RequestId};
 
 use crate::net::{Net, call, id};
 
-/// One member of a set that a client tried to add, and what became of that.
+/// An attempt to add a member to the set.
 #[derive(Clone, Debug)]
-struct Join {
+struct Insert {
     member: Vec<u8>,
     level: Level,
     asked: NodeId,
-    was_calm: bool,
+    was_healthy: bool,
 }
 
-/// A read of the set, and the members it has to show.
+/// A read of the set, and the members it must return.
 #[derive(Clone, Debug)]
-struct Look {
+struct Read {
     expected: BTreeSet<Vec<u8>>,
 }
 
 #[derive(Clone, Debug)]
 enum Action {
-    Join(Join),
-    Look(Look),
-    Add { was_calm: bool },
+    Insert(Insert),
+    Read(Read),
+    Add { was_healthy: bool },
 }
 
-/// What a world is made of.
+/// The configuration of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     pub datacenters: &'static [u32],
@@ -39,18 +39,18 @@ pub struct Plan {
     pub mutation: Option<Mutation>,
 }
 
-struct World {
+struct Sim {
     net: Net,
     plan: Plan,
     /// Open requests, with their node and action.
     open: BTreeMap<RequestId, (NodeId, Action)>,
-    /// Members whose adding was answered with success.
-    promised: BTreeSet<Vec<u8>>,
-    /// Those of them that a majority of owners has promised.
-    promised_by_quorum: BTreeSet<Vec<u8>>,
-    adds_promised: u64,
+    /// Members whose add was acknowledged.
+    acked: BTreeSet<Vec<u8>>,
+    /// The subset acknowledged by a majority of owners.
+    acked_by_quorum: BTreeSet<Vec<u8>>,
+    adds_acked: u64,
     adds_attempted: u64,
-    is_calm: bool,
+    is_healthy: bool,
     action_count: u64,
 }
 
@@ -69,68 +69,68 @@ const LEVELS: [Level; 9] = [
     Level::All,
 ];
 
-/// Runs one seed; says what was broken.
+/// Runs one seed; the error describes the violation.
 pub fn run(seed: u64, plan: Plan) -> Result<(), String> {
     let net = Net::start_with(plan.datacenters, seed, |config| {
         config.coordination.quorum = plan.quorum;
         config.coordination.hint_ttl_ms = 3_000;
     });
-    let mut world = World {
+    let mut sim = Sim {
         net,
         plan,
         open: BTreeMap::new(),
-        promised: BTreeSet::new(),
-        promised_by_quorum: BTreeSet::new(),
-        adds_promised: 0,
+        acked: BTreeSet::new(),
+        acked_by_quorum: BTreeSet::new(),
+        adds_acked: 0,
         adds_attempted: 0,
-        is_calm: true,
+        is_healthy: true,
         action_count: 0,
     };
-    world.net.mutate(plan.mutation);
-    world.net.repeat_messages(0.1);
+    sim.net.mutate(plan.mutation);
+    sim.net.repeat_messages(0.1);
     for _ in 0..100 {
-        world.step()?;
+        sim.step()?;
     }
-    world.finish()
+    sim.finish()
 }
 
-impl World {
+impl Sim {
     fn step(&mut self) -> Result<(), String> {
         let node = self.random_node();
         match self.net.random(0..40) {
-            0 => self.trouble(|net| net.isolate(node)),
+            0 => self.inject_fault(|net| net.isolate(node)),
             1 => {
                 let other = self.random_node();
                 if node != other {
-                    self.trouble(|net| net.cut(node, other));
+                    self.inject_fault(|net| net.cut(node, other));
                 }
             }
-            2 => self.trouble(|net| net.mute(node)),
-            6 => self.trouble(|net| net.isolate_within_datacenter(node)),
+            2 => self.inject_fault(|net| net.mute(node)),
+            6 => self.inject_fault(|net| net.isolate_within_datacenter(node)),
             3 => {
-                // What a process had taken on goes with it.
+                // A restart drops the node's open calls.
                 self.open.retain(|_, (asked, _)| *asked != node);
-                self.trouble(|net| net.restart(node));
+                self.inject_fault(|net| net.restart(node));
             }
-            4 | 5 => self.calm_down()?,
-            7..=12 => self.look(node),
+            4 | 5 => self.heal()?,
+            7..=12 => self.read(node),
             13..=20 => self.add(node),
-            _ => self.join(node),
+            _ => self.insert(node),
         }
         let pause = if self.net.random(0..8) == 0 { 700 } else { self.net.random(1..20) };
         self.pass(pause)
     }
 
-    fn trouble(&mut self, make: impl FnOnce(&mut Net)) {
+    fn inject_fault(&mut self, make: impl FnOnce(&mut Net)) {
         make(&mut self.net);
-        self.is_calm = false;
+        self.is_healthy = false;
     }
 
-    fn calm_down(&mut self) -> Result<(), String> {
+    fn heal(&mut self) -> Result<(), String> {
         self.net.heal();
         self.net.unmute_all();
         self.pass(12_000)?;
-        self.is_calm = true;
+        self.is_healthy = true;
         Ok(())
     }
 
@@ -150,25 +150,26 @@ impl World {
         self.open.insert(request, (node, action));
     }
 
-    fn join(&mut self, node: NodeId) {
+    fn insert(&mut self, node: NodeId) {
         self.action_count += 1;
         let member = self.action_count.to_string().into_bytes();
         let level = self.random_level();
-        let join = Join { member: member.clone(), level, asked: node, was_calm: self.is_calm };
+        let insert =
+            Insert { member: member.clone(), level, asked: node, was_healthy: self.is_healthy };
         let operation = Operation::SetAdd { members: vec![member] };
-        self.ask(node, SET, level, operation, Action::Join(join));
+        self.ask(node, SET, level, operation, Action::Insert(insert));
     }
 
     fn add(&mut self, node: NodeId) {
         self.adds_attempted += 1;
         let level = self.random_level();
-        let action = Action::Add { was_calm: self.is_calm };
+        let action = Action::Add { was_healthy: self.is_healthy };
         self.ask(node, COUNTER, level, Operation::Increment { by: 1 }, action);
     }
 
-    fn look(&mut self, node: NodeId) {
-        let expected = self.promised_by_quorum.clone();
-        let action = Action::Look(Look { expected });
+    fn read(&mut self, node: NodeId) {
+        let expected = self.acked_by_quorum.clone();
+        let action = Action::Read(Read { expected });
         self.ask(node, SET, Level::Quorum, Operation::SetMembers, action);
     }
 
@@ -195,25 +196,25 @@ impl World {
             return self.failed(&action, error);
         }
         match action {
-            Action::Add { .. } => self.adds_promised += 1,
-            Action::Join(join) => {
+            Action::Add { .. } => self.adds_acked += 1,
+            Action::Insert(insert) => {
                 if !is_sloppy {
-                    self.check_level(&join)?;
-                } else if self.plan.quorum == QuorumMode::Strict && join.level != Level::Any {
-                    return Err(format!("a fallback node took part in {join:?}"));
+                    self.check_level(&insert)?;
+                } else if self.plan.quorum == QuorumMode::Strict && insert.level != Level::Any {
+                    return Err(format!("a fallback node took part in {insert:?}"));
                 }
-                let is_by_quorum = matches!(join.level, Level::Quorum | Level::All);
+                let is_by_quorum = matches!(insert.level, Level::Quorum | Level::All);
                 if is_by_quorum && !is_sloppy {
-                    self.promised_by_quorum.insert(join.member.clone());
+                    self.acked_by_quorum.insert(insert.member.clone());
                 }
-                self.promised.insert(join.member);
+                self.acked.insert(insert.member);
             }
-            Action::Look(look) => {
+            Action::Read(read) => {
                 let Outcome::Values(members) = outcome else {
                     return Err(format!("{outcome:?}"));
                 };
                 let shown: BTreeSet<Vec<u8>> = members.iter().cloned().collect();
-                if self.plan.quorum == QuorumMode::Strict && !look.expected.is_subset(&shown) {
+                if self.plan.quorum == QuorumMode::Strict && !read.expected.is_subset(&shown) {
                     return Err("a quorum read does not see a quorum write".into());
                 }
             }
@@ -221,25 +222,26 @@ impl World {
         Ok(())
     }
 
-    /// Whatever fails, fails for a reason that was there.
+    /// Checks that a fault explains the failure.
     fn failed(&self, action: &Action, error: &CallError) -> Result<(), String> {
-        let (was_calm, level) = match action {
-            Action::Join(join) => (join.was_calm, Some(join.level)),
-            Action::Add { was_calm } => (*was_calm, None),
-            Action::Look(_) => (false, None),
+        let (was_healthy, level) = match action {
+            Action::Insert(insert) => (insert.was_healthy, Some(insert.level)),
+            Action::Add { was_healthy } => (*was_healthy, None),
+            Action::Read(_) => (false, None),
         };
         let is_possible = level.is_some_and(|level| level != Level::Any);
-        if was_calm && self.is_calm && is_possible && !matches!(error, CallError::Unanswered) {
-            return Err(format!("refused without a reason: {action:?}: {error}"));
+        if was_healthy && self.is_healthy && is_possible && !matches!(error, CallError::Unanswered)
+        {
+            return Err(format!("refused without a fault: {action:?}: {error}"));
         }
         Ok(())
     }
 
-    /// As many distinct owners as the level asks for have the member.
-    fn check_level(&mut self, join: &Join) -> Result<(), String> {
+    /// Checks that enough distinct owners have the member for the level.
+    fn check_level(&mut self, insert: &Insert) -> Result<(), String> {
         let mut holders: BTreeMap<String, (usize, usize)> = BTreeMap::new();
         for owner in self.net.owners(SET) {
-            let contains = Operation::SetContains { members: vec![join.member.clone()] };
+            let contains = Operation::SetContains { members: vec![insert.member.clone()] };
             let mut read = call(SET, contains);
             read.read = Level::One;
             let has_it = self.net.ask(owner, read) == Outcome::Integers(vec![1]);
@@ -250,8 +252,8 @@ impl World {
         }
         let held: usize = holders.values().map(|(held, _)| held).sum();
         let count: usize = holders.values().map(|(_, count)| count).sum();
-        let local = holders[&self.net.datacenter_of(join.asked)];
-        let is_kept = match join.level {
+        let local = holders[&self.net.datacenter_of(insert.asked)];
+        let is_kept = match insert.level {
             Level::Any => true,
             Level::One => held >= 1,
             Level::Two => held >= 2,
@@ -262,11 +264,11 @@ impl World {
             Level::EachQuorum => holders.values().all(|(held, count)| *held > count / 2),
             Level::All => held == count,
         };
-        if is_kept { Ok(()) } else { Err(format!("{join:?} is kept by {holders:?}")) }
+        if is_kept { Ok(()) } else { Err(format!("{insert:?} is kept by {holders:?}")) }
     }
 
     fn finish(mut self) -> Result<(), String> {
-        self.calm_down()?;
+        self.heal()?;
         self.pass(20_000)?;
         if !self.open.is_empty() {
             return Err(format!("never answered: {:?}", self.open));
@@ -286,9 +288,9 @@ impl World {
             let members = self.net.ask(owner, call(SET, Operation::SetMembers));
             let Outcome::Values(members) = members else { return Err(format!("{members:?}")) };
             let shown: BTreeSet<Vec<u8>> = members.into_iter().collect();
-            if let Some(lost) = self.promised.difference(&shown).next() {
+            if let Some(lost) = self.acked.difference(&shown).next() {
                 return Err(format!(
-                    "{:?} was promised and is lost",
+                    "acknowledged member {:?} is lost",
                     String::from_utf8_lossy(lost)
                 ));
             }
@@ -303,7 +305,7 @@ impl World {
                 Outcome::Nothing => 0u64,
                 other => return Err(format!("{other:?}")),
             };
-            let (least, most) = (self.adds_promised, self.adds_attempted);
+            let (least, most) = (self.adds_acked, self.adds_attempted);
             if !(least..=most).contains(&sum) {
                 return Err(format!("the counter is {sum}, not from {least} to {most}"));
             }
@@ -316,13 +318,13 @@ const STRICT: Plan = Plan { datacenters: &[4], quorum: QuorumMode::Strict, mutat
 const SLOPPY: Plan = Plan { quorum: QuorumMode::Sloppy, ..STRICT };
 const TWO: Plan = Plan { datacenters: &[4, 4], ..STRICT };
 
-/// How many seeds each world runs, unless the environment says more.
+/// The number of seeds per plan.
 fn seeds() -> u64 {
     std::env::var("STARLING_PROMISE_SEEDS").map_or(4, |text| text.parse().unwrap())
 }
 
 #[test]
-fn every_answer_keeps_what_its_level_promises() {
+fn every_reply_meets_its_consistency_level() {
     for plan in [STRICT, SLOPPY, TWO] {
         for seed in 0..seeds() {
             if let Err(broken) = run(seed, plan) {
@@ -332,14 +334,14 @@ fn every_answer_keeps_what_its_level_promises() {
     }
 }
 
-/// Says whether some seed of some world breaks with a wrong rule.
+/// Whether any seed of any plan fails under a mutation.
 fn is_caught(mutation: Mutation) -> bool {
     let plans = [STRICT, SLOPPY, TWO].map(|plan| Plan { mutation: Some(mutation), ..plan });
     (0..30).any(|seed| plans.iter().any(|plan| run(seed, *plan).is_err()))
 }
 
 #[test]
-fn every_known_wrong_rule_of_coordination_is_caught() {
+fn every_coordination_mutation_is_caught() {
     for mutation in Mutation::COORDINATION {
         let has_scenario = crate::scenarios::SCENARIOS.iter().any(|(wrong, _)| *wrong == mutation);
         assert!(has_scenario || is_caught(mutation), "{mutation:?} is not caught");

@@ -1,4 +1,4 @@
-//! A node that was away for a year: nothing that was deleted returns, and nothing is lost.
+//! A node that returns after a year resurrects no deleted key and loses no write.
 
 use api::{Call, Level, Lifetime, Operation, Outcome, SetCondition};
 
@@ -19,7 +19,7 @@ fn at_one(key: &str, operation: Operation) -> Call {
 }
 
 #[test]
-fn who_comes_back_after_a_year_brings_back_nothing_and_loses_nothing() {
+fn a_year_long_partition_resurrects_no_key_and_loses_no_write() {
     // Rounds are rare, so that a year passes quickly.
     let mut net = Net::start_with(&[3], 7, |config| {
         config.exchange_interval_ms = 6 * HOUR_MS;
@@ -32,7 +32,7 @@ fn who_comes_back_after_a_year_brings_back_nothing_and_loses_nothing() {
     net.run(DAY_MS);
     assert!(net.is_converged());
     net.isolate(id(3));
-    // What the one that is away writes counts, and so does what the others do without it.
+    // Writes on both sides of the partition must survive.
     assert_eq!(net.ask(id(3), at_one("away", set("kept"))), Outcome::Done);
     for at in 0..60 {
         let (key, node) = (format!("k{at}"), id(at % 2 + 1));

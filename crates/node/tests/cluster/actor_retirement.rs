@@ -1,12 +1,12 @@
-//! What a cluster keeps does not grow with the number of incarnations its nodes have had.
+//! Metadata does not grow with the number of node incarnations.
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use node::Mutation;
 
 use crate::net::{Net, call, id};
 
-/// What a check found.
-type Found = Result<(), String>;
+/// The error describes the violation.
+type CheckResult = Result<(), String>;
 
 fn set(value: u64) -> Operation {
     let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
@@ -19,12 +19,12 @@ fn at(level: Level, key: &str, operation: Operation) -> api::Call {
     call
 }
 
-fn check(holds: bool, what: impl Fn() -> String) -> Found {
+fn check(holds: bool, what: impl Fn() -> String) -> CheckResult {
     if holds { Ok(()) } else { Err(what()) }
 }
 
-/// What a node keeps beside values: actors in open clocks, frozen ones among them, log entries.
-fn kept(net: &mut Net) -> (usize, usize) {
+/// Counts the actors in open clocks and the log entries, over all nodes.
+fn metadata_counts(net: &mut Net) -> (usize, usize) {
     let (mut actors, mut entries) = (0, 0);
     for node in net.nodes.values_mut() {
         actors += node.open_clocks().iter().map(|(_, clock)| clock.iter().count()).sum::<usize>();
@@ -33,9 +33,8 @@ fn kept(net: &mut Net) -> (usize, usize) {
     (actors, entries)
 }
 
-/// Nodes are restarted under new incarnations again and again, while keys are written, counted,
-/// removed and expire.
-fn many_lives(seed: u64, mutation: Option<Mutation>) -> Found {
+/// Restarts nodes under new incarnations while keys are set, incremented and deleted.
+fn many_restarts(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let mut net = Net::start(&[3], seed);
     net.mutate(mutation);
     let mut most = (0, 0);
@@ -56,15 +55,15 @@ fn many_lives(seed: u64, mutation: Option<Mutation>) -> Found {
         }
         net.restart_as(id(incarnation % 3 + 1), incarnation);
         net.run(8_000);
-        let now = kept(&mut net);
+        let now = metadata_counts(&mut net);
         most = (most.0.max(now.0), most.1.max(now.1));
     }
     net.run(20_000);
     check(net.is_converged(), || "not converged".into())?;
-    let (actors, entries) = kept(&mut net);
+    let (actors, entries) = metadata_counts(&mut net);
     // Three owners of each of 16 shards at three nodes, and no other actors.
     check(actors <= 3 * 3 * 16, || format!("{actors} actors in clocks"))?;
-    check(entries == 0, || format!("{entries} log entries that everybody has"))?;
+    check(entries == 0, || format!("{entries} stable log entries remain"))?;
     let total: i64 = (0..8u64)
         .filter(|at| at % 4 > 1)
         .map(|at| match net.ask(id(1), call(&format!("n{at}"), Operation::Get)) {
@@ -75,28 +74,27 @@ fn many_lives(seed: u64, mutation: Option<Mutation>) -> Found {
     check(total == 12 * 20, || format!("{total} of {} increments", 12 * 20))
 }
 
-/// The members change, and the actors of departed nodes are retired.
 #[test]
 fn clocks_and_logs_do_not_grow_with_the_incarnations_of_nodes() {
-    (0..2).for_each(|seed| assert_eq!(many_lives(seed, None), Ok(())));
+    (0..2).for_each(|seed| assert_eq!(many_restarts(seed, None), Ok(())));
 }
 
 #[test]
-fn actors_are_retired_in_every_shard_of_many() {
+fn actors_are_retired_with_many_shards() {
     let mut net = Net::start_with(&[3], 1, |config| config.shard_count = 256);
     for key in 0..10 {
         assert_eq!(net.ask(id(2), call(&format!("k{key}"), set(1))), Outcome::Done);
     }
     net.restart_as(id(2), 2);
     net.run(20_000);
-    assert_eq!(kept(&mut net).0, 0);
+    assert_eq!(metadata_counts(&mut net).0, 0);
 }
 
 #[test]
-fn rules_that_are_wrong_on_purpose_are_noticed() {
+fn every_housekeeping_mutation_is_caught() {
     for mutation in Mutation::OF_HOUSEKEEPING {
-        let caught = (0..3).any(|seed| many_lives(seed, Some(mutation)).is_err());
-        assert!(caught, "nothing notices {mutation:?}");
+        let caught = (0..3).any(|seed| many_restarts(seed, Some(mutation)).is_err());
+        assert!(caught, "{mutation:?} was not caught");
     }
 }
 
@@ -114,15 +112,15 @@ fn read_while_retiring((seed, after_ms): (u64, u64), mutation: Option<Mutation>)
     net.ask(id(3), at(Level::Quorum, "k", Operation::Get))
 }
 
-/// While it is being agreed on what an actor has minted, a node takes nothing more of it, and
-/// answers no read that would need it.
+/// While an actor is being sealed, a node accepts no more of its operations and serves no read that
+/// needs them.
 pub fn reads_miss_nothing_while_a_writer_is_retired(
     seed: u64,
     mutation: Option<Mutation>,
 ) -> Result<(), String> {
     for after_ms in (0..6_000).step_by(25) {
         if read_while_retiring((seed, after_ms), mutation) == Outcome::Nothing {
-            return Err(format!("a read after {after_ms} ms misses a promised write"));
+            return Err(format!("a read after {after_ms} ms misses an acknowledged write"));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Bounded staleness: an answer lacks nothing that is older than the bound, or there is none.
+//! Bounded staleness: a read includes every write older than the bound, or fails.
 
 use api::{CallError, Level, Operation, Outcome, Staleness};
 use causality::Millis;
@@ -27,36 +27,36 @@ fn number(outcome: &Outcome) -> Option<usize> {
 }
 
 #[test]
-fn a_quiet_cluster_answers_from_here() {
+fn an_idle_cluster_serves_bounded_reads_locally() {
     let mut net = Net::start(&[3], 1);
     assert!(add(&mut net, 1));
     net.run(5_000);
     let asked = net.now;
     assert_eq!(number(&read(&mut net, 3, 2_000)), Some(1));
-    assert_eq!(net.now, asked, "nobody else was asked");
-    // Fresher than comparisons can prove: the other owners are asked.
+    assert_eq!(net.now, asked, "no peer was contacted");
+    // The exchange cannot prove such a tight bound, so the other owners are read.
     assert_eq!(number(&read(&mut net, 3, 50)), Some(1));
     assert!(net.now > asked);
 }
 
 #[test]
-fn an_owner_out_of_reach_freezes_the_bound() {
+fn reads_fail_once_an_owner_is_unreachable_for_longer_than_the_bound() {
     let mut net = Net::start(&[3], 2);
     net.run(5_000);
     net.cut(id(3), id(1));
-    assert_eq!(number(&read(&mut net, 3, 3_000)), Some(0), "heard of all a moment ago");
+    assert_eq!(number(&read(&mut net, 3, 3_000)), Some(0), "still within the bound");
     assert!(add(&mut net, 1));
     net.run(5_000);
     let refused = read(&mut net, 3, 3_000);
     assert_eq!(refused, Outcome::Failed(CallError::TooStale { bound_ms: 3_000 }));
-    assert_eq!(number(&read(&mut net, 2, 3_000)), Some(1), "others still know");
+    assert_eq!(number(&read(&mut net, 2, 3_000)), Some(1), "node 2 reaches all owners");
     net.heal();
     assert_eq!(number(&read(&mut net, 3, 3_000)), Some(1));
 }
 
-/// Writers add one here and there while links are cut, messages lost and nodes stand still; what a
-/// reader is told never lacks what is older than its bound.
-fn wander(seed: u64, datacenters: &[u32]) -> Result<usize, String> {
+/// Increments at random nodes under partitions and message loss. No read may miss an increment
+/// older than its bound.
+fn random_run(seed: u64, datacenters: &[u32]) -> Result<usize, String> {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut net = Net::start(datacenters, seed);
     let nodes = datacenters.iter().sum();
@@ -71,7 +71,7 @@ fn wander(seed: u64, datacenters: &[u32]) -> Result<usize, String> {
                 }
             }
             1 | 2 => net.heal(),
-            3 => net.lose_of_replication(rng.f64() * 0.5),
+            3 => net.drop_replication(rng.f64() * 0.5),
             4 => net.run(rng.u64(..6_000)),
             _ => {}
         }
@@ -94,12 +94,12 @@ fn wander(seed: u64, datacenters: &[u32]) -> Result<usize, String> {
 }
 
 #[test]
-fn no_answer_is_staler_than_it_may_be() {
+fn no_read_exceeds_its_staleness_bound() {
     let count = std::env::var("STARLING_SEEDS").map_or(60, |count| count.parse().unwrap());
     let mut served = 0;
     for seed in 0..count {
-        served += wander(seed, &[3]).unwrap_or_else(|error| panic!("{error}"));
-        served += wander(seed, &[2, 2]).unwrap_or_else(|error| panic!("{error}"));
+        served += random_run(seed, &[3]).unwrap_or_else(|error| panic!("{error}"));
+        served += random_run(seed, &[2, 2]).unwrap_or_else(|error| panic!("{error}"));
     }
     assert!(served > 1_000, "only {served} reads were served");
 }

@@ -1,4 +1,4 @@
-//! The world: machines, ordered links between them, clients, an operator, and time.
+//! The simulation: machines, ordered links, clients, an operator and virtual time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,19 +13,19 @@ use storage::Crash;
 use wire::{Message, Roster};
 
 use super::clients::Clients;
-use super::machine::{Machine, Rules};
+use super::machine::{Machine, Settings};
 
 /// Requests of the checkers have this bit set.
 const CHECK_BIT: u64 = 1 << 62;
 
-/// How often links that could be are made.
+/// The interval between connection attempts.
 const LINK_EVERY_MS: u64 = 200;
 
-/// What happened, for judging whether a run was worth it.
+/// Event counts, to check that a run exercised enough.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub attempted: u64,
-    pub promised: u64,
+    pub acked: u64,
     pub joined: u64,
     pub left: u64,
     pub removed: u64,
@@ -37,7 +37,7 @@ pub struct Tally {
 impl Tally {
     pub fn add(&mut self, other: &Self) {
         self.attempted += other.attempted;
-        self.promised += other.promised;
+        self.acked += other.acked;
         self.joined += other.joined;
         self.left += other.left;
         self.removed += other.removed;
@@ -47,13 +47,13 @@ impl Tally {
     }
 }
 
-pub struct World {
+pub struct Sim {
     pub rng: Rng,
     pub now: Millis,
     pub machines: Vec<Machine>,
     pub clients: Clients,
     pub tally: Tally,
-    /// Members that the operator has dismissed.
+    /// Members that the operator has decommissioned, removed or replaced.
     pub dismissed: BTreeSet<NodeId>,
     flights: BTreeMap<(Millis, u64), (NodeId, NodeId, Message)>,
     arrivals: BTreeMap<(NodeId, NodeId), Millis>,
@@ -61,15 +61,15 @@ pub struct World {
     cuts: BTreeSet<(NodeId, NodeId)>,
     broken: Option<String>,
     checked: Option<Outcome>,
-    pub rules: Rules,
+    pub settings: Settings,
     sent: u64,
 }
 
-impl World {
+impl Sim {
     pub fn start(seed: u64, mutation: Option<Mutation>) -> Self {
         let mut rng = Rng::with_seed(seed);
         let datacenters = if rng.u8(..4) == 0 { 2 } else { 1 };
-        let rules = Rules {
+        let settings = Settings {
             replication: [1, 2, 3, 3, 3][rng.usize(..5)],
             exchange_interval_ms: [500, 2_000, 4_000][rng.usize(..3)],
             mutation,
@@ -80,17 +80,17 @@ impl World {
             rack: "r".into(),
         };
         let founders: Vec<MemberConfig> = (1..=rng.u32(3..=4)).map(member).collect();
-        Self::found(&founders, rules, rng)
+        Self::found(&founders, settings, rng)
     }
 
     /// A cluster that begins with these members.
-    pub fn found(founders: &[MemberConfig], rules: Rules, mut rng: Rng) -> Self {
+    pub fn found(founders: &[MemberConfig], settings: Settings, mut rng: Rng) -> Self {
         let machine = |member: &MemberConfig| {
             let seed = rng.u64(..1 << 60);
-            Machine::new(member.id, &member.datacenter, founders.to_vec(), rules, seed)
+            Machine::new(member.id, &member.datacenter, founders.to_vec(), settings, seed)
         };
         let machines = founders.iter().map(machine).collect();
-        let mut world = Self {
+        let mut sim = Self {
             rng,
             now: Millis(1_700_000_000_000),
             machines,
@@ -103,16 +103,16 @@ impl World {
             cuts: BTreeSet::new(),
             broken: None,
             checked: None,
-            rules,
+            settings,
             sent: 0,
         };
-        for at in 0..world.machines.len() {
-            world.machines[at].start(world.now);
+        for at in 0..sim.machines.len() {
+            sim.machines[at].start(sim.now);
         }
-        world
+        sim
     }
 
-    /// A while of work, faults and changes.
+    /// Runs random calls, faults and membership changes.
     pub fn churn(&mut self) -> Result<(), String> {
         let end = self.now.plus(self.rng.u64(60_000..150_000));
         while self.now < end {
@@ -124,7 +124,7 @@ impl World {
                 1 => self.fault(),
                 2 | 3 => self.cuts.clear(),
                 4 | 5 => self.revive(),
-                6..14 if self.is_under_way() => self.cut_at_random(),
+                6..14 if self.is_membership_changing() => self.cut_at_random(),
                 _ => {}
             }
             let pause = self.rng.u64(1..400);
@@ -134,7 +134,7 @@ impl World {
     }
 
     /// Ends all faults and waits until the cluster has settled.
-    pub fn calm(&mut self) -> Result<(), String> {
+    pub fn settle(&mut self) -> Result<(), String> {
         self.cuts.clear();
         for at in 0..self.machines.len() {
             // Some nodes that were removed while dead come back.
@@ -146,17 +146,17 @@ impl World {
                 self.machines[at].start(self.now);
             }
         }
-        self.bury_the_dead()?;
+        self.remove_dead_members()?;
         for _ in 0..600 {
             self.run_for(500)?;
-            if self.is_at_rest() {
+            if self.is_settled() {
                 return self.run_for(5_000);
             }
         }
-        Err(format!("not at rest after five minutes of peace: {}", self.describe()))
+        Err(format!("not settled after five minutes without faults: {}", self.describe()))
     }
 
-    /// Lets a span of time pass.
+    /// Advances virtual time.
     pub fn run_for(&mut self, span_ms: u64) -> Result<(), String> {
         let end = self.now.plus(span_ms);
         let mut next_links = self.now;
@@ -175,13 +175,12 @@ impl World {
             }
         }
         self.now = end;
-        (self.tally.attempted, self.tally.promised) =
-            (self.clients.attempted, self.clients.promised);
+        (self.tally.attempted, self.tally.acked) = (self.clients.attempted, self.clients.acked);
         Ok(())
     }
 
-    /// A checker asks a node and waits.
-    pub fn look(&mut self, at: usize, call: Call) -> Result<Outcome, String> {
+    /// Sends a checker's call and waits for the reply.
+    pub fn call_and_wait(&mut self, at: usize, call: Call) -> Result<Outcome, String> {
         self.checked = None;
         let request = RequestId(CHECK_BIT | self.tally.events);
         self.event(at, Event::Called { request, call });
@@ -209,7 +208,7 @@ impl World {
         self.machines.iter().map(line).collect::<Vec<_>>().join("\n")
     }
 
-    /// Nodes that take part.
+    /// The running, active nodes.
     pub fn present(&self) -> Vec<usize> {
         let is_present = |at: &usize| {
             let node = self.machines[*at].process.as_ref();
@@ -218,7 +217,7 @@ impl World {
         (0..self.machines.len()).filter(is_present).collect()
     }
 
-    fn is_at_rest(&self) -> bool {
+    fn is_settled(&self) -> bool {
         let processes = || self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let Some(first) = processes().next().map(|node| node.view_hash()) else { return false };
         let mut summaries = BTreeMap::new();
@@ -258,7 +257,7 @@ impl World {
         self.event(at, Event::Called { request, call });
     }
 
-    /// The operator changes something, by way of a random member.
+    /// Makes a random membership change through a random member.
     fn change(&mut self) {
         let present = self.present();
         let Some(by) = self.rng.choice(present.iter()).copied() else { return };
@@ -271,7 +270,7 @@ impl World {
             (0 | 1, None) if present.len() > 3 => {
                 let at = *self.rng.choice(present.iter()).unwrap();
                 let id = self.machines[at].id;
-                if self.order(by, &MemberChange::Leave(id)).is_some() {
+                if self.change_members(by, &MemberChange::Leave(id)).is_some() {
                     self.dismissed.insert(id);
                     self.tally.left += 1;
                 }
@@ -286,7 +285,7 @@ impl World {
         }
     }
 
-    /// Two owners of three that are gone for good are a loss, not a test.
+    /// Whether another node may die for good. Losing two of three owners would lose data.
     fn are_absent_ones_removed(&self, by: usize) -> bool {
         let members = self.machines[by].process.as_ref().map(|node| node.members());
         let removed: BTreeSet<NodeId> = members
@@ -296,12 +295,12 @@ impl World {
             .map(|member| member.id)
             .collect();
         let mut machines = self.machines.iter();
-        self.rules.replication == 3
+        self.settings.replication == 3
             && machines.all(|one| one.process.is_some() || removed.contains(&one.id))
     }
 
     fn remove(&mut self, by: usize, dead: NodeId) {
-        if self.order(by, &MemberChange::Remove(dead, Loss::Refused)).is_some() {
+        if self.change_members(by, &MemberChange::Remove(dead, Loss::Refused)).is_some() {
             self.dismissed.insert(dead);
             self.tally.removed += 1;
         }
@@ -319,13 +318,15 @@ impl World {
         let id = reused.unwrap_or(fresh);
         let old = replaces.and_then(|id| self.machines.iter().find(|one| one.id == id));
         let datacenter = old.map_or("dc0".to_owned(), |old| old.datacenter.clone());
-        let Some(roster) = self.order(by, &admission(id, &datacenter, replaces)) else { return };
+        let Some(roster) = self.change_members(by, &admission(id, &datacenter, replaces)) else {
+            return;
+        };
         if reused.is_some() {
-            self.broken = Some(format!("{id:?} was given a second time"));
+            self.broken = Some(format!("{id:?} was reused"));
             return;
         }
         let seed = self.rng.u64(..1 << 60);
-        let mut machine = Machine::new(id, &datacenter, Vec::new(), self.rules, seed);
+        let mut machine = Machine::new(id, &datacenter, Vec::new(), self.settings, seed);
         machine.admit(roster);
         machine.start(self.now);
         self.machines.push(machine);
@@ -336,39 +337,39 @@ impl World {
         }
     }
 
-    /// Gives an order to a member; returns what that knows of the members when it takes it.
-    pub fn order(&mut self, by: usize, change: &MemberChange) -> Option<Roster> {
+    /// Submits a membership change to a node; returns its roster if it accepts.
+    pub fn change_members(&mut self, by: usize, change: &MemberChange) -> Option<Roster> {
         let (now, mut answer) = (self.now, None);
         let out = self.machines[by].act(now, |node, out| {
             answer = node.change_members(Instant(now.0), change).ok();
             node.handle(Instant(now.0), Event::Woken, out);
         });
-        // A member that dies while it is told may have kept it all the same.
+        // A node that crashes here may still have stored the change.
         self.deliver(by, out);
         answer.map(|(_, roster)| roster)
     }
 
     /// Removes permanently dead members, or the rest would wait for them for ever.
-    fn bury_the_dead(&mut self) -> Result<(), String> {
+    fn remove_dead_members(&mut self) -> Result<(), String> {
         for _ in 0..600 {
-            let Some(dead) = self.first_unburied() else { return Ok(()) };
+            let Some(dead) = self.first_dead_member() else { return Ok(()) };
             self.run_for(1_000)?;
             let Some(by) = self.present().first().copied() else { continue };
             self.remove(by, dead);
-            // Half of the owners in a datacenter may be gone, but never half of all: what a
-            // quorum has acknowledged is still there.
-            if self.first_unburied() == Some(dead) && self.rng.u8(..8) == 0 {
+            // Half of one datacenter's owners may be gone, but never half of all owners, so quorum
+            // writes survive.
+            if self.first_dead_member() == Some(dead) && self.rng.u8(..8) == 0 {
                 let change = MemberChange::Remove(dead, Loss::Accepted);
-                if self.order(by, &change).is_some() {
+                if self.change_members(by, &change).is_some() {
                     self.dismissed.insert(dead);
                 }
             }
         }
-        Err(format!("the dead cannot be removed: {}", self.describe()))
+        Err(format!("cannot remove the dead members: {}", self.describe()))
     }
 
     /// A permanently dead member that is not yet removed, including one that died while leaving.
-    fn first_unburied(&self) -> Option<NodeId> {
+    fn first_dead_member(&self) -> Option<NodeId> {
         let by = self.present().first().copied();
         let members =
             by.and_then(|at| self.machines[at].process.as_ref()).map(|node| node.members());
@@ -398,7 +399,7 @@ impl World {
         }
     }
 
-    fn is_under_way(&self) -> bool {
+    fn is_membership_changing(&self) -> bool {
         let nodes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let mut states = nodes.flat_map(|node| node.members()).map(|member| member.state);
         states.any(MemberState::is_joining_or_leaving)
@@ -537,14 +538,14 @@ impl World {
         self.machines.iter().position(|machine| machine.id == id).unwrap()
     }
 
-    /// How a node seems to another.
+    /// A node's liveness as seen by another.
     #[expect(dead_code, reason = "for looking into a failing seed")]
     pub fn liveness(&self, at: usize, of: NodeId) -> Option<Liveness> {
         self.machines[at].process.as_ref().map(|node| node.liveness(of))
     }
 }
 
-/// The order to let a node in, perhaps in the place of another.
+/// A request to admit a node, optionally as a replacement.
 pub fn admission(id: NodeId, datacenter: &str, replaces: Option<NodeId>) -> MemberChange {
     MemberChange::Admit(Admission {
         id,
