@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_is_below_the_first_operation_minted_since_in_whatever_order_they_came() {
+    fn the_cutoff_is_independent_of_arrival_order() {
         let ops = [(1, 100), (2, 150), (3, 250), (4, 260), (5, 900)];
         let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..50 {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_past_is_bounded_and_forgotten() {
+    fn mint_times_are_bounded_and_can_be_dropped() {
         let ops: Vec<(u64, u64)> = (1..1_000).map(|n| (n, n * CUT_GRID_MS)).collect();
         let mut mint_times = noted(&ops);
         assert_eq!(mint_times.by_actor[&actor()].len(), SLICES_MAX);

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_grows_while_rows_change_before_and_behind_the_place_it_has_reached() {
+    fn a_tree_resizes_under_concurrent_writes() {
         let me = Actor::new(NodeId(1), Incarnation(1));
         for seed in 0..20 {
             let mut rng = fastrand::Rng::with_seed(seed);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_row_on_the_way_takes_the_shard_out_of_service() {
+    fn a_damaged_row_found_while_resizing_quarantines_the_shard() {
         let me = Actor::new(NodeId(1), Incarnation(1));
         let (mut store, mut rng) = (MemoryStore::new(), fastrand::Rng::with_seed(1));
         let mut replica = Replica::open(3, me, Settings::default(), &mut store).unwrap();

@@ -212,7 +212,7 @@ mod tests {
 
     type Members = BTreeSet<[u8; 4]>;
 
-    /// Counts as a reader does; also returns how many it passed.
+    /// Computes a rank as a reader does; also returns the number of members scanned.
     fn count(
         ranks: &Ranks,
         members: &Members,
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_follow_what_comes_and_goes() {
+    fn rank_marks_stay_correct_under_inserts_and_removals() {
         for seed in 0..10 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let (mut ranks, mut members) = (Ranks::default(), Members::new());
@@ -256,13 +256,13 @@ mod tests {
                 let known = ranks.near_rank(GROUP, rank);
                 let (counted, passed) = count(&ranks, &members, &known, |at, _| at == rank);
                 assert_eq!(counted, rank, "seed {seed}, step {step}");
-                assert!(passed <= STEP, "seed {seed}, step {step}: {passed} were passed again");
+                assert!(passed <= STEP, "seed {seed}, step {step}: {passed} rescanned");
             }
         }
     }
 
     #[test]
-    fn marks_that_do_not_fit_are_forgotten() {
+    fn inconsistent_marks_are_dropped() {
         let mut ranks = Ranks::default();
         ranks.learn(GROUP, vec![(*b"m").into()]);
         assert_eq!(ranks.near_rank(GROUP, STEP).rank, STEP);

@@ -296,9 +296,9 @@ impl Replica {
 mod tests {
     use super::*;
 
-    /// Whatever the order in which ranges become complete, a hash is in one iff it is in any.
+    /// Ranges may complete in any order.
     #[test]
-    fn complete_ranges_are_found_however_they_touch() {
+    fn overlapping_and_adjacent_complete_ranges_are_merged() {
         for seed in 0..200 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let opened = StateOpened {
@@ -310,17 +310,17 @@ mod tests {
                 digest: 0,
                 element_count: 0,
             };
-            let mut taking =
+            let mut snapshot =
                 StagedSnapshot { opened, ranges: BTreeMap::new(), staged: BTreeMap::new() };
             let mut added = Vec::new();
             for _ in 0..rng.usize(0..8) {
                 let first = rng.u64(0..60);
                 let range = HashRange { first, last: first + rng.u64(0..8) };
-                taking.complete(range);
+                snapshot.complete(range);
                 added.push(range);
                 for hash in 0..80 {
                     let is_in = added.iter().any(|range| range.contains(hash));
-                    assert_eq!(taking.is_in_range(hash), is_in, "seed {seed}: {hash} {added:?}");
+                    assert_eq!(snapshot.is_in_range(hash), is_in, "seed {seed}: {hash} {added:?}");
                 }
             }
         }

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keyspace_that_goes_at_once_leaves_what_looking_at_each_key_leaves() {
+    fn a_bulk_keyspace_clear_matches_a_per_key_clear() {
         let (mut store, mut other_store) = (MemoryStore::new(), MemoryStore::new());
         let (mut replica, mut other) = (open(1, &mut store), open(2, &mut other_store));
         let set = |number: u32| Family::SetMember.column(&number.to_be_bytes());
@@ -244,7 +244,7 @@ mod tests {
         let whole = KeyAddress { keyspace: Keyspace(2), key: &[] };
         assert!(replica.totals.is_nearly_all(Keyspace(2)));
         let clear = replica.mint_clear(&mut store, NOW, whole).unwrap();
-        // An open snapshot has each row looked at.
+        // An open snapshot forces the per-row path.
         other.open_snapshot(&mut other_store, NOW, Millis(0)).unwrap();
         other.apply(&mut other_store, NOW, &clear.borrow()).unwrap();
         assert_eq!(replica.summary(), other.summary());

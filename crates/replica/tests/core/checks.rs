@@ -7,34 +7,34 @@ use cells::{CellAddress, Family, KeyAddress, OwnedBody, OwnedCellAddress, OwnedO
 use replica::Condition;
 use storage::{EntryId, Store};
 
-use crate::world::{Found, World};
+use crate::sim::{CheckResult, Sim};
 
 pub type Live = BTreeMap<OwnedCellAddress, BTreeMap<Dot, Vec<u8>>>;
 
 /// Checks every live replica by itself, and all pairs.
-pub fn check(world: &mut World) -> Found {
-    for at in world.alive() {
-        check_node(world, at)?;
+pub fn check(sim: &mut Sim) -> CheckResult {
+    for at in sim.alive() {
+        check_node(sim, at)?;
     }
-    check_times(world)?;
-    check_sealed(world)
+    check_times(sim)?;
+    check_sealed(sim)
 }
 
-/// Checks what must hold when nothing is missing any more.
-pub fn check_healed(world: &mut World) -> Found {
-    let alive = world.alive();
-    let first = world.nodes[alive[0]].replica.summary();
+/// Checks the invariants that hold after healing.
+pub fn check_healed(sim: &mut Sim) -> CheckResult {
+    let alive = sim.alive();
+    let first = sim.nodes[alive[0]].replica.summary();
     for at in &alive {
-        let summary = world.nodes[*at].replica.summary();
+        let summary = sim.nodes[*at].replica.summary();
         if summary.clock != first.clock {
             return Err(format!("clocks differ after healing: {:?} {first:?}", summary.clock));
         }
         if summary.digest != first.digest {
             return Err(format!("I3: node {at} diverges at equal clocks"));
         }
-        check_live(world, *at)?;
+        check_live(sim, *at)?;
         // A clear may wait for dots that were lost with their only holder, until those are sealed.
-        let mut clears = world.nodes[*at].replica.outstanding_clears();
+        let mut clears = sim.nodes[*at].replica.outstanding_clears();
         if let Some(clear) = clears.find(|clear| first.clock.covers(&clear.covered)) {
             return Err(format!("a clear is never forgotten: {clear:?}"));
         }
@@ -42,25 +42,25 @@ pub fn check_healed(world: &mut World) -> Found {
     Ok(())
 }
 
-fn check_node(world: &mut World, at: usize) -> Found {
-    if world.nodes[at].replica.condition() == Condition::Quarantined {
-        return if world.profile.lossy { Ok(()) } else { Err("quarantined without a loss".into()) };
+fn check_node(sim: &mut Sim, at: usize) -> CheckResult {
+    if sim.nodes[at].replica.condition() == Condition::Quarantined {
+        return if sim.profile.lossy { Ok(()) } else { Err("quarantined without a loss".into()) };
     }
-    if !world.profile.lossy {
-        check_live(world, at)?;
-        check_digest(world, at)?;
+    if !sim.profile.lossy {
+        check_live(sim, at)?;
+        check_digest(sim, at)?;
     }
-    check_gone(world, at)?;
-    check_log(world, at)?;
-    check_own_dots(world, at)
+    check_gone(sim, at)?;
+    check_log(sim, at)?;
+    check_own_dots(sim, at)
 }
 
 /// I2, I3, I5: the live versions are exactly what the history says for this clock and horizon.
-fn check_live(world: &mut World, at: usize) -> Found {
-    let clock = world.nodes[at].replica.whole_clock();
-    let horizon = world.nodes[at].replica.horizon();
-    let truth = live_by_history(&world.ops, &clock, horizon);
-    let held = world.nodes[at].live();
+fn check_live(sim: &mut Sim, at: usize) -> CheckResult {
+    let clock = sim.nodes[at].replica.whole_clock();
+    let horizon = sim.nodes[at].replica.horizon();
+    let truth = live_by_history(&sim.ops, &clock, horizon);
+    let held = sim.nodes[at].live();
     if held == truth {
         return Ok(());
     }
@@ -74,7 +74,7 @@ fn check_live(world: &mut World, at: usize) -> Found {
     Err(format!("RESURRECTED: node {at} holds {held:?}, history says {truth:?}"))
 }
 
-/// The truth: inserted, and not removed, cleared or expired by anything in the clock.
+/// The expected live versions: inserted, and not removed, cleared or expired within the clock.
 pub fn live_by_history(ops: &BTreeMap<Dot, OwnedOp>, clock: &Clock, horizon: Millis) -> Live {
     let known: Vec<&OwnedOp> = ops.values().filter(|op| clock.contains(op.dot)).collect();
     let removed: BTreeSet<Dot> = known.iter().flat_map(|op| op.removed.iter().copied()).collect();
@@ -104,18 +104,18 @@ fn is_cleared(known: &[&OwnedOp], op: &OwnedOp) -> bool {
         })
 }
 
-/// I4, and that nothing superseded is forgotten: gone = removed by something known, not applied.
-fn check_gone(world: &mut World, at: usize) -> Found {
-    let clock = world.nodes[at].replica.whole_clock();
-    let sealed = world.nodes[at].replica.sealed().clone();
+/// I4: the gone dots are exactly those that an applied operation removed before they arrived.
+fn check_gone(sim: &mut Sim, at: usize) -> CheckResult {
+    let clock = sim.nodes[at].replica.whole_clock();
+    let sealed = sim.nodes[at].replica.sealed().clone();
     let mut expected: BTreeMap<OwnedCellAddress, BTreeSet<Dot>> = BTreeMap::new();
-    for op in world.ops.values().filter(|op| clock.contains(op.dot)) {
+    for op in sim.ops.values().filter(|op| clock.contains(op.dot)) {
         let is_awaited = |dot: &&Dot| !clock.contains(**dot) && !sealed.is_retired(dot.actor);
         for dot in op.removed.iter().filter(is_awaited) {
             expected.entry(op.cell.clone()).or_default().insert(*dot);
         }
     }
-    let held: BTreeMap<OwnedCellAddress, BTreeSet<Dot>> = world.nodes[at]
+    let held: BTreeMap<OwnedCellAddress, BTreeSet<Dot>> = sim.nodes[at]
         .gone()
         .into_iter()
         .map(|(cell, dots): (_, Dots)| (cell, dots.into_iter().collect()))
@@ -127,8 +127,8 @@ fn check_gone(world: &mut World, at: usize) -> Found {
 }
 
 /// I7: the log holds every applied dot above its actor's floor.
-fn check_log(world: &mut World, at: usize) -> Found {
-    let node = &mut world.nodes[at];
+fn check_log(sim: &mut Sim, at: usize) -> CheckResult {
+    let node = &mut sim.nodes[at];
     let clock = node.replica.clock().clone();
     let mut record = Vec::new();
     for (actor, counters) in clock.iter() {
@@ -146,8 +146,8 @@ fn check_log(world: &mut World, at: usize) -> Found {
 }
 
 /// I8: own dots have no gaps.
-fn check_own_dots(world: &mut World, at: usize) -> Found {
-    let replica = &world.nodes[at].replica;
+fn check_own_dots(sim: &mut Sim, at: usize) -> CheckResult {
+    let replica = &sim.nodes[at].replica;
     let own = replica.clock().get(replica.actor());
     match own {
         Some(own) if !own.runs().is_empty() => Err(format!("I8: node {at} has gaps: {own:?}")),
@@ -155,17 +155,17 @@ fn check_own_dots(world: &mut World, at: usize) -> Found {
     }
 }
 
-/// I9: the digest kept with every change is the digest of the rows.
-fn check_digest(world: &mut World, at: usize) -> Found {
-    let kept = world.nodes[at].replica.summary().digest;
-    if kept == world.nodes[at].digest() { Ok(()) } else { Err(format!("I9: node {at}")) }
+/// I9: the incremental digest equals the digest of the rows.
+fn check_digest(sim: &mut Sim, at: usize) -> CheckResult {
+    let kept = sim.nodes[at].replica.summary().digest;
+    if kept == sim.nodes[at].digest() { Ok(()) } else { Err(format!("I9: node {at}")) }
 }
 
 /// C2: the times of one actor rise with its dots.
-fn check_times(world: &World) -> Found {
-    let ops: Vec<&OwnedOp> = world.ops.values().collect();
+fn check_times(sim: &Sim) -> CheckResult {
+    let ops: Vec<&OwnedOp> = sim.ops.values().collect();
     for pair in ops.windows(2) {
-        let is_reminted = pair[1].time <= pair[0].time && world.reminted.contains(&pair[1].dot);
+        let is_reminted = pair[1].time <= pair[0].time && sim.reminted.contains(&pair[1].dot);
         if pair[0].dot.actor == pair[1].dot.actor && pair[0].time >= pair[1].time && !is_reminted {
             return Err(format!("C2: {} is not after {}", pair[1].dot, pair[0].dot));
         }
@@ -173,14 +173,14 @@ fn check_times(world: &World) -> Found {
     Ok(())
 }
 
-/// A2: no replica has a dot of a sealed actor that does not count. A3: clocks name no sealed actor.
-fn check_sealed(world: &mut World) -> Found {
-    for at in world.alive() {
-        let replica = &world.nodes[at].replica;
-        for (actor, counters) in &world.sealed {
+/// A2: no replica has a dot outside its actor's sealed set. A3: open clocks list no sealed actor.
+fn check_sealed(sim: &mut Sim) -> CheckResult {
+    for at in sim.alive() {
+        let replica = &sim.nodes[at].replica;
+        for (actor, counters) in &sim.sealed {
             let held = replica.whole_clock().get(*actor).cloned().unwrap_or_default();
             if !counters.covers(&held) {
-                return Err(format!("A2: node {at} has {held:?} of {actor}, {counters:?} count"));
+                return Err(format!("A2: node {at} has {held:?} of {actor}, sealed {counters:?}"));
             }
         }
         for (actor, _) in replica.sealed().iter() {

@@ -1,14 +1,14 @@
-//! The replication core in a small hostile world, checked after every step.
+//! The replication core under random faults, checked after every step.
 //!
-//! `world` builds the world and takes random steps in it; `checks` holds the invariants; `models`
-//! runs the profiles; `mutations` shows that each known-wrong rule is caught.
+//! `sim` takes the random steps; `checks` holds the invariants; `models` runs the profiles;
+//! `mutations` checks that each mutation is caught.
 
-#![expect(unreachable_pub, reason = "a test binary has no outside")]
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a test reports and stops")]
+#![expect(unreachable_pub, reason = "a test binary exports nothing")]
+#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests panic and print")]
 
 mod checks;
-mod cuts;
+mod cutoffs;
 mod models;
 mod mutations;
 mod recording;
-mod world;
+mod sim;

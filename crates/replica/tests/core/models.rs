@@ -4,26 +4,26 @@
 //! `STARLING_SEED=17 STARLING_PROFILE=mix cargo test -p replica trace -- --nocapture` replays one.
 
 use crate::checks::{check, check_healed};
-use crate::world::{Found, Profile, World};
+use crate::sim::{CheckResult, Profile, Sim};
 use replica::Mutation;
 
-/// Runs one seed to its end; says what was violated first.
-pub fn run(seed: u64, profile: Profile, mutation: Option<Mutation>) -> Found {
-    let mut world = World::new(seed, profile, mutation);
-    let outcome = run_world(&mut world);
-    for line in &world.trace {
+/// Runs one seed; the error describes the first violation.
+pub fn run(seed: u64, profile: Profile, mutation: Option<Mutation>) -> CheckResult {
+    let mut sim = Sim::new(seed, profile, mutation);
+    let outcome = run_sim(&mut sim);
+    for line in &sim.trace {
         println!("{line}");
     }
     outcome
 }
 
-fn run_world(world: &mut World) -> Found {
-    for _ in 0..world.profile.steps {
-        world.step()?;
-        check(world)?;
+fn run_sim(sim: &mut Sim) -> CheckResult {
+    for _ in 0..sim.profile.steps {
+        sim.step()?;
+        check(sim)?;
     }
-    world.heal()?;
-    check_healed(world)
+    sim.heal()?;
+    check_healed(sim)
 }
 
 fn seed_count(default: u64) -> u64 {
@@ -41,7 +41,7 @@ fn check_profile(name: &str, profile: Profile) {
 }
 
 #[test]
-fn operations_by_groups_with_evidence() {
+fn log_exchange() {
     check_profile("oplog", Profile::OPLOG);
 }
 
@@ -51,7 +51,7 @@ fn whole_key_clears() {
 }
 
 #[test]
-fn log_and_state_exchange_mixed() {
+fn log_exchange_mixed_with_snapshot_sync() {
     check_profile("mix", Profile::MIX);
 }
 
@@ -76,38 +76,38 @@ fn retired_actors_are_sealed() {
 }
 
 #[test]
-fn single_keys_ahead_of_the_rest() {
+fn per_key_exchange() {
     check_profile("keyed", Profile::KEYED);
 }
 
 #[test]
-fn everything_at_once() {
+fn all_faults_combined() {
     check_profile("all", Profile::ALL);
 }
 
 #[test]
-fn everything_at_once_and_keys_ahead_of_the_rest() {
+fn all_faults_combined_with_per_key_exchange() {
     check_profile("all-keyed", Profile::ALL_KEYED);
 }
 
-/// Seeds that once failed, and why. Steps drawn differently by later code make them other runs;
-/// they stay as cheap ground to walk again.
+/// Seeds that once failed. Changes to the step generator may have altered these runs, but they are
+/// cheap to keep.
 #[test]
-fn named_seeds() {
+fn regression_seeds() {
     let seeds = [
-        // A version dead by expiry was replayed after a crash at an older horizon, and lost.
+        // An expired version was replayed after a crash at an older horizon, and lost.
         ("all", 4),
-        // A row lost at the source while its snapshot was read was taken for a deletion.
+        // A row lost at the source during a snapshot was mistaken for a deletion.
         ("loss", 178),
-        // A replica that had accepted a loss gave its state away before the loss was repaired.
+        // A replica served a snapshot before its accepted loss was repaired.
         ("loss", 924),
-        // An actor of which nothing counts was not remembered as sealed.
+        // An actor sealed with no dots was not recorded as sealed.
         ("sealing", 15),
         // Two frozen actors waited for each other's evidence for ever.
         ("crash", 901),
-        // A joiner had not learnt what was agreed to be refused, and accepted it.
+        // A joiner had not learnt the sealing limits and accepted a dot beyond them.
         ("all", 1224),
-        // The same, from a replica that a new round had frozen: an earlier one had ended elsewhere.
+        // The same, via a replica frozen by a new round after an earlier one ended elsewhere.
         ("all-keyed", 485),
     ];
     for (name, seed) in seeds {
@@ -117,13 +117,13 @@ fn named_seeds() {
 }
 
 #[test]
-fn one_seed_twice_is_the_same_run() {
+fn the_same_seed_gives_the_same_run() {
     for seed in 0..20 {
         let digest = |_| {
-            let mut world = World::new(seed, Profile::ALL, None);
-            run_world(&mut world).unwrap();
-            let alive = world.alive();
-            alive.iter().map(|at| world.nodes[*at].replica.summary().digest).collect::<Vec<_>>()
+            let mut sim = Sim::new(seed, Profile::ALL, None);
+            run_sim(&mut sim).unwrap();
+            let alive = sim.alive();
+            alive.iter().map(|at| sim.nodes[*at].replica.summary().digest).collect::<Vec<_>>()
         };
         assert_eq!(digest(1), digest(2), "seed {seed}");
     }

@@ -1,16 +1,16 @@
-//! Every known-wrong rule must be caught: a rule that no test can break is not tested.
+//! The suite must catch every mutation.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use replica::Mutation;
 
 use crate::models::run;
-use crate::world::Profile;
+use crate::sim::Profile;
 
-/// The most seeds a wrong rule may survive.
+/// The most seeds a mutation may survive.
 const SEEDS_MAX: u64 = 20_000;
 
-/// Returns the first seed that catches a wrong rule, and how.
+/// Returns the first seed that catches a mutation, and the violation.
 fn first_caught(mutation: Mutation, profile: Profile) -> Option<(u64, String)> {
     (0..SEEDS_MAX).find_map(|seed| {
         let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, profile, Some(mutation))));
@@ -31,7 +31,7 @@ fn check_caught(mutation: Mutation, profile: Profile) {
     let _ = std::panic::take_hook();
     let (seed, found) = caught.unwrap_or_else(|| panic!("{mutation:?} survived {SEEDS_MAX} seeds"));
     let found: String = found.chars().take(70).collect();
-    assert_eq!(run(seed, profile, None), Ok(()), "the rule itself fails at seed {seed}");
+    assert_eq!(run(seed, profile, None), Ok(()), "seed {seed} fails without the mutation");
     println!("{mutation:?}: caught at seed {seed}: {found}");
 }
 
@@ -43,8 +43,8 @@ macro_rules! caught {
         })*
 
         #[test]
-        fn no_wrong_rule_is_forgotten() {
-            // The last is caught in `cuts`.
+        fn every_mutation_is_listed() {
+            // The last is caught in `cutoffs`.
             let listed = [$(Mutation::$mutation),*, Mutation::CutByArrival];
             for mutation in Mutation::ALL {
                 assert!(listed.contains(&mutation), "{mutation:?} is not in the suite");

@@ -2,7 +2,7 @@
 
 use storage::{Entry, EntryId, MemoryStore, Row, ScanControl, Store, StoreError};
 
-/// What survives a crash, beside what is there now.
+/// The current contents, and the state that survives a crash.
 #[derive(Clone, Debug, Default)]
 pub struct RecordingStore {
     now: MemoryStore,
@@ -22,8 +22,7 @@ impl RecordingStore {
         self.since.len()
     }
 
-    /// Falls back to the checkpoint with the first `kept` entries after it in the log; returns
-    /// those, to be applied again.
+    /// Reverts to the checkpoint plus the first `kept` later entries, and returns those for replay.
     pub fn crash(&mut self, kept: usize) -> Vec<Entry> {
         self.now = self.checkpoint.clone();
         self.since.truncate(kept);

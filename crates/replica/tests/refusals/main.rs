@@ -1,6 +1,6 @@
-//! Bad input: each kind is refused with an error of its own, and nothing has changed.
+//! Each kind of invalid input is refused with its own error and changes nothing.
 
-#![expect(clippy::unwrap_used, reason = "a test reports and stops")]
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use causality::{
     Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Sealed,
@@ -64,7 +64,7 @@ impl Side {
 }
 
 #[test]
-fn two_contents_for_one_dot_raise_the_alarm_and_are_not_merged() {
+fn two_operations_with_the_same_dot_are_refused_as_equivocation() {
     let mut side = Side::new();
     let dot = Dot::new(actor(2), 1);
     assert_eq!(side.apply(&write(dot, b"one")).unwrap(), Applied::Now);
@@ -89,7 +89,7 @@ fn a_dead_version_without_evidence_stays_missing() {
     let error = side.is_unchanged_by(|side| side.groups(&[group]).unwrap_err());
     assert!(matches!(error, ReplicaError::NoEvidence { dots } if dots == [dot]));
 
-    // The same with what removed it: taken, and in this order even if named in the other.
+    // With its remover in the group it is accepted, even if the remover is listed last.
     let remover = Member {
         dot: Dot::new(actor(2), 2),
         time: HybridTime::at(NOW).next(),
@@ -110,7 +110,7 @@ fn a_dead_version_outside_a_group_is_refused() {
 }
 
 #[test]
-fn members_that_supersede_each_other_in_a_circle_are_left_out() {
+fn group_members_in_a_supersession_cycle_are_skipped() {
     let mut side = Side::new();
     let (left, right) = (Dot::new(actor(2), 1), Dot::new(actor(2), 2));
     let member = |dot, removed| Member {
@@ -124,7 +124,7 @@ fn members_that_supersede_each_other_in_a_circle_are_left_out() {
 }
 
 #[test]
-fn dots_of_retired_actors_are_told_apart() {
+fn frozen_and_sealed_actors_give_distinct_errors() {
     let mut side = Side::new();
     let retired = actor(2);
     assert_eq!(side.apply(&write(Dot::new(retired, 1), b"a")).unwrap(), Applied::Now);
@@ -139,36 +139,38 @@ fn dots_of_retired_actors_are_told_apart() {
     side.replica.handle_sealing(&mut side.store, &seal).unwrap();
     let error = side.is_unchanged_by(|side| side.apply(&new).unwrap_err());
     assert!(matches!(error, ReplicaError::Sealed { .. }));
-    // It is not lost: it gets another name.
+    // The operation is kept under a new dot.
     let op = side.replica.remint(&mut side.store, NOW, &new.borrow()).unwrap();
     assert_eq!((op.dot, op.time), (Dot::new(actor(1), 1), new.time));
 }
 
-/// What does not count by what one of them has retired would stay in its rows, and in no clock.
+/// Such a dot would stay in the rows without being in any clock.
 #[test]
-fn no_state_is_taken_over_while_one_side_has_what_the_other_has_retired_without() {
+fn snapshot_sync_is_refused_if_either_side_has_a_dot_outside_the_sealed_set() {
     let retired = actor(2);
-    let (mut knowing, mut unknowing) = (Side::new(), Side::new());
-    for side in [&mut knowing, &mut unknowing] {
+    let (mut with_seal, mut without_seal) = (Side::new(), Side::new());
+    for side in [&mut with_seal, &mut without_seal] {
         side.apply(&write(Dot::new(retired, 1), b"a")).unwrap();
     }
-    unknowing.apply(&write(Dot::new(retired, 2), b"b")).unwrap();
+    without_seal.apply(&write(Dot::new(retired, 2), b"b")).unwrap();
     let mut sealed = Sealed::default();
     sealed.insert(retired, Counters::up_to(1));
-    knowing.replica.learn_sealed(&mut knowing.store, &sealed).unwrap();
+    with_seal.replica.learn_sealed(&mut with_seal.store, &sealed).unwrap();
 
-    let refuses = |taker: &mut Side, source: &mut Side| {
+    let refuses = |receiver: &mut Side, source: &mut Side| {
         let opened = source.replica.open_snapshot(&mut source.store, NOW, Millis(0)).unwrap();
-        let error = taker.is_unchanged_by(|taker| {
-            taker.replica.begin_snapshot_sync(&mut taker.store, NOW, opened).unwrap_err()
+        let error = receiver.is_unchanged_by(|receiver| {
+            receiver.replica.begin_snapshot_sync(&mut receiver.store, NOW, opened).unwrap_err()
         });
         matches!(error, ReplicaError::Sealed { dot } if dot == Dot::new(retired, 2))
     };
-    assert!(refuses(&mut knowing, &mut unknowing) && refuses(&mut unknowing, &mut knowing));
+    assert!(
+        refuses(&mut with_seal, &mut without_seal) && refuses(&mut without_seal, &mut with_seal)
+    );
 }
 
 #[test]
-fn a_replica_does_not_retire_itself_or_seal_what_is_incomplete() {
+fn a_replica_refuses_to_seal_its_own_actor_or_dots_it_lacks() {
     let mut side = Side::new();
     let own = Sealing::Freeze { actor: actor(1), ballot: Ballot(1).0 };
     let error = side.replica.handle_sealing(&mut side.store, &own).unwrap_err();
@@ -183,7 +185,7 @@ fn a_replica_does_not_retire_itself_or_seal_what_is_incomplete() {
 }
 
 #[test]
-fn sizes_over_their_limits_are_refused_at_every_door() {
+fn oversized_input_is_refused_on_every_path() {
     let mut side = Side::new();
     let dot = Dot::new(actor(2), 1);
     let mut long_key = write(dot, b"v");
@@ -209,7 +211,7 @@ fn sizes_over_their_limits_are_refused_at_every_door() {
 }
 
 #[test]
-fn operations_that_nobody_mints_are_refused_at_every_door() {
+fn malformed_operations_are_refused_on_every_path() {
     let mut side = Side::new();
     let dot = Dot::new(actor(2), 1);
     let mut supersedes_itself = write(dot, b"v");
@@ -220,7 +222,7 @@ fn operations_that_nobody_mints_are_refused_at_every_door() {
         let error = side.is_unchanged_by(|side| side.apply(&op).unwrap_err());
         assert!(matches!(error, ReplicaError::Unexpected(_)));
         let OwnedOp { dot, time, cell, removed, body } = op;
-        // In a group it is left out, alone or in its circle with itself.
+        // It is not applied as part of a group either.
         let members = vec![Member { dot, time, removed, body }];
         let _ = side.groups(&[Group { cell, members }]);
         assert!(side.replica.clock().is_empty());
@@ -228,7 +230,7 @@ fn operations_that_nobody_mints_are_refused_at_every_door() {
 }
 
 #[test]
-fn a_version_is_given_back_only_if_the_giver_knows_as_much() {
+fn reinstatement_is_refused_without_proof_of_loss() {
     let mut side = Side::new();
     let (first, second) = (Dot::new(actor(2), 1), Dot::new(actor(2), 2));
     side.apply(&write(first, b"old")).unwrap();
@@ -245,10 +247,10 @@ fn a_version_is_given_back_only_if_the_giver_knows_as_much() {
             payload: Some(b"old"[..].into()),
         },
     };
-    let stranger = Dot::new(actor(3), 1);
-    // Knows less; never applied here; still live here.
+    let unknown = Dot::new(actor(3), 1);
+    // The source is behind; the dot was never applied here; the version is still live here.
     for offer in
-        [given(&[first], first), given(&[stranger], stranger), given(&[first, second], second)]
+        [given(&[first], first), given(&[unknown], unknown), given(&[first, second], second)]
     {
         let error = side
             .is_unchanged_by(|side| side.replica.reinstate(&mut side.store, &offer).unwrap_err());
@@ -256,11 +258,11 @@ fn a_version_is_given_back_only_if_the_giver_knows_as_much() {
     }
 }
 
-/// A row that rots under an open replica: the operation is in the log, its effect is not. Nothing
-/// is read, taken or minted from then on, also after a restart and when the row is sound again; the
-/// operation is given from the log, as it was minted.
+/// A row is corrupted under an open replica, so an operation is logged but has no effect. The
+/// replica stays quarantined, even after a restart with the row restored, but still serves the
+/// operation from its log.
 #[test]
-fn a_replica_whose_rows_rot_gives_its_log_away_and_does_nothing_else() {
+fn a_quarantined_replica_serves_only_its_log() {
     let mut side = Side::new();
     let key = KeyAddress { keyspace: Keyspace(1), key: b"key" };
     let insert = Some((b"v".to_vec(), None));
@@ -287,7 +289,7 @@ fn a_replica_whose_rows_rot_gives_its_log_away_and_does_nothing_else() {
     let mut other = Side::new();
     let wanted = other.replica.groups_request(u32::MAX, SealedDetail::Whole);
     let given = side.replica.serve_groups(&mut side.store, &wanted).unwrap();
-    let OpsResponse::Groups { groups, .. } = given else { panic!("the log is whole: {given:?}") };
+    let OpsResponse::Groups { groups, .. } = given else { panic!("expected groups: {given:?}") };
     assert_eq!(other.groups(&groups).unwrap(), 2);
     assert!(other.replica.covers(&side.replica.whole_clock()));
 

@@ -1,6 +1,6 @@
-//! The derived order of a sorted set is always the order of the scores that the cells show.
+//! The score index of a sorted set always matches its cells.
 
-#![expect(clippy::unwrap_used, reason = "a test reports and stops")]
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::zset::{self, Toward};
@@ -86,7 +86,7 @@ fn walk(reader: &mut Reader<'_>, from: Option<&[u8]>, toward: Toward) -> Vec<(f6
 }
 
 #[test]
-fn the_index_follows_every_change_however_it_comes() {
+fn the_score_index_follows_local_and_replicated_writes() {
     for seed in 0..400 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (mut left, mut right) = (Side::new(1), Side::new(2));
@@ -108,9 +108,9 @@ fn the_index_follows_every_change_however_it_comes() {
     }
 }
 
-/// Ranks are counted from marks that earlier counts have left, and writes have moved since.
+/// Ranks are computed from marks that earlier queries left and later writes adjusted.
 #[test]
-fn ranks_are_right_while_members_come_and_go() {
+fn ranks_stay_correct_under_adds_and_removals() {
     let mut rng = fastrand::Rng::with_seed(7);
     let (mut side, now) = (Side::new(1), Millis(1_000_000));
     for round in 0..12 {

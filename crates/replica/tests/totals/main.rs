@@ -1,6 +1,6 @@
-//! Keys are counted right and their ends are noticed once, whatever happens to them.
+//! Key counts stay exact and each expiry is reported once, under random commands.
 
-#![expect(clippy::unwrap_used, reason = "a test reports and stops")]
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ impl Side {
         self.replica.take_groups(&mut self.store, now, horizon, &groups).unwrap();
     }
 
-    /// The keys that show something.
+    /// The visible keys.
     fn shown(&mut self, now: Millis) -> BTreeSet<(Keyspace, Vec<u8>)> {
         let mut reader = self.replica.reader(&mut self.store, now);
         let all = KEYSPACES.iter().flat_map(|keyspace| KEYS.map(|key| (*keyspace, key)));
@@ -75,7 +75,7 @@ impl Side {
         shown.map(|(keyspace, key)| (keyspace, key.to_vec())).collect()
     }
 
-    /// Lengths and pages, which rely on heads and seeks, agree with a scan of all cells.
+    /// Lengths and pages, which use key metadata and seeks, agree with a scan of all cells.
     fn check_collections(&mut self, now: Millis, key: KeyAddress<'_>, context: &str) {
         let cells = &mut self.replica.reader(&mut self.store, now);
         let fields = map::below(cells, key, &map::Path::default()).unwrap();
@@ -103,7 +103,7 @@ impl Side {
             let counted = self.replica.count_keys(&mut self.store, keyspace, now).unwrap();
             assert_eq!(counted, expected, "{context}: {shown:?}");
         }
-        // What has to go to make room is a client's.
+        // Eviction candidates never include system keys.
         let some = self.replica.random_keys(&mut self.store, now, now.0, 4).unwrap();
         assert!(some.iter().all(|(keyspace, _)| *keyspace != Keyspace::OWN), "{context}: {some:?}");
     }
@@ -140,7 +140,7 @@ fn write<R: ReadCells>(
 }
 
 #[test]
-fn keys_are_counted_as_a_walk_would_find_them() {
+fn key_counts_match_a_scan() {
     for seed in 0..300 {
         let mut rng = Rng::with_seed(seed);
         let (mut left, mut right) = (Side::new(1), Side::new(2));
@@ -167,7 +167,7 @@ fn keys_are_counted_as_a_walk_would_find_them() {
 }
 
 #[test]
-fn every_key_that_ends_is_noticed_once() {
+fn every_key_expiry_is_reported_once() {
     for seed in 0..300 {
         let mut rng = Rng::with_seed(seed);
         let (mut side, mut now) = (Side::new(1), Millis(1_000_000));

@@ -1,4 +1,4 @@
-//! Sealing rounds in the world: without a fixed leader, over all live replicas.
+//! Simulated sealing rounds over all live replicas, without a fixed leader.
 
 use std::collections::BTreeSet;
 
@@ -6,25 +6,24 @@ use causality::{Actor, NodeId};
 use replica::{Ballot, Mutation, ReplicaError, RoundStep, SealingRound};
 use wire::shard::Sealing;
 
-use super::{Found, World};
+use super::{CheckResult, Sim};
 
-impl World {
-    /// Starts to retire an actor that mints no more, or goes on with a round.
-    pub fn seal_some(&mut self) -> Found {
-        // Rounds run side by side: what one retired actor minted may be the evidence that another
-        // one's operations wait for.
+impl Sim {
+    /// Advances the open rounds and starts one for an actor that no longer mints.
+    pub fn seal_some(&mut self) -> CheckResult {
+        // Rounds run concurrently: one actor's operations may wait for evidence from another's.
         for round in std::mem::take(&mut self.rounds) {
             self.poll_round(round)?;
         }
         self.start_round()
     }
 
-    /// Replicas came, went or forgot: the leader starts again.
-    pub fn rounds_are_void(&mut self) {
+    /// Abandons the open rounds after a join, node loss or crash.
+    pub fn abandon_rounds(&mut self) {
         self.rounds.clear();
     }
 
-    fn start_round(&mut self) -> Found {
+    fn start_round(&mut self) -> CheckResult {
         let alive = self.alive();
         let minting: BTreeSet<Actor> =
             alive.iter().map(|at| self.nodes[*at].replica.actor()).collect();
@@ -51,7 +50,7 @@ impl World {
         self.broadcast(round, &first)
     }
 
-    fn poll_round(&mut self, mut round: SealingRound) -> Found {
+    fn poll_round(&mut self, mut round: SealingRound) -> CheckResult {
         let actor = round.actor();
         for at in self.alive() {
             let Some(answer) = self.nodes[at].replica.sealing_progress(actor) else { continue };
@@ -63,8 +62,8 @@ impl World {
         Ok(())
     }
 
-    /// Sends a step to every live replica and collects the answers, which may lead further.
-    fn broadcast(&mut self, mut round: SealingRound, step: &Sealing) -> Found {
+    /// Sends a step to every live replica, then any steps that the replies trigger.
+    fn broadcast(&mut self, mut round: SealingRound, step: &Sealing) -> CheckResult {
         let mut next = Some(step.clone());
         while let Some(step) = next.take() {
             self.note(|| format!("sealing: {step:?}"));
@@ -75,7 +74,7 @@ impl World {
                     Err(ReplicaError::Fetching | ReplicaError::Quarantined) => return Ok(()),
                     Err(error) => return Err(format!("seal: {error}")),
                 };
-                // A promise is durable before it is given.
+                // Persist before replying.
                 node.checkpoint();
                 let Some(answer) = answer else { continue };
                 if let RoundStep::Broadcast(step) = round.answered(self.nodes[at].id, &answer) {

@@ -1,4 +1,4 @@
-//! The random steps: each changes the world a little, and reports what no step may meet.
+//! The random steps. Each fails on an unexpected error.
 
 use causality::{Actor, Clock, Dot, Dots, Millis, Sealed};
 use cells::{Change, KeyAddress, OwnedBody};
@@ -6,11 +6,11 @@ use merkle::HashRange;
 use replica::{Condition, EVERY_KEY, Mutation, ReplicaError, Scrubbed, SealedDetail};
 use wire::shard::{Detail, Group, OpsResponse, StateCellsWanted, StateSession};
 
-use super::{Found, Step, Taking, World};
+use super::{CheckResult, Sim, SnapshotSync, Step};
 
-impl World {
+impl Sim {
     /// Takes one random step of the profile.
-    pub fn step(&mut self) -> Found {
+    pub fn step(&mut self) -> CheckResult {
         self.now = self.now.plus(self.rng.u64(0..400));
         let total: u32 = self.profile.weights.iter().map(|(_, weight)| weight).sum();
         let mut draw = self.rng.u32(0..total);
@@ -23,7 +23,7 @@ impl World {
         unreachable!("the draw lies below the total")
     }
 
-    fn take(&mut self, step: Step) -> Found {
+    fn take(&mut self, step: Step) -> CheckResult {
         match step {
             Step::Mint => self.mint(),
             Step::Clear => self.clear(),
@@ -31,7 +31,7 @@ impl World {
             Step::DeliverAgain => self.deliver_again(),
             Step::Exchange => self.exchange_some(),
             Step::ExchangeKey => self.exchange_key(),
-            Step::TakeState => self.take_state(),
+            Step::SnapshotSync => self.step_snapshot_sync(),
             Step::Truncate => self.truncate(),
             Step::Prune => self.prune(),
             Step::Checkpoint => {
@@ -50,7 +50,7 @@ impl World {
         }
     }
 
-    fn mint(&mut self) -> Found {
+    fn mint(&mut self) -> CheckResult {
         let at = self.some_alive();
         let cell = self.random_cell();
         let seen = self.contexts.entry(cell.clone()).or_insert_with(|| vec![Dots::new()]);
@@ -81,7 +81,7 @@ impl World {
         self.minted(at, minted)
     }
 
-    fn clear(&mut self) -> Found {
+    fn clear(&mut self) -> CheckResult {
         let at = self.some_alive();
         let cell = self.random_cell();
         let whole = self.rng.u8(0..4) == 0;
@@ -94,7 +94,7 @@ impl World {
     }
 
     /// Records a new operation and sends it to some of the others.
-    fn minted(&mut self, at: usize, minted: Result<cells::OwnedOp, ReplicaError>) -> Found {
+    fn minted(&mut self, at: usize, minted: Result<cells::OwnedOp, ReplicaError>) -> CheckResult {
         let op = match minted {
             Ok(op) => op,
             Err(ReplicaError::Fetching | ReplicaError::Quarantined) => return Ok(()),
@@ -113,7 +113,7 @@ impl World {
         }
     }
 
-    fn deliver(&mut self) -> Found {
+    fn deliver(&mut self) -> CheckResult {
         if self.network.is_empty() {
             return Ok(());
         }
@@ -122,7 +122,7 @@ impl World {
         self.deliver_to(to, dot)
     }
 
-    fn deliver_again(&mut self) -> Found {
+    fn deliver_again(&mut self) -> CheckResult {
         let dots: Vec<Dot> = self.ops.keys().copied().collect();
         if dots.is_empty() {
             return Ok(());
@@ -132,7 +132,7 @@ impl World {
         self.deliver_to(to, dot)
     }
 
-    fn deliver_to(&mut self, to: usize, dot: Dot) -> Found {
+    fn deliver_to(&mut self, to: usize, dot: Dot) -> CheckResult {
         if !self.nodes[to].is_alive {
             return Ok(());
         }
@@ -165,80 +165,85 @@ impl World {
         }
     }
 
-    fn exchange_some(&mut self) -> Found {
-        let Some((taker, giver)) = self.some_pair() else { return Ok(()) };
+    fn exchange_some(&mut self) -> CheckResult {
+        let Some((receiver, source)) = self.some_pair() else { return Ok(()) };
         let is_cut = self.rng.u8(0..10) < 3;
-        self.exchange(taker, giver, is_cut).map(|_| ())
+        self.exchange(receiver, source, is_cut).map(|_| ())
     }
 
     /// One request and its answer; true when the receiver needs a snapshot sync instead.
-    pub fn exchange(&mut self, taker: usize, giver: usize, is_cut: bool) -> Result<bool, String> {
+    pub fn exchange(
+        &mut self,
+        receiver: usize,
+        source: usize,
+        is_cut: bool,
+    ) -> Result<bool, String> {
         let budget = if is_cut { 1 } else { 1 << 20 };
-        let mut wanted = self.nodes[taker].replica.groups_request(budget, SealedDetail::Hash);
-        let mut given = self.give(giver, &wanted)?;
+        let mut wanted = self.nodes[receiver].replica.groups_request(budget, SealedDetail::Hash);
+        let mut given = self.serve(source, &wanted)?;
         if given == Some(OpsResponse::SealedNeeded) {
-            wanted = self.nodes[taker].replica.groups_request(budget, SealedDetail::Whole);
-            given = self.give(giver, &wanted)?;
+            wanted = self.nodes[receiver].replica.groups_request(budget, SealedDetail::Whole);
+            given = self.serve(source, &wanted)?;
         }
         let Some(given) = given else { return Ok(false) };
         let OpsResponse::Groups { mut groups, horizon, sealed, .. } = given else {
             return Ok(true);
         };
         if let Some(sealed) = sealed {
-            self.learn_sealed(taker, &sealed)?;
+            self.learn_sealed(receiver, &sealed)?;
         }
         if is_cut {
             groups.truncate(self.rng.usize(0..=groups.len()));
         }
         self.mutate_groups(&mut groups);
-        self.take_groups(taker, giver, horizon, &groups, is_cut)?;
+        self.take_groups(receiver, source, horizon, &groups, is_cut)?;
         Ok(false)
     }
 
-    fn give(
+    fn serve(
         &mut self,
-        giver: usize,
+        source: usize,
         wanted: &wire::shard::OpsRequest,
     ) -> Result<Option<OpsResponse>, String> {
-        let node = &mut self.nodes[giver];
+        let node = &mut self.nodes[source];
         match node.replica.serve_groups(&mut node.store, wanted) {
             Ok(given) => Ok(Some(given)),
             Err(ReplicaError::Fetching) => Ok(None),
-            Err(error) => Err(format!("give: {error}")),
+            Err(error) => Err(format!("serve groups: {error}")),
         }
     }
 
     pub(super) fn take_groups(
         &mut self,
-        taker: usize,
-        giver: usize,
+        receiver: usize,
+        source: usize,
         horizon: Millis,
         groups: &[Group],
         is_cut: bool,
-    ) -> Found {
-        let now = self.clock_of(taker);
-        let theirs = self.nodes[giver].replica.clock().clone();
-        let node = &mut self.nodes[taker];
+    ) -> CheckResult {
+        let now = self.clock_of(receiver);
+        let theirs = self.nodes[source].replica.clock().clone();
+        let node = &mut self.nodes[receiver];
         let before = node.replica.clock().clone();
         let taken = node.replica.take_groups(&mut node.store, now, horizon, groups);
-        self.note(|| format!("node {taker} takes from {giver}: {groups:?}: {taken:?}"));
+        self.note(|| format!("node {receiver} takes from {source}: {groups:?}: {taken:?}"));
         match taken {
             Ok(_) => {}
             Err(ReplicaError::Fetching | ReplicaError::Quarantined) => return Ok(()),
             // A loss, or a horizon that this node's clock does not allow yet.
-            Err(ReplicaError::NoEvidence { dots }) => self.explain_no_evidence(taker, &dots)?,
+            Err(ReplicaError::NoEvidence { dots }) => self.explain_no_evidence(receiver, &dots)?,
             Err(error) => return Err(format!("take: {error}")),
         }
         for member in groups.iter().flat_map(|group| &group.members) {
-            self.mutate_context(taker, &member.removed);
+            self.mutate_context(receiver, &member.removed);
         }
-        self.mutate_clock(taker, &before, &theirs, is_cut);
+        self.mutate_clock(receiver, &before, &theirs, is_cut);
         Ok(())
     }
 
-    fn explain_no_evidence(&self, taker: usize, dots: &[Dot]) -> Found {
-        // What a frozen actor's operation would prove is not taken before that operation is.
-        let is_frozen = self.nodes[taker].replica.frozen_actors().next().is_some();
+    fn explain_no_evidence(&self, receiver: usize, dots: &[Dot]) -> CheckResult {
+        // The evidence may be an operation of a frozen actor, which cannot be applied yet.
+        let is_frozen = self.nodes[receiver].replica.frozen_actors().next().is_some();
         let expires = |dot: &Dot| match &self.ops[dot].body {
             OwnedBody::Insert { expiry, .. } => expiry.is_some(),
             _ => false,
@@ -249,7 +254,7 @@ impl World {
         Err(format!("no evidence for {dots:?} without any loss"))
     }
 
-    /// Splits groups, for the rule that looks at no evidence.
+    /// Splits groups, to expose the mutation that skips the evidence check.
     pub(super) fn mutate_groups(&mut self, groups: &mut [Group]) {
         if self.mutation == Some(Mutation::DeadNeedsNoEvidence) && !self.profile.lossy {
             for group in groups {
@@ -258,8 +263,8 @@ impl World {
         }
     }
 
-    fn mutate_clock(&mut self, taker: usize, before: &Clock, theirs: &Clock, is_cut: bool) {
-        let replica = &mut self.nodes[taker].replica;
+    fn mutate_clock(&mut self, receiver: usize, before: &Clock, theirs: &Clock, is_cut: bool) {
+        let replica = &mut self.nodes[receiver].replica;
         let mut joined = replica.clock().clone();
         joined.union(theirs);
         match self.mutation {
@@ -270,26 +275,26 @@ impl World {
         }
     }
 
-    fn take_state(&mut self) -> Found {
-        if self.takings.is_empty() || self.rng.u8(0..4) == 0 {
-            let Some((taker, source)) = self.some_pair() else { return Ok(()) };
-            return self.begin_snapshot_sync(taker, source);
+    fn step_snapshot_sync(&mut self) -> CheckResult {
+        if self.syncs.is_empty() || self.rng.u8(0..4) == 0 {
+            let Some((receiver, source)) = self.some_pair() else { return Ok(()) };
+            return self.begin_snapshot_sync(receiver, source);
         }
-        let at = self.rng.usize(0..self.takings.len());
+        let at = self.rng.usize(0..self.syncs.len());
         if self.rng.u8(0..12) == 0 {
-            self.drop_taking(at);
+            self.abort_sync(at);
             return Ok(());
         }
         let budget = self.rng.u32(1..200);
-        self.continue_taking(at, budget)
+        self.continue_sync(at, budget)
     }
 
-    pub fn begin_snapshot_sync(&mut self, taker: usize, source: usize) -> Found {
-        let (taker_now, source_now) = (self.clock_of(taker), self.clock_of(source));
-        if self.nodes[taker].replica.condition() != Condition::Serving {
+    pub fn begin_snapshot_sync(&mut self, receiver: usize, source: usize) -> CheckResult {
+        let (receiver_now, source_now) = (self.clock_of(receiver), self.clock_of(source));
+        if self.nodes[receiver].replica.condition() != Condition::Serving {
             return Ok(());
         }
-        let horizon = self.nodes[taker].replica.horizon();
+        let horizon = self.nodes[receiver].replica.horizon();
         let node = &mut self.nodes[source];
         let opened = match node.replica.open_snapshot(&mut node.store, source_now, horizon) {
             Ok(opened) => opened,
@@ -298,64 +303,64 @@ impl World {
             ) => return Ok(()),
             Err(error) => return Err(format!("open snapshot: {error}")),
         };
-        let node = &mut self.nodes[taker];
-        match node.replica.begin_snapshot_sync(&mut node.store, taker_now, opened) {
+        let node = &mut self.nodes[receiver];
+        match node.replica.begin_snapshot_sync(&mut node.store, receiver_now, opened) {
             Ok(staged) => {
                 let is_walked = self.rng.bool();
                 let ranges = match is_walked {
-                    true => self.walk((taker, source), staged.opened().session)?,
+                    true => self.walk((receiver, source), staged.opened().session)?,
                     false => vec![EVERY_KEY],
                 };
-                self.takings.push(Taking { taker, source, staged, after: None, ranges });
-                if is_walked && self.takings.last().is_some_and(|taking| taking.ranges.is_empty()) {
-                    return self.publish(self.takings.len() - 1);
+                self.syncs.push(SnapshotSync { receiver, source, staged, after: None, ranges });
+                if is_walked && self.syncs.last().is_some_and(|sync| sync.ranges.is_empty()) {
+                    return self.publish(self.syncs.len() - 1);
                 }
                 Ok(())
             }
             Err(ReplicaError::HorizonAhead(_)) => Ok(()),
-            Err(error) => Err(format!("begin taking: {error}")),
+            Err(error) => Err(format!("begin snapshot sync: {error}")),
         }
     }
 
     /// Finds where a replica differs from a snapshot.
     fn walk(
         &mut self,
-        (taker, source): (usize, usize),
+        (receiver, source): (usize, usize),
         session: StateSession,
     ) -> Result<Vec<HashRange>, String> {
-        let mut walk = self.nodes[taker].replica.start_walk();
-        while let Some(ask) = self.nodes[taker].replica.walk_request(&walk) {
-            let told = self.nodes[source].replica.snapshot_answer(session, &ask);
-            let told = told.map_err(|error| format!("walk over a snapshot: {error}"))?;
-            let taken = self.nodes[taker].replica.walk_reply(&mut walk, &told);
+        let mut walk = self.nodes[receiver].replica.start_walk();
+        while let Some(ask) = self.nodes[receiver].replica.walk_request(&walk) {
+            let response = self.nodes[source].replica.snapshot_answer(session, &ask);
+            let response = response.map_err(|error| format!("walk over a snapshot: {error}"))?;
+            let taken = self.nodes[receiver].replica.walk_reply(&mut walk, &response);
             taken.map_err(|error| format!("walk: {error}"))?;
         }
         Ok(walk.take_ranges())
     }
 
-    pub fn continue_taking(&mut self, at: usize, budget: u32) -> Found {
-        let taking = &mut self.takings[at];
-        let range = *taking.ranges.last().expect("what has none is published");
+    pub fn continue_sync(&mut self, at: usize, budget: u32) -> CheckResult {
+        let sync = &mut self.syncs[at];
+        let range = *sync.ranges.last().expect("an open sync has a range left");
         let wanted = StateCellsWanted {
-            session: taking.staged.opened().session,
+            session: sync.staged.opened().session,
             first: range.first,
             last: range.last,
-            after: taking.after.clone(),
+            after: sync.after.clone(),
             detail: Detail::Values,
             budget,
         };
-        let source = &mut self.nodes[taking.source];
+        let source = &mut self.nodes[sync.source];
         match source.replica.snapshot_cells(&mut source.store, &wanted) {
             Ok(cells) => {
-                taking.after = cells.next.clone();
-                match taking.staged.stage(range, cells) {
-                    Ok(()) if taking.after.is_none() => {
-                        taking.ranges.pop();
-                        if taking.ranges.is_empty() { self.publish(at) } else { Ok(()) }
+                sync.after = cells.next.clone();
+                match sync.staged.stage(range, cells) {
+                    Ok(()) if sync.after.is_none() => {
+                        sync.ranges.pop();
+                        if sync.ranges.is_empty() { self.publish(at) } else { Ok(()) }
                     }
                     Ok(()) => Ok(()),
                     Err(ReplicaError::SnapshotDamaged) if self.profile.lossy => {
-                        self.drop_taking(at);
+                        self.abort_sync(at);
                         Ok(())
                     }
                     Err(error) => Err(format!("stage: {error}")),
@@ -364,39 +369,40 @@ impl World {
             Err(
                 ReplicaError::SnapshotGone | ReplicaError::Fetching | ReplicaError::Quarantined,
             ) => {
-                self.drop_taking(at);
+                self.abort_sync(at);
                 Ok(())
             }
             Err(error) => Err(format!("snapshot: {error}")),
         }
     }
 
-    fn publish(&mut self, at: usize) -> Found {
-        let taking = self.takings.remove(at);
-        let session = taking.staged.opened().session;
-        let node = &mut self.nodes[taking.taker];
-        let published = node.replica.publish(&mut node.store, taking.staged);
+    fn publish(&mut self, at: usize) -> CheckResult {
+        let sync = self.syncs.remove(at);
+        let session = sync.staged.opened().session;
+        let node = &mut self.nodes[sync.receiver];
+        let published = node.replica.publish(&mut node.store, sync.staged);
         published.map_err(|error| format!("publish: {error}"))?;
         node.checkpoint();
-        self.nodes[taking.source].replica.close_snapshot(session);
-        self.note(|| format!("node {} took the state of {}", taking.taker, taking.source));
+        self.nodes[sync.source].replica.close_snapshot(session);
+        self.note(|| format!("node {} synced from {}", sync.receiver, sync.source));
         Ok(())
     }
 
-    pub fn drop_taking(&mut self, at: usize) {
-        let taking = self.takings.remove(at);
-        self.nodes[taking.taker].replica.abort_snapshot_sync();
-        let session = taking.staged.opened().session;
-        self.nodes[taking.source].replica.close_snapshot(session);
+    pub fn abort_sync(&mut self, at: usize) {
+        let sync = self.syncs.remove(at);
+        self.nodes[sync.receiver].replica.abort_snapshot_sync();
+        let session = sync.staged.opened().session;
+        self.nodes[sync.source].replica.close_snapshot(session);
     }
 
-    fn drop_takings_of(&mut self, node: usize) {
-        while let Some(at) = self.takings.iter().position(|t| t.taker == node || t.source == node) {
-            self.drop_taking(at);
+    fn abort_syncs_of(&mut self, node: usize) {
+        while let Some(at) = self.syncs.iter().position(|t| t.receiver == node || t.source == node)
+        {
+            self.abort_sync(at);
         }
     }
 
-    fn truncate(&mut self) -> Found {
+    fn truncate(&mut self) -> CheckResult {
         let at = self.some_alive();
         let node = &mut self.nodes[at];
         let actors: Vec<Actor> = node.replica.clock().iter().map(|(actor, _)| actor).collect();
@@ -408,7 +414,7 @@ impl World {
         Ok(())
     }
 
-    fn prune(&mut self) -> Found {
+    fn prune(&mut self) -> CheckResult {
         let at = self.some_alive();
         let alive = self.alive();
         for other in &alive {
@@ -424,30 +430,30 @@ impl World {
         done.map_err(|error| format!("prune: {error}"))
     }
 
-    fn crash(&mut self) -> Found {
+    fn crash(&mut self) -> CheckResult {
         let at = self.some_alive();
-        self.drop_takings_of(at);
+        self.abort_syncs_of(at);
         let now = self.clock_of(at);
         let tail = self.nodes[at].store.tail_len();
         let kept = self.rng.usize(0..=tail);
         self.nodes[at].crash(kept, now)?;
         self.note(|| format!("node {at} crashes, keeps {kept} of {tail}"));
-        self.rounds_are_void();
+        self.abandon_rounds();
         Ok(())
     }
 
-    fn die(&mut self) -> Found {
+    fn die(&mut self) -> CheckResult {
         if self.alive().len() > 2 {
             let at = self.some_alive();
-            self.drop_takings_of(at);
+            self.abort_syncs_of(at);
             self.nodes[at].is_alive = false;
             self.note(|| format!("node {at} dies"));
-            self.rounds_are_void();
+            self.abandon_rounds();
         }
         Ok(())
     }
 
-    fn join(&mut self) -> Found {
+    fn join(&mut self) -> CheckResult {
         if self.alive().len() >= self.profile.nodes_max {
             return Ok(());
         }
@@ -456,7 +462,7 @@ impl World {
         self.add_node();
         let at = self.nodes.len() - 1;
         self.note(|| format!("node {at} joins"));
-        self.rounds_are_void();
+        self.abandon_rounds();
         self.learn_sealed(at, &sealed)?;
         let limits = self.nodes[contact].replica.limits();
         let learnt = self.nodes[at].replica.learn_limits(&limits);
@@ -464,7 +470,7 @@ impl World {
         learnt.map_err(|error| format!("learn limits: {error}"))
     }
 
-    pub fn learn_sealed(&mut self, at: usize, sealed: &Sealed) -> Found {
+    pub fn learn_sealed(&mut self, at: usize, sealed: &Sealed) -> CheckResult {
         let node = &mut self.nodes[at];
         match node.replica.learn_sealed(&mut node.store, sealed) {
             Ok(()) => {
@@ -476,7 +482,7 @@ impl World {
         }
     }
 
-    fn expire(&mut self) -> Found {
+    fn expire(&mut self) -> CheckResult {
         let at = self.some_alive();
         let now = self.clock_of(at);
         let node = &mut self.nodes[at];
@@ -486,9 +492,9 @@ impl World {
         }
     }
 
-    /// A row loses a version that another live replica holds. One replica at a time has losses:
-    /// with two, what is left may not tell a lost version from a removed one, and a person decides.
-    fn lose_version(&mut self) -> Found {
+    /// Drops a version that another live replica holds. Only one replica has losses at a time: with
+    /// two, a loss may look like a removal, and an operator must decide.
+    fn lose_version(&mut self) -> CheckResult {
         let at = self.some_alive();
         let cell = self.random_cell();
         let dots = self.nodes[at].live_dots(&cell);
@@ -509,12 +515,12 @@ impl World {
         Ok(())
     }
 
-    fn scrub(&mut self) -> Found {
+    fn scrub(&mut self) -> CheckResult {
         let at = self.some_alive();
         self.scrub_node(at)
     }
 
-    pub fn scrub_node(&mut self, at: usize) -> Found {
+    pub fn scrub_node(&mut self, at: usize) -> CheckResult {
         let node = &mut self.nodes[at];
         if node.replica.condition() == Condition::Fetching {
             return Ok(());
@@ -527,30 +533,30 @@ impl World {
         Ok(())
     }
 
-    fn verify_some(&mut self) -> Found {
+    fn verify_some(&mut self) -> CheckResult {
         let Some((left, right)) = self.some_pair() else { return Ok(()) };
         self.verify(left, right)
     }
 
-    /// Compares two replicas; whatever the source holds live and the other does not is offered,
-    /// also while one of them lacks operations: what those may have removed is refused.
-    pub fn verify(&mut self, giver: usize, taker: usize) -> Found {
+    /// Compares two replicas and offers the source's live versions for reinstatement, even if the
+    /// clocks differ. The receiver must refuse versions that may have been removed.
+    pub fn verify(&mut self, source: usize, receiver: usize) -> CheckResult {
         let (mine, theirs) =
-            (self.nodes[giver].replica.summary(), self.nodes[taker].replica.summary());
-        if !self.nodes[giver].replica.has_losses() && self.nodes[taker].replica.confirm(&mine) {
+            (self.nodes[source].replica.summary(), self.nodes[receiver].replica.summary());
+        if !self.nodes[source].replica.has_losses() && self.nodes[receiver].replica.confirm(&mine) {
             return Ok(());
         }
-        let is_wrong_rule = self.mutation == Some(Mutation::ReinstatedUnproven);
-        if !is_wrong_rule && mine.digest == theirs.digest {
+        let is_mutated = self.mutation == Some(Mutation::ReinstatedUnproven);
+        if !is_mutated && mine.digest == theirs.digest {
             return Ok(());
         }
-        for (cell, dots) in self.nodes[giver].live() {
+        for (cell, dots) in self.nodes[source].live() {
             for (dot, _) in dots {
-                let node = &mut self.nodes[giver];
+                let node = &mut self.nodes[source];
                 let Ok(given) = node.replica.give_back(&mut node.store, &cell, dot) else {
                     return Ok(());
                 };
-                let node = &mut self.nodes[taker];
+                let node = &mut self.nodes[receiver];
                 match node.replica.reinstate(&mut node.store, &given) {
                     Ok(())
                     | Err(

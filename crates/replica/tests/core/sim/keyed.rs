@@ -1,20 +1,20 @@
-//! Taking what is missing on one key alone, and what the key must then show.
+//! The per-key exchange and its expected result.
 
 use causality::{Clock, Dot};
 use cells::KeyAddress;
 use replica::{Condition, ReplicaError, SealedDetail};
 use wire::shard::{OpsResponse, Rest};
 
-use super::{Found, World};
+use super::{CheckResult, Sim};
 use crate::checks::{Live, live_by_history, touches};
 
-impl World {
-    pub(super) fn exchange_key(&mut self) -> Found {
-        let Some((taker, giver)) = self.some_pair() else { return Ok(()) };
+impl Sim {
+    pub(super) fn exchange_key(&mut self) -> CheckResult {
+        let Some((receiver, source)) = self.some_pair() else { return Ok(()) };
         let cell = self.random_cell();
         let key = cell.borrow().key;
-        let before = self.nodes[taker].replica.whole_clock();
-        let Some(given) = self.ask_for_key(taker, giver, key)? else { return Ok(()) };
+        let before = self.nodes[receiver].replica.whole_clock();
+        let Some(given) = self.request_key(receiver, source, key)? else { return Ok(()) };
         let OpsResponse::Groups { mut groups, rest, horizon, sealed } = given else {
             return Ok(());
         };
@@ -22,57 +22,64 @@ impl World {
             return Err(format!("asked for {key:?}, given {groups:?}"));
         }
         if let Some(sealed) = sealed {
-            self.learn_sealed(taker, &sealed)?;
+            self.learn_sealed(receiver, &sealed)?;
         }
         self.mutate_groups(&mut groups);
-        let expected = self.expected(taker, giver, key, before);
-        self.take_groups(taker, giver, horizon, &groups, true)?;
-        let now = self.nodes[taker].replica.whole_clock();
+        let expected = self.expected(receiver, source, key, before);
+        self.take_groups(receiver, source, horizon, &groups, true)?;
+        let now = self.nodes[receiver].replica.whole_clock();
         let is_taken = groups.iter().flat_map(|g| &g.members).all(|m| now.contains(m.dot));
         let is_whole = rest == Rest::Nothing && is_taken;
-        if self.profile.lossy || !is_whole || !self.is_serving(taker) {
+        if self.profile.lossy || !is_whole || !self.is_serving(receiver) {
             return Ok(());
         }
-        self.check_key(taker, key, &expected)
+        self.check_key(receiver, key, &expected)
     }
 
     fn is_serving(&self, at: usize) -> bool {
         self.nodes[at].replica.condition() == Condition::Serving
     }
 
-    fn ask_for_key(
+    fn request_key(
         &mut self,
-        taker: usize,
-        giver: usize,
+        receiver: usize,
+        source: usize,
         key: KeyAddress<'_>,
     ) -> Result<Option<OpsResponse>, String> {
         for detail in [SealedDetail::Hash, SealedDetail::Whole] {
-            let asker = &self.nodes[taker].replica;
-            let (wanted, keys) = (asker.groups_request(1 << 20, detail), asker.key_sums([key]));
-            let node = &mut self.nodes[giver];
+            let requester = &self.nodes[receiver].replica;
+            let (wanted, keys) =
+                (requester.groups_request(1 << 20, detail), requester.key_sums([key]));
+            let node = &mut self.nodes[source];
             match node.replica.serve_key_groups(&mut node.store, &wanted, &keys) {
                 Ok(OpsResponse::SealedNeeded) => {}
                 Ok(given) => return Ok(Some(given)),
                 Err(ReplicaError::Fetching) => return Ok(None),
-                Err(error) => return Err(format!("give for a key: {error}")),
+                Err(error) => return Err(format!("serve key groups: {error}")),
             }
         }
-        Err("asked for what is sealed again and again".into())
+        Err("the sealed set was requested twice".into())
     }
 
-    /// What the receiver had, and what the source has on the key.
-    fn expected(&self, taker: usize, giver: usize, key: KeyAddress<'_>, mut clock: Clock) -> Clock {
-        let theirs = self.nodes[giver].replica.whole_clock();
+    /// The receiver's dots plus the source's dots for the key.
+    fn expected(
+        &self,
+        receiver: usize,
+        source: usize,
+        key: KeyAddress<'_>,
+        mut clock: Clock,
+    ) -> Clock {
+        let theirs = self.nodes[source].replica.whole_clock();
         let is_new = |dot: &&Dot| theirs.contains(**dot);
         let dots = self.ops.keys().filter(is_new);
         dots.filter(|dot| touches(self.ops[dot].cell.borrow(), key))
             .for_each(|dot| _ = clock.insert(*dot));
-        clock.union(&self.nodes[taker].replica.whole_clock());
+        clock.union(&self.nodes[receiver].replica.whole_clock());
         clock
     }
 
-    /// The key shows what both know of it.
-    fn check_key(&mut self, at: usize, key: KeyAddress<'_>, clock: &Clock) -> Found {
+    /// Checks that the key holds the merge of both replicas.
+    fn check_key(&mut self, at: usize, key: KeyAddress<'_>, clock: &Clock) -> CheckResult {
         let horizon = self.nodes[at].replica.horizon();
         let of_key = |live: Live| -> Live {
             live.into_iter().filter(|(cell, _)| cell.borrow().key == key).collect()
@@ -82,6 +89,6 @@ impl World {
         if held == expected {
             return Ok(());
         }
-        Err(format!("KEY: node {at} shows {held:?} for {key:?}, both know {expected:?}"))
+        Err(format!("KEY: node {at} holds {held:?} for {key:?}, expected {expected:?}"))
     }
 }

@@ -1,4 +1,4 @@
-//! Which steps a run takes, how often, and in how large a world.
+//! Run profiles: step weights, and the numbers of nodes and keys.
 
 /// One kind of step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,7 +9,7 @@ pub enum Step {
     DeliverAgain,
     Exchange,
     ExchangeKey,
-    TakeState,
+    SnapshotSync,
     Truncate,
     Prune,
     Checkpoint,
@@ -52,7 +52,7 @@ const SMALL: Profile = Profile {
 };
 
 impl Profile {
-    /// Operations by groups with evidence: late, lost, repeated, out of order, cut short.
+    /// Log exchange with late, lost, duplicated, reordered and truncated messages.
     pub const OPLOG: Self = Self {
         weights: &[
             (Step::Mint, 42),
@@ -73,7 +73,7 @@ impl Profile {
             (Step::Deliver, 28),
             (Step::DeliverAgain, 4),
             (Step::Exchange, 18),
-            (Step::TakeState, 8),
+            (Step::SnapshotSync, 8),
             (Step::Truncate, 2),
             (Step::Prune, 4),
         ],
@@ -82,7 +82,7 @@ impl Profile {
         ..SMALL
     };
 
-    /// Log and state exchange mixed; truncation, deaths, empty joiners, aborts.
+    /// Log exchange and snapshot sync, with truncation, node loss, empty joiners and aborts.
     pub const MIX: Self = Self {
         weights: &[
             (Step::Mint, 40),
@@ -90,7 +90,7 @@ impl Profile {
             (Step::Deliver, 25),
             (Step::DeliverAgain, 3),
             (Step::Exchange, 16),
-            (Step::TakeState, 16),
+            (Step::SnapshotSync, 16),
             (Step::Truncate, 6),
             (Step::Prune, 3),
             (Step::Die, 3),
@@ -109,7 +109,7 @@ impl Profile {
             (Step::Deliver, 28),
             (Step::DeliverAgain, 4),
             (Step::Exchange, 16),
-            (Step::TakeState, 8),
+            (Step::SnapshotSync, 8),
             (Step::Truncate, 2),
             (Step::Checkpoint, 5),
             (Step::Crash, 5),
@@ -124,7 +124,7 @@ impl Profile {
             (Step::Mint, 40),
             (Step::Deliver, 26),
             (Step::Exchange, 22),
-            (Step::TakeState, 4),
+            (Step::SnapshotSync, 4),
             (Step::LoseVersion, 4),
             (Step::Scrub, 4),
             (Step::Verify, 8),
@@ -141,7 +141,7 @@ impl Profile {
             (Step::Deliver, 26),
             (Step::DeliverAgain, 4),
             (Step::Exchange, 18),
-            (Step::TakeState, 6),
+            (Step::SnapshotSync, 6),
             (Step::Truncate, 2),
             (Step::Expire, 14),
         ],
@@ -157,7 +157,7 @@ impl Profile {
             (Step::Deliver, 26),
             (Step::DeliverAgain, 6),
             (Step::Exchange, 20),
-            (Step::TakeState, 6),
+            (Step::SnapshotSync, 6),
             (Step::Crash, 4),
             (Step::Checkpoint, 3),
             (Step::Die, 2),
@@ -168,7 +168,7 @@ impl Profile {
         ..SMALL
     };
 
-    /// What is missing on single keys, taken ahead of the rest, among everything but joiners.
+    /// Per-key exchanges among the other steps, without joiners.
     pub const KEYED: Self = Self {
         steps: 100,
         weights: &[
@@ -178,7 +178,7 @@ impl Profile {
             (Step::DeliverAgain, 5),
             (Step::Exchange, 6),
             (Step::ExchangeKey, 20),
-            (Step::TakeState, 6),
+            (Step::SnapshotSync, 6),
             (Step::Truncate, 2),
             (Step::Prune, 3),
             (Step::Checkpoint, 3),
@@ -192,7 +192,7 @@ impl Profile {
         ..SMALL
     };
 
-    /// Everything at once, and longer.
+    /// All faults combined, in a longer run.
     pub const ALL: Self = Self {
         steps: 220,
         weights: &[
@@ -201,7 +201,7 @@ impl Profile {
             (Step::Deliver, 26),
             (Step::DeliverAgain, 5),
             (Step::Exchange, 18),
-            (Step::TakeState, 9),
+            (Step::SnapshotSync, 9),
             (Step::Truncate, 2),
             (Step::Prune, 3),
             (Step::Checkpoint, 3),
@@ -218,7 +218,7 @@ impl Profile {
         ..SMALL
     };
 
-    /// Everything at once, and keys taken ahead of the rest as well.
+    /// `ALL` plus per-key exchanges.
     pub const ALL_KEYED: Self = Self {
         weights: &[
             (Step::Mint, 40),
@@ -227,7 +227,7 @@ impl Profile {
             (Step::DeliverAgain, 5),
             (Step::Exchange, 18),
             (Step::ExchangeKey, 9),
-            (Step::TakeState, 9),
+            (Step::SnapshotSync, 9),
             (Step::Truncate, 2),
             (Step::Prune, 3),
             (Step::Checkpoint, 3),

@@ -1,4 +1,4 @@
-//! Clocks cut at a moment: equal on both sides as soon as everything minted before it has come.
+//! Clock cutoffs: two replicas agree on one once both have every operation minted before it.
 
 use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::string;
@@ -33,11 +33,11 @@ impl Side {
     }
 }
 
-/// What comparing two busy replicas led to.
+/// Counts from comparing two replicas under load.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Compared {
     differing: u32,
-    /// Although each had just taken what it missed.
+    /// Comparisons that still differed right after the exchange.
     differing_after: u32,
     shipped_known: usize,
     shipped: usize,
@@ -78,11 +78,12 @@ fn exchange(sides: &mut [Side; 2], now: Millis, moment: Millis, compared: &mut C
     compared.differing += 1;
     for (to, from) in [(0, 1), (1, 0)] {
         let wanted = sides[to].replica.groups_request(u32::MAX, SealedDetail::Hash);
-        let giver = &mut sides[from];
-        let given = giver.replica.serve_settled_groups(&mut giver.store, &wanted, moment);
+        let source = &mut sides[from];
+        let given = source.replica.serve_settled_groups(&mut source.store, &wanted, moment);
         let OpsResponse::Groups { groups, horizon, .. } = given.unwrap() else { panic!("groups") };
-        let taker = &mut sides[to];
-        let taken = taker.replica.take_groups(&mut taker.store, now, horizon, &groups).unwrap();
+        let receiver = &mut sides[to];
+        let taken =
+            receiver.replica.take_groups(&mut receiver.store, now, horizon, &groups).unwrap();
         compared.shipped_known += taken.known_count;
         compared.shipped += taken.applied.len();
     }
@@ -92,7 +93,7 @@ fn exchange(sides: &mut [Side; 2], now: Millis, moment: Millis, compared: &mut C
 }
 
 #[test]
-fn what_is_under_way_does_not_differ_and_what_is_lost_is_found() {
+fn in_flight_operations_are_ignored_and_lost_ones_are_found() {
     for seed in 0..3 {
         assert_eq!(compare(seed, 200, 0.0, None), Compared::default(), "seed {seed}");
         let with_losses = compare(seed, 200, 0.01, None);
@@ -103,13 +104,13 @@ fn what_is_under_way_does_not_differ_and_what_is_lost_is_found() {
 }
 
 #[test]
-fn without_a_lag_everything_under_way_differs() {
+fn without_a_lag_in_flight_operations_cause_differences() {
     let compared = compare(1, 0, 0.0, None);
     assert!(compared.differing > 5 && compared.shipped > 100, "{compared:?}");
 }
 
 #[test]
-fn cutting_by_arrival_never_agrees_under_load() {
+fn a_cutoff_by_arrival_time_differs_under_load() {
     let compared = compare(1, 200, 0.0, Some(Mutation::CutByArrival));
     assert!(compared.differing > 5 && compared.differing_after > 0, "{compared:?}");
 }

@@ -1,6 +1,6 @@
 //! A few replicas of one shard, a network that delivers in any order, and random steps.
 //!
-//! The world knows every operation ever minted, so it can say what each replica must hold.
+//! The simulation records every minted operation, so it can compute each replica's expected state.
 
 mod heal;
 mod keyed;
@@ -19,20 +19,20 @@ use replica::{Mutation, SealingRound, StagedSnapshot};
 pub use node::Node;
 pub use profile::{Profile, Step};
 
-/// What a checker or a step found wrong; the seed is added by the caller.
-pub type Found = Result<(), String>;
+/// The error describes the violation; the caller adds the seed.
+pub type CheckResult = Result<(), String>;
 
-/// A state exchange under way.
-pub struct Taking {
-    pub taker: usize,
+/// A snapshot sync in progress.
+pub struct SnapshotSync {
+    pub receiver: usize,
     pub source: usize,
     pub staged: StagedSnapshot,
     pub after: Option<OwnedCellAddress>,
-    /// What is still to be fetched, the present range last.
+    /// The ranges left to fetch; the current one is last.
     pub ranges: Vec<HashRange>,
 }
 
-pub struct World {
+pub struct Sim {
     pub rng: fastrand::Rng,
     pub profile: Profile,
     pub mutation: Option<Mutation>,
@@ -41,11 +41,11 @@ pub struct World {
     pub ops: BTreeMap<Dot, OwnedOp>,
     /// Operations in flight: recipient and dot.
     pub network: Vec<(usize, Dot)>,
-    /// What clients have read of each cell lately.
+    /// Recent client contexts, by cell.
     pub contexts: BTreeMap<OwnedCellAddress, Vec<Dots>>,
-    pub takings: Vec<Taking>,
+    pub syncs: Vec<SnapshotSync>,
     pub sealed: BTreeMap<Actor, Counters>,
-    /// Dots under which late operations of retired actors were named anew.
+    /// The new dots given to late operations of retired actors.
     pub reminted: std::collections::BTreeSet<Dot>,
     pub rounds: Vec<SealingRound>,
     pub ballot: u64,
@@ -54,9 +54,9 @@ pub struct World {
     pub trace: Vec<String>,
 }
 
-impl World {
+impl Sim {
     pub fn new(seed: u64, profile: Profile, mutation: Option<Mutation>) -> Self {
-        let mut world = Self {
+        let mut sim = Self {
             rng: fastrand::Rng::with_seed(seed),
             profile,
             mutation,
@@ -64,7 +64,7 @@ impl World {
             ops: BTreeMap::new(),
             network: Vec::new(),
             contexts: BTreeMap::new(),
-            takings: Vec::new(),
+            syncs: Vec::new(),
             sealed: BTreeMap::new(),
             reminted: std::collections::BTreeSet::new(),
             rounds: Vec::new(),
@@ -74,9 +74,9 @@ impl World {
             trace: Vec::new(),
         };
         for _ in 0..3 {
-            world.add_node();
+            sim.add_node();
         }
-        world
+        sim
     }
 
     pub fn add_node(&mut self) {

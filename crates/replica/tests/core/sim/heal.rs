@@ -2,13 +2,13 @@
 
 use replica::Condition;
 
-use super::{Found, World};
+use super::{CheckResult, Sim};
 
-impl World {
-    /// Heals the world; afterwards all live replicas must agree with each other and the truth.
-    pub fn heal(&mut self) -> Found {
-        while !self.takings.is_empty() {
-            self.drop_taking(0);
+impl Sim {
+    /// Repairs until all live replicas should match each other and the history.
+    pub fn heal(&mut self) -> CheckResult {
+        while !self.syncs.is_empty() {
+            self.abort_sync(0);
         }
         self.now = self.now.plus(1_000_000);
         let alive = self.alive();
@@ -18,7 +18,7 @@ impl World {
             }
         }
         for round in 0.. {
-            if round >= 4 && !self.is_anyone_frozen() {
+            if round >= 4 && !self.has_frozen_actors() {
                 break;
             }
             if round > 60 {
@@ -29,10 +29,10 @@ impl World {
                 let frozen: Vec<_> = self.alive().into_iter().map(frozen).collect();
                 return Err(format!("actors stay frozen for ever: {frozen:?}"));
             }
-            for taker in &alive {
-                for giver in &alive {
-                    if taker != giver && self.exchange(*taker, *giver, false)? {
-                        self.take_whole_state(*taker, *giver)?;
+            for receiver in &alive {
+                for source in &alive {
+                    if receiver != source && self.exchange(*receiver, *source, false)? {
+                        self.sync_full_snapshot(*receiver, *source)?;
                     }
                 }
             }
@@ -52,29 +52,29 @@ impl World {
         Ok(())
     }
 
-    fn is_anyone_frozen(&self) -> bool {
+    fn has_frozen_actors(&self) -> bool {
         let frozen = |at: &usize| self.nodes[*at].replica.frozen_actors().next().is_some();
         self.alive().iter().any(frozen)
     }
 
-    fn verify_all(&mut self, alive: &[usize]) -> Found {
-        for giver in alive {
-            for taker in alive {
-                if giver != taker {
-                    self.verify(*giver, *taker)?;
+    fn verify_all(&mut self, alive: &[usize]) -> CheckResult {
+        for source in alive {
+            for receiver in alive {
+                if source != receiver {
+                    self.verify(*source, *receiver)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn take_whole_state(&mut self, taker: usize, giver: usize) -> Found {
-        self.begin_snapshot_sync(taker, giver)?;
-        while !self.takings.is_empty() {
-            self.continue_taking(0, 1 << 20)?;
+    fn sync_full_snapshot(&mut self, receiver: usize, source: usize) -> CheckResult {
+        self.begin_snapshot_sync(receiver, source)?;
+        while !self.syncs.is_empty() {
+            self.continue_sync(0, 1 << 20)?;
         }
-        if self.nodes[taker].replica.condition() == Condition::Fetching {
-            return Err("a taking ended without an end".into());
+        if self.nodes[receiver].replica.condition() == Condition::Fetching {
+            return Err("the replica is still fetching after its snapshot sync".into());
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! One node of the world: a replica, its store, its clock.
+//! A simulated node: a replica, its store and its clock skew.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ impl Node {
         self.store.checkpoint();
     }
 
-    /// Restarts from what survived: the checkpoint and `kept` entries after it.
+    /// Restarts from the checkpoint and `kept` entries after it.
     pub fn crash(&mut self, kept: usize, now: causality::Millis) -> Result<(), String> {
         let entries = self.store.crash(kept);
         if self.mutation != Some(Mutation::DotReused) {
@@ -93,7 +93,7 @@ impl Node {
         self.live().remove(cell).map(|dots| dots.into_keys().collect()).unwrap_or_default()
     }
 
-    /// Damages the rows behind the replica's back: one live version is no longer there.
+    /// Removes a live version from the store, bypassing the replica.
     pub fn lose(&mut self, cell: &OwnedCellAddress, dot: Dot) {
         replica::lose_version(&mut self.store, SHARD, cell.borrow(), dot);
     }
