@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_of_any_length_follow_each_other() {
+    fn parts_of_any_length_are_concatenated() {
         for size in [0, 1, 120, 125, 126, 127, 128, 1_000] {
             let part = vec![7; size];
             let whole = with_concatenated([1, 2], [&part, b"c"], <[u8]>::to_vec);

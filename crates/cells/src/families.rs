@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_certain_is_possible_and_nothing_else_is() {
+    fn certain_families_are_possible_and_unlisted_ones_are_not() {
         let known =
             Families::PLAIN.with_certain(Family::RegisterCount).with_possible(Family::Sketch);
         assert!(!known.is_plain() && Families::PLAIN.is_plain());

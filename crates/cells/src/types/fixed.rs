@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_number_or_out_of_range() {
+    fn refuses_invalid_and_out_of_range_numbers() {
         for text in ["", "-", ".", "e5", "1e", "1.2.3", "a", "1 ", "inf", "nan", "0x10"] {
             check(text, "-");
         }
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn floats_come_back_as_they_were() {
+    fn floats_round_trip() {
         let mut rng = fastrand::Rng::with_seed(2);
         for _ in 0..10_000 {
             let value = (rng.f64() - 0.5) * 1e6;
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_may_leave_the_range_on_their_way() {
+    fn intermediate_sums_may_exceed_the_range() {
         let sum = |parts: &[i128]| Fixed::of_sum(parts.iter().copied());
         let large = 1 << 126;
         assert_eq!(sum(&[large, large, large, large, 7, -large, -large, -large, -large]), Fixed(7));
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_beyond_the_range_have_64_binary_digits() {
+    fn out_of_range_sums_round_to_64_significant_bits() {
         let sum = |left: &str, right: &str| Fixed::sum_beyond(left.as_bytes(), right.as_bytes());
         for (left, right, expected) in [
             ("9223372036854775807", "2", "9223372036854775809"),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_are_told_from_fractions() {
+    fn integer_conversion_rejects_fractions_and_addition_is_bounded() {
         assert_eq!(Fixed::parse(b"12.0").unwrap().to_integer(), Some(12));
         assert_eq!(Fixed::parse(b"12.5").unwrap().to_integer(), None);
         assert_eq!(Fixed::MIN.to_integer(), Some(i64::MIN));

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn distinct_elements_are_as_many_as_wanted_and_of_the_collection() {
+    fn distinct_picks_return_the_requested_number_of_members() {
         let mut rng = Rng::with_seed(3);
         for total in [0, 1, 2, 10, 1_024, 1_025, 5_000] {
             let mut from = names(total);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn small_collections_are_chosen_from_evenly() {
+    fn picks_from_small_collections_are_uniform() {
         let (mut from, mut rng) = (names(10), Rng::with_seed(4));
         let mut counts: BTreeMap<Vec<u8>, u32> = BTreeMap::new();
         for _ in 0..2_000 {
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn in_large_collections_every_element_comes_up() {
+    fn picks_from_large_collections_reach_every_element() {
         let (mut from, mut rng) = (names(2_000), Rng::with_seed(5));
         let found = repeated(&mut from, 2_000, 200_000, &mut rng).unwrap();
         assert_eq!(found.len(), 200_000);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn odd_names_do_not_lead_astray() {
+    fn picks_reach_names_with_edge_case_bytes() {
         let odd = [&b""[..], b"\0", b"\xff", b"\xff\xff", b"\xff\xff\xff", b"a", b"a\0", b"a\xff"];
         let mut from = Names(odd.iter().map(|name| name.to_vec()).collect());
         let mut rng = Rng::with_seed(6);

@@ -372,7 +372,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_indices_sort_like_what_they_mean() {
+    fn number_and_index_encodings_preserve_order() {
         let mut rng = fastrand::Rng::with_seed(7);
         let mut numbers: Vec<u64> = (0..3_000).map(|_| rng.u64(..) >> rng.u32(0..64)).collect();
         numbers.extend([0, SHORT_MAX, SHORT_MAX + 1, u64::MAX]);
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn any_bytes_are_a_position_or_an_error() {
+    fn random_neighbours_give_a_position_between_them_or_an_error() {
         let mut rng = fastrand::Rng::with_seed(8);
         let dot = Dot::new(Actor::from_bits(1), 1 << 40);
         for _ in 0..50_000 {

@@ -371,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn score_keys_sort_like_scores_and_come_back() {
+    fn score_keys_preserve_order_and_round_trip() {
         let mut scores = vec![
             f64::NEG_INFINITY,
             f64::MIN,

@@ -1,10 +1,10 @@
-//! Random commands on a random type, and what each of them meant.
+//! Random commands on each type, recorded for the reference model.
 
 use cells::types::list::{End, Side};
 use cells::types::map::Path;
 use cells::types::{Draft, TypeError, flag, key, list, map, set, sketch, string, zset};
 
-use crate::world::{KEY, View, World};
+use crate::cluster::{Cluster, KEY, View};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Type {
@@ -22,7 +22,7 @@ impl Type {
         [Self::String, Self::Set, Self::Map, Self::Zset, Self::List, Self::Flag, Self::Sketch];
 }
 
-/// What a command meant, for a reference that knows nothing of cells.
+/// A logical command, independent of cells.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Command {
     Write {
@@ -37,7 +37,7 @@ pub(crate) enum Command {
         element: u8,
     },
     Delete,
-    /// A change whose meaning depends on what the replica showed.
+    /// A change whose effect depends on the replica's current value.
     Edit {
         choice: u8,
     },
@@ -55,22 +55,22 @@ pub(crate) fn name(element: u8) -> Vec<u8> {
 }
 
 /// Lets random replicas do random commands, with random deliveries in between.
-pub(crate) fn random_world(seed: u64, of: Type, step_count: usize) -> (World, Vec<Step>) {
+pub(crate) fn random_cluster(seed: u64, of: Type, step_count: usize) -> (Cluster, Vec<Step>) {
     let mut rng = fastrand::Rng::with_seed(seed);
-    let mut world = World::new(3);
+    let mut cluster = Cluster::new(3);
     let mut steps = Vec::new();
     for _ in 0..step_count {
         let at = rng.usize(0..3);
         let command = random_command(&mut rng, of);
-        let before = world.minted.len();
-        let outcome = world.run(at, |view, draft| run(of, &command, view, draft));
+        let before = cluster.minted.len();
+        let outcome = cluster.run(at, |view, draft| run(of, &command, view, draft));
         if outcome.is_ok() {
-            steps.push(Step { command, ops: before..world.minted.len() });
+            steps.push(Step { command, ops: before..cluster.minted.len() });
         }
         let count = rng.usize(0..5);
-        world.deliver(&mut rng, count);
+        cluster.deliver(&mut rng, count);
     }
-    (world, steps)
+    (cluster, steps)
 }
 
 fn random_command(rng: &mut fastrand::Rng, of: Type) -> Command {

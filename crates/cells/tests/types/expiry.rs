@@ -6,17 +6,17 @@ use cells::types::counter::{Fate, sweep};
 use cells::types::key::ReapLimits;
 use cells::types::{Draft, key, list, map, set, string};
 
-use crate::world::{KEY, Sight, World};
+use crate::cluster::{Cluster, KEY, Visibility};
 
-fn settle(world: &mut World) {
-    world.settle(&mut fastrand::Rng::with_seed(3));
+fn settle(cluster: &mut Cluster) {
+    cluster.settle(&mut fastrand::Rng::with_seed(3));
 }
 
 /// Reaps at a replica, as its maintenance does.
-fn reap(world: &mut World, at: usize, limit: usize) {
-    let replica = &world.replicas[at];
+fn reap(cluster: &mut Cluster, at: usize, limit: usize) {
+    let replica = &cluster.replicas[at];
     let mut draft = Draft::new(replica.next_dot());
-    let mut stored = replica.view_with(Sight::Stored);
+    let mut stored = replica.view_with(Visibility::Stored);
     let limits = ReapLimits {
         complete_until: replica.now,
         forget_before: replica.now,
@@ -24,203 +24,207 @@ fn reap(world: &mut World, at: usize, limit: usize) {
         visit_max: usize::MAX,
     };
     key::reap(&mut stored, KEY, None, limits, &mut draft).unwrap();
-    world.mint(at, &draft);
+    cluster.mint(at, &draft);
 }
 
-fn text(world: &World, at: usize) -> Option<String> {
-    world.see(at, |view| string::get(view, KEY)).map(|text| String::from_utf8(text).unwrap())
-}
-
-#[test]
-fn a_string_ends_with_its_version_and_set_takes_the_end_away() {
-    let mut world = World::new(1);
-    world.run(0, |v, d| string::set(v, KEY, b"a", Some(Millis(2_000)), d)).unwrap();
-    assert_eq!(world.see(0, |view| key::expiry(view, KEY)), Some(Millis(2_000)));
-    world.run(0, |v, d| string::append(v, KEY, b"b", d)).unwrap();
-    assert_eq!(world.see(0, |view| key::expiry(view, KEY)), Some(Millis(2_000)));
-    world.run(0, |v, d| string::set(v, KEY, b"c", None, d)).unwrap();
-    assert_eq!(world.see(0, |view| key::expiry(view, KEY)), None);
-    assert!(world.run(0, |v, d| key::expire(v, KEY, Millis(3_000), d)).unwrap());
-    assert!(world.run(0, |v, d| key::persist(v, KEY, d)).unwrap());
-    assert!(!world.run(0, |v, d| key::persist(v, KEY, d)).unwrap());
-    world.run(0, |v, d| key::expire(v, KEY, Millis(4_000), d)).unwrap();
-    world.set_time(4_000);
-    assert_eq!(text(&world, 0), None);
-    assert!(!world.run(0, |v, d| key::expire(v, KEY, Millis(9_000), d)).unwrap());
+fn text(cluster: &Cluster, at: usize) -> Option<String> {
+    cluster.query(at, |view| string::get(view, KEY)).map(|text| String::from_utf8(text).unwrap())
 }
 
 #[test]
-fn persist_and_expire_race_the_longer_life_wins() {
-    let mut world = World::new(2);
-    world.run(0, |v, d| string::set(v, KEY, b"a", Some(Millis(2_000)), d)).unwrap();
-    settle(&mut world);
-    world.run(0, |v, d| key::persist(v, KEY, d)).unwrap();
-    world.run(1, |v, d| key::expire(v, KEY, Millis(5_000), d)).unwrap();
-    settle(&mut world);
-    world.set_time(10_000);
-    assert_eq!(text(&world, 1).as_deref(), Some("a"));
-}
-
-/// A limit of requests per minute: counted by all, and counted anew after the minute, even where
-/// the end of the minute was not known.
-#[test]
-fn a_counter_ends_with_its_key_also_where_the_end_was_not_known() {
-    let mut world = World::new(2);
-    assert_eq!(world.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
-    settle(&mut world);
-    world.run(0, |v, d| key::expire(v, KEY, Millis(61_000), d)).unwrap();
-    assert_eq!(world.run(1, |v, d| string::increment(v, KEY, 1, d)), Ok(2));
-    settle(&mut world);
-    assert_eq!(world.see(1, |view| key::expiry(view, KEY)), Some(Millis(61_000)));
-    world.set_time(61_000);
-    assert_eq!(text(&world, 0), None);
-    assert!(!world.see(0, |view| key::exists(view, KEY)));
-    assert_eq!(world.run(1, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
-    settle(&mut world);
-    assert_eq!(text(&world, 0).as_deref(), Some("1"));
-    assert_eq!(world.see(0, |view| key::expiry(view, KEY)), None);
+fn a_string_expires_with_its_version_and_set_clears_the_ttl() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| string::set(v, KEY, b"a", Some(Millis(2_000)), d)).unwrap();
+    assert_eq!(cluster.query(0, |view| key::expiry(view, KEY)), Some(Millis(2_000)));
+    cluster.run(0, |v, d| string::append(v, KEY, b"b", d)).unwrap();
+    assert_eq!(cluster.query(0, |view| key::expiry(view, KEY)), Some(Millis(2_000)));
+    cluster.run(0, |v, d| string::set(v, KEY, b"c", None, d)).unwrap();
+    assert_eq!(cluster.query(0, |view| key::expiry(view, KEY)), None);
+    assert!(cluster.run(0, |v, d| key::expire(v, KEY, Millis(3_000), d)).unwrap());
+    assert!(cluster.run(0, |v, d| key::persist(v, KEY, d)).unwrap());
+    assert!(!cluster.run(0, |v, d| key::persist(v, KEY, d)).unwrap());
+    cluster.run(0, |v, d| key::expire(v, KEY, Millis(4_000), d)).unwrap();
+    cluster.set_time(4_000);
+    assert_eq!(text(&cluster, 0), None);
+    assert!(!cluster.run(0, |v, d| key::expire(v, KEY, Millis(9_000), d)).unwrap());
 }
 
 #[test]
-fn increments_of_a_string_that_ends_end_with_it() {
-    let mut world = World::new(1);
-    world.run(0, |v, d| string::set(v, KEY, b"5", Some(Millis(2_000)), d)).unwrap();
-    world.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
-    world.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
-    assert_eq!(text(&world, 0).as_deref(), Some("7"));
-    assert_eq!(world.see(0, |view| key::expiry(view, KEY)), Some(Millis(2_000)));
-    world.set_time(2_000);
-    assert_eq!(text(&world, 0), None);
+fn persist_wins_over_a_concurrent_expire() {
+    let mut cluster = Cluster::new(2);
+    cluster.run(0, |v, d| string::set(v, KEY, b"a", Some(Millis(2_000)), d)).unwrap();
+    settle(&mut cluster);
+    cluster.run(0, |v, d| key::persist(v, KEY, d)).unwrap();
+    cluster.run(1, |v, d| key::expire(v, KEY, Millis(5_000), d)).unwrap();
+    settle(&mut cluster);
+    cluster.set_time(10_000);
+    assert_eq!(text(&cluster, 1).as_deref(), Some("a"));
+}
+
+/// A per-minute rate limit: the count restarts, even if a replica incremented before it knew the
+/// expiry.
+#[test]
+fn concurrent_increments_expire_with_their_key() {
+    let mut cluster = Cluster::new(2);
+    assert_eq!(cluster.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
+    settle(&mut cluster);
+    cluster.run(0, |v, d| key::expire(v, KEY, Millis(61_000), d)).unwrap();
+    assert_eq!(cluster.run(1, |v, d| string::increment(v, KEY, 1, d)), Ok(2));
+    settle(&mut cluster);
+    assert_eq!(cluster.query(1, |view| key::expiry(view, KEY)), Some(Millis(61_000)));
+    cluster.set_time(61_000);
+    assert_eq!(text(&cluster, 0), None);
+    assert!(!cluster.query(0, |view| key::exists(view, KEY)));
+    assert_eq!(cluster.run(1, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
+    settle(&mut cluster);
+    assert_eq!(text(&cluster, 0).as_deref(), Some("1"));
+    assert_eq!(cluster.query(0, |view| key::expiry(view, KEY)), None);
 }
 
 #[test]
-fn increments_of_a_string_without_an_end_stay() {
-    let mut world = World::new(1);
-    world.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
-    world.run(0, |v, d| string::set(v, KEY, b"3", None, d)).unwrap();
+fn increments_expire_with_their_string() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| string::set(v, KEY, b"5", Some(Millis(2_000)), d)).unwrap();
+    cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
+    cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
+    assert_eq!(text(&cluster, 0).as_deref(), Some("7"));
+    assert_eq!(cluster.query(0, |view| key::expiry(view, KEY)), Some(Millis(2_000)));
+    cluster.set_time(2_000);
+    assert_eq!(text(&cluster, 0), None);
+}
+
+#[test]
+fn increments_do_not_expire_after_set_clears_the_ttl() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
+    cluster.run(0, |v, d| string::set(v, KEY, b"3", None, d)).unwrap();
     // The counter that was reset still has a cell, so the key gets a record as well.
-    world.run(0, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
-    world.run(0, |v, d| string::set(v, KEY, b"5", None, d)).unwrap();
-    world.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
-    world.set_time(3_000);
-    assert_eq!(text(&world, 0).as_deref(), Some("6"));
+    cluster.run(0, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
+    cluster.run(0, |v, d| string::set(v, KEY, b"5", None, d)).unwrap();
+    cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
+    cluster.set_time(3_000);
+    assert_eq!(text(&cluster, 0).as_deref(), Some("6"));
 }
 
 #[test]
-fn a_collection_ends_as_a_whole_and_begins_anew() {
-    let mut world = World::new(2);
+fn a_collection_expires_as_a_whole_and_can_be_recreated() {
+    let mut cluster = Cluster::new(2);
     for member in 0..10 {
-        world.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
+        cluster.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
     }
-    settle(&mut world);
-    world.run(0, |v, d| key::expire(v, KEY, Millis(5_000), d)).unwrap();
-    // Written by a replica that has not heard of the end, and not in vain: it ends as well.
-    world.run(1, |v, d| set::add(v, KEY, b"late", d)).unwrap();
-    settle(&mut world);
-    assert_eq!(world.see(1, |view| set::count(view, KEY)), 11);
-    world.set_time(5_000);
-    assert_eq!(world.see(1, |view| set::count(view, KEY)), 0);
-    world.run(1, |v, d| set::add(v, KEY, b"new", d)).unwrap();
-    assert_eq!(world.see(1, |view| set::members(view, KEY)), [b"new"]);
-    assert_eq!(world.see(1, |view| set::count(view, KEY)), 1);
-    assert_eq!(world.see(1, |view| key::expiry(view, KEY)), None);
-    // A new expiry does not bring back what the first one hid.
-    world.run(1, |v, d| key::expire(v, KEY, Millis(9_000), d)).unwrap();
-    assert_eq!(world.see(1, |view| set::members(view, KEY)), [b"new"]);
-    world.run(1, |v, d| key::persist(v, KEY, d)).unwrap();
-    world.set_time(20_000);
-    assert_eq!(world.see(1, |view| set::members(view, KEY)), [b"new"]);
+    settle(&mut cluster);
+    cluster.run(0, |v, d| key::expire(v, KEY, Millis(5_000), d)).unwrap();
+    // Added concurrently with the expire, so it expires with the key.
+    cluster.run(1, |v, d| set::add(v, KEY, b"late", d)).unwrap();
+    settle(&mut cluster);
+    assert_eq!(cluster.query(1, |view| set::count(view, KEY)), 11);
+    cluster.set_time(5_000);
+    assert_eq!(cluster.query(1, |view| set::count(view, KEY)), 0);
+    cluster.run(1, |v, d| set::add(v, KEY, b"new", d)).unwrap();
+    assert_eq!(cluster.query(1, |view| set::members(view, KEY)), [b"new"]);
+    assert_eq!(cluster.query(1, |view| set::count(view, KEY)), 1);
+    assert_eq!(cluster.query(1, |view| key::expiry(view, KEY)), None);
+    // A new expiry does not resurrect expired members.
+    cluster.run(1, |v, d| key::expire(v, KEY, Millis(9_000), d)).unwrap();
+    assert_eq!(cluster.query(1, |view| set::members(view, KEY)), [b"new"]);
+    cluster.run(1, |v, d| key::persist(v, KEY, d)).unwrap();
+    cluster.set_time(20_000);
+    assert_eq!(cluster.query(1, |view| set::members(view, KEY)), [b"new"]);
 }
 
 #[test]
-fn deleting_brings_nothing_back_that_had_ended() {
-    let mut world = World::new(1);
+fn a_delete_does_not_resurrect_expired_fields() {
+    let mut cluster = Cluster::new(1);
     for member in 0..9 {
         let path = map::Path::field(&[member]);
-        world.run(0, |v, d| map::increment(v, KEY, &path, 1, d)).unwrap();
-        world.run(0, |v, d| map::set(v, KEY, &path.clone().child(b"x"), b"v", d)).unwrap();
+        cluster.run(0, |v, d| map::increment(v, KEY, &path, 1, d)).unwrap();
+        cluster.run(0, |v, d| map::set(v, KEY, &path.clone().child(b"x"), b"v", d)).unwrap();
     }
-    world.run(0, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
-    world.set_time(3_000);
+    cluster.run(0, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
+    cluster.set_time(3_000);
     for member in 0..9 {
-        world.run(0, |v, d| map::set(v, KEY, &map::Path::field(&[member]), b"n", d)).unwrap();
+        cluster.run(0, |v, d| map::set(v, KEY, &map::Path::field(&[member]), b"n", d)).unwrap();
     }
-    assert_eq!(world.see(0, |view| map::count(view, KEY)), 9);
-    assert!(world.run(0, |v, d| key::delete(v, KEY, d)).unwrap());
-    assert_eq!(world.see(0, |view| map::below(view, KEY, &map::Path::default())), []);
+    assert_eq!(cluster.query(0, |view| map::count(view, KEY)), 9);
+    assert!(cluster.run(0, |v, d| key::delete(v, KEY, d)).unwrap());
+    assert_eq!(cluster.query(0, |view| map::below(view, KEY, &map::Path::default())), []);
 }
 
 #[test]
-fn reaping_leaves_what_shows_and_nothing_of_what_had_ended() {
-    let mut world = World::new(2);
+fn reaping_removes_all_expired_cells_and_no_visible_ones() {
+    let mut cluster = Cluster::new(2);
     for member in 0..10 {
-        world.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
-        world.run(1, |v, d| list::push(v, KEY, list::End::Back, &[&[member]], d)).unwrap();
+        cluster.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
+        cluster.run(1, |v, d| list::push(v, KEY, list::End::Back, &[&[member]], d)).unwrap();
     }
-    world.run(0, |v, d| string::increment(v, KEY, 4, d)).unwrap();
-    settle(&mut world);
-    world.run(0, |v, d| key::expire(v, KEY, Millis(5_000), d)).unwrap();
-    reap(&mut world, 0, 100);
-    assert!(world.see(0, |view| key::exists(view, KEY)), "its time has not come");
-    world.set_time(6_000);
-    world.run(1, |v, d| set::add(v, KEY, b"new", d)).unwrap();
-    settle(&mut world);
+    cluster.run(0, |v, d| string::increment(v, KEY, 4, d)).unwrap();
+    settle(&mut cluster);
+    cluster.run(0, |v, d| key::expire(v, KEY, Millis(5_000), d)).unwrap();
+    reap(&mut cluster, 0, 100);
+    assert!(cluster.query(0, |view| key::exists(view, KEY)), "not expired yet");
+    cluster.set_time(6_000);
+    cluster.run(1, |v, d| set::add(v, KEY, b"new", d)).unwrap();
+    settle(&mut cluster);
     for _ in 0..4 {
         // A few cells at a time.
-        reap(&mut world, 1, 7);
-        settle(&mut world);
-        assert_eq!(world.see(0, |view| set::members(view, KEY)), [b"new"]);
+        reap(&mut cluster, 1, 7);
+        settle(&mut cluster);
+        assert_eq!(cluster.query(0, |view| set::members(view, KEY)), [b"new"]);
     }
     for _ in 0..2 {
-        world.run(0, |v, d| sweep(v, KEY, (&[], usize::MAX), |_| Fate::Settled, d)).unwrap();
-        settle(&mut world);
+        cluster.run(0, |v, d| sweep(v, KEY, (&[], usize::MAX), |_| Fate::Settled, d)).unwrap();
+        settle(&mut cluster);
     }
-    let columns: Vec<_> = world.replicas[0].cells.keys().cloned().collect();
+    let columns: Vec<_> = cluster.replicas[0].cells.keys().cloned().collect();
     assert_eq!(columns, [Family::SetMember.column(b"new")]);
 }
 
 /// Clocks differ, and the times of versions are ahead of both.
 #[test]
-fn what_was_written_by_a_clock_that_is_ahead_ends_all_the_same() {
+fn a_write_from_a_clock_that_is_ahead_still_expires() {
     for ahead_ms in [1, 20, 499, 5_000, 3_600_000] {
-        let mut world = World::new(2);
-        world.replicas[1].now = Millis(1_000 + ahead_ms);
-        assert_eq!(world.run(1, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
-        settle(&mut world);
-        assert_eq!(world.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(2));
-        world.run(0, |v, d| key::expire(v, KEY, Millis(1_001), d)).unwrap();
-        world.set_time(1_001);
-        assert_eq!(text(&world, 0), None, "{ahead_ms} ms ahead");
-        assert_eq!(world.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
-        settle(&mut world);
-        // The new key has no expiry, and nothing of the old one comes back by another expiry.
-        world.set_time(1_400);
-        assert_eq!(text(&world, 1).as_deref(), Some("1"), "{ahead_ms} ms ahead");
-        world.run(1, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
-        assert_eq!(text(&world, 1).as_deref(), Some("1"), "{ahead_ms} ms ahead");
-        world.set_time(20_000_000);
-        assert_eq!(text(&world, 1), None, "{ahead_ms} ms ahead");
+        let mut cluster = Cluster::new(2);
+        cluster.replicas[1].now = Millis(1_000 + ahead_ms);
+        assert_eq!(cluster.run(1, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
+        settle(&mut cluster);
+        assert_eq!(cluster.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(2));
+        cluster.run(0, |v, d| key::expire(v, KEY, Millis(1_001), d)).unwrap();
+        cluster.set_time(1_001);
+        assert_eq!(text(&cluster, 0), None, "{ahead_ms} ms ahead");
+        assert_eq!(cluster.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
+        settle(&mut cluster);
+        // The new key has no expiry, and setting one does not resurrect the old value.
+        cluster.set_time(1_400);
+        assert_eq!(text(&cluster, 1).as_deref(), Some("1"), "{ahead_ms} ms ahead");
+        cluster.run(1, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
+        assert_eq!(text(&cluster, 1).as_deref(), Some("1"), "{ahead_ms} ms ahead");
+        cluster.set_time(20_000_000);
+        assert_eq!(text(&cluster, 1), None, "{ahead_ms} ms ahead");
     }
 }
 
-/// For one replica the key has expired and begun anew, and for the other it has not expired yet.
-/// The times that the second gives follow those of the first.
+/// One replica has expired and recreated the key; the other has not expired it yet. The second
+/// one's timestamps are later than the first one's.
 #[test]
-fn what_is_added_just_before_the_end_ends_with_the_key() {
+fn a_write_just_before_expiry_expires_with_the_key() {
     for ahead_ms in [2, 100, 400] {
-        let mut world = World::new(2);
-        assert_eq!(world.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
-        world.run(0, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
-        settle(&mut world);
-        world.replicas[0].now = Millis(1_999);
-        world.replicas[1].now = Millis(1_999 + ahead_ms);
-        world.run(1, |v, d| set::add(v, KEY, b"new", d)).unwrap();
-        settle(&mut world);
-        world.run(0, |v, d| set::add(v, KEY, b"old", d)).unwrap();
-        assert!(world.run(0, |v, d| string::increment(v, KEY, 1, d)).is_ok());
-        settle(&mut world);
-        world.set_time(2_400);
-        assert_eq!(text(&world, 1), None, "{ahead_ms} ms ahead");
-        assert_eq!(world.see(1, |view| set::members(view, KEY)), [b"new"], "{ahead_ms} ms ahead");
+        let mut cluster = Cluster::new(2);
+        assert_eq!(cluster.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
+        cluster.run(0, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
+        settle(&mut cluster);
+        cluster.replicas[0].now = Millis(1_999);
+        cluster.replicas[1].now = Millis(1_999 + ahead_ms);
+        cluster.run(1, |v, d| set::add(v, KEY, b"new", d)).unwrap();
+        settle(&mut cluster);
+        cluster.run(0, |v, d| set::add(v, KEY, b"old", d)).unwrap();
+        assert!(cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).is_ok());
+        settle(&mut cluster);
+        cluster.set_time(2_400);
+        assert_eq!(text(&cluster, 1), None, "{ahead_ms} ms ahead");
+        assert_eq!(
+            cluster.query(1, |view| set::members(view, KEY)),
+            [b"new"],
+            "{ahead_ms} ms ahead"
+        );
     }
 }

@@ -1,109 +1,109 @@
-//! Bytes that disks and peers hold: none of them may ever change its meaning.
+//! Golden bytes of the formats on disk and on the wire. Their meaning must never change.
 
 use causality::{Actor, Dot, Incarnation, Millis, NodeId};
 use cells::types::list::{self, End};
 use cells::types::map::{self, Path};
 use cells::types::{Draft, between, key, register, set, sketch, string, zset};
 
-use crate::world::{KEY, World};
+use crate::cluster::{Cluster, KEY};
 
 /// Checks the only cell: its column, and its payload.
-fn check(world: &World, column: &[u8], payload: &[u8]) {
-    let cells: Vec<_> = world.replicas[0].cells.iter().collect();
+fn check(cluster: &Cluster, column: &[u8], payload: &[u8]) {
+    let cells: Vec<_> = cluster.replicas[0].cells.iter().collect();
     let [(held_column, held)] = cells[..] else { panic!("one cell: {cells:?}") };
     assert_eq!(held_column, column);
     assert_eq!(held.live[0].3, payload);
 }
 
-/// The first dot of the first replica, as columns spell it.
+/// The first dot of the first replica, as encoded in columns.
 const BIRTH: [u8; 16] = [0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1];
 
 #[test]
 fn registers() {
-    let mut world = World::new(1);
-    world.run(0, |v, d| string::set(v, KEY, b"v", None, d)).unwrap();
-    check(&world, &[3], &[0, b'v']);
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| string::set(v, KEY, b"v", None, d)).unwrap();
+    check(&cluster, &[3], &[0, b'v']);
     assert_eq!(register::write_payload(b"v"), [0, b'v']);
-    world.run(0, |v, d| key::expire(v, KEY, Millis(9_000), d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, KEY, Millis(9_000), d)).unwrap();
     // Written at 1000 ms (0x03e8), by dot 1.
     let time = [0, 0, 0, 0, 3, 0xe8, 0, 0];
-    check(&world, &[3], &[&[1][..], &time, &BIRTH, b"v"].concat());
+    check(&cluster, &[3], &[&[1][..], &time, &BIRTH, b"v"].concat());
 }
 
 #[test]
 fn counters_and_their_floors() {
-    let mut world = World::new(1);
-    world.run(0, |v, d| string::increment(v, KEY, -3, d)).unwrap();
-    check(&world, &[&[4][..], &BIRTH].concat(), &[0, 0, 0, 3]);
-    world.run(0, |v, d| string::increment_decimal(v, KEY, b"12.5", d)).unwrap();
-    check(&world, &[&[4][..], &BIRTH].concat(), &[1, 125, 0, 3]);
-    world.run(0, |v, d| string::remove(v, KEY, d)).unwrap();
-    let floor = &world.replicas[0].cells[&[&[5][..], &BIRTH].concat()];
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| string::increment(v, KEY, -3, d)).unwrap();
+    check(&cluster, &[&[4][..], &BIRTH].concat(), &[0, 0, 0, 3]);
+    cluster.run(0, |v, d| string::increment_decimal(v, KEY, b"12.5", d)).unwrap();
+    check(&cluster, &[&[4][..], &BIRTH].concat(), &[1, 125, 0, 3]);
+    cluster.run(0, |v, d| string::remove(v, KEY, d)).unwrap();
+    let floor = &cluster.replicas[0].cells[&[&[5][..], &BIRTH].concat()];
     assert_eq!(floor.live[0].3, [1, 125, 0, 3]);
 }
 
 #[test]
 fn fields_and_members() {
-    let mut world = World::new(1);
-    world.run(0, |v, d| map::set(v, KEY, &Path::field(b"ab").child(b"c"), b"v", d)).unwrap();
-    check(&world, &[7, 2, b'a', b'b', 1, b'c'], &[0, b'v']);
-    let mut world = World::new(1);
-    world.run(0, |v, d| map::increment(v, KEY, &Path::field(b"ab"), 1, d)).unwrap();
-    check(&world, &[&[8, 2, b'a', b'b'][..], &BIRTH].concat(), &[0, 1, 0, 0]);
-    let mut world = World::new(1);
-    world.run(0, |v, d| set::add(v, KEY, b"m", d)).unwrap();
-    check(&world, &[6, b'm'], &[]);
-    let mut world = World::new(1);
-    world.run(0, |v, d| zset::add(v, KEY, b"m", 1.0, d)).unwrap();
-    check(&world, &[10, b'm'], &[0xbf, 0xf0, 0, 0, 0, 0, 0, 0]);
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| map::set(v, KEY, &Path::field(b"ab").child(b"c"), b"v", d)).unwrap();
+    check(&cluster, &[7, 2, b'a', b'b', 1, b'c'], &[0, b'v']);
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| map::increment(v, KEY, &Path::field(b"ab"), 1, d)).unwrap();
+    check(&cluster, &[&[8, 2, b'a', b'b'][..], &BIRTH].concat(), &[0, 1, 0, 0]);
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| set::add(v, KEY, b"m", d)).unwrap();
+    check(&cluster, &[6, b'm'], &[]);
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| zset::add(v, KEY, b"m", 1.0, d)).unwrap();
+    check(&cluster, &[10, b'm'], &[0xbf, 0xf0, 0, 0, 0, 0, 0, 0]);
     assert_eq!(zset::score_key(-1.0), [0x40, 0x0f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]);
-    let mut world = World::new(1);
-    world.run(0, |v, d| zset::increment(v, KEY, b"m", 1.0, d)).unwrap();
-    check(&world, &[&[11, 1, b'm'][..], &BIRTH].concat(), &[0, 1, 0, 0]);
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| zset::increment(v, KEY, b"m", 1.0, d)).unwrap();
+    check(&cluster, &[&[11, 1, b'm'][..], &BIRTH].concat(), &[0, 1, 0, 0]);
 }
 
 #[test]
-fn ends_of_keys() {
-    let mut world = World::new(1);
-    world.run(0, |v, d| set::add(v, KEY, b"m", d)).unwrap();
-    world.run(0, |v, d| key::expire(v, KEY, Millis(66_051), d)).unwrap();
-    let record = |world: &World| world.replicas[0].cells[&vec![2]].live[0].3.clone();
+fn key_expiry_records() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| set::add(v, KEY, b"m", d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, KEY, Millis(66_051), d)).unwrap();
+    let record = |cluster: &Cluster| cluster.replicas[0].cells[&vec![2]].live[0].3.clone();
     let ends = [0, 0, 0, 0, 0, 1, 2, 3, 0, 0, 0, 0, 0, 0, 0, 0];
-    assert_eq!(record(&world), [&ends[..], &[1]].concat());
-    // The member was written at 1000 ms, later than the end.
-    world.run(0, |v, d| key::expire(v, KEY, Millis(258), d)).unwrap();
+    assert_eq!(record(&cluster), [&ends[..], &[1]].concat());
+    // The member was written at 1000 ms, after the expiry time.
+    cluster.run(0, |v, d| key::expire(v, KEY, Millis(258), d)).unwrap();
     let ends = [0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 0];
     let seen = [1, 1, 0, 0, 0, 1, 0, 0, 0, 2, 0];
-    assert_eq!(record(&world), [&ends[..], &[2], &seen, &[0]].concat());
+    assert_eq!(record(&cluster), [&ends[..], &[2], &seen, &[0]].concat());
 }
 
-/// Earlier releases took any time from the end on for that of a new key.
+/// In records of earlier releases, any write at or after the expiry belongs to a new key.
 #[test]
-fn ends_of_keys_as_they_were() {
-    let mut world = World::new(1);
-    world.run(0, |v, d| set::add(v, KEY, b"old", d)).unwrap();
-    world.run(0, |v, d| key::expire(v, KEY, Millis(1_300), d)).unwrap();
-    let record = &mut world.replicas[0].cells.get_mut(&vec![2]).unwrap().live[0].3;
+fn legacy_key_expiry_records() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| set::add(v, KEY, b"old", d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, KEY, Millis(1_300), d)).unwrap();
+    let record = &mut cluster.replicas[0].cells.get_mut(&vec![2]).unwrap().live[0].3;
     record.truncate(16);
-    world.set_time(1_300);
-    let mut draft = Draft::new(world.replicas[0].next_dot());
-    set::add(&mut world.replicas[0].view(), KEY, b"new", &mut draft).unwrap();
-    world.mint(0, &draft);
-    assert_eq!(world.see(0, |view| set::members(view, KEY)), [b"new"]);
+    cluster.set_time(1_300);
+    let mut draft = Draft::new(cluster.replicas[0].next_dot());
+    set::add(&mut cluster.replicas[0].view(), KEY, b"new", &mut draft).unwrap();
+    cluster.mint(0, &draft);
+    assert_eq!(cluster.query(0, |view| set::members(view, KEY)), [b"new"]);
 }
 
 #[test]
 fn sketches() {
-    let mut world = World::new(1);
-    world.run(0, |v, d| sketch::add(v, KEY, &[b"a", b"b"], d)).unwrap();
-    check(&world, &[15], &[1, 167, 99, 2, 252, 23, 1]);
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| sketch::add(v, KEY, &[b"a", b"b"], d)).unwrap();
+    check(&cluster, &[15], &[1, 167, 99, 2, 252, 23, 1]);
 }
 
 #[test]
 fn positions() {
-    let mut world = World::new(1);
-    world.run(0, |v, d| list::push(v, KEY, End::Back, &[b"x"], d)).unwrap();
-    check(&world, &[13, 0xc3, 1, 0, 0, 0, 1, 1, 0, 0x80], b"x");
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| list::push(v, KEY, End::Back, &[b"x"], d)).unwrap();
+    check(&cluster, &[13, 0xc3, 1, 0, 0, 0, 1, 1, 0, 0x80], b"x");
     let [one, other] = [1, 300].map(|node| Actor::new(NodeId(node), Incarnation(258)));
     let check = |left: Option<&[u8]>, right: Option<&[u8]>, dot, expected: &[&[u8]]| {
         let position = between(left, right, dot).unwrap();
@@ -113,7 +113,7 @@ fn positions() {
     let mine: &[u8] = &[0xc3, 1, 0, 0, 1, 2, 5];
     let theirs: &[u8] = &[0xf9, 1, 44, 0, 0, 1, 2];
     let first = check(None, None, Dot::new(one, 5), &[mine, &[0, 0x80]]);
-    // The run goes on, 395 further; then something goes just before that.
+    // The run continues 395 dots later; then an element is inserted just before that one.
     let further = [0xf9, 1, 139];
     let second = check(Some(&first), None, Dot::new(one, 400), &[mine, &further, &[0x80]]);
     let before = [0x40, 0xf9, 1, 145, 0xff, 0x80];

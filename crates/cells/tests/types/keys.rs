@@ -1,78 +1,78 @@
-//! Whole keys: what they show, and what deleting them leaves.
+//! Whole keys: their type and their deletion.
 
 use cells::types::key::{self, Kind};
 use cells::types::list::{self, End};
 use cells::types::map::{self, Path};
 use cells::types::{flag, set, sketch, string, zset};
 
-use crate::commands::{Type, random_world};
+use crate::cluster::{Cluster, KEY};
+use crate::commands::{Type, random_cluster};
 use crate::seed_count;
-use crate::world::{KEY, World};
 
-fn kind(world: &World) -> Option<Kind> {
-    world.see(0, |view| key::kinds(view, KEY)).map(|kinds| {
+fn kind(cluster: &Cluster) -> Option<Kind> {
+    cluster.query(0, |view| key::kinds(view, KEY)).map(|kinds| {
         assert_eq!(kinds.hidden, []);
         kinds.shown
     })
 }
 
 #[test]
-fn each_type_shows_as_itself_and_goes_with_its_last_element() {
-    let mut world = World::new(1);
-    assert_eq!(kind(&world), None);
-    world.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
-    assert_eq!(kind(&world), Some(Kind::String));
-    world.run(0, |v, d| string::remove(v, KEY, d)).unwrap();
-    assert_eq!(kind(&world), None);
-    world.run(0, |v, d| set::add(v, KEY, b"m", d)).unwrap();
-    assert_eq!(kind(&world), Some(Kind::Set));
-    world.run(0, |v, d| set::remove(v, KEY, b"m", d)).unwrap();
-    world.run(0, |v, d| map::increment(v, KEY, &Path::field(b"f"), 1, d)).unwrap();
-    assert_eq!(kind(&world), Some(Kind::Map));
-    world.run(0, |v, d| map::remove(v, KEY, &Path::field(b"f"), d)).unwrap();
-    world.run(0, |v, d| zset::increment(v, KEY, b"m", 1.0, d)).unwrap();
-    assert_eq!(kind(&world), Some(Kind::Zset));
-    world.run(0, |v, d| zset::remove(v, KEY, b"m", d)).unwrap();
-    world.run(0, |v, d| list::push(v, KEY, End::Back, &[b"x"], d)).unwrap();
-    assert_eq!(kind(&world), Some(Kind::List));
-    world.run(0, |v, d| list::pop(v, KEY, End::Back, 1, d)).unwrap();
-    world.run(0, |v, d| flag::set(v, KEY, flag::Switch::Off, d)).unwrap();
-    assert_eq!(kind(&world), Some(Kind::Flag));
-    world.run(0, |v, d| flag::remove(v, KEY, d)).unwrap();
-    world.run(0, |v, d| sketch::add(v, KEY, &[], d)).unwrap();
-    assert_eq!(kind(&world), Some(Kind::Sketch));
+fn a_key_reports_its_type_and_disappears_with_its_last_element() {
+    let mut cluster = Cluster::new(1);
+    assert_eq!(kind(&cluster), None);
+    cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
+    assert_eq!(kind(&cluster), Some(Kind::String));
+    cluster.run(0, |v, d| string::remove(v, KEY, d)).unwrap();
+    assert_eq!(kind(&cluster), None);
+    cluster.run(0, |v, d| set::add(v, KEY, b"m", d)).unwrap();
+    assert_eq!(kind(&cluster), Some(Kind::Set));
+    cluster.run(0, |v, d| set::remove(v, KEY, b"m", d)).unwrap();
+    cluster.run(0, |v, d| map::increment(v, KEY, &Path::field(b"f"), 1, d)).unwrap();
+    assert_eq!(kind(&cluster), Some(Kind::Map));
+    cluster.run(0, |v, d| map::remove(v, KEY, &Path::field(b"f"), d)).unwrap();
+    cluster.run(0, |v, d| zset::increment(v, KEY, b"m", 1.0, d)).unwrap();
+    assert_eq!(kind(&cluster), Some(Kind::Zset));
+    cluster.run(0, |v, d| zset::remove(v, KEY, b"m", d)).unwrap();
+    cluster.run(0, |v, d| list::push(v, KEY, End::Back, &[b"x"], d)).unwrap();
+    assert_eq!(kind(&cluster), Some(Kind::List));
+    cluster.run(0, |v, d| list::pop(v, KEY, End::Back, 1, d)).unwrap();
+    cluster.run(0, |v, d| flag::set(v, KEY, flag::Switch::Off, d)).unwrap();
+    assert_eq!(kind(&cluster), Some(Kind::Flag));
+    cluster.run(0, |v, d| flag::remove(v, KEY, d)).unwrap();
+    cluster.run(0, |v, d| sketch::add(v, KEY, &[], d)).unwrap();
+    assert_eq!(kind(&cluster), Some(Kind::Sketch));
 }
 
 #[test]
 fn a_write_of_another_type_after_a_deletion_in_one_draft() {
-    let mut world = World::new(1);
+    let mut cluster = Cluster::new(1);
     for member in 0..9 {
-        world.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
+        cluster.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
     }
-    world
+    cluster
         .run(0, |view, draft| {
             key::delete(view, KEY, draft)?;
             string::increment(view, KEY, 3, draft)
         })
         .unwrap();
-    assert_eq!(kind(&world), Some(Kind::String));
-    assert_eq!(world.run(0, |v, d| string::increment(v, KEY, 3, d)), Ok(6));
+    assert_eq!(kind(&cluster), Some(Kind::String));
+    assert_eq!(cluster.run(0, |v, d| string::increment(v, KEY, 3, d)), Ok(6));
 }
 
 #[test]
-fn a_settled_key_that_is_deleted_shows_nothing_and_deleting_again_mints_nothing() {
+fn a_deleted_key_is_absent_and_a_second_delete_mints_nothing() {
     for of in Type::ALL {
         for seed in 0..seed_count(60) {
-            let (mut world, _) = random_world(seed, of, 25);
-            world.settle(&mut fastrand::Rng::with_seed(seed));
-            let was_there = world.see(1, |view| key::exists(view, KEY));
-            let deleted = world.run(1, |view, draft| key::delete(view, KEY, draft)).unwrap();
+            let (mut cluster, _) = random_cluster(seed, of, 25);
+            cluster.settle(&mut fastrand::Rng::with_seed(seed));
+            let was_there = cluster.query(1, |view| key::exists(view, KEY));
+            let deleted = cluster.run(1, |view, draft| key::delete(view, KEY, draft)).unwrap();
             assert_eq!(was_there, deleted);
-            world.settle(&mut fastrand::Rng::with_seed(seed));
-            assert_eq!(world.see(0, |view| key::kinds(view, KEY)), None, "{of:?}, seed {seed}");
-            let before = world.minted.len();
-            assert!(!world.run(0, |view, draft| key::delete(view, KEY, draft)).unwrap());
-            assert_eq!(world.minted.len(), before, "{of:?}, seed {seed}");
+            cluster.settle(&mut fastrand::Rng::with_seed(seed));
+            assert_eq!(cluster.query(0, |view| key::kinds(view, KEY)), None, "{of:?}, seed {seed}");
+            let before = cluster.minted.len();
+            assert!(!cluster.run(0, |view, draft| key::delete(view, KEY, draft)).unwrap());
+            assert_eq!(cluster.minted.len(), before, "{of:?}, seed {seed}");
         }
     }
 }
@@ -80,11 +80,11 @@ fn a_settled_key_that_is_deleted_shows_nothing_and_deleting_again_mints_nothing(
 #[test]
 fn small_keys_are_deleted_by_removals_and_large_ones_by_a_clear() {
     for (count, cleared) in [(4, false), (5, true)] {
-        let mut world = World::new(1);
+        let mut cluster = Cluster::new(1);
         for member in 0..count {
-            world.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
+            cluster.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
         }
-        world
+        cluster
             .run(0, |view, draft| {
                 key::delete(view, KEY, draft)?;
                 assert_eq!(draft.clears_key(), cleared);
@@ -92,22 +92,22 @@ fn small_keys_are_deleted_by_removals_and_large_ones_by_a_clear() {
                 Ok(())
             })
             .unwrap();
-        assert!(world.replicas[0].cells.is_empty());
+        assert!(cluster.replicas[0].cells.is_empty());
     }
 }
 
 #[test]
 fn a_key_may_be_deleted_twice_in_one_draft() {
-    let mut world = World::new(1);
+    let mut cluster = Cluster::new(1);
     for member in 0..9 {
-        world.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
+        cluster.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
     }
-    world.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
-    world
+    cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
+    cluster
         .run(0, |view, draft| {
             key::delete(view, KEY, draft)?;
             key::delete(view, KEY, draft)
         })
         .unwrap();
-    assert_eq!(kind(&world), None);
+    assert_eq!(kind(&cluster), None);
 }

@@ -1,7 +1,7 @@
-//! The data types, proved: laws, races, exact counters, and a naive reference beside them.
+//! The data types: convergence laws, races, exact counters and a naive reference model.
 //!
-//! Every world here is a few replicas of one key, whose operations arrive in any order, twice, and
-//! apart from those they were minted with. `STARLING_SEEDS` sets the number of worlds.
+//! Each test runs a few replicas of one key. Operations may be reordered, duplicated, and separated
+//! from those of the same command. `STARLING_SEEDS` sets the number of seeds.
 
 #![expect(
     clippy::unwrap_used,
@@ -10,6 +10,7 @@
     reason = "tests fail by panicking, count small things, and report what they measure"
 )]
 
+mod cluster;
 mod commands;
 mod counters;
 mod expiry;
@@ -22,10 +23,9 @@ mod races;
 mod reference;
 mod sketches;
 mod strings;
-mod world;
 mod zsets;
 
-/// Returns how many seeds a test runs: its own number, or what the environment asks for.
+/// Returns the number of seeds: `STARLING_SEEDS`, or the test's default.
 fn seed_count(usual: u64) -> u64 {
     let asked = std::env::var("STARLING_SEEDS").ok().and_then(|text| text.parse().ok());
     asked.unwrap_or(usual)

@@ -1,11 +1,11 @@
-//! Positions: between any two, never mixed, and short.
+//! List positions: dense, not interleaved, and short.
 
 use causality::{Actor, Dot, Incarnation, NodeId};
 use cells::types::{TypeError, between};
 
 use crate::seed_count;
 
-/// A list writer: mints dots and remembers where.
+/// A list writer with its own dot counter.
 struct Writer {
     actor: Actor,
     counter: u64,
@@ -32,9 +32,9 @@ impl Writer {
     }
 }
 
-/// How a run goes on: behind the last element, before it, or either.
+/// Where a run inserts next: after its last element, before it, or either.
 #[derive(Clone, Copy, Debug)]
-enum Gait {
+enum Direction {
     Forward,
     Backward,
     Mixed,
@@ -45,17 +45,17 @@ fn write_run(
     writer: &mut Writer,
     base: &[Vec<u8>],
     index: usize,
-    gait: Gait,
+    direction: Direction,
 ) -> Vec<Vec<u8>> {
     let (mut list, mut cursor) = (base.to_vec(), index);
     let mut run = Vec::new();
     for _ in 0..rng.usize(1..12) {
         writer.insert(&mut list, cursor);
         run.push(list[cursor].clone());
-        cursor += match gait {
-            Gait::Forward => 1,
-            Gait::Backward => 0,
-            Gait::Mixed => rng.usize(0..2),
+        cursor += match direction {
+            Direction::Forward => 1,
+            Direction::Backward => 0,
+            Direction::Mixed => rng.usize(0..2),
         };
     }
     run
@@ -64,8 +64,8 @@ fn write_run(
 /// Two replicas with the same list write runs at the same place; afterwards, one run lies wholly
 /// before the other.
 #[test]
-fn concurrent_runs_at_one_place_never_mix() {
-    for gait in [Gait::Forward, Gait::Backward, Gait::Mixed] {
+fn concurrent_runs_at_one_index_do_not_interleave() {
+    for direction in [Direction::Forward, Direction::Backward, Direction::Mixed] {
         for seed in 0..seed_count(1_500) {
             let mut rng = fastrand::Rng::with_seed(seed);
             let mut writers = [Writer::new(1), Writer::new(2), Writer::new(3)];
@@ -74,22 +74,22 @@ fn concurrent_runs_at_one_place_never_mix() {
                 let index = rng.usize(0..=base.len());
                 writers[rng.usize(0..3)].insert(&mut base, index);
             }
-            // Some elements are gone again: neighbours need not have been neighbours before.
+            // Remove some elements, so that current neighbours were not always adjacent.
             base.retain(|_| rng.u8(0..4) > 0);
             let index = rng.usize(0..=base.len());
-            let one = write_run(&mut rng, &mut writers[0], &base, index, gait);
-            let other = write_run(&mut rng, &mut writers[1], &base, index, gait);
+            let one = write_run(&mut rng, &mut writers[0], &base, index, direction);
+            let other = write_run(&mut rng, &mut writers[1], &base, index, direction);
             let is_before = |a: &[Vec<u8>], b: &[Vec<u8>]| a.iter().max() < b.iter().min();
             assert!(
                 is_before(&one, &other) || is_before(&other, &one),
-                "{gait:?}, seed {seed}: {one:?} and {other:?}"
+                "{direction:?}, seed {seed}: {one:?} and {other:?}"
             );
         }
     }
 }
 
 #[test]
-fn every_position_is_new_even_where_elements_were_removed() {
+fn positions_are_not_reused_after_removals() {
     for seed in 0..seed_count(300) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut writers = [Writer::new(1), Writer::new(2)];
@@ -108,7 +108,7 @@ fn every_position_is_new_even_where_elements_were_removed() {
 }
 
 #[test]
-fn an_adversary_is_refused_and_not_followed_without_end() {
+fn adversarial_nesting_hits_the_position_size_limit() {
     let mut writer = Writer::new(1);
     let (mut left, mut right) = (None::<Vec<u8>>, None::<Vec<u8>>);
     let refused = (0..100_000).find_map(|turn| {
@@ -185,7 +185,7 @@ fn typing(session: usize) -> Vec<Vec<u8>> {
     list
 }
 
-/// Writers that see each other put elements at one inner place.
+/// Writers take turns inserting before the same element.
 fn before_pivot() -> Vec<Vec<u8>> {
     let mut writers: Vec<Writer> = (1..=3).map(Writer::new).collect();
     let mut list = Vec::new();

@@ -1,5 +1,5 @@
-//! A naive reference: from the full history (what each operation had seen) it computes what must be
-//! shown, without dots removed, payloads or floors.
+//! A naive reference model. It computes the visible values from the full causal history, without
+//! using removed dots, payloads or floors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,20 +8,20 @@ use cells::types::map::{self, Path};
 use cells::types::{set, string, zset};
 use cells::{Family, OwnedBody};
 
-use crate::commands::{Command, Step, Type, name, random_world};
+use crate::cluster::{Cluster, KEY};
+use crate::commands::{Command, Step, Type, name, random_cluster};
 use crate::seed_count;
-use crate::world::{KEY, World};
 
 /// Every command, what it minted, and what its replica had applied by then.
 struct History<'a> {
-    world: &'a World,
+    cluster: &'a Cluster,
     steps: &'a [Step],
 }
 
 impl History<'_> {
     /// The inserts into element cells that no overwrite, removal or clear of the key has seen.
     fn live(&self) -> BTreeSet<usize> {
-        let minted = &self.world.minted;
+        let minted = &self.cluster.minted;
         let inserts = (0..minted.len()).filter(|index| {
             is_element(&minted[*index].op.cell.column)
                 && matches!(minted[*index].op.body, OwnedBody::Insert { .. })
@@ -36,14 +36,14 @@ impl History<'_> {
         inserts.filter(|index| !is_superseded(*index)).collect()
     }
 
-    /// What was written and is live, by element: the values, the last writer's first.
+    /// The live written values of each element, newest first.
     fn written(&self) -> BTreeMap<u8, Vec<i64>> {
         let live = self.live();
         let mut ranked: BTreeMap<u8, Vec<_>> = BTreeMap::new();
         for step in self.steps {
             let Command::Write { element, value } = step.command else { continue };
             for index in step.ops.clone().filter(|index| live.contains(index)) {
-                let op = &self.world.minted[index].op;
+                let op = &self.cluster.minted[index].op;
                 ranked.entry(element).or_default().push(((op.time, op.dot), value));
             }
         }
@@ -56,8 +56,8 @@ impl History<'_> {
 
     /// The increments that no write, removal or deletion has seen, by element.
     fn counted(&self, of: Type) -> BTreeMap<u8, Vec<i64>> {
-        let minted = &self.world.minted;
-        // All strings are one.
+        let minted = &self.cluster.minted;
+        // A string has a single element.
         let shared = |element: u8| if of == Type::String { 0 } else { element };
         let increments = self.steps.iter().filter_map(|step| match step.command {
             Command::Count { element, by } => {
@@ -94,19 +94,19 @@ impl History<'_> {
         counted
     }
 
-    /// What each element shows.
+    /// The visible value of each element.
     fn shown(&self, of: Type) -> BTreeMap<u8, i64> {
         let mut shown: BTreeMap<u8, i64> = BTreeMap::new();
         let written = self.written();
         if of == Type::String {
-            // The elements of a string are writes to one place; the last of all counts.
+            // All writes to a string go to one cell; the last wins.
             let live = self.live();
             let writes = self.steps.iter().filter_map(|step| match step.command {
                 Command::Write { value, .. } => step
                     .ops
                     .clone()
                     .find(|index| live.contains(index))
-                    .map(|index| (&self.world.minted[index].op, value)),
+                    .map(|index| (&self.cluster.minted[index].op, value)),
                 _ => None,
             });
             let last = writes.max_by_key(|(op, _)| (op.time, op.dot));
@@ -127,17 +127,17 @@ fn is_element(column: &[u8]) -> bool {
 }
 
 #[test]
-fn live_versions_are_those_that_nobody_saw_and_superseded() {
+fn live_versions_match_the_reference() {
     for of in Type::ALL {
         for seed in 0..seed_count(60) {
-            let (mut world, steps) = random_world(seed, of, 30);
-            world.settle(&mut fastrand::Rng::with_seed(seed));
-            let expected: BTreeSet<_> = History { world: &world, steps: &steps }
+            let (mut cluster, steps) = random_cluster(seed, of, 30);
+            cluster.settle(&mut fastrand::Rng::with_seed(seed));
+            let expected: BTreeSet<_> = History { cluster: &cluster, steps: &steps }
                 .live()
                 .into_iter()
-                .map(|index| world.minted[index].op.dot)
+                .map(|index| cluster.minted[index].op.dot)
                 .collect();
-            let cells = world.replicas[0].cells.iter();
+            let cells = cluster.replicas[0].cells.iter();
             let live: BTreeSet<_> = cells
                 .filter(|(column, _)| is_element(column))
                 .flat_map(|(_, held)| held.live.iter().map(|(dot, ..)| *dot))
@@ -148,24 +148,24 @@ fn live_versions_are_those_that_nobody_saw_and_superseded() {
 }
 
 #[test]
-fn shown_values_are_those_of_the_history() {
+fn visible_values_match_the_reference() {
     for of in [Type::String, Type::Set, Type::Map, Type::Zset] {
         for seed in 0..seed_count(150) {
-            let (mut world, steps) = random_world(seed, of, 40);
-            world.settle(&mut fastrand::Rng::with_seed(seed));
-            let expected = History { world: &world, steps: &steps }.shown(of);
-            check_shown(of, &world, &expected, seed);
+            let (mut cluster, steps) = random_cluster(seed, of, 40);
+            cluster.settle(&mut fastrand::Rng::with_seed(seed));
+            let expected = History { cluster: &cluster, steps: &steps }.shown(of);
+            check_shown(of, &cluster, &expected, seed);
         }
     }
 }
 
-fn check_shown(of: Type, world: &World, expected: &BTreeMap<u8, i64>, seed: u64) {
+fn check_shown(of: Type, cluster: &Cluster, expected: &BTreeMap<u8, i64>, seed: u64) {
     for element in 0..3 {
         let name = name(element);
         let text = |value: Option<Vec<u8>>| {
             value.map(|text| String::from_utf8(text).unwrap().parse::<i64>().unwrap())
         };
-        let shown = world.see(0, |view| match of {
+        let shown = cluster.query(0, |view| match of {
             Type::String => Ok(if element == 0 { text(string::get(view, KEY)?) } else { None }),
             Type::Map => Ok(text(map::get(view, KEY, &Path::field(&name))?)),
             Type::Zset => Ok(zset::score(view, KEY, &name)?.map(|score| score as i64)),
@@ -177,15 +177,17 @@ fn check_shown(of: Type, world: &World, expected: &BTreeMap<u8, i64>, seed: u64)
     }
     let count = expected.len() as u64;
     match of {
-        Type::Set => assert_eq!(world.see(0, |view| set::count(view, KEY)), count, "seed {seed}"),
+        Type::Set => {
+            assert_eq!(cluster.query(0, |view| set::count(view, KEY)), count, "seed {seed}")
+        }
         Type::Map => {
-            assert_eq!(world.see(0, |view| map::count(view, KEY)), count, "seed {seed}");
-            let fields = world.see(0, |view| map::below(view, KEY, &Path::default()));
+            assert_eq!(cluster.query(0, |view| map::count(view, KEY)), count, "seed {seed}");
+            let fields = cluster.query(0, |view| map::below(view, KEY, &Path::default()));
             assert_eq!(fields.len() as u64, count, "seed {seed}");
         }
         Type::Zset => {
-            assert_eq!(world.see(0, |view| zset::count(view, KEY)), count, "seed {seed}");
-            let members = world.see(0, |view| zset::members(view, KEY));
+            assert_eq!(cluster.query(0, |view| zset::count(view, KEY)), count, "seed {seed}");
+            let members = cluster.query(0, |view| zset::members(view, KEY));
             assert_eq!(members.len() as u64, count, "seed {seed}");
             assert!(members.is_sorted_by(|a, b| (a.1, &a.0) <= (b.1, &b.0)), "seed {seed}");
         }
@@ -194,16 +196,24 @@ fn check_shown(of: Type, world: &World, expected: &BTreeMap<u8, i64>, seed: u64)
 }
 
 #[test]
-fn flags_show_the_biased_switch_of_the_live_ones() {
+fn flags_match_the_reference_under_each_bias() {
     for seed in 0..seed_count(150) {
-        let (mut world, steps) = random_world(seed, Type::Flag, 30);
-        world.settle(&mut fastrand::Rng::with_seed(seed));
-        let written = History { world: &world, steps: &steps }.written();
+        let (mut cluster, steps) = random_cluster(seed, Type::Flag, 30);
+        cluster.settle(&mut fastrand::Rng::with_seed(seed));
+        let written = History { cluster: &cluster, steps: &steps }.written();
         let switches: Vec<bool> = written.values().flatten().map(|value| value % 2 != 0).collect();
         let switch = |on: bool| if on { Switch::On } else { Switch::Off };
         let expected = (!switches.is_empty()).then(|| switch(switches.contains(&true)));
-        assert_eq!(world.see(0, |view| flag::get(view, KEY, Bias::On)), expected, "seed {seed}");
+        assert_eq!(
+            cluster.query(0, |view| flag::get(view, KEY, Bias::On)),
+            expected,
+            "seed {seed}"
+        );
         let expected = (!switches.is_empty()).then(|| switch(!switches.contains(&false)));
-        assert_eq!(world.see(0, |view| flag::get(view, KEY, Bias::Off)), expected, "seed {seed}");
+        assert_eq!(
+            cluster.query(0, |view| flag::get(view, KEY, Bias::Off)),
+            expected,
+            "seed {seed}"
+        );
     }
 }

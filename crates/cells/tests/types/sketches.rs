@@ -1,4 +1,4 @@
-//! The sketch counts as Redis does, within its error, and its two forms are one value.
+//! HyperLogLog sketches: counts that match Redis, the error rate, and both encodings.
 
 use cells::types::sketch::Sketch;
 
@@ -12,7 +12,7 @@ fn sketch_of(elements: impl IntoIterator<Item = String>) -> Sketch {
 
 /// Counts that Redis 7.0 answers to PFCOUNT after PFADD of the same elements.
 #[test]
-fn counts_are_those_of_redis() {
+fn counts_match_redis() {
     let tails = ["", "a", "ab", "abc", "abcd", "abcde", "abcdef", "abcdefg", "abcdefgh"];
     assert_eq!(sketch_of(tails.map(str::to_owned)).count(), 9);
     for (size, expected) in [(7, 7), (100, 100), (1_000, 994), (10_000, 10_016), (100_000, 100_917)]
@@ -37,7 +37,7 @@ fn the_error_is_about_0_81_percent() {
 }
 
 #[test]
-fn forms_round_trip_and_the_smaller_one_is_written() {
+fn encodings_round_trip_and_the_smaller_one_is_used() {
     for size in [0, 1, 50, 3_000, 8_000, 200_000] {
         let sketch = sketch_of((0..size).map(|number| number.to_string()));
         let bytes = sketch.encode();
@@ -48,7 +48,7 @@ fn forms_round_trip_and_the_smaller_one_is_written() {
 }
 
 #[test]
-fn joining_is_adding_the_elements_of_both_in_any_order() {
+fn merge_is_a_commutative_and_idempotent_union() {
     let (left, right) = (0..3_000, 2_000..9_000);
     let of = |range: std::ops::Range<u32>| sketch_of(range.map(|number| number.to_string()));
     let mut one = of(left.clone());
@@ -59,11 +59,11 @@ fn joining_is_adding_the_elements_of_both_in_any_order() {
     assert_eq!(one, of(0..9_000));
     let before = one.clone();
     one.join(&of(10..20));
-    assert_eq!(one, before, "what is in it already changes nothing");
+    assert_eq!(one, before, "merging a subset changes nothing");
 }
 
 #[test]
-fn any_bytes_are_a_sketch_or_an_error() {
+fn random_bytes_decode_to_a_sketch_or_fail() {
     let mut rng = fastrand::Rng::with_seed(9);
     for _ in 0..5_000 {
         let mut bytes: Vec<u8> = (0..rng.usize(0..60)).map(|_| rng.u8(..)).collect();

@@ -1,4 +1,4 @@
-//! Amounts as bytes, and entries that are full.
+//! The encoding of amounts, and entry overflow.
 
 use causality::HybridTime;
 
@@ -20,7 +20,7 @@ fn amounts_round_trip_and_whole_ones_are_small() {
 }
 
 #[test]
-fn any_bytes_are_amounts_or_an_error() {
+fn random_bytes_decode_to_amounts_or_fail() {
     let mut rng = fastrand::Rng::with_seed(5);
     for _ in 0..50_000 {
         let bytes: Vec<u8> = (0..rng.usize(0..12)).map(|_| rng.u8(..) >> rng.u32(0..8)).collect();
@@ -31,14 +31,14 @@ fn any_bytes_are_amounts_or_an_error() {
 }
 
 #[test]
-fn a_full_entry_makes_room_for_a_new_birth() {
+fn adding_to_a_full_entry_fails() {
     let full = Amounts { plus: AMOUNT_MAX, minus: 0 };
     assert_eq!(full.add(Fixed::from_integer(1)), None);
     assert!(full.add(Fixed::from_integer(-1)).is_some());
 }
 
 #[test]
-fn a_whole_counter_grows_to_what_the_exact_sums_say() {
+fn the_integer_fast_path_matches_exact_arithmetic() {
     let mut rng = fastrand::Rng::with_seed(6);
     let me = Actor::from_bits(7);
     let column = column(Family::RegisterCount, &[], Dot::new(me, 1));

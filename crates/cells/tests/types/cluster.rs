@@ -11,14 +11,14 @@ use cells::{
 
 pub(crate) const KEY: KeyAddress<'static> = KeyAddress { keyspace: Keyspace(1), key: b"k" };
 
-/// A cell as it is stored: what two replicas must have in common, byte for byte.
+/// A stored cell. Converged replicas must match byte for byte.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Held {
+pub(crate) struct StoredCell {
     pub(crate) live: Vec<(Dot, HybridTime, Option<Millis>, Vec<u8>)>,
     pub(crate) gone: Vec<Dot>,
 }
 
-impl Held {
+impl StoredCell {
     fn borrow(&self) -> Cell<'_> {
         let live = self.live.iter().map(|(dot, time, expiry, payload)| Version {
             dot: *dot,
@@ -44,15 +44,15 @@ pub(crate) struct Replica {
     pub(crate) me: Actor,
     pub(crate) now: Millis,
     pub(crate) applied: Clock,
-    pub(crate) cells: BTreeMap<Vec<u8>, Held>,
+    pub(crate) cells: BTreeMap<Vec<u8>, StoredCell>,
     clears: Vec<Clock>,
     time: HybridClock,
 }
 
 /// Which versions a reader is shown.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sight {
-    /// What is not over.
+pub(crate) enum Visibility {
+    /// Unexpired versions.
     Visible,
     /// Everything that is stored.
     Stored,
@@ -61,8 +61,8 @@ pub(crate) enum Sight {
 /// A replica, as the types read it.
 pub(crate) struct View<'a> {
     replica: &'a Replica,
-    life: KeyExpiry,
-    sight: Sight,
+    key_expiry: KeyExpiry,
+    visibility: Visibility,
 }
 
 struct Known<'a> {
@@ -102,13 +102,13 @@ impl Replica {
     }
 
     pub(crate) fn view(&self) -> View<'_> {
-        self.view_with(Sight::Visible)
+        self.view_with(Visibility::Visible)
     }
 
-    pub(crate) fn view_with(&self, sight: Sight) -> View<'_> {
+    pub(crate) fn view_with(&self, visibility: Visibility) -> View<'_> {
         let record = self.cells.get(&Family::KeyExpiry.column(&[])).cloned().unwrap_or_default();
-        let life = KeyExpiry::of(&record.borrow()).unwrap();
-        View { replica: self, life, sight }
+        let key_expiry = KeyExpiry::of(&record.borrow()).unwrap();
+        View { replica: self, key_expiry, visibility }
     }
 
     pub(crate) fn apply(&mut self, op: &OwnedOp) {
@@ -123,8 +123,8 @@ impl Replica {
                 let mut cell = held.borrow();
                 let clears: &[Clock] = if family.is_clearable() { &self.clears } else { &[] };
                 apply(&mut cell, &op.borrow(), &Known { replica: self, clears });
-                let after = Held::of(&cell);
-                if after != Held::default() {
+                let after = StoredCell::of(&cell);
+                if after != StoredCell::default() {
                     self.cells.insert(op.cell.column.to_vec(), after);
                 }
             }
@@ -138,12 +138,12 @@ impl Replica {
             if Family::from_byte(column[0]).unwrap().is_clearable() {
                 held.live.retain(|(dot, ..)| !covered.contains(*dot));
             }
-            *held != Held::default()
+            *held != StoredCell::default()
         });
         self.clears.push(covered);
     }
 
-    /// Mints a draft, in the order that drafts promise.
+    /// Mints a draft: its clear first, then its changes in order.
     fn mint(&mut self, draft: &Draft) -> Vec<OwnedOp> {
         let mut minted = Vec::new();
         self.time.resume(HybridTime::at(draft.after()));
@@ -160,7 +160,7 @@ impl Replica {
             };
             minted.push(self.mint_op(&change.column, &change.removed, body));
         }
-        assert_eq!(draft.next_dot(), self.next_dot(), "the draft counts its dots right");
+        assert_eq!(draft.next_dot(), self.next_dot(), "the draft predicts the next dot");
         minted
     }
 
@@ -183,12 +183,12 @@ impl Replica {
 }
 
 impl View<'_> {
-    fn visible<'a>(&self, column: &[u8], held: &'a Held) -> Cell<'a> {
+    fn visible<'a>(&self, column: &[u8], held: &'a StoredCell) -> Cell<'a> {
         let mut cell = held.borrow();
         let family = Family::from_byte(column[0]).unwrap();
         let now = self.replica.now;
-        if self.sight == Sight::Visible {
-            cell.live.retain(|v| !v.is_expired(now) && !self.life.hides(family, v, now));
+        if self.visibility == Visibility::Visible {
+            cell.live.retain(|v| !v.is_expired(now) && !self.key_expiry.hides(family, v, now));
         }
         cell
     }
@@ -201,9 +201,9 @@ impl ReadCells for View<'_> {
         column: &[u8],
         see: impl FnOnce(&Cell<'_>) -> T,
     ) -> Result<T, ReadError> {
-        let nothing = Held::default();
+        let nothing = StoredCell::default();
         let held = self.replica.cells.get(column).unwrap_or(&nothing);
-        Ok(see(&self.visible(column, held)))
+        Ok(query(&self.visible(column, held)))
     }
 
     fn scan(
@@ -244,7 +244,7 @@ impl ReadCells for View<'_> {
         Ok(of_family.count() as u64)
     }
 
-    /// All that can be known, at every other moment; then both ways of looking are tried.
+    /// Returns `UNKNOWN` at even times and full information at odd ones, to cover both paths.
     fn families(&mut self, _: KeyAddress<'_>) -> Result<Families, ReadError> {
         if self.replica.now.0.is_multiple_of(2) {
             return Ok(Families::UNKNOWN);
@@ -286,17 +286,17 @@ pub(crate) struct Minted {
 }
 
 /// The replicas and everything they ever minted.
-pub(crate) struct World {
+pub(crate) struct Cluster {
     pub(crate) replicas: Vec<Replica>,
     pub(crate) minted: Vec<Minted>,
 }
 
-impl World {
+impl Cluster {
     pub(crate) fn new(count: u32) -> Self {
         Self { replicas: (1..=count).map(Replica::new).collect(), minted: Vec::new() }
     }
 
-    /// Runs a command at a replica, mints what it asks for, and answers what it answers.
+    /// Runs a command at a replica, mints its changes and returns its result.
     pub(crate) fn run<T>(
         &mut self,
         at: usize,
@@ -318,7 +318,7 @@ impl World {
     }
 
     /// Runs a command that only reads.
-    pub(crate) fn see<T>(
+    pub(crate) fn query<T>(
         &self,
         at: usize,
         read: impl FnOnce(&mut View<'_>) -> Result<T, TypeError>,
@@ -326,7 +326,7 @@ impl World {
         read(&mut self.replicas[at].view()).unwrap()
     }
 
-    /// Gives an operation a new name at a replica, as is done with late ones of a lost actor.
+    /// Re-mints an operation under a new dot, as for late operations of a retired actor.
     pub(crate) fn remint(&mut self, at: usize, index: usize) {
         let replica = &mut self.replicas[at];
         let seen = replica.applied.clone();
@@ -335,7 +335,7 @@ impl World {
         self.minted.push(Minted { op, seen });
     }
 
-    /// Delivers a few operations, whichever they are, new or not, to whomever.
+    /// Delivers random operations, possibly duplicates, to random replicas.
     pub(crate) fn deliver(&mut self, rng: &mut fastrand::Rng, count: usize) {
         for _ in 0..count {
             if self.minted.is_empty() {
@@ -346,10 +346,10 @@ impl World {
         }
     }
 
-    /// Delivers everything that one replica has minted or heard to another.
+    /// Delivers every operation that one replica has applied to another.
     pub(crate) fn send(&mut self, from: usize, to: usize) {
-        let heard = self.replicas[from].applied.clone();
-        for minted in self.minted.iter().filter(|minted| heard.contains(minted.op.dot)) {
+        let applied = self.replicas[from].applied.clone();
+        for minted in self.minted.iter().filter(|minted| applied.contains(minted.op.dot)) {
             self.replicas[to].apply(&minted.op);
         }
     }
@@ -365,7 +365,7 @@ impl World {
             assert_eq!(replica.cells, self.replicas[0].cells, "replicas hold the same bytes");
         }
         for held in self.replicas[0].cells.values() {
-            assert_eq!(held.gone, [], "nothing is awaited any more");
+            assert_eq!(held.gone, [], "no gone dots remain");
         }
     }
 
