@@ -112,8 +112,8 @@ mod tests {
     }
 
     #[test]
-    fn sums_equal_in_their_low_halves_part_at_the_next_write() {
-        // Cut-off low halves would stay equal under every one of these writes.
+    fn sums_with_equal_low_halves_have_different_fingerprints() {
+        // Truncating to the low half would collide after each of these writes.
         let (ours, theirs) = (Digest(7), Digest(7 + (1 << 64)));
         for write in (0..1000).map(|i| Digest(i * 0x1234_5678_9abc_def1)) {
             assert_ne!((ours + write).fingerprint(), (theirs + write).fingerprint());

@@ -207,16 +207,16 @@ mod tests {
     }
 
     #[test]
-    fn growing_and_shrinking_leave_room_for_a_count_that_moves() {
+    fn resizing_has_hysteresis() {
         for levels in 1..=6 {
             let depth = depth(levels);
             let leaves = depth.leaf_count() as u64;
-            assert_eq!(depth.wanted(128 * leaves), None, "full, not over");
+            assert_eq!(depth.wanted(128 * leaves), None, "at the upper bound");
             let floor = if levels == 1 { 0 } else { 4 * leaves };
-            assert_eq!(depth.wanted(floor), None, "sparse, not under");
+            assert_eq!(depth.wanted(floor), None, "at the lower bound");
             for count in [0, floor.saturating_sub(1), 128 * leaves + 1, u64::MAX] {
                 let Some(wanted) = depth.wanted(count) else { continue };
-                assert_eq!(wanted.wanted(count), None, "content after one change");
+                assert_eq!(wanted.wanted(count), None, "stable after one resize");
                 let back = if wanted > depth { count / 2 + 1 } else { count * 2 };
                 assert_eq!(wanted.wanted(back), None, "{count} has to halve or double to undo it");
             }
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn references_round_trip_and_foreign_ones_are_refused() {
+    fn references_round_trip_and_invalid_ones_are_refused() {
         for bits in [0, 0x0100_000f, 0x0200_00ff, 0x06ff_ffff] {
             assert_eq!(NodeRef::from_bits(bits).unwrap().bits(), bits);
         }

@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_count_from_a_checkpoint_panics_nothing() {
+    fn a_wrong_count_from_a_checkpoint_does_not_panic() {
         let mut tree = Tree::new();
         tree.add(0, Digest(7));
         tree.subtract(0, Digest(3));

@@ -1,10 +1,10 @@
-//! Walks over trees that change under way: stopped, resumed, grown, shrunk, written to.
+//! Walks that are paused and resumed while the trees are resized and written to.
 
 use merkle::{Digest, HashRange, Tree, Walk, WalkRequest, WalkResponse, answer};
 
-use crate::budget::for_seeds;
-use crate::conversation::{Bill, converse, limit, round};
+use crate::driver::{Cost, limit, round, run_walk};
 use crate::reference::{Elements, depth};
+use crate::seeds::for_seeds;
 
 struct Side {
     elements: Elements,
@@ -12,7 +12,7 @@ struct Side {
 }
 
 impl Side {
-    /// Does something an owner may do between two rounds.
+    /// Makes a random change between two rounds.
     fn change(&mut self, touched: &mut Vec<u64>, rng: &mut fastrand::Rng) {
         match rng.u32(..4) {
             0 => self.elements.rebuild(&mut self.tree, depth(rng.u8(1..=4))),
@@ -47,8 +47,8 @@ fn trees_may_change_between_rounds() {
         let differing: Vec<u64> = (0..rng.usize(1..50)).map(|_| rng.u64(..)).collect();
         let [mut ours, mut theirs] = sides(rng, &differing);
         let mut walk = Walk::new(limit(rng.usize(1..20)));
-        let (mut bill, mut touched, mut found) = (Bill::default(), vec![], vec![]);
-        while round(&mut walk, &mut ours.tree, &mut theirs.tree, &mut bill) {
+        let (mut cost, mut touched, mut found) = (Cost::default(), vec![], vec![]);
+        while round(&mut walk, &mut ours.tree, &mut theirs.tree, &mut cost) {
             if rng.bool() {
                 ours.change(&mut touched, rng);
             }
@@ -56,11 +56,11 @@ fn trees_may_change_between_rounds() {
                 theirs.change(&mut touched, rng);
             }
             found.extend(walk.take_ranges());
-            assert!(bill.rounds < 10_000, "ends however much changes");
+            assert!(cost.rounds < 10_000, "the walk terminates");
         }
         found.extend(walk.take_ranges());
         assert!(found.windows(2).all(|pair| pair[0].last < pair[1].first), "in order");
-        // What differed all along is found; the trees' other changes may be found or not.
+        // The initial differences must be found; later changes may or may not be.
         assert!(differing.iter().all(|hash| is_covered(&found, *hash)));
     });
 }
@@ -71,14 +71,14 @@ fn a_walk_can_be_stopped_repeated_and_resumed_from_a_copy() {
         let differing: Vec<u64> = (0..rng.usize(1..300)).map(|_| rng.u64(..)).collect();
         let [mut ours, mut theirs] = sides(rng, &differing);
         let nodes_max = rng.usize(1..30);
-        let (expected, _) = converse(&mut ours.tree, &mut theirs.tree, nodes_max);
+        let (expected, _) = run_walk(&mut ours.tree, &mut theirs.tree, nodes_max);
         let mut walk = Walk::new(limit(nodes_max));
-        let mut bill = Bill::default();
+        let mut cost = Cost::default();
         loop {
             let ask = walk.ask(&ours.tree);
-            assert_eq!(ask, walk.ask(&ours.tree), "a lost ask can be repeated");
+            assert_eq!(ask, walk.ask(&ours.tree), "a lost request can be repeated");
             walk = walk.clone();
-            if !round(&mut walk, &mut ours.tree.clone(), &mut theirs.tree.clone(), &mut bill) {
+            if !round(&mut walk, &mut ours.tree.clone(), &mut theirs.tree.clone(), &mut cost) {
                 break;
             }
         }
@@ -87,24 +87,24 @@ fn a_walk_can_be_stopped_repeated_and_resumed_from_a_copy() {
 }
 
 #[test]
-fn a_tree_shrunk_under_the_walk_answers_that_it_is_shallow() {
+fn a_tree_that_shrinks_during_a_walk_responds_shallow() {
     let mut rng = fastrand::Rng::with_seed(5);
     let hash = 0x1234_5678_9abc_def0;
     let [mut ours, mut theirs] = sides(&mut rng, &[hash]);
     ours.elements.rebuild(&mut ours.tree, depth(4));
     theirs.elements.rebuild(&mut theirs.tree, depth(4));
     let mut walk = Walk::new(limit(8));
-    let mut bill = Bill::default();
+    let mut cost = Cost::default();
     for _ in 0..3 {
-        assert!(round(&mut walk, &mut ours.tree, &mut theirs.tree, &mut bill));
+        assert!(round(&mut walk, &mut ours.tree, &mut theirs.tree, &mut cost));
     }
     theirs.tree.shrink_to(depth(2));
     let ask = walk.ask(&ours.tree).unwrap();
     assert!(matches!(&ask, WalkRequest::Nodes(nodes) if nodes[0].level() == 3));
-    let tell = answer(&mut theirs.tree, &ask, limit(8)).unwrap();
-    assert_eq!(tell, WalkResponse::Shallow { depth: depth(2) });
-    walk.take(&mut ours.tree, &tell).unwrap();
+    let response = answer(&mut theirs.tree, &ask, limit(8)).unwrap();
+    assert_eq!(response, WalkResponse::Shallow { depth: depth(2) });
+    walk.take(&mut ours.tree, &response).unwrap();
     assert!(walk.is_done());
     let expected = HashRange { first: 0x1230_0000_0000_0000, last: 0x123f_ffff_ffff_ffff };
-    assert_eq!(walk.take_ranges(), [expected], "the finest that was compared");
+    assert_eq!(walk.take_ranges(), [expected], "the deepest range compared");
 }

@@ -1,13 +1,13 @@
-//! Messages no honest side sends: refused with a reason, never a panic, never a growing heap.
+//! Invalid messages are refused with an error, without a panic or unbounded memory.
 
 use merkle::{
     Depth, Digest, FANOUT, Fingerprint, NodeRef, Tree, Walk, WalkRequest, WalkRequestError,
     WalkResponse, WalkResponseError, answer,
 };
 
-use crate::budget::for_seeds;
-use crate::conversation::limit;
+use crate::driver::limit;
 use crate::reference::{Elements, depth};
+use crate::seeds::for_seeds;
 
 /// Any node a decoder could make of a peer's bytes, half of them at levels that trees have.
 fn any_node(rng: &mut fastrand::Rng) -> NodeRef {
@@ -20,21 +20,21 @@ fn any_node(rng: &mut fastrand::Rng) -> NodeRef {
     }
 }
 
-fn any_ask(rng: &mut fastrand::Rng) -> WalkRequest {
+fn any_request(rng: &mut fastrand::Rng) -> WalkRequest {
     match rng.u32(..3) {
         0 => WalkRequest::Open { root: Digest(rng.u128(..)), count: rng.u64(..) },
         _ => WalkRequest::Nodes((0..rng.usize(..40)).map(|_| any_node(rng)).collect()),
     }
 }
 
-fn any_tell(rng: &mut fastrand::Rng, asked: usize) -> WalkResponse {
+fn any_response(rng: &mut fastrand::Rng, asked: usize) -> WalkResponse {
     let depth = depth(rng.u8(1..=6));
     match rng.u32(..8) {
         0 => WalkResponse::Same,
         1 => WalkResponse::Shallow { depth },
         kind => {
-            let told = if kind == 2 { rng.usize(..40) } else { asked };
-            let sums = (0..told).map(|_| [(); FANOUT].map(|()| Fingerprint(rng.u64(..))));
+            let count = if kind == 2 { rng.usize(..40) } else { asked };
+            let sums = (0..count).map(|_| [(); FANOUT].map(|()| Fingerprint(rng.u64(..))));
             WalkResponse::Children { depth, sums: sums.collect() }
         }
     }
@@ -47,11 +47,11 @@ fn any_tree(rng: &mut fastrand::Rng) -> Tree {
 }
 
 #[test]
-fn any_ask_gets_a_bounded_answer_or_a_reason() {
+fn any_request_gets_a_bounded_response_or_an_error() {
     for_seeds(1500, |rng| {
         let mut tree = any_tree(rng);
         for _ in 0..20 {
-            let ask = any_ask(rng);
+            let ask = any_request(rng);
             let asked = if let WalkRequest::Nodes(nodes) = &ask { nodes.len() } else { 1 };
             match answer(&mut tree, &ask, limit(30)) {
                 Ok(WalkResponse::Children { depth, sums }) => {
@@ -73,7 +73,7 @@ fn any_ask_gets_a_bounded_answer_or_a_reason() {
 }
 
 #[test]
-fn any_answers_end_a_walk_within_the_size_of_the_tree() {
+fn a_walk_terminates_under_arbitrary_responses() {
     for_seeds(1500, |rng| {
         let mut tree = any_tree(rng);
         let nodes_max = rng.usize(1..50);
@@ -83,7 +83,7 @@ fn any_answers_end_a_walk_within_the_size_of_the_tree() {
             let asked = if let WalkRequest::Nodes(nodes) = &ask { nodes.len() } else { 1 };
             assert!(1 <= asked && asked <= nodes_max);
             let before = (walk.clone().take_ranges(), walk.pending_count());
-            match walk.take(&mut tree, &any_tell(rng, asked)) {
+            match walk.take(&mut tree, &any_response(rng, asked)) {
                 Ok(()) => taken += 1,
                 Err(_) => {
                     let after = (walk.clone().take_ranges(), walk.pending_count());
@@ -103,7 +103,7 @@ fn any_answers_end_a_walk_within_the_size_of_the_tree() {
 }
 
 #[test]
-fn everything_said_to_differ_fills_no_memory() {
+fn memory_is_bounded_when_every_node_differs() {
     let nodes_max = 8;
     let mut tree = Tree::with_depth(depth(4));
     let mut walk = Walk::new(limit(nodes_max));
@@ -117,11 +117,11 @@ fn everything_said_to_differ_fills_no_memory() {
             covered += u128::from(range.last - range.first) + 1;
         }
     }
-    assert_eq!(covered, 1 << 64, "all of it was found all the same");
+    assert_eq!(covered, 1 << 64, "the whole range is reported");
 }
 
 #[test]
-fn every_unfitting_answer_has_its_error() {
+fn each_invalid_response_has_its_own_error() {
     let mut rng = fastrand::Rng::with_seed(6);
     let mut tree = Elements::random(&mut rng, 50).tree(depth(3), &mut rng);
     let other = [Fingerprint(1); FANOUT];
@@ -129,8 +129,8 @@ fn every_unfitting_answer_has_its_error() {
         |levels, sums: &[_]| WalkResponse::Children { depth: depth(levels), sums: sums.to_vec() };
     let shallow = |levels| WalkResponse::Shallow { depth: depth(levels) };
     let mut walk = Walk::new(limit(20));
-    let mut check = |walk: &mut Walk, tell: WalkResponse, expected| {
-        assert_eq!(walk.take(&mut tree, &tell), expected);
+    let mut check = |walk: &mut Walk, response: WalkResponse, expected| {
+        assert_eq!(walk.take(&mut tree, &response), expected);
     };
 
     // Given a walk that has just opened.
@@ -154,7 +154,7 @@ fn every_unfitting_answer_has_its_error() {
     );
     check(&mut walk, shallow(1), Ok(()));
 
-    // Then it has ended, and nothing is asked any more.
+    // Then it is done and expects no response.
     assert!(walk.is_done());
     assert!(!walk.is_same());
     check(&mut walk, WalkResponse::Same, Err(WalkResponseError::Unsolicited));
@@ -162,7 +162,7 @@ fn every_unfitting_answer_has_its_error() {
 }
 
 #[test]
-fn an_answer_of_sameness_ends_the_walk_at_once() {
+fn a_same_response_ends_the_walk() {
     let mut tree = Tree::new();
     let mut walk = Walk::new(limit(20));
     walk.take(&mut tree, &WalkResponse::Same).unwrap();

@@ -1,12 +1,12 @@
-//! Trees against a naive reference, walks over them, and their price in bytes.
+//! Trees against a naive reference, walks over them, and their cost in bytes.
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 #![expect(clippy::print_stdout, reason = "measurements and failing seeds are printed")]
 
-mod budget;
 mod changes;
-mod conversation;
-mod field;
+mod costs;
+mod driver;
 mod hostile;
 mod reference;
+mod seeds;
 mod sums;
 mod walks;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use merkle::{Depth, Digest, HashRange, Rebuild, Tree};
 
-/// A set of (key hash, digest) pairs that answers what a tree should answer.
+/// A set of (key hash, digest) pairs: the model of a tree.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Elements(BTreeSet<(u64, u128)>);
 

@@ -1,10 +1,10 @@
-//! Every sum of a tree is the sum over its range, whatever happened and in whatever order.
+//! Each node of a tree holds the sum over its range, after any sequence of changes.
 
 use merkle::{Depth, Digest, NodeRef, Rebuild, Tree, WalkRequest, WalkResponse, answer};
 
-use crate::budget::for_seeds;
-use crate::conversation::limit;
+use crate::driver::limit;
 use crate::reference::{Elements, depth};
+use crate::seeds::for_seeds;
 
 /// Compares every node of the three upper levels, and a sample below, with the reference.
 fn check(tree: &mut Tree, elements: &Elements, rng: &mut fastrand::Rng) {
@@ -19,8 +19,8 @@ fn check(tree: &mut Tree, elements: &Elements, rng: &mut fastrand::Rng) {
         };
         let asked: Vec<NodeRef> =
             asked.iter().map(|i| NodeRef::from_bits(u32::from(level) << 24 | i).unwrap()).collect();
-        let tell = answer(tree, &WalkRequest::Nodes(asked.clone()), limit(256)).unwrap();
-        let WalkResponse::Children { depth, sums } = tell else { panic!("{tell:?}") };
+        let response = answer(tree, &WalkRequest::Nodes(asked.clone()), limit(256)).unwrap();
+        let WalkResponse::Children { depth, sums } = response else { panic!("{response:?}") };
         assert_eq!(depth, tree.depth());
         assert_eq!(sums.len(), asked.len());
         for (node, sums) in asked.iter().zip(sums) {
@@ -71,7 +71,7 @@ fn sums_follow_any_mix_of_changes() {
 }
 
 #[test]
-fn order_does_not_matter_and_everything_can_be_taken_out_again() {
+fn adds_commute_and_subtraction_undoes_them() {
     for_seeds(200, |rng| {
         let count = rng.usize(..3000);
         let elements = Elements::random(rng, count);
@@ -116,7 +116,7 @@ fn a_tree_grows_and_shrinks_with_its_elements() {
 }
 
 #[test]
-fn a_rebuild_in_steps_takes_every_change_made_meanwhile() {
+fn an_incremental_rebuild_includes_concurrent_changes() {
     for_seeds(600, |rng| {
         let count = rng.usize(1..500);
         let mut elements = Elements::random(rng, count);

@@ -2,9 +2,9 @@
 
 use merkle::{Depth, Digest, FANOUT, Tree};
 
-use crate::budget::for_seeds;
-use crate::conversation::{Bill, converse};
+use crate::driver::{Cost, run_walk};
 use crate::reference::{Elements, covered_leaves, depth, differing_leaves};
+use crate::seeds::for_seeds;
 
 /// Makes one side differ from the other in one element: lost, gained or replaced.
 fn differ(ours: &mut Elements, theirs: &mut Elements, rng: &mut fastrand::Rng) {
@@ -20,7 +20,7 @@ fn differ(ours: &mut Elements, theirs: &mut Elements, rng: &mut fastrand::Rng) {
     }
 }
 
-/// Builds two trees with so many differences, walks them both ways and compares with the reference.
+/// Builds two trees that differ, walks them both ways and compares with the reference.
 fn check(rng: &mut fastrand::Rng, count: usize, differences: usize, depths: [Depth; 2]) {
     let mut ours = Elements::random(rng, count);
     let mut theirs = ours.clone();
@@ -30,24 +30,24 @@ fn check(rng: &mut fastrand::Rng, count: usize, differences: usize, depths: [Dep
     let mut our_tree = ours.tree(depths[0], rng);
     let mut their_tree = theirs.tree(depths[1], rng);
     let nodes_max = *rng.choice(&[1, 2, 7, 64, 4096]).unwrap();
-    let (ranges, bill) = converse(&mut our_tree, &mut their_tree, nodes_max);
+    let (ranges, cost) = run_walk(&mut our_tree, &mut their_tree, nodes_max);
     assert_eq!(covered_leaves(&ranges, shared), expected, "{differences} of {count}");
-    check_bill(&bill, differences, expected.len(), shared, nodes_max);
-    let (back, _) = converse(&mut their_tree, &mut our_tree, nodes_max);
+    check_cost(&cost, differences, expected.len(), shared, nodes_max);
+    let (back, _) = run_walk(&mut their_tree, &mut our_tree, nodes_max);
     assert_eq!(back, ranges, "both sides find the same");
 }
 
 /// Checks that rounds and memory stay within what the batch size and the shape allow.
-fn check_bill(bill: &Bill, differences: usize, leaves: usize, shared: Depth, nodes_max: usize) {
+fn check_cost(cost: &Cost, differences: usize, leaves: usize, shared: Depth, nodes_max: usize) {
     let levels = usize::from(shared.get());
-    assert!(bill.pending_max <= FANOUT * nodes_max * levels, "{bill:?}");
+    assert!(cost.pending_max <= FANOUT * nodes_max * levels, "{cost:?}");
     if differences == 0 {
-        assert_eq!((bill.rounds, bill.bytes()), (1, 56));
+        assert_eq!((cost.rounds, cost.bytes()), (1, 56));
     } else if leaves <= nodes_max {
-        assert!(bill.rounds <= levels, "{bill:?}");
+        assert!(cost.rounds <= levels, "{cost:?}");
     } else {
         // Full batches, but for one partial batch per level.
-        assert!(bill.rounds <= levels + levels * leaves / nodes_max, "{bill:?}");
+        assert!(cost.rounds <= levels + levels * leaves / nodes_max, "{cost:?}");
     }
 }
 
@@ -81,7 +81,7 @@ fn an_empty_tree_finds_all_of_a_full_one() {
         let expected = differing_leaves(&full, &Elements::default(), levels);
         let mut full = full.tree(levels, rng);
         let mut empty = Tree::with_depth(levels);
-        let (ranges, _) = converse(&mut empty, &mut full, 64);
+        let (ranges, _) = run_walk(&mut empty, &mut full, 64);
         assert_eq!(covered_leaves(&ranges, levels), expected);
     });
 }
@@ -93,19 +93,23 @@ fn identical_trees_cost_one_message_whatever_their_depths() {
     for [ours, theirs] in [[1, 1], [2, 4], [4, 2], [3, 3]] {
         let mut ours = elements.tree(depth(ours), &mut rng);
         let mut theirs = elements.tree(depth(theirs), &mut rng);
-        let (ranges, bill) = converse(&mut ours, &mut theirs, 64);
-        assert_eq!((ranges.len(), bill.rounds), (0, 1));
-        assert_eq!((bill.asked_bytes, bill.told_bytes), (40, 16), "the answer is its header alone");
+        let (ranges, cost) = run_walk(&mut ours, &mut theirs, 64);
+        assert_eq!((ranges.len(), cost.rounds), (0, 1));
+        assert_eq!(
+            (cost.request_bytes, cost.response_bytes),
+            (40, 16),
+            "the answer is its header alone"
+        );
     }
 }
 
 #[test]
-fn a_wrong_count_is_noticed_though_no_range_differs() {
+fn a_count_mismatch_is_detected_when_no_range_differs() {
     let mut ours = Tree::new();
     ours.add(1, Digest(5));
     let mut theirs = ours.clone();
     theirs.add(2, Digest::ZERO);
-    let (ranges, bill) = converse(&mut ours, &mut theirs, 64);
-    assert_eq!((ranges.len(), bill.rounds), (0, 1));
-    assert!(bill.told_bytes > 16, "not told to be the same");
+    let (ranges, cost) = run_walk(&mut ours, &mut theirs, 64);
+    assert_eq!((ranges.len(), cost.rounds), (0, 1));
+    assert!(cost.response_bytes > 16, "the response is not Same");
 }

@@ -1,4 +1,4 @@
-//! How many seeds a property is tried on: a few by default, more where there is time.
+//! Runs properties over a configurable number of seeds.
 
 use std::ops::Range;
 

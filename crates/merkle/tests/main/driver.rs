@@ -1,4 +1,4 @@
-//! Two trees in one room: asks and answers carried by hand, every byte counted.
+//! Runs a walk between two local trees and counts its bytes.
 
 use std::num::NonZeroUsize;
 
@@ -7,48 +7,48 @@ use merkle::{HashRange, Tree, Walk, WalkRequest, WalkResponse, answer};
 /// The budgeted cost of any message's header.
 const HEADER_BYTES: usize = 16;
 
-/// What a walk cost.
+/// The cost of a walk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Bill {
+pub(crate) struct Cost {
     pub(crate) rounds: usize,
-    pub(crate) asked_bytes: usize,
-    pub(crate) told_bytes: usize,
+    pub(crate) request_bytes: usize,
+    pub(crate) response_bytes: usize,
     /// The most nodes the walk ever had waiting.
     pub(crate) pending_max: usize,
 }
 
-impl Bill {
+impl Cost {
     pub(crate) fn bytes(&self) -> usize {
-        self.asked_bytes + self.told_bytes
+        self.request_bytes + self.response_bytes
     }
 }
 
 /// Walks two trees to the end.
-pub(crate) fn converse(
+pub(crate) fn run_walk(
     ours: &mut Tree,
     theirs: &mut Tree,
     nodes_max: usize,
-) -> (Vec<HashRange>, Bill) {
+) -> (Vec<HashRange>, Cost) {
     let mut walk = Walk::new(limit(nodes_max));
-    let mut bill = Bill::default();
-    while round(&mut walk, ours, theirs, &mut bill) {}
+    let mut cost = Cost::default();
+    while round(&mut walk, ours, theirs, &mut cost) {}
     assert_eq!(walk.pending_count(), 0);
-    (walk.take_ranges(), bill)
+    (walk.take_ranges(), cost)
 }
 
-/// Carries one ask and its answer; says whether there was one to carry.
-pub(crate) fn round(walk: &mut Walk, ours: &mut Tree, theirs: &mut Tree, bill: &mut Bill) -> bool {
+/// Runs one request and its response; false if the walk is done.
+pub(crate) fn round(walk: &mut Walk, ours: &mut Tree, theirs: &mut Tree, cost: &mut Cost) -> bool {
     let Some(ask) = walk.ask(ours) else {
         assert!(walk.is_done());
         return false;
     };
     assert!(!walk.is_done());
-    let tell = answer(theirs, &ask, NonZeroUsize::MAX).unwrap();
-    bill.rounds += 1;
-    bill.asked_bytes += ask_bytes(&ask);
-    bill.told_bytes += tell_bytes(&tell);
-    walk.take(ours, &tell).unwrap();
-    bill.pending_max = bill.pending_max.max(walk.pending_count());
+    let response = answer(theirs, &ask, NonZeroUsize::MAX).unwrap();
+    cost.rounds += 1;
+    cost.request_bytes += request_size(&ask);
+    cost.response_bytes += response_size(&response);
+    walk.take(ours, &response).unwrap();
+    cost.pending_max = cost.pending_max.max(walk.pending_count());
     true
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn limit(nodes_max: usize) -> NonZeroUsize {
     NonZeroUsize::new(nodes_max).unwrap()
 }
 
-fn ask_bytes(ask: &WalkRequest) -> usize {
+fn request_size(ask: &WalkRequest) -> usize {
     HEADER_BYTES
         + match ask {
             WalkRequest::Open { .. } => 16 + 8,
@@ -64,9 +64,9 @@ fn ask_bytes(ask: &WalkRequest) -> usize {
         }
 }
 
-fn tell_bytes(tell: &WalkResponse) -> usize {
+fn response_size(response: &WalkResponse) -> usize {
     HEADER_BYTES
-        + match tell {
+        + match response {
             WalkResponse::Same => 0,
             WalkResponse::Children { sums, .. } => 1 + 8 * 16 * sums.len(),
             WalkResponse::Shallow { .. } => 1,
