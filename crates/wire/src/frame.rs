@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_found_once_its_last_byte_is_there() {
+    fn a_frame_is_complete_at_its_last_byte() {
         let mut stream = frame(1, Kind::Gossip as u8, b"hello");
         let size = stream.len();
         for end in 0..size {
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_leads_to_the_frame_in_two_reads() {
+    fn the_missing_byte_count_completes_a_frame_in_two_reads() {
         let stream = frame(1, Kind::Gossip as u8, &[7; 90]);
         let mut reads = 0;
         let mut end = 0;
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_headers_are_refused_before_the_body() {
+    fn invalid_headers_are_refused_before_the_body() {
         let check = |bytes: &[u8], expected| assert_eq!(scan(bytes, LIMIT), Err(expected));
         check(&[101, 0, 0, 0], WireError::Length { found: 101, max: 100 });
         check(&[0xff; 4], WireError::Length { found: u32::MAX, max: 100 });
@@ -242,12 +242,12 @@ mod tests {
         let version = WireError::Version { found: ProtocolVersion(9), supported };
         check(&[50, 0, 0, 0, 9, Kind::Gossip as u8], version);
         assert_eq!(version.to_string(), "a frame of protocol version 9: this node speaks 1 to 1");
-        // A browser or a Redis client that knocks at the wrong door.
+        // A browser or a Redis client that connects to the peer port.
         check(b"GET / HTTP", WireError::Length { found: 0x2054_4547, max: 100 });
     }
 
     #[test]
-    fn a_hello_of_any_version_is_heard() {
+    fn a_hello_of_any_version_is_accepted() {
         for version in 0..=255 {
             let bytes = frame(version, Kind::Hello as u8, b"");
             let scanned = scan(&bytes, LIMIT).unwrap();
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_is_too_long_leaves_nothing_behind() {
+    fn an_oversized_frame_leaves_the_buffer_unchanged() {
         let mut out = b"before".to_vec();
         let opened = open(&mut out, ProtocolVersion::CURRENT, Kind::Gossip);
         out.extend_from_slice(&[0; 99]);

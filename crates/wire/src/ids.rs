@@ -54,7 +54,7 @@ mod tests {
     use super::ClockHash;
 
     #[test]
-    fn a_clock_hash_keeps_what_travels() {
+    fn a_clock_hash_keeps_the_low_48_bits() {
         assert_eq!(ClockHash::of(u64::MAX).bits(), 0xffff_ffff_ffff);
         assert_eq!(ClockHash::of(0x1234_5678_9abc_def0).bits(), 0x5678_9abc_def0);
     }

@@ -96,7 +96,7 @@ mod tests {
     use super::{unzigzag, zigzag};
 
     #[test]
-    fn small_differences_of_either_sign_are_small() {
+    fn zigzag_keeps_small_differences_small() {
         for (difference, folded) in [(0i64, 0), (-1, 1), (1, 2), (-2, 3), (i64::MIN, u64::MAX)] {
             assert_eq!(zigzag(difference.cast_unsigned()), folded);
             assert_eq!(unzigzag(folded), difference.cast_unsigned());

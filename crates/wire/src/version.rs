@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_understand_each_other_and_nobody_else_does() {
+    fn only_equal_or_adjacent_versions_are_compatible() {
         let check = |ours, theirs, expected: Option<u8>| {
             let ours = ProtocolRange::of_release(ProtocolVersion(ours));
             let theirs = ProtocolRange::of_release(ProtocolVersion(theirs));

@@ -1,9 +1,8 @@
-//! How much memory decoding takes; alone in its process, because the allocator counts for all.
+//! Memory use of decoding. A separate binary, because the allocator counts the whole process.
 //!
-//! Invariants: decoding takes at most 64 bytes for each byte of a frame, whatever it says; the
-//! path of live replication takes none.
+//! Decoding allocates at most 64 bytes per byte of any frame; live replication allocates nothing.
 
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a test reports and stops")]
+#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests panic and print")]
 
 #[path = "main/generate.rs"]
 mod generate;
@@ -20,7 +19,7 @@ use wire::{
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Returns how many bytes more than before were in use at most.
+/// Returns the peak additional memory in bytes.
 fn peak_during(work: impl FnOnce()) -> usize {
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();
@@ -42,13 +41,14 @@ fn complete(bytes: &[u8]) -> Frame<'_> {
 /// One test, so that no other allocates meanwhile.
 #[test]
 fn decoding_is_bounded_in_memory() {
-    live_replication_takes_none();
-    let worst = greedy_frames().into_iter().map(|(name, kind, body)| measure(name, kind, &body));
-    assert!(worst.fold(0.0, f64::max) > 20.0, "the greedy frames are not greedy");
-    broken_frames_take_no_more();
+    check_replication_does_not_allocate();
+    let worst =
+        worst_case_frames().into_iter().map(|(name, kind, body)| measure(name, kind, &body));
+    assert!(worst.fold(0.0, f64::max) > 20.0, "the worst-case frames use too little memory");
+    check_corrupt_frames();
 }
 
-fn live_replication_takes_none() {
+fn check_replication_does_not_allocate() {
     let mut generator = Generator::new(1);
     let is_hot = |op: &OwnedOp| !matches!(op.body, cells::OwnedBody::Clear(_));
     let ops: Vec<OwnedOp> =
@@ -69,12 +69,12 @@ fn live_replication_takes_none() {
         assert!(payload_size > 0);
     }
     // The first round learns the actors; a thread of the test runner may disturb one.
-    assert!(sizes[0] > 0, "nothing is counted");
+    assert!(sizes[0] > 0, "no allocation was counted");
     assert_eq!(sizes[1..].iter().min(), Some(&0), "{sizes:?}");
 }
 
-/// Frames that ask for as much memory as their bytes can.
-fn greedy_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
+/// Frames that maximise memory use per byte.
+fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     const COUNT: usize = 50_000;
     let count = [0xd0, 0x86, 3];
     let head = |flags: u64, extra: u64| {
@@ -84,7 +84,7 @@ fn greedy_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     };
     let key = [&[64][..], &[b'k'; 64]].concat();
     let stamp = [0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 2, 0];
-    // The first cell spells the key and the actor; the others repeat both.
+    // The first cell has the key and the actor in full; the others refer back to them.
     let first_cell = [&[2][..], &key, &[1, 3]].concat();
     let ops = [&first_cell[..], &[0], &stamp, &[3, 1, 3, 0xc0, 0].repeat(COUNT - 1)].concat();
     let first_group = [&head(2, 1)[..], &key, &[1, 3, 0], &stamp].concat();
@@ -121,7 +121,7 @@ fn clock_of_known_actors(prefix: &[u8]) -> Vec<u8> {
     [prefix, &entries, end].concat()
 }
 
-/// A receiving end that knows as many actors as it can.
+/// A decoder with a full actor table.
 fn full_decoder() -> Decoder {
     let clock: Clock = (0..8191).map(|bits| Dot::new(Actor::from_bits(bits), 1)).collect();
     let (shard, request, outcome) = (ShardId(0), RequestId(0), Outcome::Applied);
@@ -140,15 +140,15 @@ fn measure(name: &str, kind: Kind, body: &[u8]) -> f64 {
     let mut decoder = if is_full { full_decoder() } else { Decoder::new() };
     let mut decoded = None;
     let peak = peak_during(|| decoded = Some(decoder.message(&frame(kind, body))));
-    let decoded = decoded.expect("the work was done");
-    assert!(decoded.is_ok(), "{name}: a frame that is refused early takes little: {decoded:?}");
+    let decoded = decoded.expect("the closure ran");
+    assert!(decoded.is_ok(), "{name}: the frame must be valid: {decoded:?}");
     let factor = peak as f64 / body.len() as f64;
     println!("{name}: {} bytes take {peak} bytes of memory, {factor:.1} times", body.len());
     assert!(peak <= 64 * body.len() + 1024, "{name}: {factor}");
     factor
 }
 
-fn broken_frames_take_no_more() {
+fn check_corrupt_frames() {
     for seed in 0..300 {
         let mut generator = Generator::new(seed);
         let mut rng = fastrand::Rng::with_seed(seed);

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn every_message_comes_back_and_no_part_of_one_does() {
+    fn every_message_round_trips_and_truncation_is_an_error() {
         for seed in 0..2_000 {
             let control = ControlMessage::Rumours(message(&mut fastrand::Rng::with_seed(seed)));
             let bytes = control.encode();
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_never_much_larger_than_the_machine_thinks() {
+    fn the_encoded_size_is_close_to_the_estimate() {
         // Only numbers above 2^56 take more than eight bytes; real ones are small.
         for seed in 0..500 {
             let message = message(&mut fastrand::Rng::with_seed(seed));

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn news_of_views_come_back_and_no_part_of_them_does() {
+    fn view_messages_round_trip_and_truncation_is_an_error() {
         let view = ViewHash(u64::MAX);
         let mut clock = Clock::new();
         let actor = Actor::new(NodeId(1), causality::Incarnation(5));
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn members_out_of_order_or_twice_are_refused() {
+    fn duplicate_members_are_refused() {
         let one = &roster().view.members().next().expect("there is one").clone();
         let mut out = vec![3];
         vec![one.clone(), one.clone()].put(&mut out);

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_ends_where_its_bound_is() {
+    fn the_actor_table_is_bounded() {
         let mut actors = ActorsByName::default();
         for bits in 0..u64::from(ACTORS_MAX) {
             assert!(actors.add(Actor::from_bits(bits)).is_some());
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_last_for_one_frame() {
+    fn base_counters_reset_with_each_frame() {
         let mut actors = Actors::default();
         actors.begin_frame();
         let slot = actors.add(Actor::from_bits(1));
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missed_frame_is_noticed_at_the_next_spelling() {
+    fn a_missed_frame_is_detected_at_the_next_new_actor() {
         let mut actors = Actors::default();
         assert_eq!(actors.add_at(0, Actor::from_bits(1)), Ok(Some(0)));
         let missed = DecodeError::Inconsistent("index of an actor");

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn numbers_find_their_names() {
+fn codes_match_their_variants() {
     for (number, kind) in (1u8..).zip(Kind::ALL) {
         assert_eq!(kind as u8, number);
         assert_eq!(Kind::from_byte(number), Some(kind));

@@ -92,10 +92,15 @@ impl Generator {
             }
             Kind::CellsGiven => Message::CellsGiven { shard, request, cells: self.state_cells() },
             Kind::StateClosed => Message::StateClosed { shard, session: self.session() },
-            Kind::Ask => Message::Ask { shard, request, session: self.session(), ask: self.ask() },
-            Kind::Tell => {
-                Message::Tell { shard, request, session: self.session(), tell: self.tell() }
+            Kind::Ask => {
+                Message::Ask { shard, request, session: self.session(), ask: self.walk_request() }
             }
+            Kind::Tell => Message::Tell {
+                shard,
+                request,
+                session: self.session(),
+                tell: self.walk_response(),
+            },
             Kind::Summary => Message::Summary { shard, request, summary: self.summary() },
             Kind::Reinstate => Message::Reinstate { shard, request, reinstate: self.reinstate() },
             Kind::Keep => {
@@ -251,7 +256,7 @@ impl Generator {
         }
     }
 
-    fn ask(&mut self) -> WalkRequest {
+    fn walk_request(&mut self) -> WalkRequest {
         if self.rng.bool() {
             return WalkRequest::Open { root: Digest(self.rng.u128(..)), count: self.number() };
         }
@@ -262,7 +267,7 @@ impl Generator {
         WalkRequest::Nodes((0..self.small()).map(|_| node(&mut self.rng)).collect())
     }
 
-    fn tell(&mut self) -> WalkResponse {
+    fn walk_response(&mut self) -> WalkResponse {
         let depth = Depth::new(self.rng.u8(1..=6)).unwrap();
         match self.rng.u8(..3) {
             0 => WalkResponse::Same,
@@ -380,7 +385,7 @@ impl Generator {
         Keyspace(if self.rng.bool() { 1 } else { self.rng.u32(..) })
     }
 
-    /// A few keys return again and again, some of them at the bound of what is left out.
+    /// A few keys recur often, some at the size limit for omitting a repeated key.
     fn key(&mut self) -> Box<[u8]> {
         let sizes = [0, 1, 16, 63, 64, 65];
         match self.rng.u8(..4) {

@@ -230,7 +230,7 @@ fn sample(kind: Kind) -> Message {
 }
 
 #[test]
-fn the_bytes_of_every_kind_stay_what_they_are() {
+fn every_kind_matches_its_golden_bytes() {
     let (mut encoder, mut decoder) = (encoder(), Decoder::new());
     let mut text = String::new();
     for kind in Kind::ALL {
@@ -247,7 +247,7 @@ fn the_bytes_of_every_kind_stay_what_they_are() {
 }
 
 #[test]
-fn rarer_forms_stay_what_they_are_too() {
+fn rare_variants_match_their_golden_bytes() {
     let check = |message: Message, expected: &str| {
         let bytes = encoded(&mut encoder(), &message);
         let body: String = bytes[6..].iter().map(|byte| format!("{byte:02x}")).collect();
@@ -265,12 +265,12 @@ fn rarer_forms_stay_what_they_are_too() {
     check(tell(WalkResponse::Shallow { depth: Depth::MIN }), "0102030201");
     let sealing = |sealing| Message::Sealing { shard, request, sealing };
     let (actor, ballot, counters) = (Actor::from_bits(0x0102_0304), 5, Counters::up_to(6));
-    let spelled = "00000403020100000000";
-    check(sealing(Sealing::Freeze { actor, ballot }), &format!("010200{spelled}05"));
+    let full_actor = "00000403020100000000";
+    check(sealing(Sealing::Freeze { actor, ballot }), &format!("010200{full_actor}05"));
     let frozen = Sealing::Frozen { actor, ballot, counters: counters.clone() };
-    check(sealing(frozen), &format!("010201{spelled}0518"));
-    check(sealing(Sealing::Complete { actor, ballot }), &format!("010203{spelled}05"));
-    check(sealing(Sealing::Seal { actor, counters }), &format!("010204{spelled}18"));
+    check(sealing(frozen), &format!("010201{full_actor}0518"));
+    check(sealing(Sealing::Complete { actor, ballot }), &format!("010203{full_actor}05"));
+    check(sealing(Sealing::Seal { actor, counters }), &format!("010204{full_actor}18"));
     let wanted = OpsRequest {
         applied: Clock::new(),
         sealed: SealedPart::Whole(Sealed::default()),

@@ -1,4 +1,4 @@
-//! Bytes that no honest peer sends: cut, flipped, and made up.
+//! Invalid input: truncated, bit-flipped and random bytes.
 
 use codec::DecodeError::{self, Inconsistent, Limit, Number, Trailing, Truncated, Unknown};
 use wire::{
@@ -21,15 +21,15 @@ fn warm_link(generator: &mut Generator) -> (Encoder, Decoder) {
     (encoder, decoder)
 }
 
-/// Makes the length of a frame say what is there.
+/// Sets a frame's length field to its actual length.
 fn with_true_length(mut bytes: Vec<u8>) -> Vec<u8> {
     let length = u32::try_from(bytes.len() - 4).unwrap();
     bytes[..4].copy_from_slice(&length.to_le_bytes());
     bytes
 }
 
-/// Whatever decodes is a message like any other: it can be sent on and arrives the same.
-fn assert_whole(message: &Message, note: &str) {
+/// Checks that a decoded message can be encoded and decoded again unchanged.
+fn assert_round_trips(message: &Message, note: &str) {
     let bytes = encoded(&mut encoder(), message);
     let again = Decoder::new().message(&frame(&bytes));
     assert_eq!(again.as_ref(), Ok(message), "{note}");
@@ -51,7 +51,7 @@ fn no_strict_prefix_is_a_message() {
                 let scanned = scan(&bytes[..end], FrameLimit::default());
                 assert!(matches!(scanned, Ok(Scan::Incomplete { .. })), "seed {seed}, {kind:?}");
             }
-            // The same with a length that hides the cut. Opaque bytes may end anywhere.
+            // The same with a matching length field. Opaque bodies may end anywhere.
             for end in HEADER_SIZE..bytes.len() {
                 let cut = with_true_length(bytes[..end].to_vec());
                 let decoded = decoder.clone().message(&frame(&cut));
@@ -67,7 +67,7 @@ fn no_strict_prefix_is_a_message() {
 }
 
 #[test]
-fn flipped_bits_give_an_error_or_a_message_like_any_other() {
+fn flipped_bits_give_an_error_or_a_valid_message() {
     let (mut errors, mut messages) = (0, 0);
     for seed in seeds(300) {
         let mut generator = Generator::new(seed);
@@ -83,7 +83,7 @@ fn flipped_bits_give_an_error_or_a_message_like_any_other() {
                 Err(WireError::Kind(_)) => errors += 1,
                 Ok(Scan::Complete { frame, .. }) => match decoder.clone().message(&frame) {
                     Ok(message) => {
-                        assert_whole(&message, &format!("seed {seed}, {kind:?}"));
+                        assert_round_trips(&message, &format!("seed {seed}, {kind:?}"));
                         messages += 1;
                     }
                     Err(_) => errors += 1,
@@ -92,12 +92,12 @@ fn flipped_bits_give_an_error_or_a_message_like_any_other() {
             }
         }
     }
-    // Both happen, or the test shows nothing.
+    // Both outcomes must occur for the test to be meaningful.
     assert!(errors > 100 && messages > 100, "{errors} errors, {messages} messages");
 }
 
 #[test]
-fn made_up_bodies_give_an_error_or_a_message_like_any_other() {
+fn random_bodies_give_an_error_or_a_valid_message() {
     let mut messages = [0; Kind::ALL.len()];
     for seed in seeds(20_000) {
         let mut rng = fastrand::Rng::with_seed(seed);
@@ -110,7 +110,7 @@ fn made_up_bodies_give_an_error_or_a_message_like_any_other() {
         for (kind, messages) in Kind::ALL.into_iter().zip(&mut messages) {
             let frame = Frame { version: ProtocolVersion::CURRENT, kind, body: &body };
             if let Ok(message) = decoder.clone().message(&frame) {
-                assert_whole(&message, &format!("seed {seed}, {kind:?}"));
+                assert_round_trips(&message, &format!("seed {seed}, {kind:?}"));
                 *messages += 1;
             }
         }
@@ -120,7 +120,7 @@ fn made_up_bodies_give_an_error_or_a_message_like_any_other() {
 }
 
 #[test]
-fn made_up_streams_end_in_an_error_or_wait() {
+fn random_streams_do_not_panic() {
     for seed in seeds(5_000) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut stream: Vec<u8> = (0..rng.usize(..200)).map(|_| rng.u8(..)).collect();
@@ -138,18 +138,18 @@ fn made_up_streams_end_in_an_error_or_wait() {
     }
 }
 
-/// Each rule that keeps a decoded message safe to act on, broken by hand.
+/// Violates each validation rule by hand.
 #[test]
-fn broken_rules_are_refused() {
-    // A spelled actor: number 0 of the list.
-    let spelled = [0, 0, 1, 0, 0, 0, 1, 0, 0, 0];
+fn invalid_operations_are_refused() {
+    // An actor written in full, as index 0 of the actor table.
+    let full_actor = [0, 0, 1, 0, 0, 0, 1, 0, 0, 0];
     let join = |parts: &[&[u8]]| parts.concat();
 
     // One operation: cell (keyspace 0, key "k"), head, actor, counter, time, payload.
     let op = |column: u8, head: u8, counter: &[u8], tail: &[u8]| {
-        join(&[&[0, 0, 1, 2, 1, b'k', 1, column, head], &spelled, counter, tail])
+        join(&[&[0, 0, 1, 2, 1, b'k', 1, column, head], &full_actor, counter, tail])
     };
-    assert!(decode(Kind::Replicate, &op(3, 1, &[10], &[0, 1, b'v'])).is_ok(), "the pattern");
+    assert!(decode(Kind::Replicate, &op(3, 1, &[10], &[0, 1, b'v'])).is_ok(), "valid baseline");
     let check = |body: &[u8], expected| check(Kind::Replicate, body, expected);
     check(&op(3, 1, &[0], &[0, 1, b'v']), Inconsistent("counter"));
     let above = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 1];
@@ -162,11 +162,11 @@ fn broken_rules_are_refused() {
     check(&op(3, 4, &[10], &[0, 5]), Inconsistent("expiry"));
     let counted = op(3, 1 | 3 << 3, &[10], &[0, 1, 1, 2, 1, b'v']);
     check(&counted, Inconsistent("count of removed dots"));
-    let no_column = join(&[&[0, 0, 1, 2, 1, b'k', 0, 1], &spelled, &[10, 0, 1, b'v']]);
+    let no_column = join(&[&[0, 0, 1, 2, 1, b'k', 0, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&no_column, Inconsistent("column"));
-    let no_key_before = join(&[&[0, 0, 1, 3, 1, 3, 1], &spelled, &[10, 0, 1, b'v']]);
+    let no_key_before = join(&[&[0, 0, 1, 3, 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&no_key_before, Inconsistent("cell"));
-    let marked = join(&[&[0, 0, 1, 6, 1, b'k', 1, 3, 1], &spelled, &[10, 0, 1, b'v']]);
+    let marked = join(&[&[0, 0, 1, 6, 1, b'k', 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&marked, Unknown("mark of a cell"));
     check(&[0, 0, 1, 2, 1, b'k', 1, 3, 1, 5, 10, 0, 1, b'v'], Unknown("actor"));
     let no_actor_before = [0, 0, 1, 2, 1, b'k', 1, 3, 1 | 1 << 6, 10, 0, 1, b'v'];
@@ -178,12 +178,12 @@ fn broken_rules_are_refused() {
 #[test]
 fn broken_clocks_are_refused() {
     let clock = |entries: &[u8]| [&[0, 0, 0, 1], entries].concat();
-    let spelled = |tail: &[u8]| [&[0, 0, 1, 0, 0, 0, 1, 0, 0, 0], tail].concat();
-    let one = |tail: &[u8]| clock(&[&[1][..], &spelled(tail)].concat());
-    assert!(decode(Kind::Acknowledged, &one(&[40])).is_ok(), "the pattern");
+    let full_actor = |tail: &[u8]| [&[0, 0, 1, 0, 0, 0, 1, 0, 0, 0], tail].concat();
+    let one = |tail: &[u8]| clock(&[&[1][..], &full_actor(tail)].concat());
+    assert!(decode(Kind::Acknowledged, &one(&[40])).is_ok(), "valid baseline");
     let check = |body: &[u8], expected| check(Kind::Acknowledged, body, expected);
     check(&one(&[0]), Inconsistent("clock"));
-    check(&clock(&[&[2][..], &spelled(&[40, 1, 40])].concat()), Inconsistent("clock"));
+    check(&clock(&[&[2][..], &full_actor(&[40, 1, 40])].concat()), Inconsistent("clock"));
     check(&one(&[0x83, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 8]), Inconsistent("counter"));
     let far = [5, 0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
     check(&one(&far), Inconsistent("counter"));
@@ -198,10 +198,10 @@ fn broken_clocks_are_refused() {
 
 #[test]
 fn broken_lists_are_refused() {
-    let spelled = [0, 0, 1, 0, 0, 0, 1, 0, 0, 0];
+    let full_actor = [0, 0, 1, 0, 0, 0, 1, 0, 0, 0];
     let join = |parts: &[&[u8]]| parts.concat();
     // Two members, or versions, with one dot.
-    let twice = join(&[&[0], &spelled, &[10, 0], &[1 << 6, 0, 0]]);
+    let twice = join(&[&[0], &full_actor, &[10, 0], &[1 << 6, 0, 0]]);
     let given = |cell: &[u8], members: &[u8]| join(&[&[0, 0, 0, 0, 1], cell, members]);
     check(Kind::Given, &given(&[2 << 2 | 2, 1, b'k', 1, 3], &twice), Inconsistent("group"));
     check(Kind::Given, &given(&[2, 1, b'k', 1, 3], &[]), Inconsistent("group"));

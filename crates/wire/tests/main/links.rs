@@ -1,4 +1,4 @@
-//! Links: what one end encodes the other decodes, message after message.
+//! Round trips of message sequences over a link.
 
 use causality::{Actor, Clock, Counters, Dot};
 use cells::OwnedOp;
@@ -29,7 +29,7 @@ pub(crate) fn frame(bytes: &[u8]) -> Frame<'_> {
 }
 
 #[test]
-fn every_kind_of_message_comes_out_as_it_went_in() {
+fn every_kind_of_message_round_trips() {
     for seed in seeds(300) {
         let mut generator = Generator::new(seed);
         let (mut encoder, mut decoder) = (encoder(), Decoder::new());
@@ -71,7 +71,7 @@ fn a_stream_may_arrive_in_pieces_of_any_size() {
 }
 
 #[test]
-fn borrowed_operations_take_the_same_bytes_and_come_out_the_same() {
+fn borrowed_and_owned_operations_encode_and_decode_alike() {
     for seed in seeds(300) {
         let mut generator = Generator::new(seed);
         let (mut by_message, mut by_ops) = (encoder(), encoder());
@@ -79,7 +79,7 @@ fn borrowed_operations_take_the_same_bytes_and_come_out_the_same() {
         let batch = Batch { shard: ShardId(7), request: RequestId(seed) };
         for _ in 0..5 {
             let Message::Replicate { ops, .. } = generator.message_of(Kind::Replicate) else {
-                panic!("asked for this kind")
+                panic!("expected Replicate")
             };
             let mut fast = Vec::new();
             by_ops.replicate(batch, ops.iter().map(OwnedOp::borrow), &mut fast).unwrap();
@@ -98,7 +98,7 @@ fn borrowed_operations_take_the_same_bytes_and_come_out_the_same() {
 }
 
 #[test]
-fn more_actors_than_a_link_keeps_are_spelled_each_time() {
+fn actors_beyond_the_table_limit_are_sent_in_full_each_time() {
     let (mut encoder, mut decoder) = (encoder(), Decoder::new());
     let mut sizes = Vec::new();
     for round in 0..3 {
@@ -119,7 +119,7 @@ fn more_actors_than_a_link_keeps_are_spelled_each_time() {
 }
 
 #[test]
-fn a_message_that_is_too_long_leaves_the_link_as_it_was() {
+fn an_oversized_message_leaves_the_link_unchanged() {
     let limit = FrameLimit(300);
     let mut refused_count = 0;
     for seed in seeds(100) {
@@ -151,7 +151,7 @@ fn a_message_that_is_too_long_leaves_the_link_as_it_was() {
 }
 
 #[test]
-fn a_frame_of_another_version_is_refused_by_name() {
+fn an_unsupported_version_is_named_in_the_error() {
     let mut encoder = encoder();
     encoder.set_version(ProtocolVersion(3));
     let bytes = encoded(&mut encoder, &Message::Gossip(Box::default()));
@@ -160,7 +160,7 @@ fn a_frame_of_another_version_is_refused_by_name() {
 }
 
 #[test]
-fn a_link_that_missed_a_frame_never_takes_one_actor_for_another() {
+fn a_missed_frame_breaks_the_link_instead_of_confusing_actors() {
     let of = |bits: u64| Message::Acknowledged {
         shard: ShardId(0),
         request: RequestId(0),
@@ -171,7 +171,7 @@ fn a_link_that_missed_a_frame_never_takes_one_actor_for_another() {
     let frames = [of(1), of(2), of(3), of(2)].map(|message| encoded(&mut encoder, &message));
     let mut decoder = Decoder::new();
     assert_eq!(decoder.message(&frame(&frames[0])), Ok(of(1)));
-    // The second frame, which spells actor 2, is lost.
+    // The second frame, which introduces actor 2, is lost.
     assert!(decoder.message(&frame(&frames[2])).is_err());
     assert_eq!(decoder.message(&frame(&frames[3])), Err(WireError::Broken));
     let mut ops = 0;
@@ -182,7 +182,7 @@ fn a_link_that_missed_a_frame_never_takes_one_actor_for_another() {
 }
 
 #[test]
-fn a_long_text_is_cut_between_characters() {
+fn a_long_text_is_truncated_at_a_character_boundary() {
     let text = "\u{e9}".repeat(TEXT_SIZE_MAX);
     let refused =
         |text: String| Message::Refused { request: RequestId(1), reason: Reason::Busy, text };

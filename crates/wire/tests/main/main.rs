@@ -2,11 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
-mod bars;
 mod generate;
 mod golden;
 mod hostile;
 mod links;
+mod sizes;
 
 /// Returns how many seeds to try: few by default, more when `STARLING_SEEDS` says so.
 fn seeds(default: u64) -> std::ops::Range<u64> {

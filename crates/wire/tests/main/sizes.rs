@@ -1,7 +1,7 @@
-//! What messages cost, beside what they must cost at least; run with `--nocapture` to see it.
+//! Message sizes against their limits and theoretical minimums; `--nocapture` prints them.
 //!
-//! Invariant: a bar that is missed fails. Links are warm, as they are but for their first second:
-//! three thousand actors of other shards are known on each, and those of the shard at hand.
+//! Exceeding a limit fails the test. Links are warm, as they are after their first second: each
+//! knows this shard's actors and three thousand others.
 
 use causality::{Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Run};
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedOp};
@@ -25,7 +25,7 @@ fn acknowledged(clock: Clock) -> Message {
     Message::Acknowledged { shard: SHARD, request: REQUEST, outcome, clock: Some(clock) }
 }
 
-/// A sending end that knows the first `count` actors among three thousand others.
+/// An encoder that knows the first `count` actors among three thousand others.
 fn warm_encoder(count: usize) -> Encoder {
     let mut encoder = encoder();
     let known = (1000..2500).chain(0..count).chain(2500..4000);
@@ -42,7 +42,7 @@ fn random_time(rng: &mut fastrand::Rng) -> HybridTime {
     if rng.bool() { wall } else { HybridTime::from_bits(wall.bits() + rng.u64(1..100)) }
 }
 
-/// The counters up to `highest` of which each is missing with a chance.
+/// The counters up to `highest`, each missing with probability `chance`.
 fn lossy(rng: &mut fastrand::Rng, base: u64, highest: u64, chance: f64) -> (Counters, u64) {
     let mut counters = Counters::up_to(base);
     let (mut first, mut missing_count) = (base + 1, 0);
@@ -59,8 +59,8 @@ fn lossy(rng: &mut fastrand::Rng, base: u64, highest: u64, chance: f64) -> (Coun
     (counters, missing_count)
 }
 
-/// The bytes that naming one of many randomly missing dots takes at least: H(q) / q bits.
-fn naming_limit(chance: f64) -> f64 {
+/// The entropy bound in bytes per randomly missing dot: H(q) / q bits.
+fn entropy_bound(chance: f64) -> f64 {
     let entropy = -chance * chance.log2() - (1.0 - chance) * (1.0 - chance).log2();
     entropy / chance / 8.0
 }
@@ -89,7 +89,7 @@ fn b1_b2_rounds_are_small() {
 }
 
 #[test]
-fn b3_a_clock_message_costs_actors_and_runs() {
+fn b3_clock_size_is_linear_in_actors_and_runs() {
     let mut rng = fastrand::Rng::with_seed(3);
     println!("B3: actors, runs: bytes warm (cold), allowed 16 + 6 x actors + 3.3 x runs");
     for actor_count in [1, 3, 9, 27] {
@@ -109,13 +109,13 @@ fn b3_a_clock_message_costs_actors_and_runs() {
             let allowed = 16.0 + 6.0 * actor_count as f64 + 3.3 * run_count as f64;
             println!("B3: {actor_count:2} {run_count:6}: {warm:6} ({cold:6}) of {allowed:8.0}");
             assert!(warm as f64 <= allowed);
-            assert!(cold <= warm + 11 * actor_count, "spelling costs 11 bytes once");
+            assert!(cold <= warm + 11 * actor_count, "a new actor costs 11 bytes once");
         }
     }
 }
 
 #[test]
-fn b4_naming_random_losses_is_near_its_limit() {
+fn b4_random_losses_encode_near_the_entropy_bound() {
     for chance in [0.1, 0.01, 0.001, 0.0001] {
         let mut rng = fastrand::Rng::with_seed(4);
         let (mut clock, mut missing_count) = (Clock::new(), 0);
@@ -126,18 +126,18 @@ fn b4_naming_random_losses_is_near_its_limit() {
             missing_count += missing;
         }
         let size = encoded(&mut warm_encoder(3), &acknowledged(clock)).len();
-        let (each, limit) = (size as f64 / missing_count as f64, naming_limit(chance));
+        let (each, limit) = (size as f64 / missing_count as f64, entropy_bound(chance));
         println!(
             "B4: q = {chance}: {missing_count} missing dots, {each:.2} bytes each, 3.3 allowed, \
              at least {limit:.2}"
         );
         assert!(each <= 3.3);
-        assert!(limit <= each, "nothing names dots in fewer bytes: the count is wrong");
+        assert!(limit <= each, "below the entropy bound: the count is wrong");
     }
 }
 
 #[test]
-fn b4_naming_an_outage_costs_one_run_per_actor() {
+fn b4_an_outage_costs_one_run_per_actor() {
     let mut rng = fastrand::Rng::with_seed(5);
     let count = 9;
     for (missed, since) in [(1000, 0), (1000, 100), (1_000_000, 100_000), (2_000_000, 1_000_000)] {
@@ -151,7 +151,7 @@ fn b4_naming_an_outage_costs_one_run_per_actor() {
             }
             clock.insert_all(actor(index), &counters);
         }
-        // Sixteen bytes are the message's own, as in B3.
+        // Sixteen bytes are fixed overhead, as in B3.
         let size = encoded(&mut warm_encoder(count), &acknowledged(clock)).len() - 16;
         let each = size as f64 / count as f64;
         println!("B4: {missed} missed, {since} since: {each:.2} bytes per actor, 12 allowed");
@@ -159,7 +159,7 @@ fn b4_naming_an_outage_costs_one_run_per_actor() {
     }
 }
 
-/// Writes to keys of 16 bytes by one actor, each of 100 bytes, each superseding so many dots.
+/// One actor's writes of 100 bytes to 16-byte keys, each superseding `removed_count` dots.
 fn writes(rng: &mut fastrand::Rng, count: u64, removed_count: usize) -> Vec<OwnedOp> {
     let base = rng.u64(1 << 29..1 << 30);
     (base..base + count)
@@ -179,7 +179,7 @@ fn writes(rng: &mut fastrand::Rng, count: u64, removed_count: usize) -> Vec<Owne
 }
 
 #[test]
-fn an_operation_costs_at_most_24_bytes_beside_its_data() {
+fn an_operation_has_at_most_24_bytes_of_overhead() {
     let mut rng = fastrand::Rng::with_seed(6);
     let batch = Batch { shard: SHARD, request: REQUEST };
     let mut encoder = warm_encoder(3);
@@ -197,7 +197,7 @@ fn an_operation_costs_at_most_24_bytes_beside_its_data() {
             "replicate: {count} operations that supersede {removed_count}: {each:.2} bytes each, \
              24 allowed for those that supersede nothing; {empty} for the frame"
         );
-        // A superseded dot is data: the actor of another, and how far back.
+        // A superseded dot counts as data: an actor and a counter delta.
         assert!(cost <= ops.len() * (24 + 6 * removed_count));
     }
 }
@@ -255,8 +255,8 @@ fn b5_a_log_exchange_costs_its_data_and_24_bytes_a_write() {
         let mut costs = [(warm_encoder(3), warm_encoder(3)), (encoder(), encoder())].map(
             |(mut asking, mut answering)| {
                 let sizes = answers.iter().map(|groups| {
-                    let question = encoded(&mut asking, &wanted(u32::try_from(budget).unwrap()));
-                    question.len() + encoded(&mut answering, &given(groups.clone())).len()
+                    let request = encoded(&mut asking, &wanted(u32::try_from(budget).unwrap()));
+                    request.len() + encoded(&mut answering, &given(groups.clone())).len()
                 });
                 sizes.sum::<usize>() - count * data_size
             },
@@ -302,5 +302,5 @@ fn keys_of_a_collection_are_sent_once() {
     }
     let size = encoded(&mut warm_encoder(3), &given(groups)).len();
     println!("1000 members of one set: {:.2} bytes each, 4 of them data", size as f64 / 1000.0);
-    assert!(size < 1000 * (4 + 24), "the key of 40 bytes is not in it a thousand times");
+    assert!(size < 1000 * (4 + 24), "the 40-byte key must not be repeated");
 }
