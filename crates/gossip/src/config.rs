@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_fit_and_each_bound_is_checked() {
+    fn defaults_are_valid_and_each_bound_is_checked() {
         check(|_| {}, Ok(()));
         check(|c| c.round_interval = Millis(0), Err(ConfigError::IntervalZero));
         check(|c| c.probe_timeout = Millis(1_000), Err(ConfigError::ProbeTimeout));

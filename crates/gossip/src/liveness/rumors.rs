@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_told_goes_first_and_nobody_hears_of_itself() {
+    fn the_least_sent_rumor_goes_first_and_never_to_its_subject() {
         let mut rumors = Rumors::default();
         (1..=3).for_each(|node| rumors.enqueue(rumor(node)));
         assert_eq!(subjects(&rumors.pick(NodeId(1), 1, 8)), [2]);
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_verdict_does_not_wait_behind_announcements() {
+    fn a_down_rumor_has_priority_over_alive_rumors() {
         let mut rumors = Rumors::default();
         for node in 1..=50 {
             let claim = Claim::Alive { heartbeat: Heartbeat(1) };
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rumor_dies_out_and_news_revives_it() {
+    fn a_rumor_stops_at_its_transmit_limit_until_requeued() {
         let mut rumors = Rumors::default();
         rumors.enqueue(rumor(1));
         for _ in 0..transmit_max(8) {

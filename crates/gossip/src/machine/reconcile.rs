@@ -143,7 +143,7 @@ mod tests {
     use crate::ids::NodeId;
 
     #[test]
-    fn picks_are_different_and_reach_everybody() {
+    fn picks_are_distinct_and_uniform() {
         let nodes: Vec<NodeId> = (0..10).map(NodeId).collect();
         let mut rng = fastrand::Rng::with_seed(1);
         let mut counts = [0; 10];

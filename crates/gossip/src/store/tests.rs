@@ -1,4 +1,4 @@
-//! The laws of one owner and its copies, under partial, late, repeated and reordered deltas.
+//! One owner's map and its copies, under partial, late, duplicated and reordered deltas.
 
 use std::collections::BTreeMap;
 
@@ -45,8 +45,8 @@ fn page(store: &mut Store, rng: &mut fastrand::Rng) -> Page {
     Page { first: OWNER.node, last: OWNER.node, ..page }
 }
 
-/// An owner that writes and forgets, and what its map was at every version.
-struct World {
+/// An owner, its copies, and the owner's map at every version.
+struct Sim {
     stores: Vec<Store>,
     history: BTreeMap<Version, BTreeMap<Key, Value>>,
     late: Vec<(usize, Delta)>,
@@ -55,7 +55,7 @@ struct World {
     rng: fastrand::Rng,
 }
 
-impl World {
+impl Sim {
     fn new(seed: u64) -> Self {
         let stores = std::iter::once(store(1)).chain((2..=5).map(copy)).collect();
         let rng = fastrand::Rng::with_seed(seed);
@@ -69,7 +69,7 @@ impl World {
         let owner = &mut self.stores[0];
         if self.rng.u8(..5) < 3 {
             let value = vec![self.rng.u8(..); self.rng.usize(..16)];
-            // With nine names for six places, refusals and early forgetting both happen.
+            // Nine keys for six slots cause both refusals and early tombstone collection.
             let _ = owner.set(&key, &value);
         } else {
             owner.delete(self.now, &key);
@@ -83,14 +83,14 @@ impl World {
 
     fn record(&mut self) {
         let queued = self.stores[0].deletions.len();
-        assert!(queued <= config().key_count_max, "{queued} deletions wait to be forgotten");
+        assert!(queued <= config().key_count_max, "{queued} tombstones are queued");
         let (version, _) = position(&self.stores[0]);
         let live = live(&self.stores[0]);
         let before = self.history.insert(version, live.clone());
         assert!(before.is_none_or(|before| before == live), "a version names one state");
     }
 
-    /// One of the two halves of an exchange between random stores, in small bites.
+    /// One direction of an exchange, with a small size limit.
     fn exchange(&mut self, source: usize, target: usize) {
         let bytes_max = 120 + self.rng.usize(..200);
         let list = page(&mut self.stores[target], &mut self.rng);
@@ -120,14 +120,14 @@ impl World {
         }
         let before = position(&self.stores[target]);
         let applied = self.stores[target].apply(delta);
-        assert_ne!(applied, Applied::Refused, "honest deltas keep the bounds");
+        assert_ne!(applied, Applied::Refused, "valid deltas are accepted");
         self.resets += usize::from(matches!(applied, Applied::Reset(_)));
         let after = position(&self.stores[target]);
         assert!(before.0 <= after.0 && before.1 <= after.1, "a copy went backwards");
         self.check(target);
     }
 
-    /// Whatever is shown is what the owner had at that version, no more and no less.
+    /// Checks that a copy equals the owner's map at the copy's version.
     fn check(&self, target: usize) {
         let (version, floor) = position(&self.stores[target]);
         assert!(floor <= version, "a torn copy is shown");
@@ -143,65 +143,65 @@ impl World {
 }
 
 #[test]
-fn copies_are_never_wrong_and_all_arrive() {
+fn copies_stay_consistent_and_converge() {
     let mut resets = 0;
     for seed in 0..1_500 {
-        let mut world = World::new(seed);
+        let mut sim = Sim::new(seed);
         for _ in 0..150 {
-            match world.rng.u8(..10) {
-                0..4 => world.write(),
-                4 => world.replay(),
+            match sim.rng.u8(..10) {
+                0..4 => sim.write(),
+                4 => sim.replay(),
                 _ => {
-                    let (source, target) = (world.rng.usize(..5), world.rng.usize(1..5));
-                    world.exchange(source, target);
+                    let (source, target) = (sim.rng.usize(..5), sim.rng.usize(1..5));
+                    sim.exchange(source, target);
                 }
             }
         }
         let mut turns = 0;
-        while !world.is_done() {
+        while !sim.is_done() {
             turns += 1;
-            assert!(turns < 2_000, "seed {seed}: the copies never arrive");
-            let (source, target) = (world.rng.usize(..5), world.rng.usize(1..5));
-            world.exchange(source, target);
+            assert!(turns < 2_000, "seed {seed}: not converged");
+            let (source, target) = (sim.rng.usize(..5), sim.rng.usize(1..5));
+            sim.exchange(source, target);
         }
-        let truth = live(&world.stores[0]);
-        assert!(world.stores.iter().all(|store| live(store) == truth), "seed {seed}");
-        resets += world.resets;
+        let truth = live(&sim.stores[0]);
+        assert!(sim.stores.iter().all(|store| live(store) == truth), "seed {seed}");
+        resets += sim.resets;
     }
     assert!(resets > 1_000, "floors were hardly exercised: {resets} resets");
 }
 
 #[test]
-fn copies_agree_even_when_the_owner_and_a_fresh_start_are_lost() {
+fn copies_converge_when_the_owner_dies_during_a_resync() {
     for seed in 0..1_500 {
-        let mut world = World::new(seed);
+        let mut sim = Sim::new(seed);
         for _ in 0..120 {
-            match world.rng.u8(..10) {
-                0..5 => world.write(),
+            match sim.rng.u8(..10) {
+                0..5 => sim.write(),
                 _ => {
-                    let (source, target) = (world.rng.usize(..2), world.rng.usize(1..5));
-                    world.exchange(source, target);
+                    let (source, target) = (sim.rng.usize(..2), sim.rng.usize(1..5));
+                    sim.exchange(source, target);
                 }
             }
         }
-        // The owner dies, and with it the only copy that was near to it.
+        // The owner dies, along with the only copy that was nearly up to date.
         let survivors = 2..5_usize;
         let agreed = (0..3_000).any(|_| {
-            let source = world.rng.usize(survivors.clone());
-            let target = world.rng.usize(survivors.clone());
-            world.exchange(source, target);
-            let mut versions = survivors.clone().map(|index| position(&world.stores[index]).0);
+            let source = sim.rng.usize(survivors.clone());
+            let target = sim.rng.usize(survivors.clone());
+            sim.exchange(source, target);
+            let mut versions = survivors.clone().map(|index| position(&sim.stores[index]).0);
             let first = versions.next();
             versions.all(|version| Some(version) == first)
         });
         assert!(agreed, "seed {seed}: the survivors never agree");
-        let maps: Vec<_> = survivors.map(|index| live(&world.stores[index])).collect();
+        let maps: Vec<_> = survivors.map(|index| live(&sim.stores[index])).collect();
         assert!(maps.windows(2).all(|pair| pair[0] == pair[1]), "seed {seed}");
     }
 }
 
 #[test]
-fn the_hash_is_that_of_the_records_however_they_came_about() {
+fn the_hash_depends_only_on_the_records() {
     let mut left = copy(9);
     let mut right = copy(9);
     assert_eq!(left.hash(), right.hash());
@@ -230,7 +230,7 @@ fn the_hash_is_that_of_the_records_however_they_came_about() {
 }
 
 #[test]
-fn deltas_that_break_a_rule_change_nothing() {
+fn invalid_deltas_change_nothing() {
     let entry = |key: &str, version, bytes: usize| Entry {
         key: key.into(),
         version: Version(version),
@@ -256,7 +256,7 @@ fn deltas_that_break_a_rule_change_nothing() {
 }
 
 #[test]
-fn writes_keep_the_bounds_and_forget_deletions_only_when_they_must() {
+fn writes_respect_limits_and_collect_tombstones_early_only_when_full() {
     let mut store = store(1);
     assert!(matches!(store.set("too long!", b""), Err(WriteError::KeyTooLong { .. })));
     assert!(matches!(store.set("k", &[0; 17]), Err(WriteError::ValueTooLarge { .. })));
@@ -270,13 +270,13 @@ fn writes_keep_the_bounds_and_forget_deletions_only_when_they_must() {
     assert_eq!(store.collect_at(), Some(Millis(25)));
     store.collect(Millis(24));
     assert_eq!(position(&store), (Version(7), Version(0)));
-    assert_eq!(store.set("7", b"v"), Ok(Version(9)), "forgetting takes a version too");
+    assert_eq!(store.set("7", b"v"), Ok(Version(9)), "collection uses a version too");
     assert_eq!(position(&store), (Version(9), Version(7)));
     assert_eq!(store.collect_at(), None);
 }
 
 #[test]
-fn a_page_says_truly_what_it_covers() {
+fn a_page_lists_every_node_in_its_range() {
     let mut rng = fastrand::Rng::with_seed(1);
     let mut store = store(1);
     for node in 2..=100 {
@@ -294,7 +294,7 @@ fn a_page_says_truly_what_it_covers() {
         assert!(listed(*freshest), "the freshest is always listed");
         listed_ever.extend(page.digests.iter().map(|digest| digest.identity.node));
     }
-    assert_eq!(listed_ever.len(), 100, "nobody waits for ever");
+    assert_eq!(listed_ever.len(), 100, "every node is eventually listed");
     let whole = store.page(&mut rng, 10_000);
     assert_eq!((whole.digests.len(), whole.first, whole.last.0), (100, NodeId(0), u32::MAX));
 }

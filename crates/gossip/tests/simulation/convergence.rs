@@ -1,10 +1,10 @@
-//! Maps: they become equal everywhere, fast and cheaply, whatever happened before.
+//! Gossip state converges quickly and cheaply after any faults.
 
 use std::collections::BTreeMap;
 
 use gossip::{Body, Config, Generation, Millis, NodeId, Output, Version};
 
-use crate::world::{CLUSTER, Net, World};
+use crate::sim::{CLUSTER, Net, Sim};
 use crate::{is_large_run, seeds};
 
 /// Small bounds, so that every split, page and floor is exercised by a handful of nodes.
@@ -20,64 +20,64 @@ fn tight_config() -> Config {
     }
 }
 
-/// What must never fall on any observer, per observer and subject.
+/// The generation and version per observer and subject, which must never decrease.
 #[derive(Default)]
 struct Progress {
     seen: BTreeMap<(u32, Generation, NodeId), (Generation, Version)>,
 }
 
 impl Progress {
-    fn check(&mut self, world: &World, seed: u64) {
-        for observer in world.nodes() {
-            let gossip = world.gossip(observer);
+    fn check(&mut self, sim: &Sim, seed: u64) {
+        for observer in sim.nodes() {
+            let gossip = sim.gossip(observer);
             for report in gossip.snapshot().nodes {
                 let Some(generation) = report.generation else { continue };
                 let key = (observer, gossip.identity().generation, report.node);
                 let position = (generation, report.version);
                 let before = self.seen.insert(key, position);
-                assert!(before <= Some(position), "seed {seed}: {key:?} fell");
+                assert!(before <= Some(position), "seed {seed}: {key:?} went backwards");
                 assert!(report.floor <= report.version, "seed {seed}: {key:?} shows a torn map");
             }
         }
     }
 }
 
-fn misbehave(world: &mut World, generations: &mut BTreeMap<u32, u64>) {
-    let nodes = world.nodes();
-    let node = nodes[world.rng.usize(..nodes.len())];
-    let key = format!("key{}", world.rng.u8(..8));
-    match world.rng.u8(..20) {
+fn random_step(sim: &mut Sim, generations: &mut BTreeMap<u32, u64>) {
+    let nodes = sim.nodes();
+    let node = nodes[sim.rng.usize(..nodes.len())];
+    let key = format!("key{}", sim.rng.u8(..8));
+    match sim.rng.u8(..20) {
         0..8 => {
-            let value = vec![world.rng.u8(..); world.rng.usize(..64)];
-            world.set(node, &key, &value);
+            let value = vec![sim.rng.u8(..); sim.rng.usize(..64)];
+            sim.set(node, &key, &value);
         }
-        8..13 => world.delete(node, &key),
+        8..13 => sim.delete(node, &key),
         13 => {
-            let salt = world.rng.u32(..);
-            world.cut(|node| u8::from((node ^ salt).count_ones().is_multiple_of(2)));
+            let salt = sim.rng.u32(..);
+            sim.cut(|node| u8::from((node ^ salt).count_ones().is_multiple_of(2)));
         }
-        14 | 15 => world.heal(),
+        14 | 15 => sim.heal(),
         16 => {
-            let span = Millis(world.rng.u64(..20_000));
-            world.pause(node, span);
+            let span = Millis(sim.rng.u64(..20_000));
+            sim.pause(node, span);
         }
         17 => {
             let generation = generations.entry(node).or_insert(1);
             *generation += 1;
             let peers: Vec<NodeId> = nodes.into_iter().map(NodeId).collect();
-            world.start(node, *generation, &peers);
+            sim.start(node, *generation, &peers);
         }
-        18 => world.net.loss_percent = world.rng.u8(..40),
-        _ => world.net.delay_max = world.rng.u64(20..2_000),
+        18 => sim.net.loss_percent = sim.rng.u8(..40),
+        _ => sim.net.delay_max = sim.rng.u64(20..2_000),
     }
 }
 
-fn assert_equal_to_owners(world: &World, seed: u64) {
-    for owner in world.nodes() {
+fn assert_equal_to_owners(sim: &Sim, seed: u64) {
+    for owner in sim.nodes() {
         let node = NodeId(owner);
-        let truth: Vec<_> = world.gossip(owner).values(node).collect();
-        for observer in world.nodes() {
-            let seen: Vec<_> = world.gossip(observer).values(node).collect();
+        let truth: Vec<_> = sim.gossip(owner).values(node).collect();
+        for observer in sim.nodes() {
+            let seen: Vec<_> = sim.gossip(observer).values(node).collect();
             assert_eq!(seen, truth, "seed {seed}: {observer} differs about {owner}");
         }
     }
@@ -86,48 +86,47 @@ fn assert_equal_to_owners(world: &World, seed: u64) {
 #[test]
 fn state_always_converges_after_healing() {
     for seed in seeds(40) {
-        let mut world = World::new(seed, tight_config());
-        let count = 3 + world.rng.u32(..18);
-        world.start_all(count);
+        let mut sim = Sim::new(seed, tight_config());
+        let count = 3 + sim.rng.u32(..18);
+        sim.start_all(count);
         let mut generations = BTreeMap::new();
         let mut progress = Progress::default();
         for _ in 0..100 {
-            world.net.duplicate_percent = 10;
-            world.net.stray_percent = 2;
-            misbehave(&mut world, &mut generations);
-            let span = Millis(world.rng.u64(..1_500));
-            world.run(span);
-            progress.check(&world, seed);
+            sim.net.duplicate_percent = 10;
+            sim.net.stray_percent = 2;
+            random_step(&mut sim, &mut generations);
+            let span = Millis(sim.rng.u64(..1_500));
+            sim.run(span);
+            progress.check(&sim, seed);
         }
-        world.heal();
-        world.net = Net { loss_percent: 5, duplicate_percent: 5, ..Net::CALM };
-        let healed = world.run_until(Millis(180_000), Millis(1_000), |world| {
-            world.all_equal() && world.all_alive()
-        });
+        sim.heal();
+        sim.net = Net { loss_percent: 5, duplicate_percent: 5, ..Net::HEALTHY };
+        let healed =
+            sim.run_until(Millis(180_000), Millis(1_000), |sim| sim.all_equal() && sim.all_alive());
         assert!(healed.is_some(), "seed {seed}: {count} nodes do not agree");
-        progress.check(&world, seed);
-        assert_equal_to_owners(&world, seed);
+        progress.check(&sim, seed);
+        assert_equal_to_owners(&sim, seed);
     }
 }
 
 #[test]
 fn equal_state_costs_a_constant_number_of_bytes() {
     let quiet_bytes_max = |count: u32, keys: u32| {
-        let mut world = World::cluster(u64::from(count), count);
+        let mut sim = Sim::cluster(u64::from(count), count);
         for node in 1..=count {
-            (0..keys).for_each(|key| world.set(node, &format!("key{key}"), &[7; 500]));
+            (0..keys).for_each(|key| sim.set(node, &format!("key{key}"), &[7; 500]));
         }
-        let settled = world.run_until(Millis(120_000), Millis(1_000), |world| {
-            let told = |node: &u32| world.gossip(*node).snapshot().rumor_count == 0;
-            world.all_equal() && world.all_alive() && world.nodes().iter().all(told)
+        let settled = sim.run_until(Millis(120_000), Millis(1_000), |sim| {
+            let is_quiet = |node: &u32| sim.gossip(*node).snapshot().rumor_count == 0;
+            sim.all_equal() && sim.all_alive() && sim.nodes().iter().all(is_quiet)
         });
         assert!(settled.is_some(), "{count} nodes never became quiet");
-        world.tap = Some(Vec::new());
-        world.run(Millis(10_000));
-        let sent = world.tap.take().unwrap();
+        sim.tap = Some(Vec::new());
+        sim.run(Millis(10_000));
+        let sent = sim.tap.take().unwrap();
         let is_syn = |body: &Body| matches!(body, Body::Syn { .. });
         let syns = sent.iter().filter(|message| is_syn(&message.body)).count();
-        assert_eq!(syns, 10 * 3 * count as usize, "three openings per node and round, no answer");
+        assert_eq!(syns, 10 * 3 * count as usize, "three Syn per node and round");
         assert!(sent.iter().all(|m| !matches!(m.body, Body::SynAck { .. } | Body::Ack { .. })));
         sent.iter().map(gossip::Message::size_estimate).max().unwrap()
     };
@@ -141,18 +140,18 @@ fn a_change_reaches_nearly_all_within_two_log_rounds() {
     let counts: &[u32] = if is_large_run() { &[10, 100, 1_000] } else { &[10, 100, 300] };
     for &count in counts {
         let rounds_max = 2 * u64::from(count.next_power_of_two().ilog2());
-        let mut world = World::cluster(3, count);
-        world.run_until(Millis(120_000), Millis(1_000), World::all_equal).expect("warm");
+        let mut sim = Sim::cluster(3, count);
+        sim.run_until(Millis(120_000), Millis(1_000), Sim::all_equal).expect("warm");
         for change in 0..3_u8 {
-            world.set(1, "key", &[change]);
-            let reached = |world: &World| {
+            sim.set(1, "key", &[change]);
+            let reached = |sim: &Sim| {
                 let knows = |node: &&u32| {
-                    world.gossip(**node).get(NodeId(1), "key").is_some_and(|v| v[0] == change)
+                    sim.gossip(**node).get(NodeId(1), "key").is_some_and(|v| v[0] == change)
                 };
-                let known = world.nodes().iter().filter(knows).count();
+                let known = sim.nodes().iter().filter(knows).count();
                 known * 1_000 >= count as usize * 999
             };
-            let took = world.run_until(Millis(rounds_max * 1_000), Millis(100), reached);
+            let took = sim.run_until(Millis(rounds_max * 1_000), Millis(100), reached);
             println!("{count} nodes, change {change}: {took:?} ms of {rounds_max} rounds");
             assert!(took.is_some(), "{count} nodes: not reached in {rounds_max} rounds");
         }
@@ -161,56 +160,56 @@ fn a_change_reaches_nearly_all_within_two_log_rounds() {
 
 #[test]
 fn a_large_state_reaches_a_joiner_in_bounded_messages() {
-    let mut world = World::new(5, tight_config());
-    world.start_all(30);
+    let mut sim = Sim::new(5, tight_config());
+    sim.start_all(30);
     for node in 1..=30 {
-        (0..8).for_each(|key| world.set(node, &format!("key{key}"), &[key; 60]));
+        (0..8).for_each(|key| sim.set(node, &format!("key{key}"), &[key; 60]));
     }
-    assert!(world.run_until(Millis(300_000), Millis(1_000), World::all_equal).is_some());
-    world.start(31, 1, &[NodeId(1)]);
-    let took = world.run_until(Millis(120_000), Millis(1_000), World::all_equal);
+    assert!(sim.run_until(Millis(300_000), Millis(1_000), Sim::all_equal).is_some());
+    sim.start(31, 1, &[NodeId(1)]);
+    let took = sim.run_until(Millis(120_000), Millis(1_000), Sim::all_equal);
     println!("joiner complete after {took:?} ms");
     assert!(took.is_some(), "the joiner starves");
 }
 
-fn total_resets(world: &World) -> u64 {
-    world.nodes().iter().map(|node| world.gossip(*node).snapshot().counters.resets).sum()
+fn total_resets(sim: &Sim) -> u64 {
+    sim.nodes().iter().map(|node| sim.gossip(*node).snapshot().counters.resets).sum()
 }
 
 #[test]
-fn the_owners_floor_resets_nobody_who_keeps_up() {
-    // Long enough to be heard of in spite of the loss, shorter than until the key is used again.
+fn tombstone_collection_does_not_reset_up_to_date_peers() {
+    // Long enough to propagate despite the loss, but shorter than the key reuse interval.
     let config = Config { deleted_keep: Millis(5_000), ..tight_config() };
-    let mut world = World::new(9, config);
-    world.start_all(6);
-    world.net.loss_percent = 5;
+    let mut sim = Sim::new(9, config);
+    sim.start_all(6);
+    sim.net.loss_percent = 5;
     for turn in 0..300_u32 {
         let key = format!("key{}", turn % 7);
-        world.set(1, &key, &turn.to_be_bytes());
-        world.run(Millis(500));
-        world.delete(1, &key);
-        world.run(Millis(500));
+        sim.set(1, &key, &turn.to_be_bytes());
+        sim.run(Millis(500));
+        sim.delete(1, &key);
+        sim.run(Millis(500));
     }
-    let floor = world.gossip(2).snapshot().nodes[0].floor;
-    assert!(floor > Version(300), "deletions were forgotten: {floor}");
-    assert_eq!(total_resets(&world), 0);
+    let floor = sim.gossip(2).snapshot().nodes[0].floor;
+    assert!(floor > Version(300), "tombstones were collected: {floor}");
+    assert_eq!(total_resets(&sim), 0);
 }
 
 #[test]
-fn who_missed_forgotten_deletions_begins_afresh_once() {
-    let mut world = World::new(11, tight_config());
-    world.start_all(5);
-    (0..8).for_each(|key| world.set(1, &format!("key{key}"), &[key; 60]));
-    assert!(world.run_until(Millis(60_000), Millis(1_000), World::all_equal).is_some());
-    world.cut(|node| u8::from(node >= 4));
-    world.run(Millis(1_000));
-    (0..5).for_each(|key| world.delete(1, &format!("key{key}")));
-    world.run(Millis(30_000));
-    world.others.clear();
-    world.heal();
-    assert!(world.run_until(Millis(60_000), Millis(1_000), World::all_equal).is_some());
-    assert_equal_to_owners(&world, 11);
-    assert_eq!(total_resets(&world), 2, "nodes 4 and 5, once each");
-    let changes = world.others.iter().filter(|(_, o)| matches!(o, Output::ValueChanged { .. }));
+fn a_peer_that_missed_collected_tombstones_resyncs_once() {
+    let mut sim = Sim::new(11, tight_config());
+    sim.start_all(5);
+    (0..8).for_each(|key| sim.set(1, &format!("key{key}"), &[key; 60]));
+    assert!(sim.run_until(Millis(60_000), Millis(1_000), Sim::all_equal).is_some());
+    sim.cut(|node| u8::from(node >= 4));
+    sim.run(Millis(1_000));
+    (0..5).for_each(|key| sim.delete(1, &format!("key{key}")));
+    sim.run(Millis(30_000));
+    sim.others.clear();
+    sim.heal();
+    assert!(sim.run_until(Millis(60_000), Millis(1_000), Sim::all_equal).is_some());
+    assert_equal_to_owners(&sim, 11);
+    assert_eq!(total_resets(&sim), 2, "nodes 4 and 5, once each");
+    let changes = sim.others.iter().filter(|(_, o)| matches!(o, Output::ValueChanged { .. }));
     assert_eq!(changes.count(), 2 * 5, "five keys vanish on two nodes, the others stay put");
 }

@@ -1,27 +1,27 @@
-//! Same seed, same trace; another seed, another one.
+//! The trace is determined by the seed.
 
 use gossip::Millis;
 
 use crate::seeds;
-use crate::world::{Net, World};
+use crate::sim::{Net, Sim};
 
 fn trace(seed: u64) -> u64 {
-    let mut world = World::cluster(seed, 12);
-    world.record_trace();
-    world.net = Net { loss_percent: 10, duplicate_percent: 10, stray_percent: 5, ..Net::CALM };
+    let mut sim = Sim::cluster(seed, 12);
+    sim.record_trace();
+    sim.net = Net { loss_percent: 10, duplicate_percent: 10, stray_percent: 5, ..Net::HEALTHY };
     for turn in 0..30_u32 {
-        let node = world.rng.u32(1..=12);
-        world.set(node, "key", &turn.to_be_bytes());
+        let node = sim.rng.u32(1..=12);
+        sim.set(node, "key", &turn.to_be_bytes());
         match turn {
-            5 => world.cut(|node| u8::from(node < 6)),
-            12 => world.heal(),
-            14 => world.pause(7, Millis(8_000)),
-            20 => world.delete(node, "key"),
+            5 => sim.cut(|node| u8::from(node < 6)),
+            12 => sim.heal(),
+            14 => sim.pause(7, Millis(8_000)),
+            20 => sim.delete(node, "key"),
             _ => {}
         }
-        world.run(Millis(1_500));
+        sim.run(Millis(1_500));
     }
-    world.trace_hash()
+    sim.trace_hash()
 }
 
 #[test]

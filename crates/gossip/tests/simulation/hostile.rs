@@ -1,4 +1,4 @@
-//! Hostile messages: the machine neither panics nor grows, and keeps its bounds.
+//! Hostile messages cause no panic and no unbounded growth.
 
 use gossip::{
     Body, Claim, Config, Delta, Digest, Entry, Event, Generation, Gossip, Heartbeat, Identity,
@@ -7,16 +7,16 @@ use gossip::{
 };
 
 use crate::seeds;
-use crate::world::CLUSTER;
+use crate::sim::CLUSTER;
 
-struct Enemy {
+struct Fuzzer {
     rng: fastrand::Rng,
     /// Probe ids seen, so that answers sometimes match.
     probes: Vec<ProbeId>,
 }
 
-impl Enemy {
-    /// Small, huge or any: where arithmetic breaks.
+impl Fuzzer {
+    /// A number skewed towards overflow edges.
     fn number(&mut self) -> u64 {
         match self.rng.u8(..6) {
             0 => u64::MAX,
@@ -156,13 +156,13 @@ fn hostile_messages_neither_panic_nor_grow_anything() {
         let me = Identity { node: NodeId(1), generation: Generation(5) };
         let mut gossip = Gossip::new(Millis(0), config.clone(), me, seed).unwrap();
         gossip.set("mine", b"truth").unwrap();
-        let mut enemy = Enemy { rng: fastrand::Rng::with_seed(seed), probes: Vec::new() };
+        let mut fuzzer = Fuzzer { rng: fastrand::Rng::with_seed(seed), probes: Vec::new() };
         let mut now = Millis(0);
         let mut out = Outbox::new();
         for _ in 0..2_000 {
-            let jump = if enemy.rng.u8(..100) == 0 { enemy.rng.u64(..100_000) } else { 40 };
-            now = now.plus(Millis(enemy.rng.u64(..=jump)));
-            let event = enemy.event();
+            let jump = if fuzzer.rng.u8(..100) == 0 { fuzzer.rng.u64(..100_000) } else { 40 };
+            now = now.plus(Millis(fuzzer.rng.u64(..=jump)));
+            let event = fuzzer.event();
             gossip.handle(now, event, &mut out);
             let outputs: Vec<Output> = out.drain().collect();
             assert!(outputs.len() < 2_000, "seed {seed}: {} outputs at once", outputs.len());
@@ -170,11 +170,11 @@ fn hostile_messages_neither_panic_nor_grow_anything() {
                 let Output::Send { message, .. } = output else { continue };
                 assert!(message.size_estimate() <= config.message_bytes_max, "seed {seed}");
                 if let Body::Ping { probe } = message.body {
-                    enemy.probes.truncate(20);
-                    enemy.probes.insert(0, probe);
+                    fuzzer.probes.truncate(20);
+                    fuzzer.probes.insert(0, probe);
                 }
             }
-            assert!(gossip.next_deadline() > now, "seed {seed}: a deadline was left behind");
+            assert!(gossip.next_deadline() > now, "seed {seed}: a deadline is in the past");
             assert_bounds(&gossip, &config, seed);
         }
         let own: Vec<_> = gossip.values(me.node).collect();
@@ -209,5 +209,5 @@ fn foreign_and_oversized_messages_are_dropped_and_counted() {
     }
     let counters = gossip.snapshot().counters;
     assert_eq!((counters.dropped_foreign, counters.dropped_oversized), (1, 1));
-    assert!(gossip.snapshot().nodes.is_empty(), "they are not even met");
+    assert!(gossip.snapshot().nodes.is_empty(), "the sender is not recorded");
 }

@@ -2,14 +2,14 @@
 //!
 //! `STARLING_SEEDS` multiplies the work: set to 1000 or more, the tests also run at 1,000 nodes.
 
-#![expect(clippy::unwrap_used, reason = "a test that panics has found something")]
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod convergence;
 mod determinism;
 mod hostile;
 mod liveness;
 mod membership;
-mod world;
+mod sim;
 
 /// How many seeds a property is tried with: a few by default, more when asked for.
 fn seeds(default: u64) -> std::ops::Range<u64> {

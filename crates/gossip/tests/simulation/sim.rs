@@ -1,4 +1,4 @@
-//! The simulated network: delivers what machines send, late, twice, or never, as told.
+//! The simulated network, with configurable delay, duplication and loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -10,7 +10,7 @@ use gossip::{
 
 pub(crate) const CLUSTER: ClusterHash = ClusterHash(7);
 
-/// What the network does to messages.
+/// Network fault settings.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Net {
     pub(crate) delay_min: u64,
@@ -22,7 +22,7 @@ pub(crate) struct Net {
 }
 
 impl Net {
-    pub(crate) const CALM: Self = Self {
+    pub(crate) const HEALTHY: Self = Self {
         delay_min: 1,
         delay_max: 20,
         loss_percent: 0,
@@ -35,33 +35,33 @@ struct Machine {
     gossip: Gossip,
     deadline: Millis,
     paused_until: Option<Millis>,
-    /// What arrived while it was paused.
+    /// Messages that arrived during a pause.
     inbox: Vec<Message>,
     /// Added to every message to and from it.
     slowness: u64,
 }
 
-/// A change of opinion: time, observer, subject and status.
+/// A liveness change seen by one observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Opinion {
+pub(crate) struct Observation {
     pub(crate) at: Millis,
     pub(crate) observer: NodeId,
     pub(crate) subject: Identity,
     pub(crate) liveness: Liveness,
 }
 
-pub(crate) struct World {
+pub(crate) struct Sim {
     pub(crate) now: Millis,
     pub(crate) net: Net,
     pub(crate) config: Config,
     pub(crate) rng: fastrand::Rng,
     machines: BTreeMap<NodeId, Machine>,
-    flying: BTreeMap<(Millis, u64), (NodeId, Message)>,
+    in_flight: BTreeMap<(Millis, u64), (NodeId, Message)>,
     wakes: BTreeSet<(Millis, NodeId)>,
     sent_count: u64,
     /// Nodes on different sides cannot reach each other.
     sides: BTreeMap<NodeId, u8>,
-    pub(crate) opinions: Vec<Opinion>,
+    pub(crate) observations: Vec<Observation>,
     /// Everything but sends and liveness, in order.
     pub(crate) others: Vec<(NodeId, Output)>,
     /// Sent messages, if the test captures them.
@@ -69,30 +69,30 @@ pub(crate) struct World {
     trace: Option<DefaultHasher>,
 }
 
-impl World {
+impl Sim {
     pub(crate) fn new(seed: u64, config: Config) -> Self {
         Self {
             now: Millis(1_000_000),
-            net: Net::CALM,
+            net: Net::HEALTHY,
             config,
             rng: fastrand::Rng::with_seed(seed),
             machines: BTreeMap::new(),
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             wakes: BTreeSet::new(),
             sent_count: 0,
             sides: BTreeMap::new(),
-            opinions: Vec::new(),
+            observations: Vec::new(),
             others: Vec::new(),
             tap: None,
             trace: None,
         }
     }
 
-    /// Starts nodes 1 to count, each told of all the others.
+    /// Starts nodes 1 to `count`, each with all the others as peers.
     pub(crate) fn cluster(seed: u64, count: u32) -> Self {
-        let mut world = Self::new(seed, Config::new(CLUSTER));
-        world.start_all(count);
-        world
+        let mut sim = Self::new(seed, Config::new(CLUSTER));
+        sim.start_all(count);
+        sim
     }
 
     pub(crate) fn start_all(&mut self, count: u32) {
@@ -113,7 +113,7 @@ impl World {
             Machine { gossip, deadline, paused_until: None, inbox: Vec::new(), slowness: 0 };
         self.machines.insert(me.node, machine);
         for peer in peers.iter().filter(|peer| **peer != me.node) {
-            self.give(me.node, Event::PeerAdded(*peer));
+            self.handle(me.node, Event::PeerAdded(*peer));
         }
     }
 
@@ -124,7 +124,7 @@ impl World {
         }
     }
 
-    /// A node does nothing for a while; what arrives waits.
+    /// Pauses a node; its inbound messages are queued.
     pub(crate) fn pause(&mut self, node: u32, span: Millis) {
         let until = self.now.plus(span);
         let machine = self.machines.get_mut(&NodeId(node)).unwrap();
@@ -150,7 +150,7 @@ impl World {
     }
 
     pub(crate) fn trace_hash(&self) -> u64 {
-        self.trace.as_ref().expect("recording was asked for").finish()
+        self.trace.as_ref().expect("tracing is enabled").finish()
     }
 
     pub(crate) fn run(&mut self, span: Millis) {
@@ -159,7 +159,8 @@ impl World {
         self.now = end;
     }
 
-    /// Runs until something holds, looking once per step; when it did, if it did.
+    /// Runs until a condition holds, checking once per step. Returns the elapsed time, or `None` on
+    /// timeout.
     pub(crate) fn run_until(
         &mut self,
         span: Millis,
@@ -196,7 +197,7 @@ impl World {
         self.reschedule(NodeId(node));
     }
 
-    pub(crate) fn give(&mut self, node: NodeId, event: Event) {
+    pub(crate) fn handle(&mut self, node: NodeId, event: Event) {
         let mut out = Outbox::new();
         let Some(machine) = self.machines.get_mut(&node) else { return };
         machine.gossip.handle(self.now, event, &mut out);
@@ -212,19 +213,19 @@ impl World {
         hashes.all(|hash| Some(hash) == first)
     }
 
-    /// Whether every live node thinks so of a node.
-    pub(crate) fn all_think(&self, node: u32, liveness: Liveness) -> bool {
+    /// Whether all other running nodes see a node in this state.
+    pub(crate) fn all_see(&self, node: u32, liveness: Liveness) -> bool {
         let others = self.machines.iter().filter(|(observer, _)| observer.0 != node);
         others.map(|(_, m)| m.gossip.liveness(NodeId(node))).all(|seen| seen == liveness)
     }
 
     pub(crate) fn all_alive(&self) -> bool {
-        self.machines.keys().all(|node| self.all_think(node.0, Liveness::Alive))
+        self.machines.keys().all(|node| self.all_see(node.0, Liveness::Alive))
     }
 
     fn step(&mut self, end: Millis) -> bool {
         let wake = self.wakes.first().copied();
-        let arrival = self.flying.first_key_value().map(|(key, _)| *key);
+        let arrival = self.in_flight.first_key_value().map(|(key, _)| *key);
         let wake_at = wake.map_or(Millis(u64::MAX), |(at, _)| at);
         let arrival_at = arrival.map_or(Millis(u64::MAX), |(at, _)| at);
         if wake_at.min(arrival_at) > end {
@@ -234,7 +235,7 @@ impl World {
         match (wake, arrival) {
             (Some((_, node)), _) if wake_at <= arrival_at => self.wake(node),
             (_, Some(key)) => {
-                let (to, message) = self.flying.remove(&key).unwrap();
+                let (to, message) = self.in_flight.remove(&key).unwrap();
                 self.deliver(to, message);
             }
             (_, None) => unreachable!("one of the two comes first"),
@@ -246,10 +247,10 @@ impl World {
         let machine = self.machines.get_mut(&node).unwrap();
         machine.paused_until = None;
         let inbox = std::mem::take(&mut machine.inbox);
-        // As a driver does: timers are looked at before the sockets are.
-        self.give(node, Event::Woken);
+        // Like the real driver, handle timers before sockets.
+        self.handle(node, Event::Woken);
         for message in inbox {
-            self.give(node, Event::Received(message));
+            self.handle(node, Event::Received(message));
         }
     }
 
@@ -258,7 +259,7 @@ impl World {
         if machine.paused_until.is_some() {
             machine.inbox.push(message);
         } else {
-            self.give(to, Event::Received(message));
+            self.handle(to, Event::Received(message));
         }
     }
 
@@ -278,7 +279,7 @@ impl World {
             Output::Send { to, message } => self.send(from, to, &message),
             Output::LivenessChanged { identity, liveness } => {
                 let (at, subject) = (self.now, identity);
-                self.opinions.push(Opinion { at, observer: from, subject, liveness });
+                self.observations.push(Observation { at, observer: from, subject, liveness });
             }
             output => self.others.push((from, output)),
         }
@@ -303,7 +304,7 @@ impl World {
             let delay = self.rng.u64(net.delay_min..=net.delay_max) + slowness + stray;
             self.sent_count += 1;
             let key = (self.now.plus(Millis(delay)), self.sent_count);
-            self.flying.insert(key, (to, message.clone()));
+            self.in_flight.insert(key, (to, message.clone()));
         }
     }
 }
