@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_go_there_and_back() {
+    fn state_codes_round_trip() {
         let states = (0..=u8::MAX).filter_map(MemberState::from_code).collect::<Vec<_>>();
         assert_eq!(states.len(), 5);
         assert!(states.is_sorted());
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn removal_absorbs_then_incarnation_counts_then_state() {
+    fn precedence_is_removal_then_incarnation_then_state() {
         let member = |incarnation, state| Member {
             id: MemberId(1),
             incarnation: Incarnation(incarnation),

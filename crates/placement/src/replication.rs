@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn datacenters_that_are_not_named_keep_nothing() {
+    fn unlisted_datacenters_get_no_copies() {
         let named = Replication::PerDatacenter(BTreeMap::from([("a".to_owned(), 3)]));
         assert_eq!((named.copies_in("a"), named.copies_in("b")), (3, 0));
         assert_eq!(Replication::Same(2).copies_in("b"), 2);

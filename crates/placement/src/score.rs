@@ -115,7 +115,7 @@ const fn log2_of_mantissa(mut mantissa: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// The same by floating point, which is good enough to find mistakes.
+    /// A floating-point reference, precise enough to find mistakes.
     fn expected(hash: u64) -> f64 {
         64.0 - (hash.max(1) as f64).log2()
     }
@@ -135,14 +135,14 @@ mod tests {
     }
 
     #[test]
-    fn lines_between_the_values_stay_near_the_curve() {
+    fn the_interpolation_error_is_small() {
         let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..100_000 {
             let hash = rng.u64(..) >> rng.u32(0..64);
             let error = as_float(minus_log2(hash)) - expected(hash);
             assert!(error.abs() < 1e-5, "{hash}: {error}");
         }
-        // Nearer to the end the last bit of the fraction shows.
+        // Closer to the maximum, rounding of the last fraction bit dominates.
         for distance in (1 << 24..1_u64 << 60).step_by(1 << 44) {
             let hash = u64::MAX - distance;
             let exact = -(-(distance as f64 + 1.0) / 2.0_f64.powi(64)).ln_1p() / 2.0_f64.ln();
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_fall_by_weight() {
+    fn shards_are_distributed_by_weight() {
         let weights = [Weight(50), Weight(100), Weight(350)];
         let mut wins = [0_u32; 3];
         for shard in (0..16_384).map(ShardId) {

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn weights_count_as_far_as_one_copy_per_member_allows() {
+    fn shares_follow_weights_up_to_one_copy_per_member() {
         check(&[&[100, 200, 300]], 1, 1, &[170_667, 341_333, 512_000]);
         check(&[&[10, 1, 1, 1, 1]], 3, 3, &[1_024_000, 512_000, 512_000, 512_000, 512_000]);
         check(&[&[u32::MAX, 1, u32::MAX]], 2, 2, &[1_024_000, 0, 1_024_000]);

@@ -2,14 +2,14 @@
 
 use super::*;
 
-/// A matching by definition: whatever is asked of it, it counts anew.
-struct Plain<'a> {
+/// A naive matching that recomputes every count.
+struct Reference<'a> {
     candidates: &'a [Candidate],
     limits: &'a Limits,
     owners: Vec<Vec<Ranked>>,
 }
 
-impl Plain<'_> {
+impl Reference<'_> {
     fn needs_copy(&self, shard: usize) -> bool {
         self.owners[shard].len() < self.limits.copies
     }
@@ -37,7 +37,7 @@ impl Plain<'_> {
         }
     }
 
-    /// Finds a place for one copy of a shard, passing another copy on if need be.
+    /// Places one copy of a shard, moving another copy if necessary.
     fn place(&mut self, pairs: &[(Cost, ShardId, usize)], shard: usize, raise: u32) -> bool {
         for &(cost, _, index) in pairs.iter().filter(|pair| usize::from(pair.1.0) == shard) {
             if !self.fits(&self.owners[shard], index) {
@@ -72,7 +72,7 @@ impl Plain<'_> {
     }
 }
 
-/// The definition, word for word: all pairs in one order, then what was left over, one by one.
+/// The reference: takes all pairs in sorted order, then places the remaining copies one by one.
 fn owners_by_one_sort(
     candidates: &[Candidate],
     limits: &Limits,
@@ -84,26 +84,26 @@ fn owners_by_one_sort(
     }
     pairs.sort_unstable();
     let count = usize::from(shards.get());
-    let mut plain = Plain { candidates, limits, owners: vec![Vec::new(); count] };
+    let mut reference = Reference { candidates, limits, owners: vec![Vec::new(); count] };
     let mut left = LeftOver::Nothing;
     let mut raise = 0;
-    while (0..count).any(|shard| plain.needs_copy(shard)) {
+    while (0..count).any(|shard| reference.needs_copy(shard)) {
         left = if raise > 0 { LeftOver::Raised } else { left };
-        plain.take_in_order(&pairs, raise);
+        reference.take_in_order(&pairs, raise);
         for shard in 0..count {
-            if plain.needs_copy(shard) && left == LeftOver::Nothing {
+            if reference.needs_copy(shard) && left == LeftOver::Nothing {
                 left = LeftOver::Exchanged;
             }
-            while plain.needs_copy(shard) && plain.place(&pairs, shard, raise) {}
+            while reference.needs_copy(shard) && reference.place(&pairs, shard, raise) {}
         }
         raise = raise * 2 + 1;
     }
-    plain.owners.iter_mut().for_each(|taken| taken.sort_unstable());
-    let owners = plain.owners.iter().flatten().map(|(_, index)| candidates[*index].id);
+    reference.owners.iter_mut().for_each(|taken| taken.sort_unstable());
+    let owners = reference.owners.iter().flatten().map(|(_, index)| candidates[*index].id);
     (owners.collect(), left)
 }
 
-/// What it took to place every copy.
+/// The fallback that was needed to place every copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum LeftOver {
     Nothing,
@@ -143,7 +143,7 @@ fn owners_by_proposals(
     Some(owners.into_iter().flatten().map(|(_, index)| candidates[index].id).collect())
 }
 
-/// Up to 40 candidates with ids from anywhere: of one weight in even racks, or of any.
+/// Up to 40 candidates with random ids, and either uniform or random weights and racks.
 fn random_candidates(rng: &mut fastrand::Rng, rack_count: usize) -> Vec<Candidate> {
     let most = if rng.bool() { 12 } else { 40 };
     let mut ids: Vec<u32> = (0..rng.usize(1..most)).map(|_| rng.u32(..)).collect();
@@ -172,7 +172,7 @@ fn random_shards(rng: &mut fastrand::Rng) -> ShardCount {
 }
 
 #[test]
-fn the_heap_takes_the_pairs_that_one_sort_would_take() {
+fn the_heap_matches_the_sorted_reference() {
     let mut is_raised = false;
     for seed in 0..300 {
         let mut rng = fastrand::Rng::with_seed(seed);
@@ -180,7 +180,7 @@ fn the_heap_takes_the_pairs_that_one_sort_would_take() {
         let candidates = random_candidates(&mut rng, rack_count);
         let shards = random_shards(&mut rng);
         let mut limits = Limits::new(&candidates, rng.u8(0..6), shards);
-        // Hardly room enough, or much too little: then most is left over, several times.
+        // Tight or far too small capacities; the latter need several passes.
         let scale = [16, 16, 16, 15, 2][rng.usize(0..5)];
         limits.capacities.iter_mut().for_each(|capacity| *capacity = *capacity * scale / 16);
         let (expected, left) = owners_by_one_sort(&candidates, &limits, shards);
@@ -190,9 +190,9 @@ fn the_heap_takes_the_pairs_that_one_sort_would_take() {
     assert!(is_raised, "no capacity was ever raised");
 }
 
-/// A matching is stable when no shard and candidate would both rather have each other.
+/// Stable: no shard and candidate both prefer each other to their current matches.
 #[test]
-fn no_pair_would_rather_have_each_other() {
+fn the_matching_is_stable() {
     for seed in 0..200 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let rack_count = rng.usize(1..7);
@@ -225,10 +225,10 @@ fn no_pair_would_rather_have_each_other() {
     }
 }
 
-/// Clusters in which every shard needs some racks, which the order of costs does not know: with
-/// two, two, one and one members, three copies and even loads, it needs both large racks.
+/// Rack constraints that the cost order ignores: with racks of 2, 2, 1 and 1 members, three copies
+/// and even loads, every shard needs both large racks.
 #[test]
-fn exchanges_find_the_places_that_the_definition_finds() {
+fn exchanges_match_the_reference() {
     let mut exchanged = 0;
     for (count, rack_count) in [(6, 4), (10, 4), (7, 5)] {
         for seed in 0..20 {
@@ -267,7 +267,7 @@ fn no_capacity_is_exceeded() {
 }
 
 #[test]
-fn proposals_end_in_the_same_matching() {
+fn deferred_acceptance_gives_the_same_matching() {
     let mut compared = 0;
     for seed in 0..300 {
         let mut rng = fastrand::Rng::with_seed(seed);
@@ -283,7 +283,7 @@ fn proposals_end_in_the_same_matching() {
 }
 
 #[test]
-fn the_lowest_are_the_first_of_a_sort() {
+fn lowest_equals_a_sorted_prefix() {
     for count in [0, 1, 7, 99, 100, 101] {
         let candidates = Vec::from_iter((0..100).map(|id| Candidate {
             id: MemberId(id),

@@ -5,13 +5,13 @@ use placement::{Member, Placement, PlacementVersion, Replication, ShardCount, Vi
 use crate::cluster::{self, place};
 
 /// Checks that the fullest member owns at most 1.12 times the mean.
-fn check(view: &View, placement: &Placement, story: &str) {
+fn check(view: &View, placement: &Placement, label: &str) {
     let loads = placement.loads();
     assert_eq!(loads.len(), view.members().len());
     let total: u64 = loads.values().map(|&load| u64::from(load)).sum();
     let most = u64::from(*loads.values().max().unwrap());
     let count = loads.len() as u64;
-    assert!(most * count * 100 <= total * 112, "{story}: {most} of {total} on one of {count}");
+    assert!(most * count * 100 <= total * 112, "{label}: {most} of {total} on one of {count}");
 }
 
 /// Whether loads can be even: a rack holds one copy of a shard, if there are racks enough.
@@ -30,15 +30,14 @@ fn from_3_to_100_members_the_fullest_is_within_12_percent_of_the_mean() {
             for seed in cluster::seeds(1) {
                 let mut rng = fastrand::Rng::with_seed(seed);
                 let view = cluster::even(&mut rng, count, rack_count);
-                let story = format!("seed {seed}: {count} members, {rack_count} racks");
-                check(&view, &place(&view), &story);
+                let label = format!("seed {seed}: {count} members, {rack_count} racks");
+                check(&view, &place(&view), &label);
             }
         }
     }
 }
 
-/// The same with more members needs more shards: a member that owns three on average owns four
-/// or more somewhere.
+/// Larger clusters need more shards: at a mean of three per member, some member owns four or more.
 #[test]
 fn hundreds_of_members_are_as_even_with_more_shards() {
     let version = PlacementVersion::V1;
@@ -54,9 +53,8 @@ fn hundreds_of_members_are_as_even_with_more_shards() {
     }
 }
 
-/// A single load is capped above, and varies by chance below: five standard deviations are never
-/// seen (seed 273 has 44 shards where 64 are due). All members of one weight together own what
-/// is due to that weight.
+/// Each load is capped above and within five standard deviations below (seed 273 has 44 shards for
+/// a share of 64). The members of one weight together own that weight's share.
 #[test]
 fn loads_follow_weights() {
     let mut by_weight = [(0.0, 0.0); 3];

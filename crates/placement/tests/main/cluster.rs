@@ -1,11 +1,11 @@
-//! Clusters to place shards on: even ones, and any.
+//! Generators for uniform and random clusters.
 
 use placement::{
     Incarnation, Member, MemberId, MemberState, Placement, PlacementVersion, Replication,
     ShardCount, View, Weight,
 };
 
-/// The seeds of a test: as many as it usually takes, or more when asked for.
+/// A test's seeds: its default number, or more with `STARLING_SEEDS`.
 pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
     let asked = std::env::var("STARLING_SEEDS").ok();
     let asked = asked.map(|text| text.parse().expect("STARLING_SEEDS is a number"));
@@ -24,7 +24,7 @@ pub(crate) fn member(id: u32) -> Member {
     }
 }
 
-/// Active members with ids from anywhere, dealt evenly to racks.
+/// Active members with random ids, spread evenly over racks.
 pub(crate) fn even(rng: &mut fastrand::Rng, count: usize, rack_count: usize) -> View {
     let mut view = View::default();
     while view.members().len() < count {

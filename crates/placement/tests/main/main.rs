@@ -1,14 +1,14 @@
-//! What a placement promises, checked over many clusters.
+//! Placement guarantees, checked over many clusters.
 //!
-//! `STARLING_SEEDS` asks for more seeds than a few; each test takes at most thirty times its own.
+//! `STARLING_SEEDS` raises the number of seeds, up to thirty times each test's default.
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 #![expect(clippy::print_stdout, reason = "measurements are printed")]
 
 mod balance;
 mod cluster;
+mod determinism;
 mod moves;
 mod owners;
 mod plans;
-mod same_everywhere;
 mod size;
 mod views;

@@ -1,4 +1,4 @@
-//! A change of members moves little more than it must.
+//! A membership change moves close to the minimum number of shards.
 
 use placement::{
     Member, MemberId, MemberState, Placement, PlacementVersion, Plan, Replication, ShardCount,
@@ -7,7 +7,7 @@ use placement::{
 
 use crate::cluster;
 
-/// How much was moved, relative to the least that had to be, in many changes.
+/// Shards moved relative to the minimum, for each change.
 #[derive(Default)]
 struct Ratios(Vec<f64>);
 
@@ -21,11 +21,11 @@ impl Ratios {
         self.0.iter().sum::<f64>() / self.0.len() as f64
     }
 
-    fn report(&mut self, story: &str) {
+    fn report(&mut self, label: &str) {
         self.0.sort_unstable_by(f64::total_cmp);
         let at = |percent: usize| self.0[(self.0.len() - 1) * percent / 100];
         let (mean, p50, p95, max) = (self.mean(), at(50), at(95), at(100));
-        println!("{story}: mean {mean:.3}, p50 {p50:.3}, p95 {p95:.3}, max {max:.3} x ideal");
+        println!("{label}: mean {mean:.3}, p50 {p50:.3}, p95 {p95:.3}, max {max:.3} x ideal");
     }
 }
 
@@ -61,11 +61,11 @@ fn join_and_leave(count: usize, rack_count: usize, shards: u32, seed: u64) -> [(
     [(join.fetch_count(), join_least), (leave.fetch_count(), now.loads()[&gone])]
 }
 
-/// Small shares vary much by nature: to keep members of about 30 shards as even as others, more
-/// has to move. So above 65 members of 1,024 shards a change costs more than the bound, and such
-/// clusters should have more shards. On average over all sizes the bound holds.
+/// Small shares vary more, so balancing members of about 30 shards takes more moves. With 1,024
+/// shards, changes above 65 members exceed the bound; such clusters should have more shards. The
+/// average over all sizes meets it.
 #[test]
-fn joins_and_leaves_move_at_most_a_third_too_much_on_average() {
+fn joins_and_leaves_average_at_most_30_percent_extra_moves() {
     for rack_count in [1, 5] {
         let [mut joins, mut leaves, mut all] = [(); 3].map(|()| Ratios::default());
         for count in (5..=100).step_by(3) {
@@ -122,7 +122,7 @@ fn a_change_of_weight_moves_about_the_difference() {
 
 /// A change in one datacenter, or of a member that owns nothing, moves nothing elsewhere.
 #[test]
-fn what_does_not_concern_a_datacenter_moves_nothing_there() {
+fn unrelated_changes_move_no_shard_in_a_datacenter() {
     for seed in cluster::seeds(20) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let view = cluster::any(&mut rng);

@@ -17,7 +17,7 @@ fn any_replication(rng: &mut fastrand::Rng) -> Replication {
     Replication::PerDatacenter(named.collect())
 }
 
-/// How many of the members stand in each rack.
+/// The number of members in each rack.
 fn racks<'a>(members: &[&'a Member]) -> BTreeMap<&'a str, usize> {
     let mut racks = BTreeMap::new();
     for member in members {
@@ -70,7 +70,7 @@ fn owners_are_distinct_members_in_distinct_racks_wherever_there_are_enough() {
 }
 
 #[test]
-fn every_way_to_ask_gives_the_same_answer() {
+fn all_placement_queries_are_consistent() {
     for seed in cluster::seeds(40) {
         let view = cluster::any(&mut fastrand::Rng::with_seed(seed));
         let placement = place(&view);
@@ -99,10 +99,10 @@ fn owners_and_successors_are_in_the_order_of_preference() {
     let place = |copies| {
         Placement::compute(&view, &Replication::Same(copies), shards, PlacementVersion::V1).unwrap()
     };
-    let (placement, everybody) = (place(3), place(30));
+    let (placement, full) = (place(3), place(30));
     let mut first_choices = 0;
     for shard in shards.shards() {
-        let order = everybody.owners_in(shard, "dc0");
+        let order = full.owners_in(shard, "dc0");
         let owners = placement.owners_in(shard, "dc0");
         let (own, others): (Vec<MemberId>, Vec<MemberId>) =
             order.iter().copied().partition(|id| owners.contains(id));
@@ -110,11 +110,11 @@ fn owners_and_successors_are_in_the_order_of_preference() {
         assert!(placement.successors(shard, "dc0").eq(others), "{shard}");
         first_choices += u32::from(owners[0] == order[0]);
     }
-    assert!(first_choices > 900, "only {first_choices} shards have the owner they want most");
+    assert!(first_choices > 900, "only {first_choices} shards have their first choice");
 }
 
 #[test]
-fn questions_about_nothing_have_empty_answers() {
+fn queries_for_unknown_shards_members_and_datacenters_are_empty() {
     let placement = place(&cluster::even(&mut fastrand::Rng::with_seed(1), 5, 2));
     let beyond = ShardId(placement.shards().get());
     assert_eq!(placement.owners(beyond).count(), 0);
@@ -125,9 +125,9 @@ fn questions_about_nothing_have_empty_answers() {
     assert_eq!(placement.shards_of(MemberId(0)).count(), 0);
     assert_eq!(placement.datacenter_of(MemberId(0)), None);
 
-    let nobody = place(&View::default());
-    assert_eq!(nobody.owners(ShardId(0)).count(), 0);
-    assert_eq!(nobody.loads().len(), 0);
+    let empty = place(&View::default());
+    assert_eq!(empty.owners(ShardId(0)).count(), 0);
+    assert_eq!(empty.loads().len(), 0);
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn incarnations_do_not_matter() {
 }
 
 #[test]
-fn functions_of_later_builds_are_refused() {
+fn unknown_placement_versions_are_refused() {
     let version = PlacementVersion(2);
     let refused =
         Placement::compute(&View::default(), &Replication::Same(3), ShardCount::default(), version);

@@ -1,4 +1,4 @@
-//! What moves while members come and go, and the owners meanwhile.
+//! Shard moves and ownership during membership changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,13 +44,13 @@ fn leaving_members_own_before_and_joining_ones_after() {
             let all: Vec<MemberId> = transition.owners(shard).collect();
             assert!(all.starts_with(&old.owners(shard).collect::<Vec<_>>()), "seed {seed}");
             assert!(all.iter().copied().collect::<BTreeSet<_>>().iter().eq(before.union(&after)));
-            assert_eq!(all.len(), before.union(&after).count(), "seed {seed}: named twice");
+            assert_eq!(all.len(), before.union(&after).count(), "seed {seed}: duplicate owner");
             assert_eq!(transition.is_moving(shard), before != after, "seed {seed} {shard}");
         }
     }
 }
 
-/// Old copies, less what is lost, plus what is gained, are the new copies.
+/// Old owners minus losses plus gains are the new owners.
 #[test]
 fn plans_lead_from_one_table_to_the_other() {
     for seed in cluster::seeds(60) {
@@ -85,7 +85,7 @@ fn plans_lead_from_one_table_to_the_other() {
 }
 
 #[test]
-fn a_joining_member_is_shown_before_it_owns_anything() {
+fn the_plan_includes_a_joining_member() {
     let mut view = cluster::even(&mut fastrand::Rng::with_seed(1), 3, 1);
     let newcomer = MemberId(77);
     let joining = Member { state: MemberState::Joining, ..cluster::member(newcomer.0) };
@@ -99,7 +99,7 @@ fn a_joining_member_is_shown_before_it_owns_anything() {
 }
 
 #[test]
-fn tables_of_other_shards_cannot_be_compared() {
+fn tables_with_different_shard_counts_cannot_be_compared() {
     let view = cluster::even(&mut fastrand::Rng::with_seed(1), 3, 1);
     let table = |count| {
         let shards = ShardCount::new(count).unwrap();

@@ -35,7 +35,7 @@ fn compute(view: &View, shards: u32) -> (Placement, Duration) {
 
 /// The bounds are far above what is measured, as tests share machines and are hardly optimised.
 #[test]
-fn large_tables_are_small_and_soon_done() {
+fn large_tables_are_compact_and_fast_to_compute() {
     for (count, shards, bytes_max) in
         [(100, 1_024, 64_000), (1_000, 1_024, 64_000), (1_000, 16_384, 620_000)]
     {

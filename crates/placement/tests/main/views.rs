@@ -1,4 +1,4 @@
-//! Views merge from any side, in any order, any number of times.
+//! View merges are commutative, associative and idempotent.
 
 use placement::{
     Change, Epoch, Incarnation, Member, MemberId, MemberState, PlacementVersion, View, ViewError,
@@ -28,7 +28,7 @@ fn merged(one: &View, other: &View) -> View {
     merged
 }
 
-/// All that two nodes must agree on: epochs are for people.
+/// The part of a view that nodes must agree on; the epoch is informational.
 fn content(view: &View) -> (Vec<Member>, PlacementVersion) {
     (view.members().cloned().collect(), view.placement_version())
 }
@@ -44,12 +44,12 @@ fn merging_is_commutative_associative_and_idempotent() {
         let right = merged(&a, &merged(&b, &c));
         assert_eq!(content(&left), content(&right), "seed {seed}");
         assert_eq!(left.hash(), right.hash(), "seed {seed}");
-        assert_eq!(content(&merged(&left, &b)), content(&left), "seed {seed}: heard before");
+        assert_eq!(content(&merged(&left, &b)), content(&left), "seed {seed}: merged again");
     }
 }
 
 #[test]
-fn equal_contents_and_only_they_have_equal_hashes() {
+fn hashes_are_equal_exactly_when_contents_are() {
     for seed in cluster::seeds(3_000) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (a, b) = (any_view(&mut rng), any_view(&mut rng));
@@ -65,9 +65,8 @@ fn equal_contents_and_only_they_have_equal_hashes() {
     }
 }
 
-/// Labels are told apart where one ends and the next begins.
 #[test]
-fn hashes_see_the_ends_of_labels() {
+fn hashes_depend_on_label_boundaries() {
     let hash = |datacenter: &str, rack: &str| {
         let mut view = View::default();
         let (datacenter, rack) = (datacenter.to_owned(), rack.to_owned());
@@ -78,9 +77,9 @@ fn hashes_see_the_ends_of_labels() {
     assert_ne!(hash("ab", ""), hash("", "ab"));
 }
 
-/// On one node an epoch names one view, and a change is told if and only if there was one.
+/// On one node an epoch identifies one view, and a change is reported only if there was one.
 #[test]
-fn epochs_grow_with_every_change_and_only_then() {
+fn every_change_is_reported_and_raises_the_epoch() {
     for seed in cluster::seeds(500) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut view = any_view(&mut rng);
@@ -103,12 +102,12 @@ fn epochs_grow_with_every_change_and_only_then() {
     }
     let mut last = View::restore([], PlacementVersion::V1, Epoch(u64::MAX));
     let _ = last.merge_member(member(1));
-    assert_eq!(last.epoch(), Epoch(u64::MAX), "a forged epoch overflows nothing");
+    assert_eq!(last.epoch(), Epoch(u64::MAX), "the epoch saturates");
 }
 
 /// Nodes that pass their views around, each changing its own now and then, end with one view.
 #[test]
-fn gossip_ends_in_one_view_and_one_epoch() {
+fn gossip_converges_on_one_view() {
     for seed in cluster::seeds(200) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut nodes = vec![any_view(&mut rng); 5];
@@ -159,13 +158,13 @@ fn states_advance_and_incarnations_grow() {
     let backwards = view.advance(id, MemberState::Active).unwrap_err();
     assert_eq!(backwards.to_string(), "n5 is leaving and cannot become active");
     view.reincarnate(id, Incarnation(2)).unwrap();
-    assert_eq!(view.get(id).unwrap().state, MemberState::Leaving, "a restart does not stay");
+    assert_eq!(view.get(id).unwrap().state, MemberState::Leaving, "a restart keeps the state");
     let old = view.reincarnate(id, Incarnation(2)).unwrap_err();
     assert_eq!(old.to_string(), "n5 is at incarnation 2: 2 is not newer");
 }
 
 #[test]
-fn a_settled_view_has_nobody_under_way() {
+fn a_settled_view_has_no_joining_or_leaving_members() {
     for seed in cluster::seeds(500) {
         let view = any_view(&mut fastrand::Rng::with_seed(seed));
         let settled = view.settled();

@@ -35,7 +35,7 @@ fn different_tables_have_different_hashes() {
     assert_eq!(hashes.len(), 4);
 }
 
-/// A cluster with a bit of everything, written out.
+/// A fixed cluster with mixed states, racks and weights.
 fn fixed_view() -> View {
     let mut view = View::default();
     for id in 0..40_u32 {
@@ -61,7 +61,7 @@ fn fixed_view() -> View {
 /// These numbers never change: a build that fails here would disagree with running clusters about
 /// ownership. A better function is a new [`PlacementVersion`], beside this one.
 #[test]
-fn version_1_gives_this_table_for_ever() {
+fn version_1_matches_its_golden_table() {
     let view = fixed_view();
     assert_eq!(view.hash(), ViewHash(0x8413_153d_0db0_abb0));
     let version = PlacementVersion::V1;
@@ -85,7 +85,7 @@ fn version_1_gives_this_table_for_ever() {
 
 /// Few members in racks that do not fit, so that copies are left over and exchanged.
 #[test]
-fn version_1_gives_this_table_where_racks_are_tight() {
+fn version_1_matches_its_golden_table_with_tight_racks() {
     let mut view = View::default();
     for id in 0..6 {
         let rack = format!("r{}", id % 4);
