@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_holds_what_a_map_would() {
+    fn behaves_like_a_map() {
         let mut held = ByShard::default();
         assert_eq!((held.insert(700, 'b'), held.insert(3, 'a')), (None, None));
         assert_eq!((held.insert(700, 'c'), held.values().count()), (Some('b'), 2));

@@ -103,7 +103,7 @@ mod tests {
     const MAGIC: [u8; 8] = *b"test\0\0\0\x01";
 
     #[test]
-    fn any_one_damaged_byte_costs_one_copy() {
+    fn one_damaged_byte_leaves_the_other_copy_readable() {
         for len in [0, 1, 7, 255] {
             let payload: Vec<u8> = (0..len).collect();
             let bytes = seal(MAGIC, &payload);

@@ -164,7 +164,7 @@ mod tests {
     use codec::Reader;
 
     #[test]
-    fn ranges_agree_with_a_floor_for_each_group() {
+    fn ranges_agree_with_a_per_group_model() {
         for seed in 0..300 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let mut range_tombstones = RangeTombstones::default();

@@ -1,10 +1,10 @@
-//! One suite for both disks, and what only the simulated one can show.
+//! One suite for the real and the simulated disk, and the simulated disk's faults.
 
 use std::io::ErrorKind;
 
 use super::{Crash, Disk, LockOutcome, RealDisk, SimDisk, SyncFault, read_exact_at, replace_file};
 
-fn behaves(disk: &mut impl Disk, other: &mut impl Disk) {
+fn check_contract(disk: &mut impl Disk, other: &mut impl Disk) {
     assert_eq!(disk.list().unwrap(), Vec::<String>::new());
     assert_eq!(disk.len("a").unwrap_err().kind(), ErrorKind::NotFound);
     disk.append("a", b"hello ").unwrap();
@@ -48,15 +48,15 @@ fn behaves(disk: &mut impl Disk, other: &mut impl Disk) {
 }
 
 #[test]
-fn both_bodies_keep_the_contract() {
+fn real_and_simulated_disks_meet_the_contract() {
     let sim = SimDisk::new(1);
-    behaves(&mut sim.process(), &mut sim.process());
+    check_contract(&mut sim.process(), &mut sim.process());
     let directory = tempfile::tempdir().unwrap();
     let mut first = RealDisk::open(directory.path()).unwrap();
     let mut second = RealDisk::open(directory.path()).unwrap();
-    behaves(&mut first, &mut second);
+    check_contract(&mut first, &mut second);
     drop(first);
-    assert_eq!(second.lock().unwrap(), LockOutcome::Held, "the lock ends with its holder");
+    assert_eq!(second.lock().unwrap(), LockOutcome::Held, "dropping releases the lock");
 }
 
 #[test]
@@ -93,13 +93,13 @@ fn a_killed_process_loses_nothing_that_was_written() {
 }
 
 #[test]
-fn faults_do_what_they_say() {
+fn injected_faults_take_effect() {
     let disk = SimDisk::new(3);
     let mut process = disk.process();
     process.append("a", b"0123456789").unwrap();
     disk.set_capacity(14);
     assert_eq!(process.append("a", b"abcdef").unwrap_err().kind(), ErrorKind::StorageFull);
-    assert_eq!(process.len("a").unwrap(), 14, "written short");
+    assert_eq!(process.len("a").unwrap(), 14, "short write");
     disk.set_capacity(u64::MAX);
 
     disk.set_sync_fault(SyncFault::Lying);
@@ -120,27 +120,31 @@ fn faults_do_what_they_say() {
 
     disk.set_capacity(18);
     assert_eq!(process.write_at("a", 15, b"long").unwrap_err().kind(), ErrorKind::StorageFull);
-    assert_eq!(read_exact_at(&mut process, "a", 12, 6).unwrap(), b"cd\0lon", "written short");
+    assert_eq!(read_exact_at(&mut process, "a", 12, 6).unwrap(), b"cd\0lon", "short write");
     process.write_at("a", 14, b"fits").unwrap();
     disk.set_capacity(u64::MAX);
     disk.misdirect_next_append(0);
     process.write_at("a", 16, b"AB").unwrap();
     assert_eq!(read_exact_at(&mut process, "a", 0, 3).unwrap(), b"AB3");
-    assert_eq!(read_exact_at(&mut process, "a", 14, 4).unwrap(), b"fits", "what was there stays");
+    assert_eq!(
+        read_exact_at(&mut process, "a", 14, 4).unwrap(),
+        b"fits",
+        "the target is unchanged"
+    );
 
     disk.crash(Crash::PowerLosesAll);
     assert_eq!(disk.process().len("a").unwrap(), 0, "the lying sync kept nothing");
 }
 
 #[test]
-fn death_strikes_at_the_chosen_change() {
+fn the_process_dies_at_the_chosen_disk_change() {
     for seed in 0..8 {
         let disk = SimDisk::new(seed);
         let mut process = disk.process();
         disk.die_at(2);
         process.append("a", b"first").unwrap();
         assert!(process.append("a", b"second").is_err());
-        assert!(process.sync("a").is_err(), "dead is dead");
+        assert!(process.sync("a").is_err(), "later calls fail too");
         disk.crash(Crash::Process);
         let len = disk.process().len("a").unwrap();
         assert!((5..=11).contains(&len));

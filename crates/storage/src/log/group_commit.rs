@@ -40,15 +40,15 @@ mod tests {
     const TOOK: Duration = Duration::from_micros(400);
 
     #[test]
-    fn waits_a_quarter_for_as_many_as_there_were() {
+    fn waits_a_quarter_of_the_flush_time_for_the_previous_group_size() {
         let mut pace = GroupCommit::default();
-        assert_eq!(pace.delay(1), Duration::ZERO, "nothing is known yet");
+        assert_eq!(pace.delay(1), Duration::ZERO, "no previous flush");
         pace.ended(TOOK, 16);
         assert_eq!(pace.delay(15), TOOK / 4);
-        assert_eq!(pace.delay(16), Duration::ZERO, "all are here");
+        assert_eq!(pace.delay(16), Duration::ZERO, "the group is complete");
         pace.ended(TOOK, 1);
-        assert_eq!(pace.delay(1), Duration::ZERO, "whoever is alone has nobody to wait for");
+        assert_eq!(pace.delay(1), Duration::ZERO, "a single writer does not wait");
         pace.ended(Duration::from_secs(1), 16);
-        assert_eq!(pace.delay(1), Duration::from_millis(1), "a slow disk is no reason");
+        assert_eq!(pace.delay(1), Duration::from_millis(1), "the delay is capped");
     }
 }

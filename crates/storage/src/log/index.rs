@@ -193,8 +193,8 @@ mod tests {
                 let id = EntryId { actor, counter };
                 if rng.u8(..20) == 0 {
                     let before = Position(rng.u64(..=step));
-                    let mut told = Vec::new();
-                    index.forget(actor, counter, before, |at| told.push(at));
+                    let mut reported = Vec::new();
+                    index.forget(actor, counter, before, |at| reported.push(at));
                     let mut gone = Vec::new();
                     model.retain(|held, at| {
                         let goes = held.actor == actor && held.counter <= counter && *at < before;
@@ -203,9 +203,9 @@ mod tests {
                         }
                         !goes
                     });
-                    told.sort();
+                    reported.sort();
                     gone.sort();
-                    assert_eq!(told, gone, "seed {seed} step {step}");
+                    assert_eq!(reported, gone, "seed {seed} step {step}");
                 } else {
                     let is_new = !model.contains_key(&id);
                     assert_eq!(index.insert(id, Position(step)), is_new, "seed {seed} step {step}");

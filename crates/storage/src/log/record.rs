@@ -168,7 +168,7 @@ mod tests {
     use crate::store::EntryId;
 
     #[test]
-    fn every_kind_round_trips_and_no_damaged_byte_goes_unseen() {
+    fn every_kind_round_trips_and_any_flipped_bit_is_detected() {
         let bodies = [
             Body::Start { run: 7, previous_end: Position::new(3, 99), sequences: &[1, 2, 3] },
             Body::Entry { id: EntryId { actor: 5, counter: u64::MAX }, record: b"payload" },
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn no_bytes_panic_the_decoder() {
+    fn random_bytes_are_rejected() {
         let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..20_000 {
             let mut bytes = vec![0; rng.usize(..64)];

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_of_any_length_replace_each_other() {
+    fn replace_handles_inline_and_heap_values() {
         const SHORT: usize = 22;
         let mut rng = fastrand::Rng::with_seed(1);
         let mut held: Option<Bytes<SHORT>> = None;

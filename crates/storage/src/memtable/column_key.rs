@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_ordered_as_their_bytes_whatever_their_size() {
+    fn column_keys_of_any_size_sort_like_their_bytes() {
         let mut rng = fastrand::Rng::with_seed(1);
         let mut one = || {
             let size = rng.usize(..70);

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_a_map_as_long_as_there_is_room() {
+    fn agrees_with_an_ordered_map_until_full() {
         let mut rng = fastrand::Rng::with_seed(5);
         for _ in 0..300 {
             let group = vec![7; rng.usize(..40)];
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_is_left_alone() {
+    fn oversized_rows_are_refused() {
         assert!(Few::new(&[1; SIZE_MAX], (b"a", 1, None)).is_none());
         let mut few = Few::new(b"group", (b"a", 1, Some(b"value"))).unwrap();
         assert_eq!(few.set((b"b", 2, Some(&[0; SIZE_MAX]))), None);

@@ -156,7 +156,7 @@ mod tests {
 
     use super::HashIndex;
 
-    /// Hashes of few different halves, so that runs are long and wrap around the end.
+    /// Hashes with few distinct upper halves, so that probe runs are long and wrap around.
     fn hash(rng: &mut fastrand::Rng, spread: u64) -> u64 {
         let half = u64::from(u32::MAX) - rng.u64(..spread);
         half << 32 | rng.u64(..4)

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_a_map() {
+    fn agrees_with_an_ordered_map() {
         for seed in 0..8 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let mut many = Many::new(b"group", HashSeed(seed), [].into_iter());
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_come_in_order_fill_their_leaves() {
+    fn sequential_inserts_fill_their_leaves() {
         let mut many = Many::new(b"group", HashSeed(1), [].into_iter());
         for column in 0..10 * SIZE_MAX as u64 {
             many.set((&column.to_be_bytes(), 1, None));

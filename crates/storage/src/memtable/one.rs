@@ -103,7 +103,7 @@ mod tests {
     use super::One;
 
     #[test]
-    fn parts_of_any_length_are_kept_apart() {
+    fn groups_and_columns_of_any_length_round_trip() {
         for group_len in [0, 1, 63, 64, 127, 128, 300, 16_384, 70_000] {
             for column_len in [0, 1, 63, 64, 127, 128, 8191, 8192, 70_000] {
                 let (group, column) = (vec![1; group_len], vec![2; column_len]);
@@ -113,7 +113,7 @@ mod tests {
                     assert_eq!(one.row(), (&column[..], value));
                 };
                 check(&one, Some(b"value"));
-                assert_eq!(one.capacity(), one.data.len(), "not a byte too much");
+                assert_eq!(one.capacity(), one.data.len(), "no spare capacity");
                 one.set(None);
                 check(&one, None);
                 one.set(Some(b"a longer value"));

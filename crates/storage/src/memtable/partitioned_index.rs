@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_put_in_is_found_however_many_parts_there_are() {
+    fn entries_are_found_after_partitions_split() {
         let mut rng = fastrand::Rng::with_seed(3);
         let mut parts = PartitionedIndex::new();
         let hashes: Vec<u64> = (0..5 * ENTRIES_PER_PART + 9).map(|_| rng.u64(..)).collect();

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_a_map() {
+    fn agrees_with_an_ordered_map() {
         let (seed, mut rng) = (HashSeed(5), fastrand::Rng::with_seed(1));
         let (mut pre_images, mut model) = (PreImages::new(), BTreeMap::new());
         for _ in 0..20_000 {

@@ -67,7 +67,7 @@ mod tests {
     use crate::store::Row;
 
     #[test]
-    fn groups_of_every_kind_may_be_fetched() {
+    fn prefetching_any_kind_of_group_does_not_panic() {
         let seed = HashSeed(7);
         let mut rows = Memtable::new(seed, InTables::Absent);
         let at = |group: &'static [u8], column: &'static [u8]| {

@@ -218,7 +218,7 @@ mod tests {
         }
     }
 
-    /// Keys that share much, of several lengths, some beginning with others.
+    /// Keys of several lengths with a common prefix; some are prefixes of others.
     fn random_key(rng: &mut fastrand::Rng) -> Vec<u8> {
         let mut key = b"shared:".to_vec();
         for _ in 0..rng.usize(1..12) {
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn many_new_groups_are_no_single_piece_of_work() {
+    fn many_new_groups_are_sorted_in_bounded_steps() {
         const GROUPS: usize = 50_000;
         const BYTES: usize = 32 << 10;
         let mut rows = ShardRows::new(true);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_comes_into_order_whatever_happens_meanwhile() {
+    fn incremental_sorting_tolerates_concurrent_changes() {
         for seed in 0..10 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let mut rows = ShardRows::new(true);
@@ -277,7 +277,7 @@ mod tests {
                 }
                 let order = order(&rows);
                 assert!(order.is_sorted(), "seed {seed}");
-                // A key that went and came back is another group.
+                // A key that was removed and reinserted is a new group.
                 let mut still = wanted.iter().filter(|(key, held)| model.get(*key) == Some(held));
                 let is_here = |key: &Vec<u8>| order.binary_search(key).is_ok();
                 assert!(still.all(|(key, _)| is_here(key)), "seed {seed}");

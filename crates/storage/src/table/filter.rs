@@ -113,7 +113,7 @@ mod tests {
     use codec::Reader;
 
     #[test]
-    fn never_denies_a_member_and_seldom_admits_a_stranger() {
+    fn has_no_false_negatives_and_few_false_positives() {
         let mut rng = fastrand::Rng::with_seed(1);
         let members: Vec<u64> = (0..10_000).map(|_| rng.u64(..)).collect();
         let mut filter = Filter::for_keys(members.len());

@@ -101,7 +101,7 @@ mod tests {
     use codec::Reader;
 
     #[test]
-    fn pieces_make_the_sealed_content_and_none_is_long() {
+    fn a_footer_written_in_bounded_pieces_round_trips() {
         for rows in [1, 2, 3000, 60_000_u32] {
             let (mut index, mut filter) = (Index::default(), Filter::for_keys(rows as usize));
             for number in 0..rows / 10 + 1 {

@@ -1,5 +1,5 @@
-//! Memory: data several times larger than the budget works within it, and when nothing can be let
-//! go writes are refused before they begin.
+//! The memory budget holds for data several times its size. Writes are refused up front when
+//! nothing can be evicted.
 
 use storage::{
     DurableStore, EntryId, FlushPolicy, Millis, Options, Row, ScanControl, SimDisk, Store,
@@ -25,13 +25,13 @@ fn open_with(disk: &SimDisk, memory_bytes: usize) -> DurableStore {
     DurableStore::open(disk.process(), disk.process(), options).unwrap().0
 }
 
-/// A byte that all keys share, and four that tell them apart.
+/// A common first byte and four distinct ones.
 fn key(number: u32) -> [u8; 5] {
     let [a, b, c, d] = number.wrapping_mul(0x9E37_79B1).to_be_bytes();
     [b'k', a, b, c, d]
 }
 
-/// So many bytes of the key name the group: one, and all rows are one collection.
+/// The first `group_len` bytes of the key are the group; with 1, all rows form one collection.
 fn row(key: &[u8], group_len: usize) -> Row<'_> {
     Row { shard: 1, group: &key[..group_len], column: &key[group_len..] }
 }
@@ -102,9 +102,11 @@ fn check_larger_than_memory(group_len: usize) {
     assert_eq!(count, ROWS);
 }
 
-/// Takes in rows as an owner does that waits while the store is crowded; returns the most turns in
-/// a row that it waited.
-fn put_patiently(store: &mut DurableStore, mut put: impl FnMut(&mut DurableStore) -> bool) -> u32 {
+/// Writes rows, pausing during write stalls. Returns the longest stall in turns.
+fn put_with_backpressure(
+    store: &mut DurableStore,
+    mut put: impl FnMut(&mut DurableStore) -> bool,
+) -> u32 {
     let (mut waited, mut longest) = (0, 0);
     loop {
         if store.is_write_stalled() {
@@ -123,12 +125,12 @@ fn put_patiently(store: &mut DurableStore, mut put: impl FnMut(&mut DurableStore
         }
         store.maintain(store.due_work()).unwrap();
         assert!(held(store) <= MEMORY_BYTES + MEMORY_BYTES / 10, "{:?}", store.usage());
-        assert!(waited < 1000, "an idle store takes no writes: {:?}", store.usage());
+        assert!(waited < 1000, "the write stall does not end: {:?}", store.usage());
     }
 }
 
 #[test]
-fn one_large_collection_after_many_small_keys_finds_room() {
+fn a_large_collection_after_many_small_keys_stalls_only_briefly() {
     const SMALL: u32 = 60_000;
     let disk = SimDisk::new(1);
     let mut store = open(&disk);
@@ -138,7 +140,7 @@ fn one_large_collection_after_many_small_keys_finds_room() {
         next.iter().for_each(|number| put(store, row(&key(*number), PLAIN), *number).unwrap());
         !next.is_empty()
     };
-    put_patiently(&mut store, small);
+    put_with_backpressure(&mut store, small);
     let mut columns = 0..SMALL;
     let large = |store: &mut DurableStore| {
         let next: Vec<u32> = columns.by_ref().take(16).collect();
@@ -148,13 +150,13 @@ fn one_large_collection_after_many_small_keys_finds_room() {
         }
         !next.is_empty()
     };
-    let waited = put_patiently(&mut store, large);
+    let waited = put_with_backpressure(&mut store, large);
     assert!(waited < 20, "{waited} turns without a write: background work is not spread");
 }
 
 /// A large collection is copied in one turn, so that no row of the copy may leave memory.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "what is measured is real time")]
+#[expect(clippy::disallowed_methods, reason = "the test measures real time")]
 fn a_copy_larger_than_memory_costs_the_same_for_every_row() {
     const COUNT: u32 = 400_000;
     const PART: u32 = 5_000;
@@ -182,14 +184,14 @@ fn a_copy_larger_than_memory_costs_the_same_for_every_row() {
 }
 
 #[test]
-fn an_owner_that_never_waited_is_told_to_and_nothing_is_lost() {
+fn a_write_stall_clears_through_maintenance_and_loses_nothing() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk);
     let mut count = 0;
     while !store.is_write_stalled() {
         put(&mut store, row(&key(count), PLAIN), count).unwrap();
         count += 1;
-        assert!(count < ROWS, "never crowded");
+        assert!(count < ROWS, "writes never stalled");
     }
     assert!(store.is_checkpoint_due());
     store.begin_checkpoint();
@@ -198,7 +200,7 @@ fn an_owner_that_never_waited_is_told_to_and_nothing_is_lost() {
         store.commit_turn(Millis(0)).unwrap();
         store.is_write_stalled()
     });
-    assert!(turns.count() < 100, "nobody else asks for the work");
+    assert!(turns.count() < 100, "the stall must clear without more writes");
     for number in 0..count {
         let value = store.get(row(&key(number), PLAIN)).unwrap().expect("no row was removed");
         assert_eq!(value[..4], number.to_le_bytes(), "row {number}");
@@ -206,10 +208,10 @@ fn an_owner_that_never_waited_is_told_to_and_nothing_is_lost() {
 }
 
 #[test]
-fn no_slice_of_a_checkpoint_or_merge_writes_much() {
+fn checkpoint_and_compaction_slices_write_a_bounded_amount() {
     const ROWS: u32 = 400_000;
     const SLICE_BYTES: usize = 1000;
-    // A write of a table gathers this much, and a little comes on top.
+    // The size of a table's write buffer, plus a margin.
     const WRITE_BYTES: u64 = 300 << 10;
     let disk = SimDisk::new(1);
     let options = Options { memory_bytes: 1 << 30, free_bytes_min: 0, ..Options::default() };
@@ -222,7 +224,7 @@ fn no_slice_of_a_checkpoint_or_merge_writes_much() {
         store.begin_checkpoint();
         let (mut used, mut changes) = (disk.used(), disk.change_count());
         while store.maintain(SLICE_BYTES).unwrap() == Work::More {
-            // What a slice leaves behind grows by a write, or shrinks by a table that was replaced.
+            // A slice adds at most one write, or frees a replaced table.
             assert!(disk.used().saturating_sub(used) <= WRITE_BYTES, "round {round}");
             assert!(disk.change_count() - changes <= 16, "round {round}");
             (used, changes) = (disk.used(), disk.change_count());
@@ -235,7 +237,7 @@ fn no_slice_of_a_checkpoint_or_merge_writes_much() {
 }
 
 #[test]
-fn dropping_a_range_of_groups_costs_no_mark_for_each_row() {
+fn dropping_a_range_writes_no_per_row_tombstones() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk);
     let group = |number: u16| number.to_be_bytes();
@@ -252,17 +254,17 @@ fn dropping_a_range_of_groups_costs_no_mark_for_each_row() {
     let (before, changes) = (store.usage(), disk.change_count());
     store.drop_groups(1, &group(100), &group(19_900)).unwrap();
     assert_eq!(disk.change_count(), changes, "nothing is written");
-    assert!(store.usage().changed_bytes <= before.changed_bytes, "no mark for each row");
+    assert!(store.usage().changed_bytes <= before.changed_bytes, "no per-row tombstones");
     let mut count = 0;
     let mut visit = |_: Row<'_>, _: &[u8]| {
         count += 1;
         ScanControl::Continue
     };
-    // A walk over what is left does not read what is void.
+    // A scan skips the dropped blocks.
     let reads = disk.read_count();
     store.scan_shard(1, b"", &mut visit).unwrap();
     assert_eq!(count, 200);
-    assert!(disk.read_count() - reads < 30, "void blocks were read");
+    assert!(disk.read_count() - reads < 30, "dropped blocks were read");
     assert_eq!(store.get(Row { shard: 1, group: &group(5000), column: b"" }).unwrap(), None);
     store.checkpoint().unwrap();
     drop(store);
@@ -274,11 +276,11 @@ fn dropping_a_range_of_groups_costs_no_mark_for_each_row() {
         store.compact_all().unwrap();
     }
     let after = store.usage().table_bytes;
-    assert!(after < before.table_bytes / 10, "compaction leaves out what is void: {after}");
+    assert!(after < before.table_bytes / 10, "compaction removes dropped rows: {after}");
 }
 
 #[test]
-fn dropping_a_shard_costs_nothing_and_leaves_nothing() {
+fn dropping_a_shard_needs_no_immediate_io_and_removes_its_rows() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk);
     for number in 0..2000 {
@@ -298,11 +300,11 @@ fn dropping_a_shard_costs_nothing_and_leaves_nothing() {
         store.checkpoint().unwrap();
         store.compact_all().unwrap();
     }
-    assert!(store.usage().table_bytes < before, "compaction drops what is void");
+    assert!(store.usage().table_bytes < before, "compaction removes dropped rows");
 }
 
 #[test]
-fn merges_that_quick_checkpoints_leave_are_done_with_later_writes() {
+fn later_writes_work_off_the_compaction_backlog() {
     const CHECKPOINTS: usize = 30;
     let disk = SimDisk::new(1);
     let mut store = open(&disk);

@@ -1,5 +1,4 @@
-//! One suite for every body: random calls, each compared with a model that is too simple to be
-//! wrong.
+//! One suite for every store: random calls, each compared with a naive model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,20 +23,20 @@ struct Model {
     states: BTreeMap<u16, Vec<u8>>,
 }
 
-/// A body under test and what may happen to it between calls.
+/// A store under test, and the background work between its calls.
 trait Subject {
-    type Body: Store;
+    type Backend: Store;
 
-    fn store(&mut self) -> &mut Self::Body;
+    fn store(&mut self) -> &mut Self::Backend;
 
-    /// Does whatever must not be noticed.
+    /// Runs work that must not change the contents.
     fn disturb(&mut self, rng: &mut fastrand::Rng);
 }
 
 struct InMemory(MemoryStore);
 
 impl Subject for InMemory {
-    type Body = MemoryStore;
+    type Backend = MemoryStore;
 
     fn store(&mut self) -> &mut MemoryStore {
         &mut self.0
@@ -63,7 +62,7 @@ impl<D: storage::Disk + 'static> OnDisk<D> {
 }
 
 impl<D: storage::Disk + 'static> Subject for OnDisk<D> {
-    type Body = DurableStore;
+    type Backend = DurableStore;
 
     fn store(&mut self) -> &mut DurableStore {
         self.store.as_mut().unwrap()
@@ -250,11 +249,11 @@ fn check_shard<S: Store>(store: &mut S, model: &Model, shard: u16, from: &[u8], 
     assert_eq!(seen, expected);
 }
 
-/// Tells the seed of a failure.
-pub(crate) struct Told(pub(crate) u64);
+/// Prints the seed on a panic.
+pub(crate) struct SeedGuard(pub(crate) u64);
 
-impl Drop for Told {
-    #[expect(clippy::print_stderr, reason = "the seed is what the reader of a failure needs")]
+impl Drop for SeedGuard {
+    #[expect(clippy::print_stderr, reason = "prints the failing seed")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("failed with seed {}", self.0);
@@ -263,18 +262,18 @@ impl Drop for Told {
 }
 
 #[test]
-fn the_body_in_memory_agrees_with_the_model() {
+fn the_memory_store_agrees_with_the_model() {
     for seed in 0..seeds(30) {
-        let _told = Told(seed);
+        let _guard = SeedGuard(seed);
         let mut rng = fastrand::Rng::with_seed(seed);
         run(&mut InMemory(MemoryStore::new()), &mut rng, 800);
     }
 }
 
 #[test]
-fn the_durable_body_agrees_with_the_model() {
+fn the_durable_store_agrees_with_the_model() {
     for seed in 0..seeds(120) {
-        let _told = Told(seed);
+        let _guard = SeedGuard(seed);
         let mut rng = fastrand::Rng::with_seed(seed);
         let (data, identity) = (SimDisk::new(seed), SimDisk::new(seed));
         let options = options(&mut rng);
@@ -284,9 +283,9 @@ fn the_durable_body_agrees_with_the_model() {
 }
 
 #[test]
-fn the_durable_body_agrees_with_the_model_on_a_real_disk() {
+fn the_durable_store_agrees_with_the_model_on_a_real_disk() {
     for seed in 0..3 {
-        let _told = Told(seed);
+        let _guard = SeedGuard(seed);
         let mut rng = fastrand::Rng::with_seed(seed);
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_path_buf();

@@ -1,10 +1,10 @@
-//! The machine goes down at every single change of the disk, in three ways; what comes back is a
-//! moment that really was, no earlier than what was promised, and the store goes on from there.
+//! Crashes at every disk change, in three ways. Recovery must yield a past state that includes
+//! every acknowledged write, and the store must keep working.
 
 use storage::{Crash, FlushPolicy, Millis, Options, SimDisk};
 
-use crate::conformance::{Told, seeds};
-use crate::owner::{History, Owner};
+use crate::conformance::{SeedGuard, seeds};
+use crate::workload::{History, Workload};
 
 const CRASHES: [Crash; 3] = [Crash::Process, Crash::Power, Crash::PowerLosesAll];
 
@@ -19,14 +19,14 @@ fn options(rng: &mut fastrand::Rng) -> Options {
     }
 }
 
-/// Where a run ends: at a change of the disk, or with the steps.
+/// How a run ends: at a given disk change, or after its last step.
 struct End {
     dies_at: Option<u64>,
     crash: Crash,
 }
 
-/// Runs once, crashes, and returns how many moments were promised to survive.
-fn live_and_die(
+/// Runs once, crashes, and returns how many steps were acknowledged.
+fn run_and_crash(
     disks: (&SimDisk, &SimDisk),
     options: &Options,
     history: &mut History,
@@ -37,45 +37,40 @@ fn live_and_die(
     if let Some(change) = end.dies_at {
         data.die_at(data.change_count() + change);
     }
-    let opened = Owner::open(data.process(), identity.process(), options);
-    let mut promised = 0;
-    if let Ok(mut owner) = opened {
-        let found = owner.content(history).unwrap();
-        promised = history.settle_at(&found, 0).unwrap();
-        let outcome = owner.live(history, rng, 70);
+    let opened = Workload::open(data.process(), identity.process(), options);
+    let mut acked = 0;
+    if let Ok(mut workload) = opened {
+        let found = workload.content(history).unwrap();
+        acked = history.settle_at(&found, 0).unwrap();
+        let outcome = workload.run(history, rng, 70);
         assert!(outcome.is_ok() || end.dies_at.is_some(), "{outcome:?}");
         let ticket = match end.crash {
-            Crash::Process => owner.store.flushed(),
-            Crash::Power | Crash::PowerLosesAll => owner.store.durable(),
+            Crash::Process => workload.store.flushed(),
+            Crash::Power | Crash::PowerLosesAll => workload.store.durable(),
         };
-        promised = promised.max(history.covered(ticket));
+        acked = acked.max(history.covered(ticket));
     }
     data.crash(end.crash);
     identity.crash(end.crash);
-    promised
+    acked
 }
 
-fn recovered(
-    disks: (&SimDisk, &SimDisk),
-    options: &Options,
-    history: &mut History,
-    promised: usize,
-) {
+fn recovered(disks: (&SimDisk, &SimDisk), options: &Options, history: &mut History, acked: usize) {
     let (data, identity) = disks;
-    let mut owner = Owner::open(data.process(), identity.process(), options).unwrap();
-    let report = &owner.report;
+    let mut workload = Workload::open(data.process(), identity.process(), options).unwrap();
+    let report = &workload.report;
     assert!(report.damage.is_empty(), "{report:?}");
     assert!(!report.is_tail_lost && !report.is_identity_lost, "{report:?}");
-    let found = owner.content(history).unwrap();
+    let found = workload.content(history).unwrap();
     assert!(
-        history.settle_at(&found, promised).is_some(),
-        "found {found:#?}\nwhich is no moment from the promised one on; the last was {:#?}",
+        history.settle_at(&found, acked).is_some(),
+        "found {found:#?}\nwhich matches no state since the acknowledged one; the last was {:#?}",
         history.last()
     );
-    owner.store.close().unwrap();
+    workload.store.close().unwrap();
 }
 
-/// Returns how many places there were to crash at.
+/// Returns the number of crash points.
 fn crash_everywhere(seed: u64, crash: Crash) -> u64 {
     let mut rng = fastrand::Rng::with_seed(seed);
     let options = options(&mut rng);
@@ -87,13 +82,13 @@ fn crash_everywhere(seed: u64, crash: Crash) -> u64 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut history = History::new();
         let first = End { dies_at: Some(dies_at), crash };
-        let promised = live_and_die(disks, &options, &mut history, &mut rng, &first);
+        let acked = run_and_crash(disks, &options, &mut history, &mut rng, &first);
         let is_over = data.change_count() < dies_at;
         let mut rng = fastrand::Rng::with_seed(seed ^ dies_at);
         let second = End { dies_at: Some(rng.u64(1..60)), crash };
-        recovered(disks, &options, &mut history, promised);
-        let promised = live_and_die(disks, &options, &mut history, &mut rng, &second);
-        recovered(disks, &options, &mut history, promised);
+        recovered(disks, &options, &mut history, acked);
+        let acked = run_and_crash(disks, &options, &mut history, &mut rng, &second);
+        recovered(disks, &options, &mut history, acked);
         if is_over {
             break;
         }
@@ -103,15 +98,15 @@ fn crash_everywhere(seed: u64, crash: Crash) -> u64 {
 }
 
 #[test]
-fn a_crash_at_any_change_of_the_disk_keeps_what_was_promised() {
+fn a_crash_at_any_disk_change_keeps_acknowledged_writes() {
     let mut places = 0;
     for seed in 0..seeds(40) {
-        let _told = Told(seed);
+        let _guard = SeedGuard(seed);
         for crash in CRASHES {
             places += crash_everywhere(seed, crash);
         }
     }
-    assert!(places > 30 * 3 * seeds(40), "the lives change the disk often enough to be worth it");
+    assert!(places > 30 * 3 * seeds(40), "too few crash points");
 }
 
 #[test]
@@ -119,22 +114,23 @@ fn a_checkpoint_or_compaction_that_runs_out_of_space_changes_nothing() {
     for seed in 0..400 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (data, identity, options) = (SimDisk::new(seed), SimDisk::new(seed), options(&mut rng));
-        let open = || Owner::open(data.process(), identity.process(), &options).unwrap();
-        let (mut owner, mut history) = (open(), History::new());
+        let open = || Workload::open(data.process(), identity.process(), &options).unwrap();
+        let (mut workload, mut history) = (open(), History::new());
         for _ in 0..3 {
-            owner.live(&mut history, &mut rng, 15).unwrap();
-            owner.store.checkpoint().unwrap();
+            workload.run(&mut history, &mut rng, 15).unwrap();
+            workload.store.checkpoint().unwrap();
         }
-        owner.live(&mut history, &mut rng, 8).unwrap();
-        owner.store.flush().unwrap();
+        workload.run(&mut history, &mut rng, 8).unwrap();
+        workload.store.flush().unwrap();
         // Often enough for the table, and not for the manifest.
         data.set_capacity(data.used() + rng.u64(..1_500));
-        let _ = if seed % 2 == 0 { owner.store.checkpoint() } else { owner.store.compact_all() };
+        let _ =
+            if seed % 2 == 0 { workload.store.checkpoint() } else { workload.store.compact_all() };
         data.set_capacity(u64::MAX);
-        assert!(owner.content(&history).unwrap() == *history.last(), "seed {seed}");
+        assert!(workload.content(&history).unwrap() == *history.last(), "seed {seed}");
 
-        owner.store.compact_all().unwrap();
-        drop(owner);
+        workload.store.compact_all().unwrap();
+        drop(workload);
         [&data, &identity].iter().for_each(|disk| disk.crash(Crash::Process));
         assert!(open().content(&history).unwrap() == *history.last(), "seed {seed}, reopened");
     }

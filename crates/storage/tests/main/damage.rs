@@ -1,5 +1,4 @@
-//! One flipped byte at every place of every file, files that vanish, and the other ways in which
-//! bytes go wrong: always told, never guessed, and never more lost than is told.
+//! Flipped bytes, missing files and other disk faults. Every loss must be reported.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +8,7 @@ use storage::{
 };
 
 use crate::conformance::seeds;
-use crate::owner::{History, Moment, Owner, SHARDS};
+use crate::workload::{History, SHARDS, Snapshot, Workload};
 
 /// Whether rows of some shard may be wrong.
 fn loses_rows(damage: &Damage) -> bool {
@@ -33,25 +32,25 @@ fn populated(seed: u64) -> (SimDisk, History) {
     let mut history = History::new();
     let mut rng = fastrand::Rng::with_seed(seed);
     for _ in 0..2 {
-        let mut owner = Owner::open(disk.process(), disk.process(), &options()).unwrap();
-        owner.live(&mut history, &mut rng, 120).unwrap();
-        owner.store.commit_turn(Millis(0)).unwrap();
+        let mut workload = Workload::open(disk.process(), disk.process(), &options()).unwrap();
+        workload.run(&mut history, &mut rng, 120).unwrap();
+        workload.store.commit_turn(Millis(0)).unwrap();
         disk.crash(Crash::PowerLosesAll);
     }
     (disk, history)
 }
 
-/// What a shard has: its rows, its state, and its entries.
-fn of_shard(moment: &Moment, shard: u16) -> Moment {
-    let mut part = moment.clone();
+/// One shard's rows, state and entries.
+fn of_shard(snapshot: &Snapshot, shard: u16) -> Snapshot {
+    let mut part = snapshot.clone();
     part.rows.retain(|(held, _, _), _| *held == shard);
     part.entries.retain(|(held, _), _| *held == shard);
     part.last.retain(|held, _| *held == shard);
     part
 }
 
-/// Says whether damage to a shard's rows was told, and whether any to its entries was.
-fn told(report: &Report, shard: u16) -> (bool, bool) {
+/// Whether damage was reported to a shard's rows, and to its entries.
+fn reported(report: &Report, shard: u16) -> (bool, bool) {
     let concerns = |affected: &Affected| match affected {
         Affected::All => true,
         Affected::Shards(shards) => shards.contains(&shard),
@@ -61,38 +60,38 @@ fn told(report: &Report, shard: u16) -> (bool, bool) {
     (damage.any(|damage| !damage.is_covered), any)
 }
 
-/// Opens a directory that something happened to, and checks that every difference was told.
+/// Opens a damaged directory and checks that every difference is reported.
 fn check(disk: &SimDisk, history: &History, what: &str) -> Report {
-    let mut owner = match Owner::open(disk.process(), disk.process(), &options()) {
-        Ok(owner) => owner,
+    let mut workload = match Workload::open(disk.process(), disk.process(), &options()) {
+        Ok(workload) => workload,
         // Applying the entries of a damaged log may need a damaged table.
         Err(StoreError::Damaged { .. }) => return Report::default(),
         Err(error) => panic!("{what}: {error:?}"),
     };
-    let report = owner.report.clone();
+    let report = workload.report.clone();
     for shard in SHARDS {
-        let (rows_told, entries_told) = told(&report, shard);
+        let (rows_reported, entries_reported) = reported(&report, shard);
         let expected = of_shard(history.last(), shard);
-        let found = match owner.content_of(history, shard) {
+        let found = match workload.content_of(history, shard) {
             Ok(found) => found,
             Err(StoreError::Damaged { .. }) => continue,
             Err(error) => panic!("{what}: {error:?}"),
         };
         let is_cut = report.cut.is_some() || report.is_tail_lost;
         assert!(
-            found.rows == expected.rows && found.last == expected.last || rows_told || is_cut,
-            "{what}: rows of shard {shard} differ and nothing was told: {report:?}"
+            found.rows == expected.rows && found.last == expected.last || rows_reported || is_cut,
+            "{what}: unreported difference in the rows of shard {shard}: {report:?}"
         );
         assert!(
-            found.entries == expected.entries || rows_told || entries_told || is_cut,
-            "{what}: entries of shard {shard} differ and nothing was told: {report:?}"
+            found.entries == expected.entries || rows_reported || entries_reported || is_cut,
+            "{what}: unreported difference in the entries of shard {shard}: {report:?}"
         );
     }
     report
 }
 
 #[test]
-fn one_flipped_byte_anywhere_is_told_or_harmless() {
+fn any_flipped_byte_is_reported_or_harmless() {
     let mut reactions: BTreeSet<(String, &str)> = BTreeSet::new();
     for seed in 0..seeds(1) {
         let (disk, history) = populated(seed);
@@ -133,12 +132,12 @@ fn one_flipped_byte_anywhere_is_told_or_harmless() {
 }
 
 #[test]
-fn both_copies_damaged_are_told() {
+fn damage_to_both_copies_is_reported() {
     for seed in 0..8 {
         let (disk, history) = populated(seed);
-        // Opening removes what no manifest names.
+        // Opening removes files that the manifest does not list.
         let opened = disk.copy(seed);
-        drop(Owner::open(opened.process(), opened.process(), &options()).unwrap());
+        drop(Workload::open(opened.process(), opened.process(), &options()).unwrap());
         let named = opened.process().list().unwrap();
         for name in disk.process().list().unwrap().iter().filter(|name| named.contains(name)) {
             let len = usize::try_from(disk.process().len(name).unwrap()).unwrap();
@@ -155,7 +154,7 @@ fn both_copies_damaged_are_told() {
                     assert!(report.damage.iter().any(loses_rows), "{what}: {report:?}");
                 }
                 Some("table") => {
-                    // The copies end the file; both begin with what names them.
+                    // Both copies are at the end of the file and start with the magic bytes.
                     let mut bytes = vec![0; len];
                     disk.process().read_at(name, 0, &mut bytes).unwrap();
                     let is_magic = |at: &usize| bytes[*at..].starts_with(b"starTAB");
@@ -172,8 +171,8 @@ fn both_copies_damaged_are_told() {
 }
 
 #[test]
-fn a_file_that_vanished_is_told() {
-    let mut told_count = 0;
+fn a_missing_file_is_reported() {
+    let mut reported_count = 0;
     for seed in 0..10 {
         let (disk, history) = populated(seed);
         for name in disk.process().list().unwrap() {
@@ -184,64 +183,64 @@ fn a_file_that_vanished_is_told() {
                 assert!(report.is_identity_lost);
             } else {
                 // A segment that was just begun, or is about to be removed, is no loss.
-                told_count += usize::from(report.is_tail_lost || !report.damage.is_empty());
+                reported_count += usize::from(report.is_tail_lost || !report.damage.is_empty());
             }
         }
     }
-    assert!(told_count > 50, "{told_count}");
+    assert!(reported_count > 50, "{reported_count}");
 }
 
 #[test]
-fn a_misdirected_write_is_told() {
+fn a_misdirected_write_is_reported() {
     for seed in 0..40 {
         let (disk, mut history) = populated(seed);
         let mut rng = fastrand::Rng::with_seed(seed);
-        let mut owner = Owner::open(disk.process(), disk.process(), &options()).unwrap();
-        owner.live(&mut history, &mut rng, 10).unwrap();
-        owner.store.commit_turn(Millis(0)).unwrap();
+        let mut workload = Workload::open(disk.process(), disk.process(), &options()).unwrap();
+        workload.run(&mut history, &mut rng, 10).unwrap();
+        workload.store.commit_turn(Millis(0)).unwrap();
         for counter in 0..3 {
             let id = EntryId { actor: 999, counter };
-            owner.store.append(SHARDS[0], id, b"not in the history").unwrap();
+            workload.store.append(SHARDS[0], id, b"not in the history").unwrap();
             if counter == 1 {
                 disk.misdirect_next_append(rng.u64(..100));
             }
-            owner.store.commit_turn(Millis(0)).unwrap();
+            workload.store.commit_turn(Millis(0)).unwrap();
         }
         disk.crash(Crash::Process);
         let report = check(&disk, &history, &format!("seed {seed}"));
-        let is_told =
+        let is_reported =
             report.cut.is_some() || report.is_tail_lost || report.damage.iter().any(loses_rows);
-        assert!(is_told, "seed {seed}: {report:?}");
+        assert!(is_reported, "seed {seed}: {report:?}");
     }
 }
 
 #[test]
-fn a_disk_that_lies_about_flushing_is_found_out() {
-    let mut told_count = 0;
+fn a_disk_that_ignores_flushes_is_detected() {
+    let mut reported_count = 0;
     for seed in 0..40 {
         let disk = SimDisk::new(seed);
         let mut history = History::new();
         let mut rng = fastrand::Rng::with_seed(seed);
         let other = SimDisk::new(seed);
-        let mut owner = Owner::open(disk.process(), other.process(), &options()).unwrap();
-        owner.live(&mut history, &mut rng, 60).unwrap();
-        owner.store.commit_turn(Millis(0)).unwrap();
+        let mut workload = Workload::open(disk.process(), other.process(), &options()).unwrap();
+        workload.run(&mut history, &mut rng, 60).unwrap();
+        workload.store.commit_turn(Millis(0)).unwrap();
         disk.set_sync_fault(SyncFault::Lying);
-        owner.live(&mut history, &mut rng, 60).unwrap();
-        owner.store.commit_turn(Millis(0)).unwrap();
+        workload.run(&mut history, &mut rng, 60).unwrap();
+        workload.store.commit_turn(Millis(0)).unwrap();
         disk.crash(Crash::PowerLosesAll);
         disk.set_sync_fault(SyncFault::Honest);
-        let owner = Owner::open(disk.process(), other.process(), &options()).unwrap();
-        told_count += usize::from(owner.report.is_tail_lost);
+        let workload = Workload::open(disk.process(), other.process(), &options()).unwrap();
+        reported_count += usize::from(workload.report.is_tail_lost);
     }
-    assert!(told_count > 30, "{told_count}: the identity on another disk mostly knows better");
+    assert!(reported_count > 30, "only {reported_count} lost tails were detected");
 }
 
 #[test]
-fn after_a_failed_flush_nothing_is_promised_any_more() {
+fn nothing_is_acknowledged_after_a_failed_flush() {
     let disk = SimDisk::new(1);
-    let mut owner = Owner::open(disk.process(), disk.process(), &options()).unwrap();
-    let store = &mut owner.store;
+    let mut workload = Workload::open(disk.process(), disk.process(), &options()).unwrap();
+    let store = &mut workload.store;
     store.append(3, EntryId { actor: 1, counter: 1 }, b"safe").unwrap();
     store.commit_turn(Millis(0)).unwrap();
     let safe = store.flush_ticket();
@@ -251,40 +250,40 @@ fn after_a_failed_flush_nothing_is_promised_any_more() {
     disk.set_sync_fault(SyncFault::Failing);
     assert!(matches!(store.commit_turn(Millis(0)), Err(StoreError::Disk { .. })));
     disk.set_sync_fault(SyncFault::Honest);
-    assert!(store.commit_turn(Millis(0)).is_err(), "a flush that failed once proves nothing later");
+    assert!(store.commit_turn(Millis(0)).is_err(), "a flush failure is permanent");
     assert!(store.append(3, EntryId { actor: 1, counter: 3 }, b"").is_err());
     assert!(store.flushed() >= safe);
     assert!(store.flushed() < ticket);
 }
 
 #[test]
-fn a_full_disk_keeps_the_turn_until_there_is_space() {
+fn a_full_disk_buffers_the_turn_until_there_is_space() {
     for seed in 0..40 {
         let disk = SimDisk::new(seed);
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut history = History::new();
-        let mut owner = Owner::open(disk.process(), disk.process(), &options()).unwrap();
-        owner.live(&mut history, &mut rng, 60).unwrap();
+        let mut workload = Workload::open(disk.process(), disk.process(), &options()).unwrap();
+        workload.run(&mut history, &mut rng, 60).unwrap();
         disk.set_capacity(disk.used() + rng.u64(..400));
         let mut full_count = 0;
         for _ in 0..100 {
-            // What was half done when the disk was full is in the history all the same: entries and
-            // rows are kept in memory, only turns and checkpoints are refused.
-            match owner.live(&mut history, &mut rng, 1) {
+            // A step that hits the full disk still counts: entries and rows stay in memory, and
+            // only turns and checkpoints fail.
+            match workload.run(&mut history, &mut rng, 1) {
                 Err(StoreError::Full { what: "disk" }) => full_count += 1,
                 outcome => outcome.unwrap(),
             }
         }
         assert!(full_count > 0, "seed {seed}");
-        assert_eq!(owner.content(&history).unwrap(), *history.last(), "seed {seed}");
+        assert_eq!(workload.content(&history).unwrap(), *history.last(), "seed {seed}");
         disk.set_capacity(u64::MAX);
-        owner.store.commit_turn(Millis(0)).unwrap();
-        owner.store.checkpoint().unwrap();
-        assert_eq!(owner.content(&history).unwrap(), *history.last(), "seed {seed}");
+        workload.store.commit_turn(Millis(0)).unwrap();
+        workload.store.checkpoint().unwrap();
+        assert_eq!(workload.content(&history).unwrap(), *history.last(), "seed {seed}");
         disk.crash(Crash::PowerLosesAll);
-        let mut owner = Owner::open(disk.process(), disk.process(), &options()).unwrap();
-        assert!(owner.report.damage.is_empty(), "seed {seed}: {:?}", owner.report);
-        assert_eq!(owner.content(&history).unwrap(), *history.last(), "seed {seed}");
+        let mut workload = Workload::open(disk.process(), disk.process(), &options()).unwrap();
+        assert!(workload.report.damage.is_empty(), "seed {seed}: {:?}", workload.report);
+        assert_eq!(workload.content(&history).unwrap(), *history.last(), "seed {seed}");
     }
 }
 

@@ -1,5 +1,4 @@
-//! Flushes that run beside the store: what was written before they ran is durable when they end,
-//! and only that is promised, whatever was written meanwhile.
+//! A background flush makes durable, and acknowledges, only the writes made before it ran.
 
 use storage::{
     Crash, DurableStore, EntryId, FlushPolicy, Millis, Options, SimDisk, Store, StoreError,
@@ -25,17 +24,17 @@ fn has(store: &mut DurableStore, counter: u64) -> bool {
 }
 
 #[test]
-fn a_flush_covers_what_was_written_before_it_ran() {
+fn a_flush_covers_only_earlier_writes() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk, FlushPolicy::Always);
     let first = turn(&mut store, 1);
-    assert!(store.flushed() < first, "nothing is promised before the disk has it");
+    assert!(store.flushed() < first, "not flushed yet");
     let flush = store.begin_flush(Millis(0)).unwrap().unwrap();
     let second = turn(&mut store, 2);
     assert!(store.begin_flush(Millis(0)).unwrap().is_none(), "one at a time");
     let ended = flush.run();
     let third = turn(&mut store, 3);
-    assert!(store.flushed() < first, "the store has not heard of it yet");
+    assert!(store.flushed() < first, "end_flush has not been called");
     store.end_flush(ended).unwrap();
     assert!(store.flushed() >= second && store.flushed() < third);
     disk.crash(Crash::PowerLosesAll);
@@ -57,7 +56,7 @@ fn one_flush_serves_all_turns_that_waited_for_it() {
 }
 
 #[test]
-fn a_segment_that_ends_meanwhile_is_durable_and_the_late_flush_changes_nothing() {
+fn a_segment_rollover_during_a_flush_is_durable() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk, FlushPolicy::Always);
     turn(&mut store, 1);
@@ -87,7 +86,7 @@ fn a_segment_that_ends_meanwhile_is_durable_and_the_late_flush_changes_nothing()
 }
 
 #[test]
-fn a_flush_that_fails_ends_all_promises() {
+fn a_failed_background_flush_stops_all_acknowledgements() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk, FlushPolicy::Always);
     let ticket = turn(&mut store, 1);
@@ -96,13 +95,13 @@ fn a_flush_that_fails_ends_all_promises() {
     let ended = flush.run();
     disk.set_sync_fault(SyncFault::Honest);
     assert!(matches!(store.end_flush(ended), Err(StoreError::Disk { .. })));
-    assert!(store.begin_flush(Millis(0)).is_err(), "a later flush would prove nothing");
+    assert!(store.begin_flush(Millis(0)).is_err(), "a flush failure is permanent");
     assert!(store.write_turn().is_err() && store.flush().is_err());
     assert!(store.flushed() < ticket);
 }
 
 #[test]
-fn an_interval_promises_at_once_and_flushes_when_it_is_over() {
+fn the_interval_policy_acknowledges_immediately_and_flushes_periodically() {
     let disk = SimDisk::new(1);
     let mut store = open(&disk, FlushPolicy::Interval(Millis(100)));
     let ticket = turn(&mut store, 1);

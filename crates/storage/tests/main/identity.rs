@@ -1,4 +1,4 @@
-//! Whose the directory is, and what is known of how it ended.
+//! The identity file: directory ownership and detection of lost log tails.
 
 use storage::{
     Crash, Disk, DurableStore, EntryId, FlushPolicy, Millis, Options, Report, SimDisk, Store,
@@ -47,7 +47,7 @@ fn another_cluster_and_mixed_up_directories_are_refused() {
 }
 
 #[test]
-fn a_lost_identity_is_told_and_made_anew() {
+fn a_lost_identity_is_reported_and_recreated() {
     let (data, identity) = (SimDisk::new(1), SimDisk::new(2));
     let (mut store, _) = open(&data, &identity);
     append(&mut store, 1);
@@ -72,12 +72,12 @@ fn a_restored_backup_on_a_full_disk_opens_when_there_is_space() {
         for _ in 0..3 {
             drop(open(&data, &identity));
         }
-        // Without the room that the last segment had ahead.
+        // Trim the last segment's preallocated space.
         backup.process().cut("log-00000001", end).unwrap();
         backup.crash(Crash::Process);
         backup.set_capacity(backup.used() + room);
         for _ in 0..3 {
-            // It may begin the next segment, in part, and end there.
+            // Opening may fail partway through creating the next segment.
             let opened = DurableStore::open(backup.process(), identity.process(), options());
             drop(opened);
             backup.crash(Crash::Process);
@@ -91,7 +91,7 @@ fn a_restored_backup_on_a_full_disk_opens_when_there_is_space() {
 }
 
 #[test]
-fn a_lost_segment_before_one_that_was_never_begun_is_told() {
+fn a_lost_segment_before_a_partly_created_one_is_reported() {
     let (data, identity) = (SimDisk::new(1), SimDisk::new(2));
     let (mut store, _) = open(&data, &identity);
     append(&mut store, 1);
@@ -107,7 +107,7 @@ fn a_lost_segment_before_one_that_was_never_begun_is_told() {
 }
 
 #[test]
-fn a_lost_tail_is_told() {
+fn a_lost_tail_is_reported() {
     let (data, identity) = (SimDisk::new(1), SimDisk::new(2));
     let (mut store, _) = open(&data, &identity);
     for counter in 1..20 {

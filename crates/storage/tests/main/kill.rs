@@ -32,7 +32,7 @@ fn open(path: &Path) -> (DurableStore, u64) {
     let (mut store, recovery) =
         DurableStore::open(disk("data"), disk("identity"), options()).unwrap();
     let report = recovery.report;
-    // A signal may end a write half way, at a page boundary: a cut is no loss, damage would be.
+    // A signal may tear a write at a page boundary. A truncated tail is fine; damage is not.
     assert!(report.damage.is_empty(), "{report:?}");
     assert!(!report.is_tail_lost, "{report:?}");
     let state = store.state(SHARD).unwrap();
@@ -55,7 +55,7 @@ fn apply(store: &mut DurableStore, number: u64) {
     store.set_state(SHARD, &number.to_le_bytes()).unwrap();
 }
 
-/// What the child does until it is killed.
+/// The child process: writes until it is killed.
 fn write_forever(path: &Path) {
     let (mut store, mut number) = open(path);
     let mut acks = OpenOptions::new().append(true).create(true).open(path.join("acks")).unwrap();
@@ -104,7 +104,7 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
         }
         let disk = |name| RealDisk::open(path.join(name)).unwrap();
         let second = DurableStore::open(disk("data"), disk("identity"), options());
-        assert!(matches!(second, Err(StoreError::Locked)), "round {round}: two at once");
+        assert!(matches!(second, Err(StoreError::Locked)), "round {round}: not locked");
         child.kill().unwrap();
         child.wait().unwrap();
         let acks = std::fs::read(path.join("acks")).unwrap();

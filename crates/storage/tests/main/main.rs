@@ -1,16 +1,15 @@
-//! The store as its owner sees it: both bodies against a model, crashes everywhere, damage
-//! anywhere.
+//! Both stores through their public interface: model tests, crashes and corruption.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-mod ahead;
 mod budget;
+mod checkpoints;
 mod conformance;
 mod crash;
 mod damage;
+mod disk_full;
 mod flushing;
-mod full;
 mod identity;
 mod kill;
-mod moment;
-mod owner;
+mod preallocation;
+mod workload;

@@ -1,4 +1,4 @@
-//! A disk that is full: what was written is read, removals go on, and space comes back by itself.
+//! On a full disk, reads and deletes still work and space is reclaimed automatically.
 
 use storage::{
     Disk as _, DurableStore, EntryId, FlushPolicy, Millis, Options, Row, SimDisk, Store, StoreError,
@@ -23,13 +23,13 @@ fn row(number: &[u8; 4]) -> Row<'_> {
     Row { shard: 1, group: number, column: b"" }
 }
 
-/// A turn as a node ends it.
+/// Ends a turn as a node does.
 fn end_turn(store: &mut DurableStore) {
     store.commit_turn(Millis(0)).unwrap();
     if store.is_checkpoint_due() {
         store.begin_checkpoint();
     }
-    // Without space for a table it is put off.
+    // Maintenance is postponed if there is no space for a table.
     let _ = store.maintain(store.due_work());
 }
 
@@ -51,12 +51,12 @@ fn fill(store: &mut DurableStore) -> u32 {
 }
 
 #[test]
-fn who_drops_a_range_gets_space_back_without_a_restart() {
+fn dropping_a_range_frees_space_without_a_restart() {
     check_space_comes_back(|store, _| store.drop_groups(1, &[0; 4], &[255; 5]).unwrap());
 }
 
 #[test]
-fn who_removes_one_by_one_gets_space_back_without_a_restart() {
+fn deleting_rows_frees_space_without_a_restart() {
     check_space_comes_back(|store, count| {
         (0..count).for_each(|number| store.delete(row(&number.to_be_bytes())).unwrap());
     });
@@ -81,7 +81,7 @@ fn check_space_comes_back(remove: impl FnOnce(&mut DurableStore, u32)) {
 }
 
 #[test]
-fn a_disk_that_others_fill_holds_nobody_up_and_a_store_opens_on_it() {
+fn deletes_and_reopening_work_on_an_externally_filled_disk() {
     let disk = SimDisk::new(1);
     disk.set_capacity(ALL);
     let mut store = open(&disk);

@@ -1,6 +1,5 @@
-//! An owner as the crash contract wants it: entries first, then rows, states before checkpoints;
-//! and the list of everything it did, so that any recovered content can be compared with every
-//! moment.
+//! A workload that follows the crash contract: entries before rows, states before checkpoints. It
+//! records the contents after every step, to compare with the recovered store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,12 +12,12 @@ pub(crate) const SHARDS: [u16; 2] = [3, 40];
 
 type Memtable = BTreeMap<(u16, Vec<u8>, Vec<u8>), Vec<u8>>;
 
-/// Everything that must be there at one moment.
+/// The store's contents after one step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Moment {
+pub(crate) struct Snapshot {
     pub(crate) rows: Memtable,
     pub(crate) entries: BTreeMap<(u16, EntryId), Vec<u8>>,
-    /// The last operation of each shard, as its state tells.
+    /// The last operation of each shard, according to its state.
     pub(crate) last: BTreeMap<u16, u64>,
 }
 
@@ -29,80 +28,81 @@ enum Step {
     Drop { shard: u16 },
 }
 
-/// What the owner did, across restarts.
+/// The workload's history, across restarts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     /// The content after each step; the first is empty.
-    moments: Vec<Moment>,
-    /// The moments that the current run has acknowledged: all before this.
+    snapshots: Vec<Snapshot>,
+    /// The flush ticket of each step.
     tickets: Vec<Ticket>,
-    lives: u64,
+    run_count: u64,
     counter: u64,
 }
 
-/// One run of the owner.
-pub(crate) struct Owner {
+/// One run of the workload.
+pub(crate) struct Workload {
     pub(crate) store: DurableStore,
     pub(crate) report: Report,
-    /// A flush under way beside the store.
+    /// A background flush in progress.
     flush: Option<PendingFlush>,
 }
 
 impl History {
     pub(crate) fn new() -> Self {
         Self {
-            moments: vec![Moment::default()],
+            snapshots: vec![Snapshot::default()],
             tickets: vec![Ticket::default()],
             ..Self::default()
         }
     }
 
-    /// Counts the moments that a ticket covers.
+    /// Counts the steps that a ticket covers.
     pub(crate) fn covered(&self, ticket: Ticket) -> usize {
         self.tickets.iter().take_while(|held| **held <= ticket).count() - 1
     }
 
-    pub(crate) fn last(&self) -> &Moment {
-        self.moments.last().unwrap()
+    pub(crate) fn last(&self) -> &Snapshot {
+        self.snapshots.last().unwrap()
     }
 
-    /// Finds the moment that the recovered content is equal to, no earlier than `at_least`, and
-    /// forgets what came after it.
-    pub(crate) fn settle_at(&mut self, found: &Moment, at_least: usize) -> Option<usize> {
-        let place = (at_least..self.moments.len()).find(|place| self.moments[*place] == *found)?;
-        self.moments.truncate(place + 1);
+    /// Finds the state, from `at_least` on, that equals the recovered contents, and truncates the
+    /// history there.
+    pub(crate) fn settle_at(&mut self, found: &Snapshot, at_least: usize) -> Option<usize> {
+        let place =
+            (at_least..self.snapshots.len()).find(|place| self.snapshots[*place] == *found)?;
+        self.snapshots.truncate(place + 1);
         self.tickets = vec![Ticket::default(); place + 1];
         Some(place)
     }
 
     fn push(&mut self, step: &Step, ticket: Ticket) {
-        let mut moment = self.last().clone();
+        let mut snapshot = self.last().clone();
         match step {
             Step::Change { shard, id, record } => {
                 for change in changes(record) {
                     let (group, to) = (change.group, change.to);
                     let address = (*shard, group.clone(), change.column);
                     match change.value {
-                        _ if to.is_some() => moment.rows.retain(|(held, other, _), _| {
+                        _ if to.is_some() => snapshot.rows.retain(|(held, other, _), _| {
                             held != shard || *other < group || Some(other) >= to.as_ref()
                         }),
-                        Some(value) => drop(moment.rows.insert(address, value)),
-                        None => drop(moment.rows.remove(&address)),
+                        Some(value) => drop(snapshot.rows.insert(address, value)),
+                        None => drop(snapshot.rows.remove(&address)),
                     }
                 }
-                moment.entries.insert((*shard, *id), record.clone());
-                moment.last.insert(*shard, id.counter);
+                snapshot.entries.insert((*shard, *id), record.clone());
+                snapshot.last.insert(*shard, id.counter);
             }
-            Step::Forget { shard, actor, through } => moment.entries.retain(|(held, id), _| {
+            Step::Forget { shard, actor, through } => snapshot.entries.retain(|(held, id), _| {
                 held != shard || id.actor != *actor || id.counter > *through
             }),
             Step::Drop { shard } => {
-                moment.rows.retain(|(held, _, _), _| held != shard);
-                moment.entries.retain(|(held, _), _| held != shard);
-                moment.last.remove(shard);
+                snapshot.rows.retain(|(held, _, _), _| held != shard);
+                snapshot.entries.retain(|(held, _), _| held != shard);
+                snapshot.last.remove(shard);
             }
         }
-        self.moments.push(moment);
+        self.snapshots.push(snapshot);
         self.tickets.push(ticket);
     }
 }
@@ -111,7 +111,7 @@ struct Change {
     group: Vec<u8>,
     column: Vec<u8>,
     value: Option<Vec<u8>>,
-    /// All groups from this one up to there are dropped.
+    /// If set, the groups from `group` up to this one are dropped.
     to: Option<Vec<u8>>,
 }
 
@@ -131,21 +131,21 @@ fn changes(record: &[u8]) -> Vec<Change> {
     record.chunks_exact(2).map(change).collect()
 }
 
-impl Owner {
-    /// Opens the store and applies what comes after the checkpoint.
+impl Workload {
+    /// Opens the store and replays the log after the checkpoint.
     pub(crate) fn open(
         data: impl Disk + 'static,
         identity: impl Disk + 'static,
         options: &Options,
     ) -> Result<Self, StoreError> {
         let (store, recovery) = DurableStore::open(data, identity, options.clone())?;
-        let mut owner = Self { store, report: recovery.report, flush: None };
+        let mut workload = Self { store, report: recovery.report, flush: None };
         let mut entries = Vec::new();
-        while owner.store.replay(&mut entries)? {}
+        while workload.store.replay(&mut entries)? {}
         for Entry { shard, id, record } in entries {
-            owner.apply(shard, id, &record)?;
+            workload.apply(shard, id, &record)?;
         }
-        Ok(owner)
+        Ok(workload)
     }
 
     fn apply(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {
@@ -153,7 +153,7 @@ impl Owner {
             let row = Row { shard, group: &group, column: &column };
             match value {
                 _ if to.is_some() => {
-                    self.store.drop_groups(shard, &group, &to.expect("it was looked at"))?;
+                    self.store.drop_groups(shard, &group, &to.expect("checked by the guard"))?;
                 }
                 Some(value) => self.store.put(row, &value)?,
                 None => self.store.delete(row)?,
@@ -163,14 +163,14 @@ impl Owner {
     }
 
     /// Does random steps and turns until the disk dies or the steps are done.
-    pub(crate) fn live(
+    pub(crate) fn run(
         &mut self,
         history: &mut History,
         rng: &mut fastrand::Rng,
         steps: usize,
     ) -> Result<(), StoreError> {
-        history.lives += 1;
-        let actor = history.lives;
+        history.run_count += 1;
+        let actor = history.run_count;
         for _ in 0..steps {
             let shard = SHARDS[rng.usize(..SHARDS.len())];
             match rng.u8(..100) {
@@ -224,9 +224,9 @@ impl Owner {
         self.apply(shard, id, &record)
     }
 
-    /// Reads everything back, every way there is.
-    pub(crate) fn content(&mut self, history: &History) -> Result<Moment, StoreError> {
-        let mut found = Moment::default();
+    /// Reads back all shards, by scan and by point read.
+    pub(crate) fn content(&mut self, history: &History) -> Result<Snapshot, StoreError> {
+        let mut found = Snapshot::default();
         for shard in SHARDS {
             let part = self.content_of(history, shard)?;
             found.rows.extend(part.rows);
@@ -241,8 +241,8 @@ impl Owner {
         &mut self,
         history: &History,
         shard: u16,
-    ) -> Result<Moment, StoreError> {
-        let mut found = Moment::default();
+    ) -> Result<Snapshot, StoreError> {
+        let mut found = Snapshot::default();
         let rows = &mut found.rows;
         self.store.scan_shard(shard, &[], &mut |row, value| {
             let address = (row.shard, row.group.to_vec(), row.column.to_vec());
@@ -257,7 +257,7 @@ impl Owner {
             assert_eq!(self.store.get(row)?, Some(&value[..]), "scan and get differ");
         }
         let mut record = Vec::new();
-        let ids = history.moments.iter().flat_map(|moment| moment.entries.keys());
+        let ids = history.snapshots.iter().flat_map(|snapshot| snapshot.entries.keys());
         let ids = ids.filter(|(held, _)| *held == shard).map(|(_, id)| *id);
         for id in ids.collect::<BTreeSet<_>>() {
             if self.store.entry(shard, id, &mut record)? {

@@ -1,10 +1,10 @@
-//! A checkpoint stands for the moment it began, whatever the owner changes while it is written.
+//! A checkpoint is a snapshot of the store at the time it began.
 
 use std::collections::BTreeMap;
 
 use storage::{Crash, DurableStore, FlushPolicy, Options, Row, ScanControl, SimDisk, Store, Work};
 
-use crate::conformance::{Told, seeds};
+use crate::conformance::{SeedGuard, seeds};
 
 type Memtable = BTreeMap<(Vec<u8>, Vec<u8>), Vec<u8>>;
 
@@ -32,7 +32,7 @@ fn change(store: &mut DurableStore, rows: &mut Memtable, rng: &mut fastrand::Rng
     }
 }
 
-/// Reads the rows before anything is replayed: what the checkpoint has.
+/// Reads the rows. Before replay, these are the checkpoint's.
 fn content(store: &mut DurableStore) -> Memtable {
     let mut rows = Memtable::new();
     let mut visit = |row: Row<'_>, value: &[u8]| {
@@ -44,9 +44,9 @@ fn content(store: &mut DurableStore) -> Memtable {
 }
 
 #[test]
-fn what_changes_while_a_checkpoint_is_written_is_not_in_it() {
+fn a_checkpoint_excludes_concurrent_changes() {
     for seed in 0..seeds(200) {
-        let _told = Told(seed);
+        let _guard = SeedGuard(seed);
         let mut rng = fastrand::Rng::with_seed(seed);
         let disk = SimDisk::new(seed);
         let mut rows = Memtable::new();
@@ -56,7 +56,7 @@ fn what_changes_while_a_checkpoint_is_written_is_not_in_it() {
                 change(&mut store, &mut rows, &mut rng);
             }
             store.set_state(SHARD, b"at the moment").unwrap();
-            let moment = rows.clone();
+            let snapshot = rows.clone();
             store.begin_checkpoint();
             store.set_state(SHARD, b"later").unwrap();
             loop {
@@ -71,13 +71,13 @@ fn what_changes_while_a_checkpoint_is_written_is_not_in_it() {
                     break;
                 }
             }
-            assert_eq!(content(&mut store), rows, "the living store has the present");
+            assert_eq!(content(&mut store), rows, "the open store has the latest rows");
             drop(store);
             disk.crash(Crash::PowerLosesAll);
             let mut store = open(&disk);
-            assert_eq!(content(&mut store), moment, "the checkpoint has its moment");
+            assert_eq!(content(&mut store), snapshot, "the checkpoint has the earlier rows");
             assert_eq!(store.state(SHARD).unwrap().unwrap(), b"at the moment");
-            rows = moment;
+            rows = snapshot;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Zeros ahead of the log's end: files grow seldom, and the end is found whatever stands there.
+//! Log preallocation: files rarely grow, and recovery finds the log's end before the zeros.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +43,7 @@ fn killed() -> (SimDisk, usize) {
 }
 
 #[test]
-fn flushed_turns_seldom_grow_the_file_and_others_always_do() {
+fn the_log_is_preallocated_when_every_turn_is_flushed() {
     for (flush, growths) in [(FlushPolicy::Always, 1), (FlushPolicy::Os, TURNS)] {
         let disk = SimDisk::new(1);
         let (mut store, _) = open(&disk, flush);
@@ -55,12 +55,12 @@ fn flushed_turns_seldom_grow_the_file_and_others_always_do() {
         assert_eq!(lens.len() as u64 - 1, growths, "{flush:?}");
         let end = store.usage().log_bytes;
         store.close().unwrap();
-        assert_eq!(disk.process().len(LOG).unwrap(), end, "{flush:?}: closing takes zeros off");
+        assert_eq!(disk.process().len(LOG).unwrap(), end, "{flush:?}: closing trims the zeros");
     }
 }
 
 #[test]
-fn the_end_before_zeros_is_no_damage_and_what_is_among_them_is_told() {
+fn trailing_zeros_are_not_damage_and_garbage_in_them_is_reported() {
     let (disk, end) = killed();
     assert!(disk.process().len(LOG).unwrap() > end as u64, "there are zeros");
     let (entries, report) = count(&disk.copy(2));
@@ -73,7 +73,7 @@ fn the_end_before_zeros_is_no_damage_and_what_is_among_them_is_told() {
 }
 
 #[test]
-fn opening_takes_the_zeros_off_the_file_before_it_gets_a_follower() {
+fn opening_trims_the_zeros_before_starting_the_next_segment() {
     let (disk, end) = killed();
     count(&disk);
     assert_eq!(disk.process().len(LOG).unwrap(), end as u64);
@@ -83,7 +83,7 @@ fn opening_takes_the_zeros_off_the_file_before_it_gets_a_follower() {
 }
 
 #[test]
-fn a_tail_that_became_zeros_is_a_lost_tail() {
+fn a_zeroed_tail_is_reported_as_lost() {
     let (data, identity) = (SimDisk::new(1), SimDisk::new(2));
     let options = options(FlushPolicy::Always);
     let open = || DurableStore::open(data.process(), identity.process(), options.clone()).unwrap();
@@ -91,7 +91,7 @@ fn a_tail_that_became_zeros_is_a_lost_tail() {
     append(&mut store, 1);
     let end = usize::try_from(store.usage().log_bytes).unwrap();
     append(&mut store, 2);
-    // The identity takes down how far the log is durable whenever it is written.
+    // Each write of the identity file records the log's durable position.
     store.checkpoint().unwrap();
     store.commit_turn(Millis(0)).unwrap();
     let last = usize::try_from(store.usage().log_bytes).unwrap();
@@ -101,12 +101,12 @@ fn a_tail_that_became_zeros_is_a_lost_tail() {
     (end..last).for_each(|at| assert!(data.flip(LOG, at, bytes[at]) || bytes[at] == 0));
     let (mut store, recovery) = open();
     assert!(recovery.report.is_tail_lost);
-    assert!(recovery.report.damage.is_empty(), "a log that ends earlier is whole");
+    assert!(recovery.report.damage.is_empty(), "a shorter log is not damaged");
     assert!(store.entry(1, EntryId { actor: 1, counter: 1 }, &mut Vec::new()).unwrap());
 }
 
 #[test]
-fn space_for_the_bytes_alone_is_enough() {
+fn appends_succeed_without_space_to_preallocate() {
     let disk = SimDisk::new(1);
     let (mut store, _) = open(&disk, FlushPolicy::Always);
     disk.set_capacity(disk.used() + 400);
