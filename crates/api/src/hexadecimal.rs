@@ -27,7 +27,7 @@ mod tests {
     use crate::{SealedContext, Token};
 
     #[test]
-    fn bytes_are_digits_and_come_back_from_them() {
+    fn tokens_and_contexts_round_trip_through_hexadecimal() {
         let bytes: Vec<u8> = (0..=255).collect();
         let (token, context) = (Token(bytes.clone()), SealedContext(bytes));
         assert_eq!(token.to_string(), context.to_string());
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn hexadecimal_digits_come_in_pairs() {
+    fn parses_pairs_of_hexadecimal_digits() {
         assert_eq!(super::parse("00ff7f"), Some(vec![0, 255, 127]));
         assert_eq!(super::parse("0g"), None);
         assert_eq!(super::parse(""), Some(vec![]));

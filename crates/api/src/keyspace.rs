@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_as_they_are_written() {
+    fn only_canonical_keyspace_names_parse() {
         for (keyspace, name) in keyspaces() {
             assert_eq!(parse_keyspace(name.as_bytes()), Some(keyspace));
         }
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consistency_takes_what_it_describes_and_nothing_wrong() {
+    fn consistency_settings_round_trip_and_invalid_values_are_refused() {
         let mut consistency = Consistency::default();
         for (what, value) in [
             ("READ", "quorum"),

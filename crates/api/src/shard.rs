@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_keep_the_order_of_hashes_and_end() {
+    fn positions_preserve_hash_order_and_are_bounded() {
         let hashes = [0, 1, 0xffff, 0x1_0000, u64::MAX >> 1, u64::MAX];
         for pair in hashes.windows(2) {
             assert!(Position::of_hash(pair[0]) <= Position::of_hash(pair[1]));

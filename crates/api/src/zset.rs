@@ -309,7 +309,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scores_have_an_order_and_one_zero() {
+    fn scores_are_ordered_reject_nan_and_normalise_zero() {
         assert_eq!(Score::new(f64::NAN), None);
         assert_eq!(Score::new(-0.0), Score::new(0.0));
         assert!(Score::new(f64::NEG_INFINITY) < Score::new(-1.0));

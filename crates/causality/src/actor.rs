@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bits_keep_node_and_incarnation_apart() {
+    fn node_and_incarnation_round_trip_through_bits() {
         let actor = Actor::new(NodeId(u32::MAX), Incarnation(7));
         assert_eq!(actor.node(), NodeId(u32::MAX));
         assert_eq!(actor.incarnation(), Incarnation(7));

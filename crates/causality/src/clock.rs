@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_taken_out_is_gone_whole() {
+    fn removing_an_actor_removes_all_its_dots() {
         let actor = Actor::new(NodeId(1), Incarnation(1));
         let mut clock: Clock = [Dot::new(actor, 1), Dot::new(actor, 3)].into_iter().collect();
         let counters = clock.remove(actor).unwrap();

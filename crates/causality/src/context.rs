@@ -223,7 +223,10 @@ mod tests {
             assert!(Context::open(&forged, &key(), SCOPE).is_err(), "bit {bit}");
         }
         for length in 0..bytes.len() {
-            assert!(Context::open(&bytes[..length], &key(), SCOPE).is_err(), "cut at {length}");
+            assert!(
+                Context::open(&bytes[..length], &key(), SCOPE).is_err(),
+                "truncated at {length}"
+            );
         }
     }
 

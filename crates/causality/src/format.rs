@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_survive_their_bytes_and_nothing_else_decodes_to_them() {
+    fn clocks_round_trip_and_a_flipped_bit_changes_the_result() {
         let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..2_000 {
             let clock = random_clock(&mut rng);

@@ -152,7 +152,7 @@ mod tests {
     const BOUND: u64 = 500;
 
     #[test]
-    fn minted_times_rise_and_stay_near_the_wall() {
+    fn minted_times_increase_and_stay_near_wall_time() {
         let mut rng = fastrand::Rng::with_seed(3);
         let mut clock = HybridClock::new(HybridTime::default(), BOUND);
         let (mut wall, mut last) = (1_000_000u64, HybridTime::default());
@@ -165,13 +165,13 @@ mod tests {
             }
             let minted = clock.mint(Millis(wall), seen);
             assert!(minted > last, "C2: times of one actor rise");
-            assert!(minted.millis().0 <= wall + BOUND + 200, "C1: near the wall");
+            assert!(minted.millis().0 <= wall + BOUND + 200, "C1: near wall time");
             last = minted;
         }
     }
 
     #[test]
-    fn a_poisoned_time_is_not_followed() {
+    fn a_far_future_timestamp_is_not_followed() {
         let mut clock = HybridClock::new(HybridTime::default(), BOUND);
         let poison = HybridTime::at(Millis(9_000_000));
         clock.observe(Millis(1_000), poison);

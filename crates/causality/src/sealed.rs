@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_actor_of_which_nothing_counts_is_retired_all_the_same() {
+    fn an_actor_sealed_with_no_dots_is_retired() {
         let actor = Actor::from_bits(7);
         let mut sealed = Sealed::default();
         sealed.insert(actor, Counters::default());

@@ -191,7 +191,7 @@ mod tests {
     coded_enum!(Shape { 0 => Bare, 1 => One(number), 7 => Named { bytes, map } });
 
     #[test]
-    fn values_have_the_stated_layout_and_no_prefix_is_one() {
+    fn values_have_the_declared_layout_and_truncation_is_an_error() {
         let named = Shape::Named { bytes: vec![9], map: BTreeMap::from([(300, true)]) };
         let shapes = vec![Shape::Bare, Shape::One(Some(5)), named];
         let bytes = shapes.to_bytes();

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn padded_long_and_cut_numbers_are_errors() {
+    fn padded_oversized_and_truncated_varints_are_errors() {
         let check = |bytes: &[u8], error| assert_eq!(Reader::new(bytes).varint(), Err(error));
         check(&[0x80, 0x00], DecodeError::Number);
         check(&[0xff; 11], DecodeError::Number);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_checked_before_anything_is_taken() {
+    fn lengths_are_checked_before_reading() {
         let mut out = Vec::new();
         put_varint(&mut out, u64::MAX);
         assert_eq!(Reader::new(&out).slice("key", 10), Err(DecodeError::Limit("key")));

@@ -63,7 +63,7 @@ fn agrees_with_a_plain_set() {
 }
 
 #[test]
-fn insertion_order_does_not_matter_and_duplicates_are_told() {
+fn insertion_is_order_independent_and_reports_duplicates() {
     for seed in 0..1_000 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let set = random_set(&mut rng);
@@ -79,7 +79,7 @@ fn insertion_order_does_not_matter_and_duplicates_are_told() {
 }
 
 #[test]
-fn runs_insert_like_their_counters() {
+fn inserting_a_run_equals_inserting_its_counters() {
     for seed in 0..2_000 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let set = random_set(&mut rng);
