@@ -80,7 +80,7 @@ export function nodesTable(facts) {
     "shards", "live versions", "clients", "clients connect to"], rows);
 }
 
-/// How writes of others came to each node.
+/// The paths by which remote writes reached each node.
 export function pathsTable(facts) {
   const rows = facts.nodes.filter((node) => node.report).map((node) => {
     const { delivered, waiting } = node.report;
@@ -150,7 +150,7 @@ function milliseconds(value) {
   return value === null ? "-" : `${value < 10 ? value.toFixed(1) : Math.round(value)} ms`;
 }
 
-/// How fresh reads would be, by the model, beside what was found.
+/// Predicted and measured read freshness.
 export function predictedTable({ rows, measured }) {
   if (rows.length === 0) {
     const hint = document.createElement("p");

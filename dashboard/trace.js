@@ -1,4 +1,4 @@
-// Where a key is: every live version, and who has it.
+// Key trace: every live version, and the owners that have it.
 
 import { mark, table } from "./tables.js";
 
@@ -12,7 +12,7 @@ const MEANINGS = {
 
 let asked = 0;
 
-/// Asks for a key when the form is sent.
+/// Traces a key when the form is submitted.
 export function listen(form, result) {
   const keyspaces = form.querySelector("select");
   for (let number = 0; number < 16; number += 1) {

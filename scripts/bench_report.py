@@ -29,8 +29,7 @@ CPU_BARS = {
     ("ONE read", 1): 9,
 }
 HALF_LOAD_P99_MS = 5
-# What redis-server took for a GET, one at a time, where the bars in microseconds were set: other
-# machines are faster or slower.
+# CPU per unpipelined redis-server GET on the machine where the targets were set.
 YARDSTICK_US = 10.2
 # Requests a second that every server can take.
 STEADY_RATE = 40_000
@@ -160,7 +159,7 @@ time; its latency counts from when a request was due.
 
 
 def in_gets(parts):
-    """What three nodes took, in a unit that slower machines share."""
+    """The CPU cost of three nodes, in a machine-independent unit."""
     unit = median(one.cpu_us for one in parts["one"][1, "GET"]["redis-server"])
     text = wrapped(
         f"These bars were set on a machine where redis-server took {YARDSTICK_US} us for a GET, "

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 TICKS = os.sysconf("SC_CLK_TCK")
 CONNECTIONS = 50
-# Everything stays in memory on both sides: the peers know no other way.
+# All data stays in memory, as the compared servers require.
 MEMORY_MAX = 8 << 30
 TIMEOUT_SECONDS = 30
 INSERTS_AT_ONCE = 10_000
@@ -27,7 +27,7 @@ class Figures(NamedTuple):
 
 
 class Server:
-    """One server or cluster, as a context: it runs inside and is gone after."""
+    """A server or cluster, as a context manager."""
 
     def __init__(self, folder):
         self.folder = tempfile.mkdtemp(dir=folder)
@@ -51,7 +51,7 @@ class Server:
         return subprocess.Popen(self.commands[at], stdout=log, stderr=log)
 
     def kill(self, at):
-        """Ends a process without a warning."""
+        """Kills a process."""
         self.processes[at].kill()
         self.processes[at].wait()
 
@@ -120,7 +120,7 @@ class Redis(Server):
 
 
 def stat(process):
-    """The fields of a process behind its name, which may hold anything."""
+    """A process's stat fields after its name, which may contain any character."""
     return open(f"/proc/{process.pid}/stat").read().rsplit(")", 1)[1].split()
 
 
@@ -135,7 +135,7 @@ def free_ports(count):
 
 
 def ask(port, line):
-    """The first line of an answer; nothing when nobody answers."""
+    """The first line of a reply; nothing if the server does not answer."""
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=1) as connection:
             connection.sendall(line.encode() + b"\r\n")
@@ -172,7 +172,7 @@ def bench(server, options):
 
 
 def latencies(starling, server, options):
-    """What `starling bench` finds at any server, and its latencies in milliseconds by part."""
+    """The results of `starling bench` for any server, with latency percentiles in ms."""
     addresses = ",".join(f"127.0.0.1:{port}" for port in server.ports)
     tool = [starling, "bench", "--servers", addresses, "--connections", str(CONNECTIONS)]
     done = subprocess.run([*tool, "--json", *options], capture_output=True, text=True)
@@ -185,7 +185,7 @@ def latencies(starling, server, options):
 
 
 def insert(server, keys, words):
-    """Sends the command of every key once; `words` says which it is."""
+    """Sends one command per key, built by `words`."""
     with socket.create_connection(("127.0.0.1", server.ports[0])) as connection:
         for first in range(0, keys, INSERTS_AT_ONCE):
             missing = min(INSERTS_AT_ONCE, keys - first)

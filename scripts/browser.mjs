@@ -1,5 +1,5 @@
-// A headless Chromium, driven over its debugging pipe: just enough to open a page, act on it, look
-// at it, and hear everything it complains about or asks for.
+// Drives a headless Chromium over its debugging pipe: opens a page, interacts with it, and records
+// its errors and requests.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -119,7 +119,7 @@ export async function open(browser, { width, height, scheme }) {
       }
       await new Promise((resolve) => setTimeout(resolve, 100));
     }
-    throw new Error(`waited in vain: ${what}; the page says: ${await page.text("#verdict")}`);
+    throw new Error(`timed out: ${what}; the page says: ${await page.text("#verdict")}`);
   };
   return page;
 }

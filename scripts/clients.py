@@ -1,4 +1,4 @@
-"""redis-py against a cluster: plain and cluster mode, both protocols, a node that goes and comes.
+"""redis-py against a cluster: plain and cluster mode, both protocols, a node restart.
 
 Usage: clients.py PORT STARLING DATA, where the nodes listen on PORT and the two ports after it.
 """
@@ -22,7 +22,7 @@ def check(got, wanted, what):
 
 
 def eventually(what, attempt, timeout=20):
-    """Tries again until it is true: for what happens a moment later."""
+    """Retries until the condition holds."""
     end = time.monotonic() + timeout
     while True:
         try:
@@ -46,7 +46,7 @@ def clustered(protocol):
 
 
 def everything(client, prefix):
-    """What every mode and protocol has to do alike; keys share a slot for pipelines."""
+    """Checks shared by all modes and protocols; keys share a slot for pipelines."""
     key = lambda name: "{%s}:%s" % (prefix, name)
     client.delete(*[key(name) for name in ("s", "n", "h", "z", "l", "t", "set")])
     check(client.set(key("s"), "value", ex=100), True, "SET")
@@ -99,7 +99,7 @@ def transactions(client, prefix):
 
 
 def publishing(protocol):
-    """A message said at one node is heard at another."""
+    """A message published at one node is received at another."""
     listener = plain(PORTS[1], protocol).pubsub()
     listener.subscribe("news")
     listener.psubscribe("n*")
@@ -108,12 +108,12 @@ def publishing(protocol):
     plain(PORTS[0], protocol).publish("news", "hello")
     heard = [listener.get_message(timeout=5) for _ in range(2)]
     check([one and one["data"] for one in heard], ["hello", "hello"], "a message")
-    check(sorted(one["type"] for one in heard), ["message", "pmessage"], "how it was heard")
+    check(sorted(one["type"] for one in heard), ["message", "pmessage"], "the message type")
     listener.close()
 
 
 def waiting(protocol):
-    """Clients that wait at two nodes are woken by pushes at the third, each with its own."""
+    """Clients blocked at two nodes each get one of the elements pushed at the third."""
     taken = []
 
     def take(port):
@@ -143,14 +143,14 @@ def a_dead_client_waits_no_more():
     blocked = lambda: plain(PORTS[0], 2).info("clients")["blocked_clients"]
     eventually("it waits", lambda: blocked() == 1)
     connection.disconnect()
-    eventually("it is forgotten", lambda: blocked() == 0)
+    eventually("the waiter is removed", lambda: blocked() == 0)
     check(plain(PORTS[0], 2).rpush("nothing", "kept"), 1, "RPUSH")
     time.sleep(0.2)
-    check(plain(PORTS[0], 2).lpop("nothing"), "kept", "nothing was taken for it")
+    check(plain(PORTS[0], 2).lpop("nothing"), "kept", "nothing was popped for it")
 
 
 def losing_a_node():
-    """A cluster client goes on while a node is gone, and everything is there afterwards."""
+    """A cluster client keeps working while a node is down, and no write is lost."""
     client = clustered(3)
     written = 0
 
@@ -164,7 +164,7 @@ def losing_a_node():
         write()
     subprocess.run([STARLING, "up", "kill", "2", "--data", DATA], check=True)
     for _ in range(50):
-        eventually("a write while a node is gone", write)
+        eventually("a write while a node is down", write)
     subprocess.run([STARLING, "up", "start", "2", "--data", DATA], check=True)
     eventually("the node answers", lambda: plain(PORTS[1], 2).ping())
     for number in range(written):

@@ -1,10 +1,10 @@
 #!/usr/bin/env node
-// The dashboard in a real browser, against a real cluster: it loads, lives, shows a cut and its
-// healing, traces a key, can be used by keyboard, bears sixty nodes and a day of history, complains
-// of nothing and asks nobody else.
+// Tests the dashboard in a real browser against a real cluster: live updates, a partition and its
+// healing, key traces, keyboard use, sixty nodes with a day of history, no console errors and no
+// external requests.
 //
-// Needs target/release/starling (or the program that STARLING names) and chromium; uses ports
-// 7501 to 7504, 8501 to 8504 and 9501 to 9504. PICTURES=FOLDER keeps what it saw.
+// Needs target/release/starling (or the program that STARLING names) and chromium; uses ports 7501
+// to 7504, 8501 to 8504 and 9501 to 9504. PICTURES=FOLDER saves screenshots.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
@@ -55,7 +55,7 @@ async function picture(page, name) {
 function quiet(page) {
   assert.deepEqual(page.complaints, []);
   const foreign = page.requests.filter((url) => !url.startsWith(page8501) && url !== "data:,");
-  assert.deepEqual(foreign, [], "the page asks its own node and nobody else");
+  assert.deepEqual(foreign, [], "the page makes no external requests");
 }
 
 const says = (page, text) => async () => (await page.text("#verdict .headline")).includes(text);
@@ -74,7 +74,7 @@ async function loads(page) {
   }
   assert.equal(await page.run("document.querySelectorAll('#nodes tbody tr').length"), 4);
   const wide = await page.run("document.documentElement.scrollWidth <= innerWidth");
-  assert.ok(wide, "nothing stands out of the page");
+  assert.ok(wide, "nothing overflows the page");
 }
 
 async function lives(page) {
@@ -91,7 +91,7 @@ async function showsACut(page) {
   assert.match(await page.text("#datacenters"), /dc1\s+dc2\s+cut/);
   assert.match(await page.text("#alerts"), /dc1 and dc2 cannot reach each other/);
   const states = "[...document.querySelectorAll('#matrix td')].map((cell) => cell.dataset.state)";
-  const seen = await page.until("the other side is told from what is not known", async () => {
+  const seen = await page.until("the other side is distinguished from unknown", async () => {
     const seen = await page.run(states);
     return seen.includes("unknown") && seen;
   });
@@ -101,7 +101,7 @@ async function showsACut(page) {
 
 async function heals(page) {
   order("heal");
-  await page.until("it is seen to heal", says(page, "Converged"));
+  await page.until("the healing is shown", says(page, "Converged"));
   assert.match(await page.text("#alerts"), /Nothing is wrong/);
 }
 
@@ -140,10 +140,10 @@ async function worksByKeyboard(page) {
   assert.match(await page.text("#cell"), /^Node 2 itself/);
   const unnamed = await page.run("[...document.querySelectorAll('button,input,select,a,svg')]" +
     ".filter((one) => !(one.innerText || one.labels?.length || one.ariaLabel)).length");
-  assert.equal(unnamed, 0, "everything has a name for who cannot see it");
+  assert.equal(unnamed, 0, "everything has an accessible name");
 }
 
-/// How long a fixed piece of work takes, in ms: machines differ, and so do their hours.
+/// Times a fixed workload, in ms, to calibrate for the machine and its load.
 async function yardstick(page) {
   const work = `(() => {
     const began = performance.now();
@@ -158,7 +158,7 @@ async function yardstick(page) {
   return Math.min(...spans);
 }
 
-/// Sixty nodes, and the charts of a day: an update must not hold up whoever scrolls meanwhile.
+/// Sixty nodes, and the charts of a day: an update must not block scrolling.
 async function bearsALargeCluster(page) {
   const large = await serve(page8501);
   try {
@@ -166,7 +166,7 @@ async function bearsALargeCluster(page) {
     await page.until("all nodes", async () =>
       await page.run("document.querySelectorAll('#matrix td').length") >= 3600);
     await page.run("document.querySelector('#range input[value=minutes]').click()");
-    // Processor time: whatever else this machine does, it does not count.
+    // CPU time, so background load does not count.
     await page.send("Performance.enable", { timeDomain: "threadTicks" });
     const before = await page.seconds();
     await new Promise((resolve) => setTimeout(resolve, LARGE_SECONDS * 1000));
@@ -178,7 +178,7 @@ async function bearsALargeCluster(page) {
     const told = [own, each("TaskDuration"), measure].map(Math.round);
     console.log(`an update of 60 nodes: ${told[0]} ms for script, styles and layout, ${told[1]} ms ` +
       `with painting, where the yardstick takes ${told[2]} ms`);
-    assert.ok(own < LARGE_UPDATE_MAX * measure, "the page is held up");
+    assert.ok(own < LARGE_UPDATE_MAX * measure, "an update blocks the page");
     await picture(page, "bearsALargeCluster");
   } finally {
     large.end();
@@ -188,12 +188,12 @@ async function bearsALargeCluster(page) {
 
 async function saysWhenItIsAlone(page) {
   order("kill", "1");
-  await page.until("it says that its node is gone", says(page, "This node is unreachable"));
+  await page.until("the node is shown as unreachable", says(page, "This node is unreachable"));
   assert.match(await page.text("#link"), /disconnected/);
   assert.equal(await page.run("document.querySelectorAll('#nodes tbody tr').length"), 4);
   page.complaints.length = 0;
   order("start", "1");
-  await page.until("it comes back by itself", says(page, "Converged"));
+  await page.until("the page reconnects", says(page, "Converged"));
 }
 
 const browser = await start(process.env.CHROMIUM ?? "chromium");

@@ -1,5 +1,5 @@
-// A cluster that is larger than this machine can run: what a real node says, multiplied to sixty
-// nodes in three datacenters and a day of history, served as that node would.
+// A fake large cluster: a real node's report, scaled to sixty nodes in three datacenters and a day
+// of history.
 
 import { createServer } from "node:http";
 
@@ -8,7 +8,8 @@ const DATACENTERS = 3;
 const SECONDS = 900;
 const MINUTES = 24 * 60;
 
-/// Serves the page of the node at `origin` over such a cluster; gives its address and an end.
+/// Serves the page of the node at `origin` over such a cluster; returns its address and a stop
+/// function.
 export async function serve(origin) {
   const real = await (await fetch(`${origin}v1/convergence`)).json();
   const server = createServer(async (request, response) => {
@@ -41,13 +42,13 @@ function stream(real, response) {
   response.on("close", () => clearInterval(timer));
 }
 
-/// A moment of history: every series moves.
+/// One history sample; every series varies.
 function row(real, at) {
   return [at, ...real.history.series.map((_, index) =>
     Math.round(100 * (1 + Math.sin(at / 50_000 + index)) * (index + 1)) / 10)];
 }
 
-/// All nodes, each as the first real one is, some of them behind others.
+/// Copies of the first real node, some with replication lag.
 function cluster(real) {
   const [model] = real.nodes;
   const nodes = Array.from({ length: NODES }, (_, at) => {

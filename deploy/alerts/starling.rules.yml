@@ -8,21 +8,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          action: "See whether its process runs. It fetches what it missed by itself."
+          action: "Check that its process is running. It catches up automatically."
       - alert: StarlingLinkDown
         expr: starling_link_up == 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has no link to node {{ $labels.peer }}"
-          action: "Look at the network between them; see the dashboard for who else is cut off."
+          action: "Check the network between them; see the dashboard for other broken links."
       - alert: StarlingReplicationLag
         expr: starling_replication_lag_seconds > 5
         for: 15s
         labels: { severity: warning }
         annotations:
           summary: "node {{ $labels.peer }} lacks writes of {{ $labels.instance }} for {{ $value }} s"
-          action: "Look at the peer and the network; writes continue, and reach it when it is back."
+          action: "Check the peer and the network; writes continue, and reach it when it is back."
       - alert: StarlingConflicts
         expr: >-
           rate(starling_conflicts_total[5m])
@@ -30,7 +30,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "more than 1 % of the writes at {{ $labels.instance }} met others unseen"
+          summary: "more than 1 % of the writes at {{ $labels.instance }} conflicted"
           action: "Several writers share keys: use counters, sets or maps, or resolve siblings."
       - alert: StarlingStaleReads
         expr: >-
@@ -39,8 +39,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "more than 10 % of the compared reads at {{ $labels.instance }} were behind"
-          action: "Read at a higher level where it matters, and look at the replication lag."
+          summary: "more than 10 % of the compared reads at {{ $labels.instance }} were stale"
+          action: "Read at a higher level where it matters, and check the replication lag."
       - alert: StarlingMessagesDropped
         expr: rate(starling_link_dropped_messages_total[5m]) > 0
         for: 5m
@@ -53,14 +53,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} had lost rows, now restored from other owners"
-          action: "Rows do not vanish by themselves: look at its disk, and at its log."
+          action: "Check its disk and its log for the cause."
       - alert: StarlingShardsDamaged
         expr: starling_damaged_shards > 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} shards of {{ $labels.instance }} are damaged and quarantined"
-          action: "Look at its disk. The other owners serve; replace the node if it does not recover."
+          action: "Check its disk. The other owners serve; replace the node if it does not recover."
       - alert: StarlingUnmended
         expr: increase(starling_verifications_total{result="unmended"}[1h]) > 0
         labels: { severity: critical }
@@ -73,7 +73,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} refuses writes: its disk is nearly full"
-          action: "Free or add space. Reads, removals and repair go on meanwhile."
+          action: "Free or add space. Reads, removals and repair continue."
       - alert: StarlingDiskSoonFull
         expr: starling_disk_lasts_seconds < 86400
         for: 10m
@@ -86,15 +86,15 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} shards cannot be read or written at LOCAL_QUORUM, says {{ $labels.instance }}"
+          summary: "{{ $value }} shards cannot be read or written at LOCAL_QUORUM, seen from {{ $labels.instance }}"
           action: "Too few of their owners can be reached: bring nodes back."
       - alert: StarlingCopiesMissing
         expr: starling_shards_short_of_copies > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} shards have fewer copies than they should, says {{ $labels.instance }}"
-          action: "Bring the nodes back that are down, or replace those that are lost."
+          summary: "{{ $value }} shards have fewer copies than they should, seen from {{ $labels.instance }}"
+          action: "Restart the nodes that are down, or replace those that are lost."
       - alert: StarlingClockWrong
         expr: abs(starling_clock_ahead_seconds) > 0.5
         for: 1m
@@ -108,11 +108,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is not removing expired data: cluster time is unconfirmed"
-          action: "Look at the clocks of all members, and whether a majority can be reached."
+          action: "Check the clocks of all members, and whether a majority can be reached."
       - alert: StarlingCallsPileUp
         expr: starling_calls_waiting > 10000
         for: 30s
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} calls wait for other owners at {{ $labels.instance }}"
-          action: "Owners answer slowly: look at the lag, their disks and the network."
+          action: "Owners answer slowly: check the lag, their disks and the network."

@@ -26,7 +26,7 @@ tests:
           - exp_labels: { severity: critical, instance: a }
             exp_annotations:
               summary: "a refuses writes: its disk is nearly full"
-              action: "Free or add space. Reads, removals and repair go on meanwhile."
+              action: "Free or add space. Reads, removals and repair continue."
       - eval_time: 45s
         alertname: StarlingNodeDown
         exp_alerts: []
@@ -36,7 +36,7 @@ tests:
           - exp_labels: { severity: critical, job: starling, instance: a }
             exp_annotations:
               summary: "a does not answer"
-              action: "See whether its process runs. It fetches what it missed by itself."
+              action: "Check that its process is running. It catches up automatically."
       - eval_time: 2m
         alertname: StarlingLinkDown
         exp_alerts: []
@@ -46,7 +46,7 @@ tests:
           - exp_labels: { severity: warning, instance: a, peer: "2" }
             exp_annotations:
               summary: "a has no link to node 2"
-              action: "Look at the network between them; see the dashboard for who else is cut off."
+              action: "Check the network between them; see the dashboard for other broken links."
       - eval_time: 1m
         alertname: StarlingReplicationLag
         exp_alerts: []
@@ -56,7 +56,7 @@ tests:
           - exp_labels: { severity: warning, instance: a, peer: "2" }
             exp_annotations:
               summary: "node 2 lacks writes of a for 6 s"
-              action: "Look at the peer and the network; writes continue, and reach it when it is back."
+              action: "Check the peer and the network; writes continue, and reach it when it is back."
       - eval_time: 2m
         alertname: StarlingCallsPileUp
         exp_alerts: []
@@ -66,7 +66,7 @@ tests:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations:
               summary: "10001 calls wait for other owners at a"
-              action: "Owners answer slowly: look at the lag, their disks and the network."
+              action: "Owners answer slowly: check the lag, their disks and the network."
   - interval: 1m
     input_series:
       - series: 'starling_disk_lasts_seconds{instance="a"}'
@@ -94,15 +94,15 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: a, level: local_quorum }
             exp_annotations:
-              summary: "12 shards cannot be read or written at LOCAL_QUORUM, says a"
+              summary: "12 shards cannot be read or written at LOCAL_QUORUM, seen from a"
               action: "Too few of their owners can be reached: bring nodes back."
       - eval_time: 35m
         alertname: StarlingCopiesMissing
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations:
-              summary: "30 shards have fewer copies than they should, says a"
-              action: "Bring the nodes back that are down, or replace those that are lost."
+              summary: "30 shards have fewer copies than they should, seen from a"
+              action: "Restart the nodes that are down, or replace those that are lost."
   - interval: 1m
     input_series:
       - series: 'starling_minted_total{instance="busy"}'
@@ -145,15 +145,15 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: busy }
             exp_annotations:
-              summary: "more than 1 % of the writes at busy met others unseen"
+              summary: "more than 1 % of the writes at busy conflicted"
               action: "Several writers share keys: use counters, sets or maps, or resolve siblings."
       - eval_time: 20m
         alertname: StarlingStaleReads
         exp_alerts:
           - exp_labels: { severity: warning, instance: busy }
             exp_annotations:
-              summary: "more than 10 % of the compared reads at busy were behind"
-              action: "Read at a higher level where it matters, and look at the replication lag."
+              summary: "more than 10 % of the compared reads at busy were stale"
+              action: "Read at a higher level where it matters, and check the replication lag."
       - eval_time: 2m
         alertname: StarlingRowsLost
         exp_alerts: []
@@ -163,7 +163,7 @@ tests:
           - exp_labels: { severity: warning, instance: busy }
             exp_annotations:
               summary: "busy had lost rows, now restored from other owners"
-              action: "Rows do not vanish by themselves: look at its disk, and at its log."
+              action: "Check its disk and its log for the cause."
       - eval_time: 5m
         alertname: StarlingClockWrong
         exp_alerts: []
@@ -183,7 +183,7 @@ tests:
           - exp_labels: { severity: warning, instance: busy }
             exp_annotations:
               summary: "busy is not removing expired data: cluster time is unconfirmed"
-              action: "Look at the clocks of all members, and whether a majority can be reached."
+              action: "Check the clocks of all members, and whether a majority can be reached."
       - eval_time: 2m
         alertname: StarlingShardsDamaged
         exp_alerts: []
@@ -193,7 +193,7 @@ tests:
           - exp_labels: { severity: critical, instance: busy }
             exp_annotations:
               summary: "3 shards of busy are damaged and quarantined"
-              action: "Look at its disk. The other owners serve; replace the node if it does not recover."
+              action: "Check its disk. The other owners serve; replace the node if it does not recover."
       - eval_time: 20m
         alertname: StarlingUnmended
         exp_alerts:

@@ -13,7 +13,7 @@ WORKDIR /var/lib/starling
 VOLUME /var/lib/starling
 EXPOSE 7001 8001 9001
 ENV STARLING_DATA_DIRECTORY=/var/lib/starling/data
-# Whether this node serves, whatever the others do. Nobody needs a password to ask that.
+# Checks this node only. The endpoint needs no password.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=20s CMD ["bash", "-c", \
   "exec 3<>/dev/tcp/127.0.0.1/8001 && printf 'GET /health/live HTTP/1.0\\r\\n\\r\\n' >&3 && grep -q ' 200 ' <&3"]
 STOPSIGNAL SIGTERM

@@ -1,4 +1,4 @@
-# Three nodes on one machine, each in its container: to try out, not to lean on.
+# Three containers on one machine: for evaluation, not for production.
 #   openssl rand -hex 32 > deploy/docker/secret
 #   openssl rand -hex 32 > deploy/docker/password
 #   docker compose -f deploy/docker/compose.yaml up --build

@@ -31,7 +31,7 @@ kind: PodDisruptionBudget
 metadata:
   name: starling
 spec:
-  # Of three copies two answer a quorum.
+  # A quorum needs two of three copies.
   maxUnavailable: 1
   selector:
     matchLabels: { app: starling }
@@ -86,7 +86,7 @@ metadata:
 spec:
   serviceName: starling
   replicas: 3
-  # Nodes wait for each other to be linked, not to be started in turn.
+  # Start pods in parallel: nodes wait for links to each other.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: starling }
@@ -136,7 +136,7 @@ spec:
             timeoutSeconds: 2
           lifecycle:
             preStop:
-              # Clients are sent elsewhere before the node stops to take new ones.
+              # Drain clients before the node stops accepting connections.
               exec: { command: ["sleep", "5"] }
           resources:
             requests: { cpu: 500m, memory: 512Mi }

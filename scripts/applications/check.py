@@ -1,10 +1,10 @@
-"""Takes each program through the death and return of the primary, and judges its journal.
+"""Runs each program while the primary is killed and restarted, and checks its journal.
 
 Usage: check.py PORT STARLING [NAME...], where the nodes listen on PORT and the two ports after it.
 
-Each program has a new cluster. At each of the two nodes that are not the primary it has a client,
-which is fed numbers and makes a job or a request of each, and a worker if it is a queue. Nothing is
-tried again here and no process is started again: one that ends early is a failure.
+Each program has a new cluster. At each of the two nodes that are not the primary it has a
+client, which is fed numbers and makes a job or a request of each, and a worker if it is a queue.
+Nothing is retried here and no process is restarted: one that exits early is a failure.
 """
 
 import contextlib
@@ -31,7 +31,7 @@ LIMIT = 275
 
 
 class Failure(Exception):
-    """A program did not do what it does with Redis."""
+    """A program behaved differently than with Redis."""
 
 
 def require(is_true, complaint):
@@ -40,7 +40,7 @@ def require(is_true, complaint):
 
 
 def primaries():
-    """The nodes that hold the role by their own word; one node has it for all keys."""
+    """The nodes that claim to be primary; one node is primary for all keys."""
     with redis.Redis("127.0.0.1", PORTS[1], protocol=2) as client:
         owners = json.loads(client.execute_command("STARLING", "TRACE", "any"))["owners"]
     return {owner["node"] for owner in owners if owner["is_primary"]}
@@ -101,7 +101,7 @@ class Run:
     def bring_back_and_finish(self):
         """Work goes on while the node catches up and takes its role back, and after that."""
         unanswered = self.noted("unanswered")
-        require(len(unanswered) <= 2, f"more failed than was under way: {unanswered}")
+        require(len(unanswered) <= 2, f"more failed than were in flight: {unanswered}")
         self.control("start")
         while self.fed_count < 260 and primaries() != {1}:
             self.feed(1)
@@ -207,7 +207,7 @@ def lock(run):
     holders_count, possible = 0, {0}
     for event, value in run.journal():
         holders_count += (event == "entered") - (event == "left")
-        require(holders_count <= 1, "two held the lock at once")
+        require(holders_count <= 1, "two clients held the lock at once")
         if event == "read":
             require(int(value) in possible, f"the counter was {value}, not one of {possible}")
             # Until the SET is answered, it may or may not have been done.
@@ -259,7 +259,7 @@ def passes(name):
 
 
 def main():
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: told to stop"))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAILED: interrupted"))
     names = sys.argv[3:] or list(PROGRAMS)
     if not set(names) <= set(PROGRAMS):
         sys.exit(f"FAILED: the programs are {', '.join(PROGRAMS)}")

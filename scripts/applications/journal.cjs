@@ -1,4 +1,4 @@
-// How a Node program is told what to do and tells what it did: the same as in journal.py.
+// Input and journal of a Node program; see journal.py.
 const fs = require('node:fs');
 const readline = require('node:readline');
 
@@ -6,7 +6,7 @@ const address = { host: '127.0.0.1', port: Number(process.env.PORT) };
 
 const note = (event, value = '') => fs.appendFileSync('journal', `${event} ${value}\n`);
 
-// Any error but that of a lost primary is the end.
+// Any error other than a lost primary is fatal.
 function survive(error) {
   console.error(error.command?.name ?? '', error.stack);
   if (!error.message.includes('the owner that was asked did not answer')) process.exit(1);

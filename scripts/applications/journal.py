@@ -1,4 +1,4 @@
-"""How a Python program is told what to do and tells what it did: never through the database."""
+"""Input and journal of a Python program. Neither goes through the database."""
 
 import os
 import sys
@@ -15,7 +15,7 @@ def note(event, value=""):
 
 
 def serve(act):
-    """Acts once on each number of the input. Any error but that of a lost primary is the end."""
+    """Acts once on each number of the input. Any error other than a lost primary is fatal."""
     note("ready")
     for number in map(int, sys.stdin):
         try:

@@ -1,5 +1,5 @@
 // BullMQ; every third job is delayed. With the argument `worker` it works, otherwise it enqueues
-// and hears of the results through QueueEvents, which reads a stream.
+// and receives the results through QueueEvents, which reads a stream.
 const assert = require('node:assert');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Queue, QueueEvents, Worker } = require('bullmq');

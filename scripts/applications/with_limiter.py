@@ -19,7 +19,7 @@ def site(strategy):
 
 
 def visit(number):
-    # They take turns at being first, so that either may meet the death of the primary.
+    # Alternate the order, so that either may hit the primary's failure.
     for strategy in sorted(sites, reverse=number % 4 < 2):
         journal.note(strategy, sites[strategy].get("/").status_code)
 

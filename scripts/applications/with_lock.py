@@ -8,7 +8,7 @@ client = Redis.from_url(journal.URL)
 
 
 def count(_number):
-    # A lock whose taking or release was not answered may stay; its timeout frees it.
+    # A lock may remain if the reply to its acquire or release is lost; its timeout frees it.
     with client.lock("lock", timeout=5, sleep=0.005):
         journal.note("entered")
         try:

@@ -1,4 +1,4 @@
-//! redis-rs against a cluster: plain and cluster mode, both protocols, a node that goes and comes.
+//! redis-rs against a cluster: plain and cluster mode, both protocols, a node restart.
 //!
 //! Usage: clients PORT STARLING DATA, where the nodes listen on PORT and the two ports after it.
 
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use redis::cluster::{ClusterClient, cluster_pipe};
 use redis::{Client, Commands, ConnectionLike, RedisResult};
 
-/// What every mode and protocol has to do alike; keys share a slot for pipelines.
+/// Checks shared by all modes and protocols; keys share a slot for pipelines.
 fn everything(connection: &mut impl ConnectionLike, name: &str) -> RedisResult<()> {
     let key = |what: &str| format!("{{rs:{name}}}:{what}");
     connection.set::<_, _, ()>(key("s"), "value")?;
@@ -23,7 +23,7 @@ fn everything(connection: &mut impl ConnectionLike, name: &str) -> RedisResult<(
     Ok(())
 }
 
-/// Tries again until it works: for what happens a moment later.
+/// Retries until it succeeds.
 fn eventually<T>(what: &str, mut attempt: impl FnMut() -> RedisResult<T>) -> T {
     let start = Instant::now();
     loop {
@@ -61,7 +61,7 @@ fn main() -> RedisResult<()> {
         assert_eq!(piped, (0..20).collect::<Vec<_>>(), "a pipeline over all slots");
     }
 
-    // A cluster client goes on while a node is gone, and everything is there afterwards.
+    // A cluster client keeps working while a node is down, and no write is lost.
     let client = ClusterClient::new((0..3).map(|node| url(node, 3)).collect::<Vec<_>>())?;
     let mut connection = client.get_connection()?;
     let order = |verb: &str| {
