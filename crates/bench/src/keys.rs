@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn uniform_keys_are_alike() {
+    fn uniform_keys_are_equally_likely() {
         let shares = shares(Distribution::Uniform, 100);
         assert_eq!(shares.len(), 100);
         assert!(shares[0] < 1200 && shares[99] > 800, "{shares:?}");

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mixes_are_read_and_shown() {
+    fn mixes_parse_and_display() {
         assert_eq!("get:80,set:20".parse::<Mix>().unwrap().to_string(), "get:80,set:20");
         assert_eq!("incr".parse::<Mix>().unwrap().to_string(), "incr:1");
         assert_eq!("ycsb-b".parse::<Mix>().unwrap().to_string(), "get:95,set:5");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_comes_as_often_as_its_share() {
+    fn operations_follow_their_shares() {
         let mix: Mix = "get:3,set:1".parse().unwrap();
         let mut rng = fastrand::Rng::with_seed(3);
         let gets = (0..10_000).filter(|_| mix.draw(&mut rng) == Action::Get).count();

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_those_of_all_connections_together() {
+    fn results_aggregate_all_connections() {
         let mut one = Tallies::default();
         let mut other = Tallies::default();
         for ms in 1..=99 {

@@ -1,4 +1,4 @@
-//! Loads against a server that does what a test needs: it answers everything, after a stall.
+//! Load tests against a stub server that can stall.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
     use crate::promises::Action;
 
-    /// A writer that was promised one of everything.
+    /// A writer with one acknowledged write of each kind.
     fn promised() -> Promises {
         let mut one = Promises::new(0);
         one.strings.insert(1, Number { acknowledged: 7, attempted: 9 });
@@ -189,7 +189,7 @@ mod tests {
         Reply::Bulk(text.into())
     }
 
-    /// What a node says that kept everything, with one answer replaced.
+    /// The replies of a correct node, with one replaced.
     fn values(key: &str, reply: Reply) -> Values {
         let mut values = Values::from([
             ("w0:string1".to_owned(), bulk("7")),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_kept_its_promises_passes() {
+    fn a_correct_node_passes() {
         let kept = [("w0:string1", bulk("9")), ("counter0", bulk("2"))];
         for (key, reply) in kept {
             let findings = check(key, reply).unwrap();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_is_found() {
+    fn lost_writes_are_detected() {
         let losses = [
             ("w0:string1", bulk("6")),
             ("w0:string1", Reply::Null),
@@ -232,13 +232,13 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_back_from_the_dead_is_found() {
+    fn resurrected_data_is_detected() {
         let findings = check("w0:brief3", bulk("brief")).unwrap();
         assert_eq!(findings.resurrected, ["w0:brief3"]);
     }
 
     #[test]
-    fn what_nobody_wrote_is_found() {
+    fn values_never_written_are_detected() {
         let strange = [
             ("w0:string1", bulk("10")),
             ("w0:set2", Reply::Array(vec![bulk("5"), bulk("7")])),

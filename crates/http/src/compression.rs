@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn codings_are_taken_as_they_are_named() {
+    fn accept_encoding_is_honoured() {
         for (raw, expected) in [
             ("", false),
             ("gzip", true),
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_comes_back_as_it_was_and_names_what_it_depends_on() {
+    fn compressed_text_round_trips_and_sets_vary() {
         let text = "so many words ".repeat(200);
         let plain = Response::new(200, "text/plain", text.clone().into_bytes());
         let small = compress(&routed("gzip"), plain.clone());
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn values_short_and_large_bodies_go_as_they_are() {
+    fn values_and_short_or_large_bodies_are_not_compressed() {
         for (media, size) in [
             ("application/octet-stream", 10_000),
             ("image/png", 10_000),

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reference_leads_somewhere_and_every_schema_is_used() {
+    fn every_reference_resolves_and_every_schema_is_used() {
         let document = document();
         let mut found = BTreeSet::new();
         references(&document, &mut found);
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_in_braces_is_a_parameter_and_every_name_is_unique() {
+    fn path_placeholders_are_parameters_and_names_are_unique() {
         let mut ids = BTreeSet::new();
         for route in route::all() {
             assert!(ids.insert(route.id), "{} twice", route.id);

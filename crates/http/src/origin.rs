@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_other_sites_are_kept_out() {
+    fn cross_site_origins_are_rejected() {
         let local = &OriginPolicy { is_on_loopback: true, ..OriginPolicy::default() };
         for host in ["127.0.0.1:8001", "localhost:8001", "[::1]:8001", "LOCALHOST", ""] {
             assert!(admits(local, &[("host", host)]), "{host}");

@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_have_a_unit_and_a_bound() {
+    fn durations_have_a_unit_and_a_limit() {
         for (text, expected) in [("90s", 90_000), ("1ms", 1), ("2h", 7_200_000), ("1d", 86_400_000)]
         {
             assert_eq!(parse_span(text.as_bytes()), Some(expected), "{text}");

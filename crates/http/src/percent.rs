@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_come_out_as_they_were_meant() {
+    fn percent_escapes_are_decoded() {
         assert_eq!(decode(b"a%2Fb%00%fF"), Some(b"a/b\0\xff".to_vec()));
         assert_eq!(decode(b"a+b"), Some(b"a+b".to_vec()));
         assert_eq!(decode_query(b"a+b%2B"), Some(b"a b+".to_vec()));

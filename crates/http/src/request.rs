@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_are_taken_apart() {
+    fn targets_are_parsed() {
         assert_eq!(path("/"), Some(vec![]));
         assert_eq!(path("/a/b%2Fc"), Some(vec![b"a".to_vec(), b"b/c".to_vec()]));
         assert_eq!(path("/a/"), Some(vec![b"a".to_vec(), b"".to_vec()]));

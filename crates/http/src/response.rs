@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_says_its_length_once_and_forbids_guessing() {
+    fn a_response_has_one_content_length_and_nosniff() {
         let response = Response::new(200, "text/plain", b"hello".as_slice()).with("ETag", "\"1\"");
         let whole = text(&response, Shape::Whole, Persistence::Keep);
         assert!(

@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn templates_take_exactly_their_paths() {
+    fn templates_match_exactly_their_paths() {
         let path = |text: &str| -> Vec<Vec<u8>> {
             text.split('/').map(|part| part.as_bytes().to_vec()).collect()
         };

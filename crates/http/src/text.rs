@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_that_are_no_text_are_coded() {
+    fn binary_data_is_encoded() {
         assert_eq!(show(b"plain"), json!("plain"));
         assert_eq!(show(b"\xff"), json!({ "base64": "/w==" }));
         for (bytes, coded) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v")] {
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_is_read_back_and_nothing_else() {
+    fn values_round_trip_and_invalid_ones_are_rejected() {
         for length in 0..40 {
             let bytes: Vec<u8> = (0..length).map(|index| 255 - index * 3).collect();
             assert_eq!(read(&show(&bytes)), Some(bytes));

@@ -326,14 +326,14 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_is_the_same_flight_and_all_learn() {
+    fn gossip_is_deterministic_and_reaches_all_nodes() {
         let first = flight();
         assert_eq!(first, flight());
         assert_eq!(first.2.len(), 39);
     }
 
     #[test]
-    fn the_dead_and_the_sleeping_are_noticed_and_the_slow_are_not_lost() {
+    fn dead_and_paused_nodes_are_detected_and_slow_ones_stay_up() {
         let mut cluster = Cluster::warm(6, 30, &defaults());
         cluster.run(3_000);
         cluster.kill(7);

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_section_says_what_was_found_and_whether_the_bars_were_met() {
+    fn a_section_renders_results_and_targets() {
         let mut section = Section::new();
         section.paragraph("Found.");
         section.table(&["a", "b"], &[vec!["1".into(), "2".into()]]);

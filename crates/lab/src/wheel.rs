@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_at_their_time_and_in_their_order() {
+    fn events_fire_on_time_and_in_order() {
         let mut wheel = Wheel::new(SPAN - 1);
         wheel.put(SPAN, 'b');
         wheel.put(0, 'a');

@@ -1,4 +1,4 @@
-//! Every experiment runs over little, keeps its bars there, and has its place on the page.
+//! Every experiment runs at a small size, meets its targets, and appears on the page.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,7 +15,7 @@ fn page() -> String {
     fs::read_to_string(docs().join("scale.md")).expect("the page is kept")
 }
 
-/// Held alone by an experiment that measures the memory of the process.
+/// Held exclusively by an experiment that measures the memory of the process.
 static PROCESS: RwLock<()> = RwLock::new(());
 
 fn run(name: &str) -> Section {
@@ -27,7 +27,7 @@ fn find(name: &str) -> Section {
     (Experiment::named(name).expect("the test names one that is there").run)(Size::Small)
 }
 
-/// Runs one over little and looks at what it found.
+/// Runs an experiment at a small size and checks its results.
 #[track_caller]
 fn check(name: &str) -> Section {
     look_at(name, run(name))
@@ -92,12 +92,12 @@ fn levels() {
 }
 
 #[test]
-fn the_same_seed_finds_the_same() {
+fn experiments_are_deterministic() {
     assert_eq!(run("gossip-spread").markdown(), run("gossip-spread").markdown());
 }
 
 #[test]
-fn the_page_has_a_place_for_every_experiment_and_no_bar_is_missed_on_it() {
+fn the_page_has_every_experiment_and_no_missed_target() {
     let page = page();
     let mut names = BTreeSet::new();
     for experiment in EXPERIMENTS {

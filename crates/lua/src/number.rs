@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_look_as_c_prints_them() {
+    fn numbers_are_formatted_as_in_c() {
         let expected = [
             (0.0, 14, "0"),
             (-0.0, 14, "-0"),

@@ -1,4 +1,4 @@
-//! Scripts against a world that answers every command with what was expected.
+//! Scripts run against canned command replies.
 
 use lua::{Callee, Interpreter, Run, Sha, Step};
 use resp::Protocol;
@@ -63,7 +63,7 @@ fn values_become_replies() {
 }
 
 #[test]
-fn errors_say_where_they_come_from() {
+fn errors_include_their_location() {
     let expected = [
         ("return foo", "Script attempted to access nonexistent global variable 'foo'"),
         ("a = 1", "Attempt to modify a readonly table script: "),
@@ -117,7 +117,7 @@ fn errors_of_commands_are_raised_or_returned() {
 }
 
 #[test]
-fn words_reach_commands_as_they_are() {
+fn arguments_reach_commands_unchanged() {
     let mut interpreter = Interpreter::default();
     let mut called = Vec::new();
     let body = "redis.call('set', 'k', 9007199254740991, 0.1, '12039611435714932082')
@@ -135,7 +135,7 @@ fn words_reach_commands_as_they_are() {
 }
 
 #[test]
-fn patterns_are_those_of_lua() {
+fn patterns_match_as_in_lua() {
     let expected = [
         ("return {('hello world'):find('o w')}", "*2\r\n:5\r\n:7\r\n"),
         ("return {('hello'):find('l+')}", "*2\r\n:3\r\n:4\r\n"),
@@ -234,7 +234,7 @@ fn no_script_runs_for_ever_or_breaks_the_stack() {
 }
 
 #[test]
-fn one_string_that_is_named_many_times_is_not_copied_without_bound() {
+fn a_repeated_string_is_not_copied_without_bound() {
     let many = "local s = ('a'):rep(1e3):rep(1e4) local t = {} for i = 1, 1000 do t[i] = s end";
     let copies = [
         "return t",
@@ -252,7 +252,7 @@ fn one_string_that_is_named_many_times_is_not_copied_without_bound() {
 }
 
 #[test]
-fn guarded_functions_do_what_those_of_lua_do() {
+fn guarded_functions_behave_as_in_lua() {
     let body = "local t = {3, 1} table.insert(t, 2) table.insert(t, 1, 9) table.sort(t) \
                 table.remove(t, 1) table.sort(t, function(a, b) return a > b end) table.remove(t) \
                 local _, why = xpcall(function() error('x', 0) end, string.upper) \
@@ -263,7 +263,7 @@ fn guarded_functions_do_what_those_of_lua_do() {
 }
 
 #[test]
-fn a_late_turn_ends_no_load_and_an_ended_load_harms_no_function() {
+fn a_late_turn_aborts_no_load_and_an_aborted_load_breaks_no_function() {
     let mut interpreter = Interpreter::default();
     let good = "#!lua name=good\nfor i = 1, 5000 do end \
                 redis.register_function('f', function() return tonumber('7') end)";

@@ -291,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checksum_is_the_known_one() {
+    fn the_checksum_matches_its_test_vector() {
         assert_eq!(crc64(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
     }
 
@@ -322,14 +322,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_dumped_is_restored() {
+    fn dump_and_restore_round_trip() {
         for content in contents() {
             assert_eq!(decode(&encode(&content)), Ok(content));
         }
     }
 
     #[test]
-    fn damage_is_noticed_wherever_it_is() {
+    fn corruption_is_detected_at_any_offset() {
         for content in contents().into_iter().filter(|one| encode(one).len() < 2_000) {
             let whole = encode(&content);
             for at in 0..whole.len() {
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn arbitrary_bytes_panic_nothing() {
+    fn arbitrary_bytes_do_not_panic() {
         let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..20_000 {
             let mut bytes: Vec<u8> = (0..rng.usize(..40)).map(|_| rng.u8(..)).collect();
@@ -358,7 +358,7 @@ mod tests {
 
     /// What Redis 7.0 dumps for the number 1000, and for an empty set that nothing could hold.
     #[test]
-    fn numbers_in_place_of_bytes_are_read() {
+    fn integer_encoded_strings_are_read() {
         let mut bytes = vec![0, 0xc1, 0xe8, 0x03, 10, 0];
         let sum = crc64(&bytes);
         bytes.extend_from_slice(&sum.to_le_bytes());

@@ -94,7 +94,7 @@ mod tests {
     const NOW: Now = Now::at(TIME);
 
     #[test]
-    fn moments_and_words_for_them_agree() {
+    fn expiry_times_and_arguments_round_trip() {
         for form in [
             TimeFormat::SECONDS,
             TimeFormat::MILLIS,
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_clock_can_show_is_refused() {
+    fn out_of_range_times_are_rejected() {
         let refused = Err(Refusal::InvalidExpire);
         assert_eq!(TimeFormat::SECONDS.to_cluster_time(i64::MAX / 1000 + 1, NOW), refused);
         assert_eq!(TimeFormat::SECONDS.to_cluster_time(i64::MIN / 1000 - 1, NOW), refused);

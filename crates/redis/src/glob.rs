@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_fit_whole_texts() {
+    fn patterns_match_whole_strings() {
         check("", &[""], &["a"]);
         check("*", &["", "a", "abc"], &[]);
         check("h?llo", &["hello", "hallo"], &["hllo", "heello", "hell"]);
@@ -133,14 +133,14 @@ mod tests {
     }
 
     #[test]
-    fn letters_fold() {
+    fn case_folding() {
         check("MaxM[A-F]*", &["maxmEmory", "MAXMa"], &["maxmg"]);
         assert!(matches_exactly(b"M[A-F]*", b"MAx"));
         assert!(!matches_exactly(b"M[A-F]*", b"Max") && !matches_exactly(b"M", b"m"));
     }
 
     #[test]
-    fn many_stars_end_in_time() {
+    fn many_stars_match_quickly() {
         let text = [b'a'; 20_000];
         assert!(!matches(b"*a*a*a*a*a*a*a*b", &text));
     }

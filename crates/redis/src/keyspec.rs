@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn old_clients_are_told_one_range() {
+    fn legacy_clients_get_one_key_range() {
         let told = |specs| {
             let Legacy { first, last, step } = legacy(&specs);
             (first, last, step)

@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_full_first_tag_counts() {
+    fn only_a_non_empty_first_tag_counts() {
         let same = [("{user}.a", "user"), ("a{user}b", "user"), ("{a}{b}", "a"), ("{{a}}", "{a")];
         for (key, part) in same {
             assert_eq!(Slot::of(key.as_bytes()), Slot(crc16(part.as_bytes()) % SLOT_COUNT));

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stamps() {
+    fn timestamps() {
         for (millis, expected) in [
             (0, "1970-01-01T00:00:00.000Z"),
             (951_782_399_999, "2000-02-28T23:59:59.999Z"),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_for_people_or_for_programs() {
+    fn lines_are_text_or_json() {
         let logging = |format| Logging { level: Level::Info, format, node: NodeId(3) };
         let write =
             |format| logging(format).write(Timestamp(Millis(0)), Level::Warn, &"a \"b\"\nc");

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_is_the_first_that_shows_it() {
+    fn a_reading_maps_to_its_earliest_time() {
         let start = Millis(1_000_000);
         for drift in [0, 300, -300, 10_000] {
             let clock = Clock::new(start, 50, drift);

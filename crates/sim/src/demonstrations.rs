@@ -140,7 +140,7 @@ fn every_state(check: impl Fn(Level, usize, usize)) {
 }
 
 #[test]
-fn writes_are_taken_exactly_when_their_level_can_be_met() {
+fn writes_succeed_exactly_when_their_level_can_be_met() {
     every_state(|level, local, remote| {
         let (setup, what) = (setup(), format!("{level}, {local} and {remote} owners up"));
         let mut demonstration = Demonstration::new(&setup);

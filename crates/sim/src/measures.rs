@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_values_that_were_there() {
+    fn percentiles_are_actual_samples() {
         let values: Vec<u64> = (1..=200).collect();
         for (permille, value) in [(0, 1), (500, 100), (990, 198), (1000, 200)] {
             assert_eq!(percentile(&values, permille), Some(value), "{permille}");

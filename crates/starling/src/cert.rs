@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_made_can_be_used_and_the_authority_stays() {
+    fn certificates_are_usable_and_the_ca_is_not_overwritten() {
         let directory = TempDir::new().unwrap();
         let path = |name: &str| directory.path().join(name);
         let error = make_node(directory.path(), "n", &["a".into()], 1).unwrap_err().to_string();

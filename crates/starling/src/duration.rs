@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans() {
+    fn durations_parse() {
         for (text, expected) in
             [("80ms", 80), ("2s", 2_000), ("7", 7), ("10m", 600_000), ("24h", 86_400_000)]
         {

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_bytes_are_one_part_of_a_path() {
+    fn any_bytes_encode_as_one_path_segment() {
         assert_eq!(path_part(b"plain-1"), "plain-1");
         assert_eq!(path_part(b"a/b c\xff.."), "a%2Fb%20c%FF%2E%2E");
     }

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_not_told_as_if_it_were() {
+    fn unknown_values_are_shown_as_unknown() {
         let text = table(&cluster()).text();
         assert_eq!(
             text,

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_say_how_far_it_is_and_what_was_found() {
+    fn lines_show_progress_and_findings() {
         let running = json!({
             "node": 2, "state": "running", "shards_total": 64, "shards_done": 16,
             "ends_in_ms": 2_400,

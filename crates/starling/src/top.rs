@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_screen_says_first_whether_all_is_well() {
+    fn the_screen_starts_with_cluster_health() {
         let peers = |link: &str| json!({ "peers": [[2, link, 5, 0, 0, "alive"]] });
         let now = |link: &str, age: u64| {
             json!({

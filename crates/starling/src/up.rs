@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn datacenters_are_a_minute_apart_at_most() {
+    fn datacenter_latency_is_at_most_a_minute() {
         assert_eq!(parse_latency("60s"), Ok(60_000));
         assert!(parse_latency("61s").is_err() && parse_latency("1h").is_err());
     }

@@ -107,7 +107,7 @@ fn the_repository() {
 }
 
 #[test]
-fn catches_files_nobody_declares() {
+fn catches_undeclared_files() {
     let files = [
         ("crates/a/Cargo.toml", "[package]\n"),
         ("crates/a/src/lib.rs", "mod one;\n// mod dead;\nconst S: &str = \"mod dead;\";\n"),

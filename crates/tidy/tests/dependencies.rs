@@ -1,4 +1,4 @@
-//! Rule: the rooms of the house open onto each other only where the table says so.
+//! Rule: crates depend on each other only as the table allows.
 //!
 //! An edge that is missing here is left out on purpose ("`gossip` knows no keys"). A new one needs
 //! a decision record in `docs/decisions` and a line in `ARCHITECTURE.md`.
@@ -16,10 +16,10 @@ enum May {
 
 use May::{All, AllBut, Use};
 
-/// Crates that know nothing at all, so that anyone may stand on them.
+/// Leaf crates that any crate may use.
 const FLOOR: &[&str] = &["codec"];
 
-/// Every crate, bottom up. The dependencies of its tests are apart.
+/// Every crate, bottom up. The dependencies of its tests are exempt.
 const TABLE: &[(&str, May)] = &[
     ("codec", Use(&[])),
     // Pure data.
@@ -27,7 +27,7 @@ const TABLE: &[(&str, May)] = &[
     ("cells", Use(&["causality"])),
     ("merkle", Use(&[])),
     ("placement", Use(&[])),
-    // Vocabularies and machines.
+    // Message types and state machines.
     ("api", Use(&["causality", "cells"])),
     ("gossip", Use(&[])),
     ("wire", Use(&["causality", "cells", "merkle", "placement", "gossip"])),
@@ -53,7 +53,7 @@ const TABLE: &[(&str, May)] = &[
     ("lua", Use(&["resp"])),
     ("redis", Use(&["api", "resp", "causality", "cells", "lua"])),
     ("http", Use(&["api", "causality", "cells"])),
-    // Worlds.
+    // Drivers and tools.
     ("server", AllBut("sim")),
     ("sim", AllBut("server")),
     ("starling", All),

@@ -1,4 +1,4 @@
-//! What a rule found, and how it is told.
+//! Rule violations and how they are reported.
 //!
 //! Invariant: a rule never prints or panics by itself; it returns findings and `verdict` decides.
 

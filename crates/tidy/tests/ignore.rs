@@ -62,7 +62,7 @@ fn simple_patterns_match_as_git_does() {
 }
 
 #[test]
-fn clever_patterns_are_refused() {
+fn complex_patterns_are_rejected() {
     for line in ["!keep", "a/b", "a*b", "**/x", "*"] {
         assert!(Pattern::parse_file("", line).is_err(), "{line}");
     }

@@ -1,4 +1,4 @@
-//! Rule: shipped files stop at 500 lines and shipped functions at 70; tests are apart.
+//! Rule: shipped files stop at 500 lines and shipped functions at 70; tests are exempt.
 
 use crate::finding::{Finding, verdict};
 use crate::lexer;
@@ -67,7 +67,7 @@ fn catches_a_long_function_and_names_it() {
 }
 
 #[test]
-fn test_functions_are_apart() {
+fn test_functions_are_exempt() {
     let body = "        x();\n".repeat(80);
     let text = format!("#[cfg(test)]\nmod tests {{\n    fn long() {{\n{body}    }}\n}}\n");
     assert_eq!(check("a.rs", &text), []);

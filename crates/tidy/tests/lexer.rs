@@ -169,13 +169,13 @@ mod tests {
     }
 
     #[test]
-    fn comments_go() {
+    fn comments_are_blanked() {
         check("a // b\nc", "a     \nc");
         check("a /* b /* { */ } */ c", "a                   c");
     }
 
     #[test]
-    fn strings_go() {
+    fn strings_are_blanked() {
         check("f(\"{ // \\\" }\", 1)", "f(           , 1)");
         check("f(r#\"a\" } \"#, 1)", "f(          , 1)");
         check("f(br\"\\\", b\"x\", c\"y\")", "f(     ,     ,     )");
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_go_and_lifetimes_stay() {
+    fn characters_are_blanked_and_lifetimes_stay() {
         check("'{' '\\'' b'}' '\u{e9}' x", "                   x");
         check("fn f<'a>(x: &'a str)", "fn f<'a>(x: &'a str)");
         check("'outer: loop { break 'outer; }", "'outer: loop { break 'outer; }");

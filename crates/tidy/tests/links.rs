@@ -1,4 +1,4 @@
-//! Rule: every link within the repository leads somewhere, down to the heading.
+//! Rule: every internal link resolves, including its anchor.
 
 use crate::finding::{Finding, verdict};
 use crate::markdown;
@@ -67,7 +67,7 @@ fn the_repository() {
 }
 
 #[test]
-fn catches_links_that_lead_nowhere() {
+fn catches_broken_links() {
     let places = Places {
         has: &|path| ["docs/a.md", "docs/b.md", "README.md", "crates"].contains(&path),
         text: &|path| (path == "docs/b.md").then(|| "# B\n\n## The end\n".to_owned()),

@@ -6,7 +6,7 @@
 //!
 //! Left to others: formatting (`cargo fmt`), lints (`cargo clippy`), licences (`cargo deny`).
 
-// What every rule stands on.
+// Shared by all rules.
 mod exceptions;
 mod finding;
 mod ignore;
@@ -26,7 +26,7 @@ mod names;
 mod purity;
 mod words;
 
-// The rules about the house.
+// The rules about the workspace.
 mod dependencies;
 mod reasons;
 mod sizes;

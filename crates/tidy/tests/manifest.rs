@@ -114,7 +114,7 @@ seven.workspace = true
     }
 
     #[test]
-    fn comments_are_no_rows() {
+    fn comments_are_ignored() {
         let package: Vec<_> =
             rows(MANIFEST).into_iter().filter(|row| row.section == "package").collect();
         assert_eq!(package.len(), 1);

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fences_are_told_from_prose() {
+    fn fences_are_distinguished_from_prose() {
         let (prose, fenced) = split("a\n```sh\nb\n~~~\n```\nc\n");
         assert_eq!(prose, [(1, "a"), (6, "c")]);
         assert_eq!(fenced, [(3, "b"), (4, "~~~")]);

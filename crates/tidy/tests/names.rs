@@ -1,4 +1,4 @@
-//! Rule: files, folders and modules are named by concept; no drawer that takes anything.
+//! Rule: files, folders and modules are named by concept; no catch-all names.
 
 use crate::finding::{Finding, verdict};
 use crate::lexer;
@@ -29,7 +29,7 @@ fn the_repository() {
 }
 
 #[test]
-fn catches_drawers_by_file_by_folder_and_by_module() {
+fn catches_generic_file_folder_and_module_names() {
     assert_eq!(check("crates/a/src/utils.rs", "").len(), 1);
     assert_eq!(check("crates/common/src/lib.rs", "").len(), 1);
     let found = check("crates/a/src/lib.rs", "mod clock;\npub(crate) mod misc {}\n");

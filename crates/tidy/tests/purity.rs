@@ -40,16 +40,16 @@ const WORLD: &[(&str, &str)] = &[
     ("env", "take the setting as an argument"),
 ];
 
-/// Parts of the world that are a crate's very purpose.
+/// Impure APIs that a crate exists to wrap.
 const PURPOSES: &[(&str, &str)] = &[
-    // The store's body on disk, and positioned reads. Clock and threads still are the driver's.
+    // The store's files, and positioned reads. Clocks and threads still belong to the driver.
     ("storage", "fs"),
     ("storage", "os"),
-    // How much space is left, which the standard library does not tell.
+    // How much space is left, which the standard library does not report.
     ("storage", "rustix"),
 ];
 
-/// Dependencies that bring the world in by another door.
+/// Dependencies that are impure themselves.
 const DOORS: &[&str] =
     &["anyhow", "clap", "getrandom", "mimalloc", "rand", "rustix", "socket2", "tokio"];
 
@@ -97,7 +97,7 @@ fn the_repository() {
 }
 
 #[test]
-fn catches_every_part_of_the_world() {
+fn catches_every_impure_api() {
     for (part, _) in WORLD {
         let text = format!("//! A file.\nuse std::{part};\n");
         let found = check_source("cells", "a.rs", &text);
@@ -111,7 +111,7 @@ fn catches_every_part_of_the_world() {
 }
 
 #[test]
-fn lets_plain_data_purposes_and_tests_pass() {
+fn allows_plain_data_exemptions_and_tests() {
     assert_eq!(check_source("cells", "a.rs", "use std::time::Duration;\n// std::fs\n"), []);
     assert_eq!(check_source("storage", "a.rs", "use std::fs::File;"), []);
     assert_eq!(check_source("storage", "a.rs", "use std::thread;").len(), 1);
@@ -120,7 +120,7 @@ fn lets_plain_data_purposes_and_tests_pass() {
 }
 
 #[test]
-fn catches_the_world_behind_a_dependency() {
+fn catches_an_impure_dependency() {
     let text = "[dependencies]\ntokio.workspace = true\n[dev-dependencies]\nrand = \"1\"\n";
     let found = check_manifest("node", "crates/node/Cargo.toml", text);
     assert_eq!(found.len(), 1);

@@ -73,7 +73,7 @@ debug = true
 }
 
 #[test]
-fn catches_a_crate_that_goes_its_own_way() {
+fn catches_a_crate_that_does_not_inherit_from_the_workspace() {
     let good = "[dependencies]\nitoa.workspace = true\n[lints]\nworkspace = true\n";
     assert_eq!(check_member("a", good), []);
     assert_eq!(check_member("a", "[dependencies]\nitoa.workspace = true\n").len(), 1);

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_spread() {
+    fn groups_are_expanded() {
         check("use std::{fs, net::TcpStream};", &["fs", "net::TcpStream"]);
         check("use std::time::{Duration, Instant};", &["time::Duration", "time::Instant"]);
         let nested = "use std::{\n    collections::{BTreeMap, BTreeSet},\n    thread,\n};";

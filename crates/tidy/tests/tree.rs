@@ -122,7 +122,7 @@ fn the_tree_is_this_repository() {
 }
 
 #[test]
-fn test_files_are_told_from_shipped_ones() {
+fn test_files_are_distinguished_from_shipped_ones() {
     for path in ["crates/a/tests/main.rs", "crates/a/src/b/tests.rs", "fuzz/x.rs"] {
         assert!(is_test(path), "{path}");
     }

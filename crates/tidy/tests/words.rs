@@ -1,4 +1,4 @@
-//! Rule: nothing half done is kept, and nothing names the machine it was written on.
+//! Rule: no unfinished work, retired terms or machine-specific paths.
 
 use crate::finding::{Finding, verdict};
 use crate::tree::TREE;

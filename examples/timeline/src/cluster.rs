@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 const NODES: usize = 4;
 
-/// A running cluster; it ends, and its data goes, when this is dropped.
+/// A running cluster; dropping it stops the nodes and deletes their data.
 pub struct Cluster {
     starling: PathBuf,
     data: TempDir,
@@ -77,7 +77,7 @@ impl Cluster {
         self.order(&["heal"])
     }
 
-    /// Where a key is, told by its owners as a node of the first datacenter reaches them.
+    /// Traces a key from a node of the first datacenter.
     ///
     /// # Errors
     /// The node does not answer.
@@ -86,7 +86,7 @@ impl Cluster {
         run(Command::new(&self.starling).args(["trace", key, "--node", node]))
     }
 
-    /// Where a page in the browser shows all this.
+    /// The dashboard's address.
     #[must_use]
     pub fn dashboard(&self) -> String {
         format!("http://{}", self.http[0])
@@ -139,7 +139,7 @@ fn build(folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A port from which on all that the nodes need is free, now at least.
+/// A base port whose whole range is currently free.
 fn free_port() -> anyhow::Result<u16> {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     for _ in 0..100 {

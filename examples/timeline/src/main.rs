@@ -1,4 +1,4 @@
-//! The story: two datacenters are cut apart, and users hardly notice.
+//! The demo: users keep posting while two datacenters are partitioned.
 #![allow(clippy::print_stdout, reason = "it tells a story")]
 
 use std::thread::sleep;
@@ -61,7 +61,7 @@ fn show(title: &str, posts: &[Post]) {
     println!();
 }
 
-/// Looks again and again, for a while.
+/// Polls until a timeout.
 fn wait(mut holds: impl FnMut() -> anyhow::Result<bool>) -> anyhow::Result<()> {
     for _ in 0..600 {
         if holds()? {

@@ -20,7 +20,7 @@ pub struct User {
 pub struct Post {
     /// The time, the author, and the place in the author's session.
     pub id: String,
-    /// What it says.
+    /// The text.
     pub text: String,
 }
 
@@ -33,7 +33,7 @@ impl User {
         Ok(Self { name: name.into(), connection: Connection::open(address)?, posted: 0 })
     }
 
-    /// Goes to another node and takes along what was seen and done: nothing of it is missing there.
+    /// Moves to another node with the session token, so earlier reads and writes stay visible.
     ///
     /// # Errors
     /// One of the two nodes does not answer.
@@ -54,7 +54,7 @@ impl User {
         Ok(())
     }
 
-    /// Who follows this person, as far as this side knows.
+    /// This user's followers, as known in this datacenter.
     ///
     /// # Errors
     /// The node refused it.
@@ -63,8 +63,8 @@ impl User {
         Ok(texts(&followers).into_iter().collect())
     }
 
-    /// Posts: first the text, then its place on the author's own timeline and on those of all who
-    /// follow, as far as this side knows them. Returns the id.
+    /// Writes a post's text, then adds it to the timelines of the author and all known followers.
+    /// Returns the id.
     ///
     /// # Errors
     /// The node refused a part; what comes after it was not written.
@@ -90,7 +90,7 @@ impl User {
         Ok(())
     }
 
-    /// How often a post was liked, as far as this side knows.
+    /// A post's likes, as known in this datacenter.
     ///
     /// # Errors
     /// The node refused it.
@@ -98,8 +98,7 @@ impl User {
         Ok(text(&self.connection.call(&["GET", &format!("likes:{id}")])?).parse().unwrap_or(0))
     }
 
-    /// The own timeline, the newest first. A post whose text has not come to this side yet is left
-    /// out for now: it is on its way.
+    /// This user's timeline, newest first. Skips posts whose text has not replicated here yet.
     ///
     /// # Errors
     /// The node refused it, which it does rather than show less than this session has seen.

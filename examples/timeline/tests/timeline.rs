@@ -1,4 +1,4 @@
-//! What the application promises, on a real cluster whose datacenters are cut apart for a while.
+//! The application's guarantees, on a real cluster with a temporary partition.
 
 #![expect(clippy::unwrap_used, reason = "a test reports and stops")]
 
@@ -28,7 +28,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Reads, and holds the answer to what was promised; a refusal promises nothing.
+    /// Reads the timeline and checks the guarantees; a refused read is allowed.
     fn read(&mut self) {
         let Ok(posts) = self.user.read() else { return };
         let ids: BTreeSet<String> = posts.into_iter().map(|post| post.id).collect();
@@ -80,7 +80,7 @@ fn authors_see_their_posts_timelines_never_go_back_and_nothing_is_lost() {
     }
     let apart = readers[0].shown.symmetric_difference(&readers[1].shown).count();
     assert!(apart > 0, "the cut was none");
-    // One travels across the cut: shown is everything or nothing, and nothing less later.
+    // A user crosses the partition: reads are complete or refused, and stay monotonic.
     readers[2].user.travel(cluster.node(1, 0)).unwrap();
     readers[2].read();
 

@@ -1,4 +1,4 @@
-//! Inputs that were once wrong, each with a sentence about the bug.
+//! Regression inputs, each with its bug.
 
 use causality::{Actor, Incarnation, NodeId};
 use cells::Family;
@@ -20,9 +20,9 @@ fn state(node: u32, base: u64, run: Option<(u64, u64)>) -> Vec<u8> {
     blob
 }
 
-/// Counting on from the last number there is overflowed, in the next dot and in clocks.
+/// Incrementing the maximum counter overflowed, in the next dot and in clocks.
 #[test]
-fn a_clock_at_the_end_of_all_numbers() {
+fn a_clock_with_the_maximum_counter() {
     for node in [1, 2] {
         for base in [u64::MAX, u64::MAX - 1, 1 << 48] {
             run("replica_state", &state(node, base, None));
@@ -45,7 +45,7 @@ fn entry(counter: u64, record: &[u8]) -> Vec<u8> {
 
 /// The same from the log: the second entry was compared with the one after the last number.
 #[test]
-fn entries_at_the_end_of_all_numbers() {
+fn entries_with_the_maximum_counter() {
     let counters = [u64::MAX, u64::MAX - 1, 5];
     let input: Vec<u8> = counters.iter().flat_map(|counter| entry(*counter, RECORD)).collect();
     run("replica_records", &input);
@@ -53,7 +53,7 @@ fn entries_at_the_end_of_all_numbers() {
 
 /// Counters start at 1, which was asserted and not checked.
 #[test]
-fn an_entry_before_the_first() {
+fn an_entry_with_counter_zero() {
     run("replica_records", &entry(0, RECORD));
 }
 
@@ -67,9 +67,9 @@ fn an_entry_that_supersedes_itself() {
     run("replica_records", &entry(5, &record));
 }
 
-/// A head that counts up to the last number was taken, and counting on overflowed.
+/// A head with the maximum count was accepted, and the next increment overflowed.
 #[test]
-fn a_head_at_the_end_of_all_numbers() {
+fn a_head_with_the_maximum_count() {
     for count in [u64::MAX, u64::MAX - 1, 1 << 48] {
         let mut head = vec![Family::SetMember as u8];
         put_varint(&mut head, count);

@@ -1,4 +1,4 @@
-//! Two honest replicas with a random history, and everything they would say to each other.
+//! Two correct replicas with a random history, and the messages between them.
 
 use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::{key, list, map, set, string, zset};
@@ -53,7 +53,7 @@ impl Honest {
             _ => string::set(&mut cells, KEY, &member, rng.bool().then_some(end), &mut draft),
         };
         if drafted.is_err() {
-            // Text is no number to add to: the client is told, and nothing is written.
+            // Incrementing text fails and writes nothing.
             return;
         }
         for change in draft.changes() {

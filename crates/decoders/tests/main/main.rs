@@ -28,7 +28,7 @@ fn seeds() -> std::ops::Range<u64> {
     }
 }
 
-/// The input of a seed. Half of them begin as something an honest writer wrote.
+/// The input of a seed. Half of them begin as a valid sample.
 fn input_of(name: &str, rng: &mut Rng) -> Vec<u8> {
     if rng.u8(..8) == 0 {
         return random_bytes(rng);
@@ -118,9 +118,9 @@ bodies!(
     cell_views,
 );
 
-/// Samples that no decoder takes would make every other test here one of garbage.
+/// If the samples did not decode, the other tests would cover only garbage.
 #[test]
-fn samples_are_taken_whole() {
+fn samples_decode_completely() {
     let mut filled_count = 0;
     for seed in 0..50 {
         let mut rng = Rng::with_seed(seed);
@@ -139,7 +139,7 @@ fn samples_are_taken_whole() {
 
 /// Every fuzz target runs a body, and every body has a fuzz target.
 #[test]
-fn fuzz_targets_are_these() {
+fn fuzz_targets_match_the_bodies() {
     let manifest = include_str!("../../../../fuzz/Cargo.toml");
     for (name, _) in TARGETS {
         let row = format!("name = \"{name}\"\npath = \"targets/{name}.rs\"\n");

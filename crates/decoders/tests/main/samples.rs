@@ -1,4 +1,4 @@
-//! For each body, inputs as an honest writer would have made them.
+//! Valid inputs for each body.
 
 use causality::{Context, ContextKey, ContextScope, Dot};
 use cells::{Family, OwnedOp};
@@ -117,7 +117,7 @@ fn wire_message(rng: &mut Rng) -> Vec<u8> {
     body
 }
 
-/// What two gossip machines that know of each other say first.
+/// The first messages between two gossip peers.
 fn wire_news(rng: &mut Rng) -> Vec<u8> {
     if rng.bool() {
         return views(rng);
@@ -151,7 +151,7 @@ fn wire_news(rng: &mut Rng) -> Vec<u8> {
     ControlMessage::Rumours(rng.choice(said.iter()).unwrap().clone()).encode().into()
 }
 
-/// What nodes say about members and moving shards.
+/// Membership and transfer messages.
 fn views(rng: &mut Rng) -> Vec<u8> {
     let (shard, view) = (ShardId(SHARD), ViewHash(rng.u64(..)));
     let control = match rng.u8(..7) {
@@ -192,7 +192,7 @@ fn roster(rng: &mut Rng) -> Roster {
     Roster { view: View::restore(members, PlacementVersion::V1, Epoch(2)), contacts }
 }
 
-/// The first message of a turn; what else it had to say is lost, as messages may be.
+/// The first message of a turn; the rest are dropped.
 fn first_message(out: &mut Outbox) -> Option<Message> {
     out.drain().find_map(|output| match output {
         Output::Send { message, .. } => Some(message),
@@ -213,7 +213,7 @@ fn replica_peer(rng: &mut Rng) -> Vec<u8> {
     out
 }
 
-/// A replica that another one has told something.
+/// A replica that has received data from a peer.
 fn told(rng: &mut Rng) -> Honest {
     honest::pair(rng).1
 }

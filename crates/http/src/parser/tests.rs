@@ -1,4 +1,4 @@
-//! Requests in whole, in parts, and what is refused.
+//! Whole, split and invalid requests.
 
 use super::*;
 
@@ -39,7 +39,7 @@ const TWO: &str = "PUT /a%20b?x=1 HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r
                    GET / HTTP/1.0\r\n\r\n";
 
 #[test]
-fn the_same_requests_come_out_however_the_stream_is_cut() {
+fn split_requests_parse_the_same() {
     let whole = parse_all(TWO.as_bytes(), TWO.len()).unwrap();
     assert_eq!(whole.len(), 3);
     assert_eq!((whole[0].method, &whole[0].body[..]), (Method::Put, &b"hello"[..]));
@@ -52,7 +52,7 @@ fn the_same_requests_come_out_however_the_stream_is_cut() {
 }
 
 #[test]
-fn a_length_that_can_be_read_in_two_ways_is_refused() {
+fn ambiguous_lengths_are_rejected() {
     let twice = ParseError::Malformed("the body's length is specified more than once");
     let head = "PUT / HTTP/1.1\r\nHost: h\r\n";
     check_error(&format!("{head}Content-Length: 1\r\nContent-Length: 1\r\n\r\nx"), twice);
@@ -70,7 +70,7 @@ fn a_length_that_can_be_read_in_two_ways_is_refused() {
 }
 
 #[test]
-fn what_is_too_large_is_refused_before_it_is_kept() {
+fn oversized_requests_are_rejected_before_buffering() {
     let head = "PUT / HTTP/1.1\r\nHost: h\r\n";
     check_error(&format!("{head}Content-Length: 101\r\n\r\n"), ParseError::BodyTooLarge);
     check_error(
@@ -90,7 +90,7 @@ fn what_is_too_large_is_refused_before_it_is_kept() {
 }
 
 #[test]
-fn what_is_no_request_is_refused() {
+fn malformed_requests_are_rejected() {
     check_error("GET / HTTP/2.0\r\n\r\n", ParseError::Version);
     check_error(
         "GET / HTTP/1.1\r\n\r\n",
@@ -105,7 +105,7 @@ fn what_is_no_request_is_refused() {
 }
 
 #[test]
-fn a_client_that_waits_is_told_to_go_on_once() {
+fn continue_is_sent_once() {
     let head = "PUT / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n";
     let mut parser = Parser::new(LIMITS);
     let consumed = head.len();

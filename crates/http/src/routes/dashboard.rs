@@ -99,11 +99,11 @@ fn serve(file: &File) -> Response {
 mod tests {
     use super::*;
 
-    /// What all of the page may weigh over the wire.
+    /// The page's maximum transfer size.
     const SIZE_MAX: usize = 150 * 1024;
 
     #[test]
-    fn the_page_is_light_and_names_only_files_it_has() {
+    fn the_page_is_small_and_references_only_embedded_files() {
         let all = || INDEX.iter().chain(FILES);
         let size: usize = all().map(|file| file.bytes.len()).sum();
         assert!(size <= SIZE_MAX, "{size} bytes");

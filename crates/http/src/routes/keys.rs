@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cursors_come_back_and_others_do_not() {
+    fn cursors_round_trip_and_invalid_ones_are_rejected() {
         for place_of in [(0, 0), (16_383, 1), (9, (1 << 48) - 1)] {
             let at = (place_of.0, Position::new(place_of.1).unwrap());
             assert_eq!(parse_cursor(cursor(at).as_bytes()), Some(at));

@@ -41,7 +41,7 @@ fn a_set_and_a_map_take_changes_in_one_request() {
 }
 
 #[test]
-fn bodies_that_make_no_sense_write_nothing() {
+fn invalid_bodies_write_nothing() {
     for (path, body) in [
         ("counter", "1"),
         ("counter", "{"),
@@ -68,7 +68,7 @@ fn bodies_that_make_no_sense_write_nothing() {
 }
 
 #[test]
-fn a_request_says_its_session_and_how_stale_the_answer_may_be() {
+fn a_request_carries_a_session_and_a_staleness_bound() {
     let session = |header: &str| match begin(&format!("GET {KEY}"), &[header], b"") {
         Step::Calls { session, .. } => Ok(session),
         Step::Reply(response) => Err(response.status),

@@ -26,7 +26,7 @@ fn refusal(line: &str, headers: &[&str], body: &[u8]) -> Response {
     }
 }
 
-/// What a request is answered when its only call comes to this.
+/// The response to a request whose only call has this outcome.
 fn answer(line: &str, outcome: Outcome) -> Response {
     let (_, pending) = calls(line, &[], b"");
     finish(pending, vec![outcome])
@@ -162,7 +162,7 @@ fn failures_say_what_state_remains() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_by_name() {
+fn invalid_parameters_are_named_in_the_error() {
     for (line, status, kind) in [
         ("GET /v1/keyspaces/db16/keys/k", 404, "no-such-keyspace"),
         ("GET /v1/keyspaces/db01/keys/k", 404, "no-such-keyspace"),
@@ -184,7 +184,7 @@ fn what_makes_no_sense_is_refused_by_name() {
 }
 
 #[test]
-fn what_nobody_would_read_is_refused() {
+fn input_that_would_be_ignored_is_rejected() {
     let key = "/v1/keyspaces/db0/keys/k";
     for (line, body) in [
         (format!("PUT {key}?ttl_ms=50"), "v"),

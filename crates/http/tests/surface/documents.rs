@@ -19,7 +19,7 @@ fn the_document_is_served_and_names_every_path() {
 }
 
 #[test]
-fn every_kind_of_problem_is_described_where_its_type_says() {
+fn every_problem_type_is_documented_at_its_url() {
     for kind in PROBLEMS {
         let response = reply(&format!("GET /problems/{}", kind.name));
         assert_eq!(response.status, 200);

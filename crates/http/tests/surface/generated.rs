@@ -35,7 +35,7 @@ fn line(rng: &mut Rng, path: &str, method: &str, operation: &Value) -> String {
 }
 
 #[test]
-fn no_request_that_can_be_written_fails_the_node() {
+fn no_generated_request_fails_the_node() {
     let document = http::openapi();
     for seed in 0..3000 {
         let mut rng = Rng::with_seed(seed);

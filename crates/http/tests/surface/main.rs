@@ -49,7 +49,7 @@ fn reply(line: &str) -> Response {
     }
 }
 
-/// The operations of a request, and its answer when they come to this.
+/// A request's operations, and its response for the given outcomes.
 #[track_caller]
 fn done(line: &str, body: &str, outcomes: Vec<Outcome>) -> (Vec<Operation>, Value) {
     match begin(line, &[], body.as_bytes()) {

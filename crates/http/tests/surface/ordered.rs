@@ -66,7 +66,7 @@ fn a_list_is_read_by_index_pushed_and_popped() {
 }
 
 #[test]
-fn bodies_that_make_no_sense_write_nothing() {
+fn invalid_bodies_write_nothing() {
     for (path, body) in [
         ("zset", "{}"),
         ("zset", r#"{"add":[{"member":"a"}]}"#),

@@ -1,4 +1,4 @@
-//! Requests that come together, and pages of keys.
+//! Batches and key pagination.
 
 use api::{
     CallError, Level, Lifetime, Operation, Outcome, Position, SealedContext, StringOperation,
@@ -44,7 +44,7 @@ fn each_request_is_answered_as_if_it_came_alone() {
 }
 
 #[test]
-fn what_is_no_list_of_requests_is_refused() {
+fn a_malformed_batch_is_rejected() {
     let many = json!({ "requests": vec![json!({ "method": "GET", "path": "/" }); 1001] });
     for (body, status) in [
         ("{".to_owned(), 400),
@@ -54,7 +54,7 @@ fn what_is_no_list_of_requests_is_refused() {
         (json!({ "requests": [{ "method": "GET", "path": "no path" }] }).to_string(), 200),
         (many.to_string(), 413),
         (json!({ "requests": [] }).to_string(), 200),
-        // `value` for `body` would write nothing over what is there; a number is no bytes.
+        // `value` instead of `body` would overwrite with an empty value; a number is not bytes.
         (json!({ "requests": [{ "method": "PUT", "path": "/", "value": "v" }] }).to_string(), 400),
         (json!({ "requests": [{ "method": "PUT", "path": "/", "body": 12 }] }).to_string(), 400),
     ] {
@@ -66,7 +66,7 @@ fn what_is_no_list_of_requests_is_refused() {
 }
 
 #[test]
-fn keys_come_in_pages() {
+fn keys_are_paginated() {
     let path = "GET /v1/keyspaces/db2/keys";
     let routed = |query: &str| match begin(&format!("{path}{query}"), &[], b"") {
         Step::Query(question) => Ok(question),

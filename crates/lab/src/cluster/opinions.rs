@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn judgements_begin_once_and_end_with_their_observers() {
+    fn verdicts_count_once_and_end_with_their_observers() {
         let mut opinions = Opinions::new(3);
         opinions.change(1, 0, 2, Liveness::Suspect);
         opinions.change(2, 1, 2, Liveness::Suspect);

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_come_as_they_were_sent() {
+    fn commands_round_trip() {
         let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
         let mut forwarded = ForwardedCommand {
             user: "ann".into(),

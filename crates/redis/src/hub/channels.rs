@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_leaves_is_forgotten() {
+    fn a_closed_client_is_unsubscribed() {
         let mut channels = Channels::default();
         let (one, two) = (ClientId(1), ClientId(2));
         channels.subscribe(one, Kind::Channel, b"news");
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_have_channels_of_their_own() {
+    fn shard_channels_are_separate() {
         let mut channels = Channels::default();
         channels.subscribe(ClientId(1), Kind::Shard, b"c");
         channels.subscribe(ClientId(2), Kind::Channel, b"c");

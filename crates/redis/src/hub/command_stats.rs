@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_are_shown_as_far_as_there_is_room() {
+    fn long_arguments_are_truncated() {
         let long = vec![b'x'; 200];
         let args: Vec<&[u8]> = vec![b"SET", b"key", &long];
         let seen = shown(&args);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slow_log_keeps_the_last_that_took_long() {
+    fn the_slow_log_keeps_the_latest_entries() {
         let mut statistics = Statistics::default();
         let by = Runner { peer: "p", name: b"n" };
         statistics.set_thresholds(Thresholds { slow_micros: 5, slow_count_max: 2, event_ms: 0 });

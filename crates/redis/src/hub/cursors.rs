@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn key_and_name_are_told_apart() {
+    fn key_and_name_are_distinguished() {
         assert_ne!(cursor_of(b"ab", b"c"), cursor_of(b"a", b"bc"));
     }
 }

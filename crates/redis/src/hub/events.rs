@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_said_on_both_kinds_of_channels_and_nothing_that_did_not_happen() {
+    fn only_real_changes_publish_keyspace_and_keyevent_messages() {
         let [event] = &events_of(&call(Operation::SetAdd { members: vec![b"m".to_vec()] }))[..]
         else {
             panic!("one event")

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_sound() {
+    fn the_table_is_consistent() {
         assert!(TABLE.len() > 150);
         for (name, setting) in TABLE.iter() {
             match &setting.kind {
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_seen_under_all_names() {
+    fn aliases_share_a_value() {
         let mut settings = Settings::default();
         assert_eq!(settings.get("zset-max-ziplist-entries"), Some("128"));
         let checked = Settings::check("zset-max-ziplist-entries", "5");

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_go_only_when_that_is_asked_for() {
+    fn keys_are_evicted_only_if_configured() {
         let hub = ClientHub::default();
         let set = |name, value| hub.set(name, value).expect("the parameter takes the value");
         assert_eq!(hub.eviction(), None);

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_has_waited_longest_is_woken_wherever_it_is() {
+    fn the_longest_waiter_on_any_node_is_woken() {
         let mut waiters = Waiters::default();
         waiters.wait(ClientId(7), &[key("a"), key("b")], Millis(20));
         waiters.wait(ClientId(8), &[key("a")], Millis(20));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_heard_no_more_is_forgotten() {
+    fn waiters_of_a_silent_node_are_dropped() {
         let mut waiters = Waiters::default();
         waiters.add_remote(NodeId(2), key("a"), Millis(10), Instant(10));
         assert_eq!(waiters.choose(ME, &key("a"), Instant(10 + LEASE_MS)), None);

@@ -1,4 +1,4 @@
-//! Tests of the command table: what every row must be.
+//! Invariants of the command table.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ fn all() -> impl Iterator<Item = &'static Command> {
 }
 
 #[test]
-fn names_are_small_letters_and_unique() {
+fn names_are_lowercase_and_unique() {
     let names: BTreeSet<_> = all().map(Command::full_name).collect();
     assert_eq!(names.len(), all().count());
     for command in all() {
@@ -40,7 +40,7 @@ fn every_row_is_found_by_its_name_in_any_case() {
 }
 
 #[test]
-fn every_row_does_something() {
+fn every_row_has_a_handler_or_subcommands() {
     for command in all() {
         assert!(command.run.is_some() || !command.subcommands.is_empty(), "{}", command.name);
     }
@@ -50,7 +50,7 @@ fn every_row_does_something() {
 const OF_ALL_KEYS: [&str; 6] = ["dbsize", "flushall", "flushdb", "keys", "randomkey", "scan"];
 
 #[test]
-fn rows_do_not_contradict_themselves() {
+fn rows_are_consistent() {
     for command in all() {
         let name = command.full_name();
         let has = |flag| command.flags.contains(&flag);
@@ -66,7 +66,7 @@ fn rows_do_not_contradict_themselves() {
                 | Group::Transactions
         );
         if command.run.is_none() || command.name == "help" {
-            // What contains or explains is about no data.
+            // Container and help commands access no data.
             continue;
         }
         if OF_ALL_KEYS.contains(&command.name) {
@@ -76,7 +76,7 @@ fn rows_do_not_contradict_themselves() {
         let waits_for_owners = command.name.starts_with("wait");
         let runs_others = matches!(command.group, Group::Transactions | Group::Scripting);
         if runs_others || waits_for_owners {
-            // What they carry out, or wait for, says for itself what it does.
+            // The commands that they run or wait for have their own flags.
             continue;
         }
         assert_eq!(has(Flag::Write) || has(Flag::Readonly), command.keys[0].is_some(), "{name}");
@@ -97,7 +97,7 @@ fn rows_do_not_contradict_themselves() {
 }
 
 #[test]
-fn what_is_absent_is_not_there() {
+fn unsupported_commands_are_not_in_the_table() {
     let absent: Vec<_> = absent().map(|(name, _)| name).collect();
     assert!(absent.is_sorted());
     assert!(absent.contains(&"module"));

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn rules_round_trip() {
         let nothing = "off sanitize-payload resetchannels -@all";
         check("", nothing);
         check("on ~x reset", nothing);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_words_change_nothing() {
+    fn invalid_rules_change_nothing() {
         for (word, error) in [
             ("what", RuleError::Syntax),
             ("", RuleError::Syntax),

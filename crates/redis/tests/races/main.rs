@@ -1,5 +1,5 @@
-//! Two datacenters that are cut apart, in virtual time: the surface over real nodes and stores in
-//! memory. The same table is played against real processes by the tests of the binary.
+//! Two partitioned datacenters in virtual time, with real nodes and in-memory stores. The binary's
+//! tests run the same table against real processes.
 
 mod table;
 mod world;
@@ -7,7 +7,7 @@ mod world;
 use world::World;
 
 #[test]
-fn both_sides_agree_on_what_is_documented() {
+fn concurrent_writes_converge_as_documented() {
     for seed in 0..3 {
         let mut world = World::start(seed);
         let mut wrong = String::new();

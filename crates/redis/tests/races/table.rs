@@ -12,7 +12,7 @@ pub(crate) struct Race {
     pub(crate) both: Vec<String>,
     pub(crate) left: Vec<String>,
     pub(crate) right: Vec<String>,
-    /// What is asked at every node, and what it answers; nothing where all only agree.
+    /// The command run at every node and its expected reply; none if nodes need only agree.
     pub(crate) shows: Vec<(String, Option<&'static str>)>,
 }
 

@@ -65,7 +65,7 @@ impl World {
             (member.id, Node::open(config, MemoryStore::new(), clocks).expect("empty stores"))
         };
         let session = |node: usize| {
-            // Their choices are made at random, each in its own way.
+            // Each node has its own random seed.
             let client = ClientId(seed * 100 + node as u64);
             (node, Session::new(client, String::new(), String::new(), clocks.now))
         };
@@ -90,7 +90,7 @@ impl World {
         NODES
     }
 
-    /// Tells every pair that fits about its link.
+    /// Sends a link event to every matching pair.
     fn link(&mut self, fits: impl Fn(NodeId, NodeId) -> bool, event: impl Fn(NodeId) -> Event) {
         for (from, to) in NODES.flat_map(|from| NODES.map(move |to| (id(from), id(to)))) {
             if from != to && fits(from, to) {
@@ -125,7 +125,7 @@ impl World {
         }
     }
 
-    /// Lets the next thing happen that is due by a moment; false when there is none.
+    /// Runs the next event due by a deadline; false if there is none.
     fn step(&mut self, until: Instant) -> bool {
         let flight = self.flights.first_key_value().map(|(flight, _)| *flight);
         let deadlines = self.nodes.iter().map(|(id, node)| (node.next_deadline(), *id));
@@ -152,7 +152,7 @@ impl World {
         self.now = until;
     }
 
-    /// Carries out a command at a node; answers as the table writes it.
+    /// Runs a command at a node; returns the reply in the table's format.
     pub(crate) fn ask(&mut self, node: usize, line: &str) -> String {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let view = ClusterView {
@@ -166,7 +166,7 @@ impl World {
             shard_count: SHARD_COUNT,
             ranges: Vec::new(),
         };
-        // Real clients never ask twice in no time at all.
+        // Time always passes between a real client's commands.
         self.run(1);
         let session = self.sessions.get_mut(&node).expect("there is one at each");
         let mut out = Vec::new();

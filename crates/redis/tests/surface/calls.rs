@@ -157,7 +157,7 @@ fn starling() {
 }
 
 #[test]
-fn calls_carry_what_the_session_has_settled() {
+fn calls_carry_the_session_settings() {
     let mut client = Client::new();
     client.local("SELECT 4");
     client.local("STARLING LEVEL READ quorum WRITE EACH_QUORUM");
@@ -171,9 +171,9 @@ fn calls_carry_what_the_session_has_settled() {
     assert_eq!((call.keyspace, call.read), (Keyspace(1), Level::LocalOne));
 }
 
-/// The node may carry out the calls of one command in any order, so none may undo another.
+/// The node may run the calls of one command in any order, so none may undo another.
 #[test]
-fn writes_of_one_command_are_about_different_keys() {
+fn writes_of_one_command_have_distinct_keys() {
     let mut rng = fastrand::Rng::with_seed(1);
     for seed in 0..2_000 {
         let keys: Vec<_> = (0..rng.usize(1..12)).map(|_| rng.alphabetic().to_string()).collect();

@@ -22,7 +22,7 @@ pub(crate) struct Client {
     pub(crate) now: Millis,
 }
 
-/// What a command came to at once.
+/// A command's immediate result.
 #[derive(Debug)]
 pub(crate) enum Begun {
     Replied(Vec<u8>),
@@ -89,7 +89,7 @@ impl Client {
         }
     }
 
-    /// Answers a command by a point_read at a node, if that is all it takes.
+    /// Answers a command by a point read, if possible.
     fn point_read(&self, line: &str, node: &mut Lone) -> Option<Vec<u8>> {
         let args = words(line);
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
@@ -100,7 +100,7 @@ impl Client {
         node.run_point(&point.call, |result| self.tell(&point, result))
     }
 
-    /// Answers a point command that changes something by what a call for it came to.
+    /// Answers a point write from the outcome of its equivalent call.
     fn answer_change(&self, line: &str, outcome: &Outcome) -> Option<Vec<u8>> {
         let args = words(line);
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
@@ -123,7 +123,7 @@ impl Client {
         out
     }
 
-    /// Carries a command out on a node, in as many rounds as it takes.
+    /// Runs a command on a node, in as many rounds as it takes.
     pub(crate) fn execute(&mut self, line: &str, node: &mut Lone) -> String {
         escape(&self.reply_to(line, node))
     }
@@ -196,7 +196,7 @@ fn call_of(point: PointCall<'_>) -> Call {
 
 pub(crate) fn finish(pending: redis::Pending, outcomes: &[Outcome]) -> String {
     let mut out = Vec::new();
-    // The pending command knows better which protocol was spoken when it came.
+    // The pending command remembers the protocol that it arrived in.
     let mut writer = Writer::new(&mut out, resp::Protocol::Resp2);
     let step = redis::finish(pending, outcomes, &mut writer);
     assert!(matches!(step, Step::Reply), "{step:?}");

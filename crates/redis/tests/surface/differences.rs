@@ -2,14 +2,14 @@
 
 use resp::Reply;
 
-/// Commands whose replies have no order that both promise.
+/// Commands whose reply order is unspecified.
 const UNORDERED: &str = "SMEMBERS SINTER SUNION SDIFF SPOP SRANDMEMBER HGETALL HKEYS HVALS \
     HRANDFIELD ZRANDMEMBER KEYS HSCAN SSCAN ZSCAN GEOSEARCH GEORADIUS_RO GEORADIUSBYMEMBER \
     GEORADIUSBYMEMBER_RO";
 /// Commands of which Redis 7.0 looks at the key before it has read all arguments.
 const KEY_FIRST: &str = "BITCOUNT BITPOS XACK XCLAIM XDEL XGROUP XREAD ZINTERSTORE \
     GEOSEARCH GEOSEARCHSTORE GEORADIUS GEORADIUS_RO LCS INCRBYFLOAT";
-/// What is said about a malformed argument of those.
+/// The errors for a malformed argument of those commands.
 const MALFORMED: [&str; 7] = [
     "-ERR increment would produce NaN",
     "-ERR invalid longitude",
@@ -20,7 +20,7 @@ const MALFORMED: [&str; 7] = [
     "-ERR weight value",
 ];
 
-/// What Redis says instead, without a change.
+/// What Redis replies instead, changing nothing.
 const ABOUT_KEY: [&str; 7] = [
     "-WRONGTYPE",
     "-NOGROUP",
@@ -68,7 +68,7 @@ pub(crate) fn judge(line: &str, expected: &Reply, answered: &Reply) -> Option<Ve
     };
     let (verdict, holds) = match name {
         "HELLO" => (Verdict::Greeting, !answered.is_error()),
-        // Dates are drawn from 4e9 on and spans are short: only one told as the other may differ.
+        // Timestamps start at 4e9 and TTLs are short: only a conversion between them may differ.
         "TTL" | "HTTL" => (Verdict::Clock, both(|one, other| one.min(other) > 1e8)),
         "EXPIRETIME" | "HEXPIRETIME" => (Verdict::Clock, both(is_near)),
         "PEXPIRETIME" | "HPEXPIRETIME" => {
@@ -119,7 +119,7 @@ pub(crate) fn judge_late(line: &str, expected: &Reply, answered: &Reply) -> Opti
     (reads_new && has_entries && !expected.is_error()).then_some(Verdict::LateEntry)
 }
 
-/// Shows a reply to people, with all that tells it from another.
+/// Formats a reply unambiguously.
 pub(crate) fn shown(reply: &Reply) -> String {
     match reply {
         Reply::Error(text) => format!("-{}", text.escape_ascii()),

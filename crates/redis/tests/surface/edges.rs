@@ -83,7 +83,7 @@ const REPLY_SIZE_MAX: usize = 64 << 20;
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "what is measured is real time")]
-fn no_number_keeps_a_node_busy() {
+fn extreme_numbers_do_not_stall_a_node() {
     for seed in 0..60 {
         let mut rng = Rng::with_seed(seed);
         let (mut client, mut node) = (Client::new(), Lone::start(NOW));
@@ -120,7 +120,7 @@ fn numbers(count: usize) -> String {
 
 /// Each of these took gigabytes.
 #[test]
-fn little_data_is_not_multiplied_without_bound() {
+fn amplification_is_bounded() {
     let long = "x".repeat(60_000);
     let (hash, list) = (format!("HSET k f {long}"), format!("RPUSH k{}", numbers(9_000)));
     let cases: [(&[&str], &str); 8] = [
@@ -144,7 +144,7 @@ fn little_data_is_not_multiplied_without_bound() {
 }
 
 #[test]
-fn a_transaction_is_done_to_its_end_and_its_reply_is_bounded() {
+fn a_transaction_completes_and_its_reply_is_bounded() {
     for has_one_primary in [false, true] {
         let (mut client, mut node) = (Client::new(), Lone::start(NOW));
         client.view.has_one_primary = has_one_primary;
@@ -159,7 +159,7 @@ fn a_transaction_is_done_to_its_end_and_its_reply_is_bounded() {
 /// Each of these took the product of two sizes: minutes.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "what is measured is real time")]
-fn work_does_not_grow_with_the_square_of_a_request() {
+fn work_is_not_quadratic_in_request_size() {
     let absent = " n".repeat(50_000);
     for (before, line, expected) in [
         ("SETRANGE k 3999999 x".into(), format!("BITOP XOR d k{absent}"), ":4000000\r\n"),

@@ -1,5 +1,5 @@
-//! Random sequences of commands, carried out by a Redis server and by Starling's surface over one
-//! node, which must answer the same. A sequence that does not is cut down to what is needed.
+//! Differential test: random command sequences must get the same replies from Redis and from one
+//! Starling node. A failing sequence is shrunk.
 //!
 //! What may differ, because `docs/redis.md` says so, is decided in `differences.rs`.
 
@@ -21,7 +21,7 @@ const FAILURES_COUNT_MAX: usize = 20;
 /// Lets time pass: Redis sleeps, and the node's clock is moved.
 const SLEEP: &str = "DEBUG SLEEP 0.002";
 
-/// How many replies were judged how.
+/// The number of replies per verdict.
 type Counts = BTreeMap<Verdict, u64>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Step {
         }
     }
 
-    /// Pairs its commands with what they came to, out of the replies to its lines.
+    /// Pairs its commands with their results, taken from the replies to its lines.
     fn results<'a>(&'a self, replies: &'a [Reply]) -> Vec<(&'a str, &'a Reply)> {
         match (self, replies) {
             (Self::Transaction(lines), [.., Reply::Array(all)]) if all.len() == lines.len() => {
@@ -131,7 +131,7 @@ fn play(steps: &[Step], redis: &mut Connection) -> Result<Counts, String> {
     Ok(counts)
 }
 
-/// Leaves out whatever is not needed for the two sides to differ, and tells the rest.
+/// Shrinks a failing sequence and describes it.
 fn shrunk(mut steps: Vec<Step>, mut difference: String, redis: &mut Connection) -> String {
     for at in (0..steps.len()).rev() {
         let step = steps.remove(at);
@@ -160,7 +160,7 @@ fn random_sequences_are_answered_as_redis_answers_them() {
     let first: u64 = number("STARLING_FIRST_SEED").unwrap_or(0);
     for seed in first..first + number("STARLING_SEEDS").unwrap_or(400) {
         let steps = sequence(seed, &families);
-        // Redis's clock runs on when the machine stalls. A mistake of ours comes both times.
+        // Redis's clock runs on when the machine stalls. A real bug fails both times.
         match play(&steps, &mut redis).or_else(|_| play(&steps, &mut redis)) {
             Ok(counts) => {
                 counts.iter().for_each(|(of, count)| *totals.entry(*of).or_default() += count);
@@ -178,12 +178,12 @@ fn random_sequences_are_answered_as_redis_answers_them() {
 }
 
 #[test]
-fn one_seed_twice_is_the_same_sequence() {
+fn the_same_seed_gives_the_same_sequence() {
     assert_eq!(sequence(5, &TYPES), sequence(5, &TYPES));
     assert_ne!(sequence(5, &TYPES), sequence(6, &TYPES));
 }
 
-/// The index by score went by what showed, so its count fell below zero: "damaged head".
+/// The score index tracked visible members, so its count underflowed: "damaged head".
 #[test]
 fn a_sorted_set_that_expired_and_came_back_is_counted_and_flushed() {
     let (mut client, mut node) = (Client::new(), Lone::start(NOW));

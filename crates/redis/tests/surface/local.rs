@@ -35,7 +35,7 @@ fn check_text(line: &str, text: &str) {
 }
 
 #[test]
-fn hello_greets_in_the_protocol_it_settles() {
+fn hello_replies_in_the_negotiated_protocol() {
     let facts = |protocol: u8| {
         format!(
             "$6\\r\\nserver\\r\\n$5\\r\\nredis\\r\\n$7\\r\\nversion\\r\\n$5\\r\\n7.2.4\\r\\n\
@@ -63,7 +63,7 @@ fn a_refused_hello_changes_nothing() {
 }
 
 #[test]
-fn quit_closes_and_reset_forgets() {
+fn quit_closes_and_reset_clears_the_session() {
     let mut client = Client::new();
     client.local("HELLO 3 SETNAME me");
     client.local("SELECT 3");
@@ -76,7 +76,7 @@ fn quit_closes_and_reset_forgets() {
 }
 
 #[test]
-fn client_info_tells_what_is_known() {
+fn client_info_describes_the_connection() {
     let mut client = Client::new();
     client.local("CLIENT SETNAME me");
     client.local("SELECT 2");
@@ -106,9 +106,9 @@ fn client_setinfo_refuses_what_redis_refuses() {
     );
 }
 
-/// What clients try at their start and are used to being refused.
+/// Commands that clients try on connect and expect may fail.
 #[test]
-fn handshakes_survive_what_is_not_there() {
+fn handshakes_survive_unsupported_commands() {
     check_same(
         "CLIENT MAINT_NOTIFICATIONS ON",
         "-ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.\\r\\n",
@@ -117,7 +117,7 @@ fn handshakes_survive_what_is_not_there() {
 }
 
 #[test]
-fn what_redis_has_and_this_release_has_not_is_no_typo() {
+fn unsupported_commands_differ_from_unknown_ones() {
     for name in ["MIGRATE", "psync", "Failover"] {
         let expected = format!(
             "-ERR unknown command '{name}': Redis has it, this release of Starling does not"
@@ -127,7 +127,7 @@ fn what_redis_has_and_this_release_has_not_is_no_typo() {
 }
 
 #[test]
-fn slots_are_told_in_three_ways() {
+fn slots_are_reported_in_three_formats() {
     let node = |id: &str, host: u8| {
         format!("*4\\r\\n$8\\r\\n10.0.0.{host}\\r\\n:7001\\r\\n$40\\r\\n{id}\\r\\n")
     };
@@ -171,7 +171,7 @@ fn slots_are_told_in_three_ways() {
 }
 
 #[test]
-fn the_cluster_tells_whether_every_slot_has_an_owner_at_hand() {
+fn cluster_state_shows_whether_every_slot_has_a_live_owner() {
     let text = |state: &str, ok: u32| {
         format!(
             "cluster_state:{state}\r\ncluster_slots_assigned:16384\r\ncluster_slots_ok:{ok}\r\n\
@@ -235,7 +235,7 @@ fn levels_are_shown_and_set() {
 }
 
 #[test]
-fn who_says_nothing_asks_as_is_usual_in_its_keyspace() {
+fn levels_default_to_those_of_the_keyspace() {
     let mut client = Client::new();
     let usual_consistency = Rc::new(KeyspaceConsistency::default());
     client.session.enter(Rc::new(ClientHub::new(Rc::clone(&usual_consistency))));
@@ -264,7 +264,7 @@ fn who_says_nothing_asks_as_is_usual_in_its_keyspace() {
 }
 
 #[test]
-fn keyspaces_are_shown_and_what_is_wrong_with_a_change_is_said() {
+fn keyspaces_are_listed_and_invalid_changes_are_rejected() {
     let mut client = Client::new();
     let one = "*10\\r\\n$4\\r\\nread\\r\\n$9\\r\\nlocal_one\\r\\n$5\\r\\nwrite\\r\\n\
                $12\\r\\nlocal_quorum\\r\\n$9\\r\\nstaleness\\r\\n$3\\r\\noff\\r\\n\
@@ -290,7 +290,7 @@ fn keyspaces_are_shown_and_what_is_wrong_with_a_change_is_said() {
 }
 
 #[test]
-fn info_tells_sections_as_asked() {
+fn info_returns_the_requested_sections() {
     let mut client = Client::new();
     let server = format!(
         "# Server\r\nredis_version:7.2.4\r\nredis_mode:cluster\r\nstarling_version:{}\r\n\
@@ -323,7 +323,7 @@ fn info_tells_sections_as_asked() {
 }
 
 #[test]
-fn time_is_the_time_given() {
+fn time_returns_the_supplied_time() {
     check_same("TIME", "*2\\r\\n$10\\r\\n1700000000\\r\\n$1\\r\\n0\\r\\n");
 }
 
@@ -339,7 +339,7 @@ fn config_answers_patterns() {
 }
 
 #[test]
-fn the_table_documents_itself() {
+fn command_introspection_follows_the_table() {
     let mut client = Client::new();
     let listed = client.local("COMMAND LIST");
     let names = listed.split("\\r\\n").filter(|one| one.starts_with(char::is_lowercase));
@@ -369,7 +369,7 @@ fn the_table_documents_itself() {
 }
 
 #[test]
-fn containers_explain_themselves() {
+fn container_commands_have_help() {
     check_same(
         "MEMORY HELP",
         "*9\\r\\n+MEMORY <subcommand> [<arg> ...]. Subcommands are:\\r\\n+MALLOC-STATS\\r\\n\
@@ -385,7 +385,7 @@ fn containers_explain_themselves() {
 }
 
 #[test]
-fn what_only_the_driver_knows_is_asked_of_it() {
+fn driver_commands_are_passed_to_the_driver() {
     let mut client = Client::new();
     let mut asked = |line: &str| match client.begin(line) {
         Begun::Asked(question) => question,
@@ -401,7 +401,7 @@ fn what_only_the_driver_knows_is_asked_of_it() {
 }
 
 #[test]
-fn a_bound_on_staleness_is_set_shown_and_taken_away() {
+fn a_staleness_bound_is_set_shown_and_cleared() {
     let mut client = Client::new();
     assert_eq!(client.local("STARLING STALENESS"), "$3\\r\\noff\\r\\n");
     assert_eq!(client.local("STARLING STALENESS 1500"), "+OK\\r\\n");
@@ -419,7 +419,7 @@ fn a_bound_on_staleness_is_set_shown_and_taken_away() {
 }
 
 #[test]
-fn who_wants_no_replies_gets_none() {
+fn client_reply_suppresses_replies() {
     let (mut client, mut node) = (Client::new(), Lone::start(NOW));
     for (line, expected) in [
         ("CLIENT REPLY SKIP", ""),
@@ -442,7 +442,7 @@ fn who_wants_no_replies_gets_none() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused_with_all_that_came_with_it() {
+fn one_invalid_argument_rejects_the_whole_command() {
     let (mut client, mut node) = (Client::new(), Lone::start(NOW));
     let long = vec![b'm'; 70_000];
     for line in ["SADD s a b", "HSET h a 1 b 2"] {

@@ -27,7 +27,7 @@ pub(crate) struct Lone {
     pub(crate) is_full: bool,
 }
 
-/// What was done with one key.
+/// One access to a key.
 #[derive(Clone, Debug)]
 pub(crate) struct Touched {
     pub(crate) keyspace: Keyspace,
@@ -37,7 +37,7 @@ pub(crate) struct Touched {
 }
 
 impl Lone {
-    /// Starts with nothing, at a moment.
+    /// Starts an empty node at a given time.
     pub(crate) fn start(now: Millis) -> Self {
         Self::with_limits(now, node::CoordinationConfig::default())
     }
@@ -82,7 +82,7 @@ impl Lone {
         }
     }
 
-    /// Moves the clock on.
+    /// Advances the clock.
     pub(crate) fn wake(&mut self, now: Millis) {
         self.now = Instant(now.0);
         self.node.handle(self.now, Event::Woken, &mut Outbox::default());
@@ -114,7 +114,7 @@ impl Lone {
             .then(|| Outcome::Failed(CallError::Full { what: "memory".into() }))
     }
 
-    /// Carries a call out.
+    /// Executes a call.
     pub(crate) fn execute(&mut self, call: Call) -> Outcome {
         if let Some(refused) = self.lack_of_room(&call) {
             return refused;
@@ -144,7 +144,7 @@ impl Lone {
     }
 }
 
-/// Commands that are one moment are carried out call by call.
+/// Atomic commands are executed call by call.
 impl World for Lone {
     fn call(&mut self, call: Call) -> Outcome {
         self.note(call.keyspace, &call.key, &call.operation);

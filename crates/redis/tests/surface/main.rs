@@ -1,8 +1,7 @@
-//! The surface from outside: what commands ask of a node, and the bytes they answer.
+//! Black-box tests: the calls that commands make, and their reply bytes.
 //!
-//! `transcripts/` holds conversations with Redis 7.0 itself. Every run plays them against this
-//! crate; with `STARLING_REDIS=1` and a `redis-server` at hand, they are played against that too,
-//! so that what is written there stays true.
+//! `transcripts/` holds sessions recorded from Redis 7.0. Every run replays them against this
+//! crate; with `STARLING_REDIS=1` they are also verified against `redis-server`.
 
 mod calls;
 mod client;

@@ -109,7 +109,7 @@ pub(crate) fn is_wanted() -> bool {
 }
 
 #[test]
-fn the_transcripts_are_true() {
+fn the_transcripts_match_real_redis() {
     if !is_wanted() {
         return;
     }
@@ -127,7 +127,7 @@ fn the_transcripts_are_true() {
     assert!(found.is_empty(), "Redis answers otherwise:\n{found}");
 }
 
-/// Every command of Redis is either there or known to be absent: none is called a typo.
+/// Every Redis command is implemented or listed as unsupported.
 #[test]
 fn every_command_of_redis_is_known() {
     if !is_wanted() {

@@ -71,7 +71,7 @@ fn hashes_are_maps_where_the_protocol_has_them() {
 }
 
 #[test]
-fn expiry_is_told_in_the_form_of_the_command() {
+fn expiry_is_returned_in_the_form_of_the_command() {
     let expiry = || Outcome::Expiry(Some(NOW.plus(1_600)));
     for (line, told) in [
         ("TTL k", "2"),
@@ -141,7 +141,7 @@ fn errors_have_the_codes_that_clients_know() {
 }
 
 #[test]
-fn siblings_say_who_wrote_them_and_when() {
+fn siblings_include_writer_and_time() {
     let sibling = Sibling {
         dot: Dot::new(Actor::new(NodeId(2), Incarnation(1)), 5),
         time: HybridTime::at(Millis(77)),
@@ -166,9 +166,9 @@ fn siblings_say_who_wrote_them_and_when() {
     check_same("STARLING RESOLVE k 00 v", &[Outcome::Done], "+OK\\r\\n");
 }
 
-/// A reply is owed even when a node answers what it never should.
+/// The client gets a reply even for an impossible outcome.
 #[test]
-fn outcomes_that_do_not_fit_are_an_error_and_not_a_wrong_reply() {
+fn mismatched_outcomes_give_an_error() {
     let expected = "-ERR internal error: the outcome does not fit the command\\r\\n";
     for (line, outcome) in [
         ("GET k", Outcome::Integer(1)),

@@ -1,4 +1,4 @@
-//! Random commands of users with few rights, against what the node was asked to do for them.
+//! Random commands of restricted users, checked against the calls that reach the node.
 
 use std::rc::Rc;
 
@@ -95,7 +95,7 @@ fn line(rng: &mut Rng) -> String {
 }
 
 #[test]
-fn nobody_touches_what_is_not_allowed() {
+fn no_command_exceeds_its_key_permissions() {
     let (mut refused_count, mut done_count) = (0, 0);
     for seed in 0..300 {
         let mut rng = Rng::with_seed(seed);
@@ -117,7 +117,7 @@ fn nobody_touches_what_is_not_allowed() {
             refused_count += 1;
             let written = touched.iter().find(|one| one.is_written);
             assert!(written.is_none(), "{what} is refused after {written:?}");
-            // The data goes on as if the user had been free.
+            // Advance the data as if the user were unrestricted.
             free.execute(&line, &mut node);
         }
     }
@@ -125,7 +125,7 @@ fn nobody_touches_what_is_not_allowed() {
 }
 
 #[test]
-fn whoever_may_do_all_with_the_keys_is_never_refused() {
+fn full_key_permissions_are_never_denied() {
     let allowed = Allowed([(true, true); 3]);
     for seed in 0..100 {
         let mut rng = Rng::with_seed(seed);

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use fastrand::Rng;
 
-/// The letter of a place, its usual words, and its odd ones.
+/// A placeholder's letter, its typical values and its edge cases.
 ///
 /// Fractions are powers of two, which Redis 7.0 and 7.2 print alike.
 const PLACES: [(&str, &str, &str); 13] = [

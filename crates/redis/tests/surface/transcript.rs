@@ -1,4 +1,4 @@
-//! Conversations with Redis 7.0, played against this crate.
+//! Sessions recorded from Redis 7.0, replayed against this crate.
 //!
 //! ```text
 //! # A comment.
@@ -50,7 +50,7 @@ pub(crate) const ALL: &[(&str, &str)] = &[
 /// Recorded with a later release than the one that the others are checked against.
 pub(crate) const LATER: (&str, &str) = ("later", include_str!("transcripts/later.txt"));
 
-/// A command and what it is answered.
+/// A command and its expected reply.
 pub(crate) struct Exchange<'a> {
     pub(crate) line_number: usize,
     pub(crate) command: &'a str,
@@ -79,7 +79,7 @@ pub(crate) fn read(text: &str, protocol: Protocol) -> Vec<Exchange<'_>> {
     exchanges
 }
 
-/// Plays a transcript, and tells what differs.
+/// Replays a transcript and returns the differences.
 pub(crate) fn differences(
     name: &str,
     exchanges: &[Exchange<'_>],
@@ -114,12 +114,12 @@ fn check(protocol: Protocol, greeting: &str) {
 }
 
 #[test]
-fn replies_are_those_of_redis_in_resp2() {
+fn replies_match_redis_in_resp2() {
     check(Protocol::Resp2, "HELLO 2");
 }
 
 #[test]
-fn replies_are_those_of_redis_in_resp3() {
+fn replies_match_redis_in_resp3() {
     check(Protocol::Resp3, "HELLO 3");
 }
 
@@ -133,7 +133,7 @@ fn a_key_is_deleted_if_it_is_equal() {
 }
 
 #[test]
-fn a_wrong_reply_is_told() {
+fn a_wrong_reply_is_reported() {
     let exchanges = read("> PING\n< +PONG\\r\\n\n> PING\n<2 +WRONG\\r\\n\n<3 x\n", Protocol::Resp2);
     let mut client = Client::new();
     let found = differences("made-up", &exchanges, |command| client.local(command));

@@ -1,4 +1,4 @@
-//! What users may do, command by command: texts as Redis's clients know them.
+//! ACL checks per command, with Redis's error texts.
 
 use std::rc::Rc;
 
@@ -35,7 +35,7 @@ fn speaking_as(name: &str, rules: &str) -> Client {
     client
 }
 
-/// Says a password, and what the driver finds.
+/// Sends a password and supplies the driver's verdict.
 fn log_in(client: &mut Client, line: &str, is_right: bool) -> String {
     match client.begin(line) {
         Begun::Asked(Query::Login { .. }) => {
@@ -50,7 +50,7 @@ fn log_in(client: &mut Client, line: &str, is_right: bool) -> String {
 }
 
 #[test]
-fn nobody_gets_in_without_a_password() {
+fn a_password_is_required() {
     let (mut client, _) = client(&[]);
     let noauth = "-NOAUTH Authentication required.\\r\\n";
     for line in
@@ -122,7 +122,7 @@ fn commands_are_allowed_by_name_category_and_order() {
 }
 
 #[test]
-fn keys_are_allowed_by_what_is_done_with_them() {
+fn keys_are_allowed_by_access_type() {
     let key = Some("No permissions to access a key");
     check(
         &format!("on #{HASH} +@all ~both:* %R~read:* %W~write:*"),
@@ -174,7 +174,7 @@ fn databases_are_allowed_by_number() {
 }
 
 #[test]
-fn channels_are_allowed_by_name_and_patterns_by_letter() {
+fn channels_are_allowed_by_name_and_patterns_literally() {
     let channel = Some("No permissions to access a channel");
     check(
         &format!("on #{HASH} +@all ~* resetchannels &news:*"),
@@ -196,7 +196,7 @@ fn channels_are_allowed_by_name_and_patterns_by_letter() {
 }
 
 #[test]
-fn commands_that_wait_are_looked_at_as_others_are() {
+fn blocking_commands_are_checked_too() {
     let key = Some("No permissions to access a key");
     check(
         &format!("on #{HASH} +@all ~both:* %R~read:* %W~write:*"),
@@ -216,7 +216,7 @@ fn commands_that_wait_are_looked_at_as_others_are() {
 }
 
 #[test]
-fn whoever_listens_is_told_nothing_any_more_that_it_may_not_hear() {
+fn subscribers_get_no_messages_after_access_is_revoked() {
     let (mut client, guard) = client(&[("u", &format!("on #{HASH} +@all ~* &news &n*"))]);
     log_in(&mut client, "AUTH u x", true);
     let publication = |channel: &str| {
@@ -241,7 +241,7 @@ fn whoever_listens_is_told_nothing_any_more_that_it_may_not_hear() {
 }
 
 #[test]
-fn clients_are_listed_and_ended_by_user() {
+fn clients_are_listed_and_killed_by_user() {
     let mut client = speaking_as("u", &format!("on #{HASH} +@all ~*"));
     client.session.enter(Rc::default());
     assert!(client.local("CLIENT LIST").contains(" user=u "));
@@ -256,7 +256,7 @@ fn clients_are_listed_and_ended_by_user() {
 }
 
 #[test]
-fn transactions_are_looked_at_twice() {
+fn transactions_are_checked_at_queueing_and_at_exec() {
     let (mut client, guard) = client(&[("u", &format!("on #{HASH} +@all ~*"))]);
     log_in(&mut client, "AUTH u x", true);
     assert_eq!(client.local("MULTI"), "+OK\\r\\n");
@@ -273,7 +273,7 @@ fn transactions_are_looked_at_twice() {
 }
 
 #[test]
-fn what_is_denied_is_remembered() {
+fn denials_are_logged() {
     let mut client = speaking_as("u", &format!("on #{HASH} +@all -get ~a"));
     client.local("GET a");
     client.local("GET a");

@@ -28,7 +28,7 @@ mod tests {
     use super::peek_commands;
 
     #[test]
-    fn commands_are_seen_up_to_anything_unusual() {
+    fn lookahead_stops_at_unusual_input() {
         let keys = |text: &'static str| -> Vec<&[u8]> {
             peek_commands(text.as_bytes()).map(|[_, key, _]| key).collect()
         };

@@ -88,7 +88,7 @@ fn aggregates_fall_back_in_resp2() {
 }
 
 #[test]
-fn lines_cannot_be_broken() {
+fn line_breaks_cannot_be_injected() {
     check_same(|writer| writer.error("ERR a\r\nb\nc\rd"), "-ERR a  b c d");
     check_same(|writer| writer.error("ERR end\r\n\r\n"), "-ERR end");
     check_same(|writer| writer.error("\r\n"), "-");

@@ -8,7 +8,7 @@ use resp::{
 /// Commands as owned arguments.
 pub(crate) type Commands = Vec<Vec<Vec<u8>>>;
 
-/// What a server has understood.
+/// What a server has parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Understood {
     /// The commands, in order.
@@ -32,7 +32,7 @@ impl ServerSide {
         Self { parser, buffer: Vec::new(), understood }
     }
 
-    /// Receives one piece; after an error nothing more is understood.
+    /// Receives one piece; after an error nothing more is parsed.
     pub(crate) fn receive(&mut self, piece: &[u8]) {
         self.buffer.extend_from_slice(piece);
         let mut start = 0;

@@ -1,4 +1,4 @@
-//! Garbage: random and mutated bytes never panic, never hang, and never cost more than they are.
+//! Garbage: random and mutated bytes never panic, never hang, and never allocate out of proportion.
 //!
 //! `STARLING_SEEDS` sets how many seeds are tried.
 
@@ -125,7 +125,7 @@ fn terabyte_headers_cost_nothing() {
 }
 
 #[test]
-fn deep_replies_are_refused_before_they_hurt() {
+fn deeply_nested_replies_are_rejected() {
     for header in ["*1\r\n", "%1\r\n", "|0\r\n", "|1\r\n", "~1\r\n"] {
         let (replies, read) = read(ReplyLimits::default(), [header.repeat(100_000).as_bytes()]);
         assert_eq!((replies.len(), read.end), (0, Err(resp::ReplyError::Depth)), "{header:?}");

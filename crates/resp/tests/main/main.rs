@@ -1,4 +1,4 @@
-//! The protocol through its public interface: tables, the law of splits, garbage, round trips.
+//! The protocol through its public interface: tables, split input, garbage, round trips.
 
 mod connection;
 mod garbage;

@@ -43,7 +43,7 @@ pub(crate) const VALID: &[(&str, &str)] = &[
     ("|1\r\n*0\r\n:1\r\n|0\r\n:2\r\n", "|[]=1| || 2"),
 ];
 
-/// Inputs that are the start of a reply and nothing wrong yet.
+/// Valid but incomplete replies.
 pub(crate) const UNFINISHED: &[&str] = &[
     "",
     "+",
@@ -144,7 +144,7 @@ fn unfinished_input_waits() {
 }
 
 #[test]
-fn broken_input_is_refused_for_good() {
+fn a_parse_error_is_permanent() {
     for (input, expected) in BROKEN {
         let mut parser = ReplyParser::new(ReplyLimits::default());
         assert_eq!(parser.parse(input.as_bytes()), Err(*expected), "{input:?}");
@@ -153,7 +153,7 @@ fn broken_input_is_refused_for_good() {
 }
 
 #[test]
-fn every_limit_is_kept() {
+fn every_limit_is_enforced() {
     let limits = ReplyLimits {
         depth_max: 2,
         elements_count_max: 3,
@@ -282,7 +282,7 @@ fn random(rng: &mut fastrand::Rng, depth: usize) -> Reply {
 }
 
 #[test]
-fn what_is_written_is_read() {
+fn replies_round_trip() {
     for seed in 0..3000 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let sent: Vec<Reply> = (0..4).map(|_| random(&mut rng, 4)).collect();
@@ -315,7 +315,7 @@ fn doubles_and_null_arrays_are_read_back() {
 }
 
 #[test]
-fn parts_of_a_reply_are_within_reach() {
+fn accessors_return_the_parts_of_a_reply() {
     let (replies, _) =
         read(ReplyLimits::default(), [b"*2\r\n:7\r\n+x\r\n-ERR no\r\n~0\r\n%0\r\n".as_slice()]);
     let [array, error, set, map] = replies.as_slice() else { panic!("{replies:?}") };

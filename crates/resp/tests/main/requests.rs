@@ -55,7 +55,7 @@ pub(crate) const VALID: &[(&[u8], Written)] = &[
     (b"PING a\0b\r\n", &[&[b"PING", b"a\0b"]]),
 ];
 
-/// Inputs that are the start of a command and nothing wrong yet.
+/// Valid but incomplete commands.
 pub(crate) const UNFINISHED: &[&[u8]] = &[
     b"*",
     b"*1",
@@ -121,7 +121,7 @@ fn check(limits: Limits, trust: Trust, input: &[u8], expected: &str) {
     assert_eq!(told(&understood), format!("-ERR Protocol error: {expected}\r\n").into_bytes());
 }
 
-/// What the client is told about how its bytes end.
+/// The final error that the client gets.
 fn told(understood: &Understood) -> Vec<u8> {
     let mut out = Vec::new();
     let mut writer = Writer::new(&mut out, Protocol::Resp2);
@@ -155,7 +155,7 @@ fn unfinished_input_waits() {
 }
 
 #[test]
-fn broken_input_is_told_in_the_words_of_redis() {
+fn protocol_errors_match_redis() {
     for (input, expected) in BROKEN {
         let understood = understand(Limits::default(), Trust::Authenticated, [*input]);
         let expected = [b"-ERR Protocol error: ", *expected, b"\r\n"].concat();
@@ -169,7 +169,7 @@ fn broken_input_is_told_in_the_words_of_redis() {
 }
 
 #[test]
-fn commands_before_an_error_stand() {
+fn commands_before_an_error_are_kept() {
     let input = b"PING\r\n*1\r\n$4\r\nPING\r\n*x\r\nPING\r\n";
     let mut server = ServerSide::new(Limits::default(), Trust::Authenticated);
     server.receive(input);
@@ -180,7 +180,7 @@ fn commands_before_an_error_stand() {
 }
 
 #[test]
-fn lines_without_end_stop_at_64_kib() {
+fn unterminated_lines_stop_at_64_kib() {
     for (start, expected) in [
         ("*", "too big mbulk count string"),
         ("*1\r\n$", "too big bulk count string"),
@@ -198,7 +198,7 @@ fn lines_without_end_stop_at_64_kib() {
 }
 
 #[test]
-fn strangers_have_small_bounds() {
+fn unauthenticated_clients_have_small_limits() {
     let limits = Limits::default();
     for (input, expected) in [
         ("*11\r\n", "unauthenticated multibulk length"),
@@ -300,7 +300,7 @@ fn a_large_command_gives_its_memory_back() {
 }
 
 #[test]
-fn encoded_commands_are_understood() {
+fn encoded_commands_parse() {
     let mut rng = fastrand::Rng::with_seed(3);
     let (mut input, mut commands) = (Vec::new(), Commands::new());
     for _ in 0..500 {

@@ -1,4 +1,4 @@
-//! The law of splits: however bytes are cut into pieces, they mean what they mean in one piece.
+//! Input parses the same however it is split.
 
 use resp::{
     Limits, Parsed, ParsedReply, Parser, Reply, ReplyLimits, ReplyParser, Trust, encode_command,
@@ -61,7 +61,7 @@ fn request_inputs() -> Vec<&'static [u8]> {
 }
 
 #[test]
-fn requests_mean_the_same_in_pieces() {
+fn split_requests_parse_the_same() {
     for input in request_inputs() {
         check_requests(Limits::default(), Trust::Authenticated, input);
         check_requests(Limits::default(), Trust::Unauthenticated, input);
@@ -71,7 +71,7 @@ fn requests_mean_the_same_in_pieces() {
 }
 
 #[test]
-fn pipelines_mean_the_same_in_pieces() {
+fn split_pipelines_parse_the_same() {
     let mut rng = fastrand::Rng::with_seed(4);
     let inputs = request_inputs();
     for _ in 0..60 {
@@ -82,7 +82,7 @@ fn pipelines_mean_the_same_in_pieces() {
 }
 
 #[test]
-fn lines_at_their_bound_mean_the_same_in_pieces() {
+fn split_lines_at_the_limit_parse_the_same() {
     for length in 28..40 {
         for start in ["*", "*-", "*1\r\n$", "*1\r\n$2\r\nxx", "a", "a '"] {
             for end in ["", "\r", "\n", "\r\n", "\r\n$1\r\na\r\n"] {
@@ -94,7 +94,7 @@ fn lines_at_their_bound_mean_the_same_in_pieces() {
 }
 
 #[test]
-fn replies_mean_the_same_in_pieces() {
+fn split_replies_parse_the_same() {
     let valid = replies::VALID.iter().map(|(input, _)| *input);
     let broken = replies::BROKEN.iter().map(|(input, _)| *input);
     for input in valid.chain(broken).chain(replies::UNFINISHED.iter().copied()) {
@@ -105,9 +105,9 @@ fn replies_mean_the_same_in_pieces() {
     }
 }
 
-/// Cost is linear because nothing is looked at twice: what was understood may turn into anything.
+/// Cost is linear because no byte is scanned twice: overwriting parsed bytes has no effect.
 #[test]
-fn what_was_understood_is_not_looked_at_again() {
+fn parsed_bytes_are_not_scanned_again() {
     for (first, then, consumed, args) in [
         // The end of a line is not searched for where it was not found before.
         ("aaaa", "?\n?\nb\n", 6, vec!["?", "?", "b"]),

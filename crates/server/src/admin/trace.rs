@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_for_peers_is_read_back() {
+    fn the_peer_encoding_round_trips() {
         let dot = Dot::new(Actor::new(NodeId(3), Incarnation(7)), 12);
         assert_eq!(parse_dot(&text::dot(dot)), Some(dot));
         for wrong in ["", "1:2", "1.2:0", "1.2:x", "a.b:1", "1.2:999999999999999"] {
@@ -211,14 +211,14 @@ mod tests {
     }
 
     #[test]
-    fn places_are_told_in_words() {
+    fn columns_have_readable_names() {
         assert_eq!(place(&Family::Register.column(b"")), "string");
         assert_eq!(place(&Family::MapField.column(b"name")), "field name");
         assert_eq!(place(&Family::SetMember.column(b"\x01")), "member 01");
     }
 
     #[test]
-    fn an_owner_that_does_not_answer_is_not_one_that_lacks() {
+    fn an_unreachable_owner_is_not_reported_as_lacking_a_version() {
         let version = json!({ "place": "string", "dot": "1.1:1" });
         let (has, lacks) = (json!({ "versions": [version.clone()] }), json!({ "versions": [] }));
         let applied = |is: bool| json!([is]);

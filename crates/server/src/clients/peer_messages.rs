@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rumours_come_as_they_were_told() {
+    fn peer_messages_round_trip() {
         let (channel, payload) = (b"news".to_vec(), b"\r\n\0".to_vec());
         let key = (Keyspace(3), b"jobs".to_vec());
         let all = [

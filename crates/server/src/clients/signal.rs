@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_signal_is_taken_once_whether_it_comes_before_or_while_somebody_waits() {
+    fn a_signal_is_received_once_before_or_during_a_wait() {
         let signal = Signal::default();
         let context = &mut Context::from_waker(Waker::noop());
         signal.notify();

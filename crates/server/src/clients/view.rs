@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_removed_and_who_never_said_where_it_is_are_left_out() {
+    fn removed_members_and_those_without_an_address_are_omitted() {
         let silent = MemberStatus {
             redis: String::new(),
             peers: String::new(),

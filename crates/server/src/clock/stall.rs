@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_turn_that_is_late_tells_of_a_standstill() {
+    fn a_late_turn_reports_a_stall() {
         let now = clock::now();
         sleep_begins(Some(now.plus(50)));
         assert_eq!(since(), None);

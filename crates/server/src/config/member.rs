@@ -142,7 +142,7 @@ mod tests {
     use super::Address;
 
     #[test]
-    fn addresses_are_names_or_numbers() {
+    fn addresses_are_host_names_or_ips() {
         for text in ["127.0.0.1:7001", "[::1]:1", "db1:7001", "db-1.eu_west.example.com:65535"] {
             let address: Address = text.parse().unwrap();
             assert_eq!(address.to_string(), text);

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn what_resembles_nothing_gets_no_suggestion() {
+    fn dissimilar_keys_get_no_suggestion() {
         assert_eq!(nearest("node-id", &["rack", "node_id"]), Some("node_id"));
         assert_eq!(nearest("colour", &["rack", "node_id"]), None);
     }

@@ -43,7 +43,7 @@ fn the_default_file_names_every_key_once() {
 }
 
 #[test]
-fn the_default_file_can_be_served_once_its_comments_on_keys_are_taken_away() {
+fn the_default_file_is_valid_when_uncommented() {
     let uncommented: Vec<&str> = DEFAULT_TOML
         .lines()
         .map(|line| match line.strip_prefix("# ") {
@@ -61,7 +61,7 @@ fn the_default_file_can_be_served_once_its_comments_on_keys_are_taken_away() {
 }
 
 #[test]
-fn members_are_sorted_and_say_where_this_node_is() {
+fn members_are_sorted_and_locate_this_node() {
     let config = config(THREE).unwrap();
     assert_eq!(config.members.iter().map(|member| member.id).collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!(config.own().rack, "r2");
@@ -78,7 +78,7 @@ fn later_layers_win() {
 }
 
 #[test]
-fn clusters_are_told_apart_by_name() {
+fn clusters_are_distinguished_by_name() {
     let named = |name: &str| config(&format!("node_id = 1\ncluster_id = \"{name}\"")).unwrap();
     assert_eq!(named("a").cluster, named("a").cluster);
     assert_ne!(named("a").cluster, named("b").cluster);
@@ -95,7 +95,7 @@ fn misspelt_keys_get_a_suggestion_and_a_line() {
 }
 
 #[test]
-fn values_that_make_no_sense_are_refused() {
+fn invalid_values_are_rejected() {
     check_error("", "`node_id` is missing");
     check_error("node_id = \"one\"", "line 1: invalid type");
     check_error("node_id = ", "line 1: ");
@@ -124,7 +124,7 @@ fn values_that_make_no_sense_are_refused() {
 }
 
 #[test]
-fn members_that_contradict_the_rest_are_refused() {
+fn inconsistent_members_are_rejected() {
     check_error(&THREE.replace("node_id = 2", "node_id = 9"), "no member has that id");
     check_error(&THREE.replace("id = 3,", "id = 1,"), "two members have the id 1");
     check_error(
@@ -134,7 +134,7 @@ fn members_that_contradict_the_rest_are_refused() {
 }
 
 #[test]
-fn plain_traffic_stays_on_the_machine_unless_asked_for() {
+fn plaintext_is_loopback_only_by_default() {
     let exposed = "node_id = 1\npeer_address = \"0.0.0.0:9001\"\n";
     check_error(exposed, "not a loopback address");
     check_error(exposed, "insecure = true");
@@ -147,7 +147,7 @@ fn plain_traffic_stays_on_the_machine_unless_asked_for() {
 }
 
 #[test]
-fn certificates_open_the_way_beyond_loopback() {
+fn tls_allows_non_loopback_addresses() {
     let files = "tls_ca = \"a\"\ntls_certificate = \"c\"\ntls_key = \"k\"\n";
     let exposed = format!("node_id = 1\nauth = \"off\"\nredis_address = \"0.0.0.0:7001\"\n{files}");
     assert_eq!(config(&exposed).unwrap().clients_tls(), ClientsTls::On);
@@ -164,7 +164,7 @@ fn certificates_open_the_way_beyond_loopback() {
 }
 
 #[test]
-fn beyond_loopback_clients_say_who_they_are() {
+fn non_loopback_clients_must_authenticate() {
     let exposed = "node_id = 1\nhttp_address = \"0.0.0.0:8001\"\ninsecure = true\n";
     check_error(exposed, "`http_address` is 0.0.0.0:8001");
     check_error(exposed, "set `password_file`");
@@ -179,7 +179,7 @@ fn beyond_loopback_clients_say_who_they_are() {
 }
 
 #[test]
-fn the_secret_may_stand_in_a_file() {
+fn the_secret_can_come_from_a_file() {
     let directory = tempfile::TempDir::new().unwrap();
     let path = directory.path().join("secret");
     let text = format!("node_id = 1\ncluster_secret_file = {path:?}\n");
@@ -192,7 +192,7 @@ fn the_secret_may_stand_in_a_file() {
 }
 
 #[test]
-fn http_is_spoken_where_the_list_or_the_key_says() {
+fn the_http_address_comes_from_the_member_list_or_its_key() {
     assert_eq!(config("node_id = 1").unwrap().http_address().unwrap().port(), 8001);
     assert_eq!(config("node_id = 1\nhttp_address = \"off\"").unwrap().http_address(), None);
     assert_eq!(config(THREE).unwrap().http_address(), None);
@@ -202,7 +202,7 @@ fn http_is_spoken_where_the_list_or_the_key_says() {
 }
 
 #[test]
-fn members_may_have_names_if_the_node_says_where_it_listens() {
+fn member_host_names_require_a_listen_address() {
     let named = THREE.replace("127.0.0.1", "db2.example");
     check_error(
         &named,
@@ -215,7 +215,7 @@ fn members_may_have_names_if_the_node_says_where_it_listens() {
 }
 
 #[test]
-fn what_all_layers_come_to_is_shown_without_secrets() {
+fn the_merged_configuration_is_shown_without_secrets() {
     let said = Settings::from_toml(&format!("cluster_secret = \"hidden\"\n{THREE}")).unwrap();
     let text = said.over(Settings::defaults()).show();
     assert!(text.contains("node_id = 2\n") && text.contains("replication = 3\n"), "{text}");

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_of_use_until_the_machine_starts_anew() {
+    fn saved_time_is_valid_until_a_reboot() {
         let directory = TempDir::new().unwrap();
         assert_eq!(read(directory.path()), None);
         let kept = SavedTime { ahead_ms: -7, is_certain: true };

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_gone_lately_says_how_long_the_rest_lasts() {
+    fn recent_usage_predicts_when_the_disk_is_full() {
         let space = FreeSpace::default();
         let minute = 60_000;
         space.note(Instant(0), 1_000);

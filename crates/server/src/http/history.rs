@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_minute_is_as_bad_as_its_worst_second_and_rings_are_bounded() {
+    fn a_minute_keeps_its_worst_second_and_rings_are_bounded() {
         let mut rings = Rings::default();
         for second in 0..100_000_u32 {
             let mut numbers = [None; SERIES.len()];
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn convergence_is_that_of_the_last_seconds() {
+    fn convergence_covers_the_last_seconds() {
         let (mut window, mut all) = (Window::default(), Histogram::new());
         assert_eq!(window.advance(&all).quantile(0.5), None);
         all.record_many(100, 99);

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_redis_keeps_is_understood() {
+    fn redis_password_hashes_are_accepted() {
         // printf foobared | sha256sum
         let hashes = "1b58ee375b42e41f0e48ef2ff27d10a5b1f6924a9acdcdba7cae868e7adce6bf";
         assert!(matches_any(&[hashes.into()], b"foobared"));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn made_passwords_are_as_long_as_asked_and_never_the_same() {
+    fn generated_passwords_are_unique_and_of_the_requested_length() {
         assert_eq!(random_digits(7).len(), 7);
         assert_eq!(random_digits(1024).len(), 1024);
         assert_ne!(random_digits(64), random_digits(64));

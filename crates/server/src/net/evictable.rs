@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_of_the_greediest_address_leaves() {
+    fn the_oldest_connection_of_the_busiest_address_is_evicted() {
         let evictable = EvictableConnections::default();
         let address = |last| IpAddr::from([10, 0, 0, last]);
         let _lone = evictable.enter(address(1));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_network_of_version_6_is_one_address() {
+    fn an_ipv6_prefix_counts_as_one_address() {
         let network = |text: &str| network_of(text.parse().unwrap());
         assert_eq!(network("2001:db8:1:2::7"), network("2001:db8:1:2:ffff::"));
         assert_ne!(network("2001:db8:1:2::7"), network("2001:db8:1:3::7"));

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_store_keeps_files_for_itself_however_few_there_are() {
+    fn file_descriptors_are_always_reserved_for_the_store() {
         let plenty = Connections::share(10_000, 1 << 20);
         assert_eq!(plenty, Connections { clients: 10_000, http: 1024 });
         for files in [64, 256, 1024, 4096] {

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_double_up_to_a_bound_and_differ() {
+    fn delays_double_up_to_a_limit_with_jitter() {
         let mut backoff = Backoff::new(1);
         for span in [100, 200, 400, 800, 1000, 1000] {
             let wait = backoff.next();

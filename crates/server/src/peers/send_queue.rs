@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn without_delay_everything_is_one_piece() {
+    fn undelayed_messages_form_one_chunk() {
         let now = some_instant();
         let mut queue = SendQueue::new(Duration::ZERO, 100);
         assert_eq!(queue.readiness(now), Readiness::Empty);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn with_delay_each_moment_has_its_own_time() {
+    fn delayed_messages_keep_their_own_deadlines() {
         let now = some_instant();
         let mut queue = SendQueue::new(5 * MOMENT, 100);
         put(&mut queue, now, "a");

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments() {
+    fn certificate_times_parse() {
         for (kind, text, expected) in [
             (UTC_TIME, "700101000000Z", Some(0)),
             (UTC_TIME, "311231235959Z", Some(1_956_527_999)),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_certificate_give_nothing() {
+    fn invalid_certificates_give_none() {
         for bytes in [&b""[..], b"\x30", b"\x30\x84\xff\xff\xff\xff", b"\x30\x82\xff", b"\x30\x00"]
         {
             assert_eq!(Subject::of(bytes), None);

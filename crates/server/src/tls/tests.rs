@@ -28,7 +28,7 @@ impl Ca {
         Self { directory, issuer: Issuer::new(params, key) }
     }
 
-    /// Signs a certificate of which the last day is the first of a year.
+    /// Signs a certificate that expires on 1 January of a year.
     fn sign(&self, name: &str, year: i32) -> TlsConfig {
         let mut params = CertificateParams::new(vec!["127.0.0.1".into()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -52,7 +52,7 @@ fn open(config: &TlsConfig) -> Result<Tls, TlsError> {
     Tls::open(config, clock::wall().0 / 1000)
 }
 
-/// Lets two ends meet and say a word to each other; what each of them heard, or why not.
+/// Connects two ends and exchanges a message; returns what each received, or its error.
 fn meet(server: Arc<ServerConfig>, client: Arc<ClientConfig>) -> [Result<Heard, String>; 2] {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -91,7 +91,7 @@ async fn talk(
 }
 
 #[test]
-fn nodes_of_one_ca_meet_and_know_the_connection_they_share() {
+fn nodes_of_one_ca_connect_and_share_a_channel_binding() {
     let ca = Ca::new();
     let (a, b) = (open(&ca.sign("a", 2100)).unwrap(), open(&ca.sign("b", 2100)).unwrap());
     let [server, client] = meet(a.peers_in(), b.peers_out()).map(Result::unwrap);
@@ -103,7 +103,7 @@ fn nodes_of_one_ca_meet_and_know_the_connection_they_share() {
 }
 
 #[test]
-fn strangers_are_told_what_is_wrong() {
+fn untrusted_peers_get_a_clear_error() {
     let (ours, theirs) = (Ca::new(), Ca::new());
     let (us, them) = (open(&ours.sign("a", 2100)).unwrap(), open(&theirs.sign("b", 2100)).unwrap());
     let [server, client] = meet(us.peers_in(), them.peers_out()).map(Result::unwrap_err);
@@ -132,7 +132,7 @@ fn certificates_are_checked_before_they_are_used() {
 }
 
 #[test]
-fn one_that_expired_meanwhile_is_refused_by_the_other_side() {
+fn a_certificate_that_expired_since_loading_is_rejected_by_the_peer() {
     let ca = Ca::new();
     let us = open(&ca.sign("a", 2100)).unwrap();
     let was_valid = 1_590_000_000;
@@ -143,7 +143,7 @@ fn one_that_expired_meanwhile_is_refused_by_the_other_side() {
 }
 
 #[test]
-fn new_files_are_taken_and_broken_ones_are_not() {
+fn valid_files_are_reloaded_and_broken_ones_are_not() {
     let ca = Ca::new();
     let config = ca.sign("a", 2050);
     let tls = Rc::new(open(&config).unwrap());

@@ -74,7 +74,7 @@ mod tests {
         DurableStore::open(disk.process(), disk.process(), options).unwrap().0
     }
 
-    /// Whether a machine that loses power now still has what a word rests on.
+    /// Whether the data behind an output would survive a power failure now.
     fn survives(disk: &SimDisk, counter: u64) -> bool {
         let copy = disk.copy(0);
         copy.crash(Crash::PowerLosesAll);
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_said_before_the_disk_has_it_and_all_is_said_in_order() {
+    fn output_is_released_in_order_and_only_when_durable() {
         for seed in 0..60 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let disk = SimDisk::new(seed);
@@ -94,7 +94,7 @@ mod tests {
             for step in 0..80 {
                 match rng.u8(..4) {
                     0 | 1 => {
-                        // Some turns only read, and tell what the last one wrote.
+                        // Some turns only read, and return what the last one wrote.
                         if rng.bool() {
                             written += 1;
                             let id = EntryId { actor: 1, counter: written };
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn too_much_is_told() {
+    fn overflow_is_reported() {
         let mut held = Held::new(3);
         held.hold(Ticket::default(), 0, 'n');
         held.hold(Ticket::default(), 2, 'a');

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_arrived_before_anyone_waited_is_not_missed() {
+    fn events_queued_before_a_wait_are_not_missed() {
         let (runtime, local) = runtime();
         local.block_on(&runtime, async {
             let inbox = Inbox::default();

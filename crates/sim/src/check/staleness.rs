@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_cut_off_shows_what_was_before_and_a_quorum_does_not() {
+    fn partitioned_reads_are_stale_except_at_quorum() {
         assert!(
             oldest_missed_ms(Level::One).is_some_and(|age_ms| (2_000..5_000).contains(&age_ms))
         );

@@ -1,4 +1,4 @@
-//! Worlds full of faults, and what must hold in them; wrong rules, and that they are noticed.
+//! Simulation tests: random faults, regression seeds and mutations.
 
 #![expect(clippy::print_stdout, reason = "a test reports")]
 

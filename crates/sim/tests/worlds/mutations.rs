@@ -1,13 +1,13 @@
-//! Every known-wrong rule must be caught: a checker that no bug can trip checks nothing.
+//! Mutation tests: every deliberate bug must be caught.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use sim::{Mutation, Plan, Profile, run_plan};
 
-/// The most worlds a wrong rule may survive.
+/// The maximum number of seeds that a mutation may survive.
 const SEEDS_MAX: u64 = 4_000;
 
-/// The worlds in which wrong rules are looked for, turn by turn.
+/// The profiles that are tried in rotation.
 const PROFILES: [&str; 3] = ["small", "mixed", "true_clocks"];
 
 fn plan(number: u64) -> (Plan, &'static str) {
@@ -18,7 +18,7 @@ fn plan(number: u64) -> (Plan, &'static str) {
     (Plan::draw(seed, profile.setup(seed)), name)
 }
 
-/// What a plan comes to under a wrong rule: how it was noticed, if it was.
+/// Runs a plan with a mutation; returns how it was caught, if it was.
 fn noticed(mut plan: Plan, mutation: Mutation) -> Option<String> {
     plan.setup.mutation = Some(mutation);
     match catch_unwind(AssertUnwindSafe(|| run_plan(&plan))) {
@@ -27,11 +27,11 @@ fn noticed(mut plan: Plan, mutation: Mutation) -> Option<String> {
     }
 }
 
-/// Worlds that have caught most wrong rules; tried first, to be quick.
+/// Seeds that have caught most mutations; tried first for speed.
 const LIKELY: [u64; 15] = [0, 1, 3, 5, 7, 12, 22, 25, 34, 48, 61, 193, 235, 1639, 2821];
 
 fn check_caught(mutation: Mutation) {
-    // With a budget in the environment, the number of worlds that it really takes is shown.
+    // With a budget in the environment, report how many seeds it really takes.
     let first = if std::env::var("STARLING_SEEDS").is_ok() { &[][..] } else { &LIKELY[..] };
     let caught = first.iter().copied().chain(0..SEEDS_MAX).find_map(|number| {
         let (plan, name) = plan(number);
@@ -46,27 +46,27 @@ fn check_caught(mutation: Mutation) {
 }
 
 #[test]
-fn wrong_rules_of_drivers_are_caught() {
+fn driver_mutations_are_caught() {
     Mutation::OF_DRIVERS.into_iter().for_each(check_caught);
-    // Peers tell a node which names it has used. Where all were put back, to copies of different
-    // times, only a new incarnation keeps it from using them again.
+    // Peers report which dots a node has used. If all were restored from backups of different ages,
+    // only a new incarnation prevents reuse.
     check_caught_in("echoes", Mutation::IncarnationKept, [306].into_iter().chain(0..2_000));
 }
 
-/// The node's wrong rules, in parts that run at the same time.
+/// The node's mutations, split to run in parallel.
 fn check_part(part: usize) {
     let part = node::Mutation::OF_CALLS.iter().skip(part).step_by(3);
     part.for_each(|mutation| check_caught(Mutation::Node(*mutation)));
 }
 
 #[test]
-fn wrong_rules_of_coordination_are_caught() {
+fn coordinator_mutations_are_caught() {
     check_caught(Mutation::Node(node::Mutation::HintCountsAsOwner));
     check_caught(Mutation::Node(node::Mutation::RepeatedAnswerCounts));
     check_caught(Mutation::Node(node::Mutation::RemovalReadsLocalOnly));
 }
 
-/// Wrong rules of members, each with a world of `members` that is known to break by it.
+/// Membership mutations, each with a `members` seed known to catch it.
 const OF_MEMBERS: [(node::Mutation, u64); 3] = [
     (node::Mutation::DroppedEarly, 0),
     (node::Mutation::ServedBeforeReady, 11),
@@ -74,13 +74,13 @@ const OF_MEMBERS: [(node::Mutation, u64); 3] = [
 ];
 
 #[test]
-fn wrong_rules_of_members_are_caught() {
+fn membership_mutations_are_caught() {
     for (mutation, known) in OF_MEMBERS {
         check_caught_in("members", Mutation::Node(mutation), std::iter::once(known).chain(0..200));
     }
 }
 
-/// Checks that one of some worlds of one kind catches a wrong rule.
+/// Checks that one of the given seeds of a profile catches a mutation.
 fn check_caught_in(name: &str, mutation: Mutation, mut seeds: impl Iterator<Item = u64>) {
     let profile = Profile::named(name).expect("it is one of all");
     let draw = |seed| Plan::draw(seed, profile.setup(seed));
@@ -91,12 +91,12 @@ fn check_caught_in(name: &str, mutation: Mutation, mut seeds: impl Iterator<Item
 }
 
 #[test]
-fn wrong_rules_of_primaries_are_caught() {
+fn primary_mutations_are_caught() {
     check_caught_in("ordered", Mutation::Node(node::Mutation::PrimaryBypassed), 28..400);
 }
 
 #[test]
-fn wrong_rules_that_break_applications_are_caught() {
+fn application_level_mutations_are_caught() {
     use node::Mutation::{FencedLocally, PrimaryBypassed, WatermarkIgnored};
     for mutation in [PrimaryBypassed, WatermarkIgnored, FencedLocally] {
         check_caught_in("applications", Mutation::Node(mutation), 0..100);
@@ -104,14 +104,14 @@ fn wrong_rules_that_break_applications_are_caught() {
 }
 
 #[test]
-fn wrong_rules_of_time_are_caught() {
+fn time_mutations_are_caught() {
     for mutation in node::Mutation::OF_TIME {
         check_caught_in("clocks", Mutation::Node(mutation), 0..400);
     }
 }
 
 #[test]
-fn wrong_rules_of_snapshot_syncs_are_caught() {
+fn snapshot_sync_mutations_are_caught() {
     for mutation in node::Mutation::OF_ECHOES {
         check_caught_in("echoes", Mutation::Node(mutation), 0..400);
     }
@@ -121,16 +121,16 @@ fn wrong_rules_of_snapshot_syncs_are_caught() {
 }
 
 #[test]
-fn wrong_rules_of_nodes_are_caught_first_part() {
+fn node_mutations_are_caught_part_1() {
     check_part(0);
 }
 
 #[test]
-fn wrong_rules_of_nodes_are_caught_second_part() {
+fn node_mutations_are_caught_part_2() {
     check_part(1);
 }
 
 #[test]
-fn wrong_rules_of_nodes_are_caught_third_part() {
+fn node_mutations_are_caught_part_3() {
     check_part(2);
 }

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_told_in_units_that_suit_them() {
+    fn figures_use_suitable_units() {
         let text = text(&measured(50.0));
         assert!(text.contains("80 us") && text.contains("2.50 ms") && text.contains("1.50 s"));
         assert!(text.contains("3.50 us of server CPU") && text.contains("refused: ERR no"));

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_judged_is_refused() {
+    fn uncheckable_histories_are_rejected() {
         let one = record("a", Op::Write, "k", Some(1), 0);
         let other = record("b", Op::Write, "k", Some(2), 5);
         assert!(judge(&[one.clone(), other]).is_err());

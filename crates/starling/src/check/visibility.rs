@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_fault_holds_up_is_counted_from_its_end() {
+    fn delayed_writes_are_timed_from_the_end_of_the_fault() {
         use Op::{Fault, Read, Write};
         let mut cut = record(Fault, "b", 0, 8000);
         cut.start_us = 500;

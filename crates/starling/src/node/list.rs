@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn progress_is_told_only_while_there_is_some() {
+    fn progress_is_shown_only_during_transfers() {
         assert_eq!(moving(&Value::Null), "");
         let mut progress = json!({ "shards_done": 3, "shards_total": 3, "shards_to_drop": 0 });
         assert_eq!(moving(&progress), "");

@@ -78,7 +78,7 @@ mod tests {
     use super::summary;
 
     #[test]
-    fn what_is_at_risk_is_said_aloud() {
+    fn a_plan_warns_of_shards_at_risk() {
         let plan = json!({ "copies": 3, "elements": 9, "bytes": 900, "seconds": 5 });
         assert!(summary(&plan).ends_with("900 bytes, 5 s; no data is lost"));
         let mut risky = plan.clone();

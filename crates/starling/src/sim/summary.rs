@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_seed_that_broke_a_promise_is_told() {
+    fn every_failing_seed_is_reported() {
         let plan = Plan::draw(1, sim::Setup { duration_ms: 1, ..sim::Setup::default() });
         let (mut outcome, _) = sim::measure(&plan);
         assert!(outcome.is_ok());

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_can_be_served() {
+    fn generated_configurations_are_valid() {
         let root = TempDir::new().unwrap();
         let layout = layout(root.path());
         layout.write().unwrap();
@@ -251,14 +251,14 @@ mod tests {
     }
 
     #[test]
-    fn datacenters_are_runs_of_nodes() {
+    fn datacenters_have_consecutive_nodes() {
         let layout = layout(Path::new("x"));
         let names: Vec<String> = layout.nodes().map(|node| layout.datacenter(node)).collect();
         assert_eq!(names, ["dc1", "dc1", "dc1", "dc2", "dc2"]);
     }
 
     #[test]
-    fn a_directory_keeps_its_shape() {
+    fn a_directory_keeps_its_topology() {
         let root = TempDir::new().unwrap();
         let first = layout(root.path());
         first.write().unwrap();
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn clusters_that_cannot_be_are_refused() {
+    fn invalid_layouts_are_rejected() {
         let layout = layout(Path::new("x"));
         layout.check().unwrap();
         assert!(Layout { nodes_count: 0, ..layout.clone() }.check().is_err());

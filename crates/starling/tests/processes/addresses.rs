@@ -14,7 +14,7 @@ fn members_that_move_one_after_the_other_find_each_other() {
 }
 
 #[test]
-fn members_that_all_moved_are_told_anew_where_the_others_are() {
+fn members_that_all_moved_reconnect_with_new_addresses() {
     let mut cluster = Cluster::start();
     cluster.client(1).call(&["SET", "a", "1"]).unwrap();
     cluster.stop_all();
@@ -32,7 +32,7 @@ fn members_that_all_moved_are_told_anew_where_the_others_are() {
 }
 
 #[test]
-fn a_copy_of_a_node_does_not_run_beside_it() {
+fn a_clone_of_a_running_node_is_refused() {
     let mut cluster = Cluster::start();
     let said = cluster.run_copy(2);
     assert!(said.contains("another process runs as node 2 of this cluster"), "{said}");

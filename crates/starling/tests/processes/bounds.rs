@@ -1,4 +1,4 @@
-//! What is refused so that a node stays small, and how it is said.
+//! Resource limits and their errors.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn error(reply: &Reply) -> String {
 }
 
 #[test]
-fn clients_and_requests_over_the_bounds_are_told_so() {
+fn clients_and_requests_over_the_limits_get_errors() {
     let cluster = Cluster::start_with("clients_count_max = 2\nrequest_size_max = 4096");
     // The client that asked for the links has left, which the node may not have noticed yet.
     let mut held = until("two clients are let in", TIMEOUT, || {
@@ -50,7 +50,7 @@ fn a_value_of_many_megabytes_reaches_every_node() {
 }
 
 #[test]
-fn a_node_short_of_disk_reads_and_removes_and_refuses_writes() {
+fn low_disk_space_refuses_writes_but_allows_reads_and_deletes() {
     let mut cluster = Cluster::start();
     let mut client = cluster.client(1);
     assert!(client.set("k", "from before"));
@@ -84,7 +84,7 @@ fn a_node_short_of_disk_reads_and_removes_and_refuses_writes() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "clients run side by side")]
-fn clients_that_read_late_are_sent_everything() {
+fn slow_readers_get_all_replies() {
     let cluster = Cluster::start();
     assert!(cluster.client(1).set("large", &"v".repeat(LARGE_SIZE)));
     for _ in 0..3 {
@@ -97,7 +97,7 @@ fn clients_that_read_late_are_sent_everything() {
 
 const LARGE_SIZE: usize = 1_000_000;
 
-/// Asks for more than a node sends ahead, and takes a while before the first reply.
+/// Requests more than a node buffers, and delays reading.
 #[expect(clippy::disallowed_methods, reason = "the client takes its time")]
 fn read_late(mut client: Client) {
     const COUNT: usize = 60;

@@ -1,10 +1,10 @@
-//! Client-side caching on real nodes: a client is told whichever node took the write.
+//! Client-side caching on real nodes: a client is notified whichever node took the write.
 
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::races::{ask, show};
 
-/// A client that caches at a node, and the connection on which it is told.
+/// A caching client and its invalidation connection.
 fn caching(
     cluster: &Cluster,
     node: usize,
@@ -20,7 +20,7 @@ fn caching(
 }
 
 #[test]
-fn what_was_read_is_invalidated_by_writes_expiry_and_a_lost_primary() {
+fn cached_keys_are_invalidated_by_writes_expiry_and_a_lost_primary() {
     let mut cluster = Cluster::start();
     let mut writer = cluster.client(3);
     assert_eq!(ask(&mut cluster.client(2), "MSET own 0 other 0"), "OK");

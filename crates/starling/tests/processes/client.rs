@@ -32,7 +32,7 @@ impl Client {
         self.socket.write_all(&request)
     }
 
-    /// Says that nothing more will be sent.
+    /// Closes the write half.
     pub(crate) fn end(&self) -> io::Result<()> {
         self.socket.shutdown(std::net::Shutdown::Write)
     }

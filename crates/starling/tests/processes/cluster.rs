@@ -86,7 +86,7 @@ impl Cluster {
         fs::write(path, text.replace(from, to)).unwrap();
     }
 
-    /// Gives a node another address for its peers, from its next start on; only it knows.
+    /// Changes a node's peer address from its next start, in its own configuration only.
     pub(crate) fn move_away(&mut self, id: usize) {
         let [_, to, _] = free_addresses()[0];
         let from = std::mem::replace(&mut self.nodes[id - 1].peers, to);
@@ -163,7 +163,7 @@ impl Cluster {
         self.copy_directory(&format!("n{id}"), &format!("n{id}-saved"));
     }
 
-    /// Puts the copy in the place of a directory.
+    /// Restores a directory from its copy.
     pub(crate) fn restore_directory(&self, id: usize) {
         self.lose_directory(id);
         self.copy_directory(&format!("n{id}-saved"), &format!("n{id}"));
@@ -175,8 +175,8 @@ impl Cluster {
         assert!(copied.unwrap().success());
     }
 
-    /// Starts a copy of a node's directory at other addresses while the node runs; returns what it
-    /// has said when it ends.
+    /// Starts a copy of a node's directory at other addresses while the node runs; returns its
+    /// output when it exits.
     pub(crate) fn run_copy(&mut self, id: usize) -> String {
         self.stop(id);
         let [data, copy] =
@@ -203,20 +203,20 @@ impl Cluster {
         fs::read_to_string(self.directory.path().join(format!("n{id}.log"))).unwrap()
     }
 
-    /// Ends a node as a crash would.
+    /// Kills a node.
     pub(crate) fn kill(&mut self, id: usize) {
         let mut child = self.nodes[id - 1].child.take().unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
     }
 
-    /// Ends every node in order.
+    /// Stops every node gracefully.
     pub(crate) fn stop_all(&mut self) {
         self.nodes.iter().for_each(Node::ask_to_stop);
         self.nodes.iter_mut().for_each(Node::wait);
     }
 
-    /// Ends one node in order.
+    /// Stops one node gracefully.
     pub(crate) fn stop(&mut self, id: usize) {
         self.nodes[id - 1].ask_to_stop();
         self.nodes[id - 1].wait();
@@ -268,7 +268,7 @@ impl Node {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for child in self.nodes.iter_mut().filter_map(|node| node.child.as_mut()) {
-            // It may have ended by itself, which is what the test then failed for.
+            // It may already have exited, if the test failed.
             let _ = child.kill();
             let _ = child.wait();
         }

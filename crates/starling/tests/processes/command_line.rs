@@ -1,4 +1,4 @@
-//! Exit codes and complaints: what scripts and people rely on.
+//! Exit codes and error messages.
 
 use std::fs;
 use std::net::TcpListener;
@@ -21,7 +21,7 @@ fn check_refused(words: &[&str], code: i32, expected: &str) {
 }
 
 #[test]
-fn wrong_usage_is_told_from_failure() {
+fn usage_errors_and_failures_have_different_exit_codes() {
     check_refused(&["dance"], 2, "unrecognized subcommand");
     check_refused(&["get", "k", "--level", "most"], 2, "is not a level");
     check_refused(&["get", "k", "--node", "127.0.0.1:1"], 1, "no node can be reached");
@@ -30,7 +30,7 @@ fn wrong_usage_is_told_from_failure() {
 }
 
 #[test]
-fn what_is_printed_can_be_read_back() {
+fn printed_output_parses_back() {
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("starling.toml");
     let output = run(&["config", "default"]);
@@ -44,7 +44,7 @@ fn what_is_printed_can_be_read_back() {
 }
 
 #[test]
-fn a_node_that_cannot_serve_says_why_in_one_sentence() {
+fn a_startup_error_is_one_sentence() {
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("starling.toml");
     fs::write(&file, "node_id = 1\nreplicatoin = 3\n").unwrap();

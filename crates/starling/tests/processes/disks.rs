@@ -1,4 +1,4 @@
-//! Disks that are replaced, and directories that are put back from copies, as an operator does it.
+//! Operator procedures: replacing disks and restoring backups.
 
 use crate::cluster::{Cluster, TIMEOUT};
 use crate::waiting::until;
@@ -65,7 +65,7 @@ fn every_disk_can_be_replaced_in_turn() {
 }
 
 #[test]
-fn all_directories_can_be_put_back_from_copies() {
+fn all_nodes_can_be_restored_from_backups() {
     let mut cluster = Cluster::start();
     write(&cluster, 1, "old");
     cluster.stop_all();
@@ -82,7 +82,7 @@ fn all_directories_can_be_put_back_from_copies() {
 }
 
 #[test]
-fn one_directory_put_back_from_a_copy_takes_nothing_with_it() {
+fn restoring_one_node_from_a_backup_loses_nothing() {
     let mut cluster = Cluster::start();
     write(&cluster, 1, "old");
     cluster.stop(1);

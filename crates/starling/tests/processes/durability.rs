@@ -1,4 +1,4 @@
-//! What was acknowledged stays, whatever happens to the processes.
+//! Acknowledged writes survive process failures.
 
 use crate::cluster::{Cluster, TIMEOUT};
 use crate::waiting::until;
@@ -79,7 +79,7 @@ fn pipelined_replies_keep_their_order() {
 }
 
 #[test]
-fn a_client_that_says_no_more_still_gets_its_replies() {
+fn a_half_closed_client_still_gets_its_replies() {
     let cluster = Cluster::start();
     let mut client = cluster.client(2);
     // More than may be open at a time, so that reading stops and goes on in between.

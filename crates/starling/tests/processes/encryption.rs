@@ -32,7 +32,7 @@ impl Certificates {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// Replaces the holder's certificate by one that is over since 2021.
+    /// Replaces the holder's certificate by one that expired in 2021.
     fn expire(&self) {
         let ca = fs::read_to_string(self.0.path().join("ca.key")).unwrap();
         let mut authority = CertificateParams::default();
@@ -74,7 +74,7 @@ fn check_refused(output: &Output, expected: &str) {
 }
 
 #[test]
-fn nodes_with_foreign_certificates_or_secrets_stay_outside_and_are_told_why() {
+fn foreign_certificates_and_secrets_are_rejected_with_a_reason() {
     let (ours, theirs) = (Certificates::new(), Certificates::new());
     let plain_clients = "tls_clients = \"off\"\n";
     let mut cluster = Cluster::start_with(&format!("{}{plain_clients}", ours.settings()));
@@ -106,7 +106,7 @@ fn nodes_with_foreign_certificates_or_secrets_stay_outside_and_are_told_why() {
 }
 
 #[test]
-fn a_certificate_that_is_over_keeps_its_node_from_starting() {
+fn an_expired_certificate_prevents_startup() {
     let certificates = Certificates::new();
     certificates.expire();
     let data = TempDir::new().unwrap();
@@ -118,7 +118,7 @@ fn a_certificate_that_is_over_keeps_its_node_from_starting() {
 }
 
 #[test]
-fn clients_speak_tls_and_are_told_when_they_do_not() {
+fn tls_clients_are_served_and_plain_ones_get_an_error() {
     let stranger = Certificates::new();
     let cluster = Up::start(&["--tls", "--nodes", "2"]);
     let ca = cluster.directory.path().join("certs/ca.pem");
@@ -138,7 +138,7 @@ fn clients_speak_tls_and_are_told_when_they_do_not() {
 }
 
 #[test]
-fn where_certificates_are_demanded_nobody_is_served_without_one() {
+fn required_client_certificates_are_enforced() {
     let certificates = Certificates::new();
     certificates.make(&["user", "alice"]);
     let node = Lone::start(&format!("{}tls_clients = \"certificate\"\n", certificates.settings()));
@@ -150,7 +150,7 @@ fn where_certificates_are_demanded_nobody_is_served_without_one() {
 }
 
 #[test]
-fn a_certificate_names_its_user_only_where_the_operator_says_so() {
+fn a_certificate_authenticates_a_user_only_if_configured() {
     let certificates = Certificates::new();
     certificates.make(&["user", "default"]);
     let path = format!("{}/password", certificates.path());
@@ -168,7 +168,7 @@ fn a_certificate_names_its_user_only_where_the_operator_says_so() {
 }
 
 #[test]
-fn unfinished_handshakes_keep_nobody_out() {
+fn unfinished_handshakes_block_no_client() {
     let certificates = Certificates::new();
     let node = Lone::start(&format!("{}clients_count_max = 20\n", certificates.settings()));
     let hold = |number| TcpStream::connect(if number < 30 { &node.address } else { &node.http });

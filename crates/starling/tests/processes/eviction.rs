@@ -27,7 +27,7 @@ fn evicted_count(client: &mut Client) -> i64 {
 }
 
 #[test]
-fn a_key_that_ends_is_told_of_once_at_every_node() {
+fn an_expiry_is_notified_once_at_every_node() {
     let up = Up::start(&["--nodes", "3"]);
     for node in 1..=3 {
         configure(&mut up.client(node), &[("notify-keyspace-events", "Ex")]);
@@ -56,7 +56,7 @@ fn a_key_that_ends_is_told_of_once_at_every_node() {
 }
 
 #[test]
-fn keys_make_room_only_where_that_is_asked_for_and_are_counted() {
+fn keys_are_evicted_only_if_configured_and_are_counted() {
     let lone = Lone::start("redis_parameters = [\"maxmemory 100kb\"]");
     let mut client = Client::connect(lone.address.parse().unwrap()).unwrap();
     let value = "v".repeat(1_000);

@@ -89,12 +89,12 @@ impl Drop for Up {
     }
 }
 
-/// A port from which on three are free, and three more 1000 and 2000 above.
+/// A base port with three free ports at each of the offsets 0, 1000 and 2000.
 fn free_port() -> u16 {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     until("ports are free", TIMEOUT, || {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        // Below the ports that the system gives to connections.
+        // Below the ephemeral port range.
         let port = port % 10_000 + 20_000;
         let all = [0, 1000, 2000].into_iter().flat_map(|above| port + above..port + above + 4);
         all.clone().all(is_free).then_some(port)
@@ -127,7 +127,7 @@ fn a_cluster_can_be_cut_and_healed() {
 }
 
 #[test]
-fn a_paused_node_does_not_do_late_what_its_client_gave_up() {
+fn a_resumed_node_drops_calls_that_timed_out() {
     let up = Up::start(&[]);
     assert!(up.client(1).set("k", "first"));
     let mut given_up: Vec<Client> = (0..20).map(|_| up.client(1)).collect();
@@ -164,7 +164,7 @@ fn one_dead_link_of_three_does_not_hide_convergence() {
 }
 
 #[test]
-fn what_a_cut_leaves_to_do_and_to_know_is_told() {
+fn the_backlog_of_a_partition_is_reported() {
     let up = Up::start(&["--nodes", "4", "--dcs", "2"]);
     let cut = [("1", "3"), ("1", "4"), ("2", "3"), ("2", "4")];
     cut.iter().for_each(|(a, b)| up.order(&["cut", a, b]));
@@ -222,7 +222,7 @@ fn nodes_can_be_killed_started_paused_and_resumed() {
 }
 
 #[test]
-fn a_check_under_faults_tells_what_each_did_and_leaves_a_whole_cluster() {
+fn check_with_faults_reports_each_and_leaves_a_healthy_cluster() {
     let up = Up::start(&[]);
     let check = |duration: &str| {
         let mut command = starling();
@@ -248,7 +248,7 @@ fn a_check_under_faults_tells_what_each_did_and_leaves_a_whole_cluster() {
 }
 
 #[test]
-fn a_cluster_keeps_its_directory_to_itself() {
+fn a_cluster_locks_its_directory() {
     let up = Up::start(&["--nodes", "1"]);
     let complain = |root: &Path, flags: &[&str]| {
         let output = starling().arg("up").args(flags).arg("--data").arg(root).output().unwrap();

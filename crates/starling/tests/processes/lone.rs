@@ -13,7 +13,7 @@ pub(crate) struct Lone {
     pub(crate) directory: TempDir,
     /// Where clients connect.
     pub(crate) address: String,
-    /// Where HTTP is spoken.
+    /// The HTTP address.
     pub(crate) http: String,
     child: Child,
 }
@@ -35,7 +35,7 @@ impl Lone {
 }
 
 impl Lone {
-    /// Ends the node as a crash would, and starts it again.
+    /// Kills and restarts the node.
     pub(crate) fn restart(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -50,7 +50,7 @@ impl Lone {
 
 impl Drop for Lone {
     fn drop(&mut self) {
-        // It may have ended by itself, which is what the test then failed for.
+        // It may already have exited, if the test failed.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,4 +1,4 @@
-//! Members come and go under writes: one joins, one leaves, one is killed and replaced.
+//! Membership changes under writes: one joins, one leaves, one is killed and replaced.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 const COUNTERS: usize = 8;
 
-/// What one counter was promised, and what may have been done besides.
+/// A counter's acknowledged increments, and those of unknown outcome.
 #[derive(Clone, Copy, Debug, Default)]
 struct Count {
     acknowledged: u64,
@@ -138,7 +138,7 @@ fn churn(cluster: &mut Cluster, writer: &Writer) {
     assert_eq!(state_of(&list(first), 3).as_deref(), Some("removed"));
 }
 
-/// Each node answers for itself, and at the level quorum, with everything that was promised.
+/// Checks that each node returns every acknowledged write, locally and at quorum.
 fn check(cluster: &Cluster, nodes: &[usize], written: &[Written]) {
     for node in nodes {
         let mut client = cluster.client(*node);
@@ -162,7 +162,7 @@ fn check(cluster: &Cluster, nodes: &[usize], written: &[Written]) {
 }
 
 #[test]
-fn members_come_and_go_and_nothing_acknowledged_is_lost() {
+fn membership_changes_lose_no_acknowledged_write() {
     let mut cluster = Cluster::start_with(LINES);
     let writer = Writer {
         addresses: Mutex::new(cluster.addresses()),
@@ -184,10 +184,10 @@ fn members_come_and_go_and_nothing_acknowledged_is_lost() {
 }
 
 #[test]
-fn an_application_is_right_while_a_member_joins_and_leaves() {
+fn an_application_is_correct_while_a_member_joins_and_leaves() {
     let mut cluster = Cluster::start_with(LINES);
     let addresses = cluster.addresses();
-    // With more nodes than copies, only keys of one shard are one moment.
+    // With more nodes than copies, only keys of one shard are updated atomically.
     race(&addresses, "{bank}", || {
         let joined = cluster.join(LINES, &[]);
         wait_for(addresses[0], joined, "active");

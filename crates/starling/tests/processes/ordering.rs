@@ -1,4 +1,4 @@
-//! An application that was written for one Redis is right on three nodes, also while the primary
+//! An application that was written for one Redis is correct on three nodes, also while the primary
 //! fails.
 
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ use crate::waiting::until;
 const ACCOUNTS: usize = 8;
 const BALANCE: i64 = 100;
 
-/// What one client has been given.
+/// One client's results.
 #[derive(Debug, Default)]
 struct Given {
     ids: Vec<i64>,
@@ -30,8 +30,8 @@ struct Given {
     longest: Duration,
 }
 
-/// Asks one node for ids, locks and elements, moves money and counts it, until told to stop; a
-/// connection that breaks is made again.
+/// Takes ids, locks and elements at one node, and transfers and audits money, until stopped.
+/// Reconnects on failure.
 #[expect(clippy::disallowed_methods, reason = "real processes take real time")]
 fn use_as_one_redis(
     address: SocketAddr,
@@ -144,22 +144,22 @@ fn race_through(faults: &[&[&str]], end: &[&str]) {
 }
 
 #[test]
-fn an_application_is_right_while_the_primary_is_killed() {
+fn an_application_is_correct_while_the_primary_is_killed() {
     race_through(&[&["kill", "1"]], &["start", "1"]);
 }
 
 #[test]
-fn an_application_is_right_while_the_primary_is_frozen() {
+fn an_application_is_correct_while_the_primary_is_frozen() {
     race_through(&[&["pause", "1"]], &["resume", "1"]);
 }
 
 #[test]
-fn an_application_is_right_while_the_primary_is_cut_off() {
+fn an_application_is_correct_while_the_primary_is_cut_off() {
     race_through(&[&["cut", "1", "2"], &["cut", "1", "3"]], &["heal"]);
 }
 
 #[test]
-fn an_application_is_right_while_the_primary_is_cut_off_from_one_node() {
+fn an_application_is_correct_while_the_primary_is_cut_off_from_one_node() {
     race_through(&[&["cut", "1", "2"]], &["heal"]);
 }
 

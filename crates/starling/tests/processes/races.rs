@@ -1,4 +1,4 @@
-//! Two datacenters of real processes, cut apart: the table that is also played in virtual time.
+//! Runs the table of races on two partitioned datacenters of real processes.
 
 #[path = "../../../redis/tests/races/table.rs"]
 mod table;
@@ -45,7 +45,7 @@ pub(crate) fn cut_between(up: &Up, left: &[usize], right: &[usize]) {
 }
 
 #[test]
-fn both_sides_agree_on_what_is_documented() {
+fn concurrent_writes_converge_as_documented() {
     let up = Up::start(&["--nodes", "4", "--dcs", "2"]);
     let [left, right] = sides(&up);
     assert_eq!((left.len(), right.len()), (2, 2));

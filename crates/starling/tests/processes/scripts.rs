@@ -1,4 +1,4 @@
-//! Scripts on real nodes: they are the cluster's, and one that loops stops no node.
+//! Scripts on real nodes: they are replicated, and an endless loop hangs no node.
 
 use crate::cluster::{Cluster, TIMEOUT};
 use crate::races::{ask, show};

@@ -1,4 +1,4 @@
-//! The commands that show how far the nodes of a cluster are apart.
+//! Commands that show replication lag and divergence.
 
 use std::process::Output;
 
@@ -65,7 +65,7 @@ fn a_key_is_traced_and_the_lag_is_shown() {
 }
 
 #[test]
-fn a_healthy_cluster_passes_the_check_and_its_history_can_be_judged_again() {
+fn a_healthy_cluster_passes_the_check_and_its_history_can_be_checked_again() {
     let cluster = Cluster::start();
     let folder = tempfile::TempDir::new().unwrap();
     let path = folder.path().join("history.jsonl");

@@ -47,7 +47,7 @@ fn wait_counts_the_owners_that_have_a_write_and_no_others() {
 }
 
 #[test]
-fn wait_is_right_at_a_node_that_owns_nothing_of_the_key() {
+fn wait_is_correct_at_a_non_owner() {
     let up = Up::start(&["--nodes", "5"]);
     for node in 1..=5 {
         let mut client = up.client(node);
@@ -72,7 +72,7 @@ fn wait_counts_every_shard_of_a_transaction_at_any_node() {
 }
 
 #[test]
-fn a_pause_holds_writes_or_all_and_ends_early_when_told() {
+fn client_pause_blocks_writes_or_all_until_unpaused() {
     let up = Up::start(&["--nodes", "1"]);
     let (mut operator, mut client) = (up.client(1), up.client(1));
     assert!(client.set("k", "before"));
@@ -98,7 +98,7 @@ fn a_pause_holds_writes_or_all_and_ends_early_when_told() {
 }
 
 #[test]
-fn what_takes_long_is_in_the_slow_log_and_the_latencies() {
+fn slow_commands_appear_in_slowlog_and_latency() {
     let up = Up::start(&["--nodes", "1"]);
     let mut client = up.client(1);
     let mut set = |name: &str, value: &str| {
@@ -135,7 +135,7 @@ fn what_takes_long_is_in_the_slow_log_and_the_latencies() {
 }
 
 #[test]
-fn a_change_of_a_key_is_told_once_at_every_node() {
+fn a_key_change_is_notified_once_at_every_node() {
     let up = Up::start(&["--nodes", "3"]);
     let mut writer = up.client(1);
     let set = writer.call(&["CONFIG", "SET", "notify-keyspace-events", "KEA"]).unwrap();

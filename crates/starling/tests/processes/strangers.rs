@@ -47,7 +47,7 @@ fn rest(mut socket: TcpStream) -> String {
 }
 
 #[test]
-fn a_web_page_cannot_give_orders() {
+fn cross_site_requests_are_rejected() {
     let node = Lone::start("");
     let mut client = Client::connect(node.address.parse().unwrap()).unwrap();
     assert!(client.set("k", "v"));
@@ -60,7 +60,7 @@ fn a_web_page_cannot_give_orders() {
 }
 
 #[test]
-fn held_connections_keep_nobody_out() {
+fn idle_connections_block_no_client() {
     let (_directory, node) = guarded("clients_count_max = 20\n");
     let http: SocketAddr = node.http.parse().unwrap();
     let held: Vec<TcpStream> = (0..1100)
@@ -74,7 +74,7 @@ fn held_connections_keep_nobody_out() {
 }
 
 #[test]
-fn who_has_not_logged_in_sends_little() {
+fn unauthenticated_requests_have_small_limits() {
     let (_directory, node) = guarded("");
     let mut stranger = socket(&node.address);
     stranger.write_all(b"*2\r\n$3\r\nGET\r\n$60000000\r\n").unwrap();
@@ -95,7 +95,7 @@ fn only_public_routes_run_before_authentication() {
 }
 
 #[test]
-fn guessed_passwords_delay_others_for_a_moment_only() {
+fn password_guessing_delays_others_only_briefly() {
     let (_directory, node) = guarded("");
     let guess = b"*2\r\n$4\r\nAUTH\r\n$5\r\nwrong\r\n";
     let guesses: Vec<TcpStream> = (0..300)
@@ -112,7 +112,7 @@ fn guessed_passwords_delay_others_for_a_moment_only() {
 }
 
 #[test]
-fn nobody_joins_a_node_with_a_password_and_no_secret() {
+fn a_node_with_a_password_and_no_secret_refuses_joins() {
     let (_directory, node) = guarded("");
     let directory = TempDir::new().unwrap();
     let [redis, http, peers] = free_addresses()[0].map(|address| address.to_string());
@@ -132,7 +132,7 @@ fn nobody_joins_a_node_with_a_password_and_no_secret() {
 }
 
 #[test]
-fn held_peer_connections_keep_no_member_from_linking() {
+fn idle_peer_connections_block_no_member() {
     let mut cluster = Cluster::start();
     cluster.kill(2);
     let hold = |id| socket_from("127.0.0.2:0", &cluster.peers(id).to_string());

@@ -1,4 +1,4 @@
-//! What tools that were written for Redis ask, at real nodes.
+//! Commands that Redis tools send, against real nodes.
 
 use resp::Reply;
 
@@ -22,13 +22,13 @@ fn say(client: &mut Client, line: &str) -> String {
 }
 
 #[test]
-fn redis_insight_finds_what_it_asks_for() {
+fn redis_insight_commands_work() {
     let cluster = Cluster::start();
     let client = &mut cluster.client(2);
     for line in ["SET k v EX 1000", "HSET h f v", "SADD s m", "EXPIRE s 3000", "XADD x 1 f v"] {
         say(client, line);
     }
-    // It takes these errors for a no, and looks for the commands of modules instead.
+    // It treats these errors as "unsupported", and probes for module commands instead.
     for args in [["SENTINEL", "masters"], ["MODULE", "LIST"]] {
         assert!(client.call(&args).unwrap().is_error());
     }

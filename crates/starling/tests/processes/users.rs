@@ -50,7 +50,7 @@ fn admin(node: &Lone) -> Client {
 }
 
 #[test]
-fn without_a_password_nothing_is_served_over_any_door() {
+fn every_protocol_requires_the_password() {
     let (_directory, node) = guarded();
     let mut client = connect(&node.address);
     for line in [
@@ -99,7 +99,7 @@ fn without_a_password_nothing_is_served_over_any_door() {
 }
 
 #[test]
-fn whoever_listens_or_waits_is_disconnected_when_it_may_no_more() {
+fn subscribers_and_blocked_clients_are_closed_when_access_is_revoked() {
     let (_directory, node) = guarded();
     let mut admin = admin(&node);
     check(&mut admin, "ACL SETUSER u on >p ~q +blpop +subscribe &news", "OK");
@@ -229,7 +229,7 @@ fn http(address: &str, method: &str, path: &str, who: Option<&str>) -> u16 {
 }
 
 #[test]
-fn a_change_counts_on_every_node_and_for_those_who_are_in() {
+fn an_acl_change_applies_to_all_nodes_and_open_connections() {
     let cluster = Cluster::start();
     let mut admin = cluster.client(1);
     check(&mut admin, "ACL SETUSER alice on >secret allkeys +@all", "OK");
@@ -256,7 +256,7 @@ fn a_change_counts_on_every_node_and_for_those_who_are_in() {
 }
 
 #[test]
-fn the_command_line_says_who_asks() {
+fn the_cli_authenticates() {
     let (directory, node) = guarded();
     let password = directory.path().join("password");
     let run = |words: &[&str], file: Option<&Path>| {
@@ -272,7 +272,7 @@ fn the_command_line_says_who_asks() {
 }
 
 #[test]
-fn few_rights_neither_operate_the_cluster_nor_read_by_writing() {
+fn restricted_users_cannot_administer_or_read_through_writes() {
     let (_directory, node) = guarded();
     let mut admin = admin(&node);
     check(&mut admin, "ACL SETUSER shop on >p ~shop:* %W~drop:* +@all -@dangerous db=0", "OK");

@@ -1,8 +1,8 @@
-//! Waiting for something to become true, with a deadline instead of a hope.
+//! Polls a condition until a deadline.
 
 use std::time::{Duration, Instant};
 
-/// How often the condition is looked at.
+/// The polling interval.
 const INTERVAL: Duration = Duration::from_millis(10);
 
 /// Waits until `probe` gives something; panics with `what` when it has not in time.

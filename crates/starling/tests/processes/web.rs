@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::cluster::{Cluster, TIMEOUT};
 use crate::waiting::until;
 
-/// A response taken apart.
+/// A parsed response.
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) head: String,
@@ -62,7 +62,7 @@ pub(crate) fn get(address: SocketAddr, path: &str) -> Answer {
 const KEY: &str = "/v1/keyspaces/db0/keys/a%2Fb";
 
 #[test]
-fn what_is_written_at_one_node_is_read_at_another() {
+fn a_write_at_one_node_is_readable_at_another() {
     let cluster = Cluster::start();
     let [first, second, third] = [1, 2, 3].map(|id| cluster.http(id));
     let put = ask(first, &format!("PUT {KEY}?level=all&ttl=1h"), "", b"\0bytes\r\n");
@@ -121,7 +121,7 @@ fn health_metrics_and_documents_are_served() {
 }
 
 #[test]
-fn a_connection_is_kept_and_requests_may_follow_each_other_at_once() {
+fn keep_alive_and_pipelining_work() {
     let cluster = Cluster::start();
     let request = "GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n";
     let last = "GET /health/live HTTP/1.0\r\n\r\n";
@@ -132,7 +132,7 @@ fn a_connection_is_kept_and_requests_may_follow_each_other_at_once() {
 }
 
 #[test]
-fn what_is_too_much_or_makes_no_sense_ends_the_connection_with_a_reason() {
+fn oversized_or_malformed_requests_close_with_an_error() {
     let cluster = Cluster::start_with("request_size_max = 1024");
     let address = cluster.http(1);
     let status = |bytes: &[u8]| {
@@ -166,7 +166,7 @@ fn a_node_that_stops_does_not_wait_for_idle_connections() {
 }
 
 #[test]
-fn any_node_tells_of_all_and_of_those_that_it_cannot_reach() {
+fn any_node_reports_all_members_including_unreachable_ones() {
     let mut cluster = Cluster::start();
     let address = cluster.http(2);
     let whole = until("every node has reported", TIMEOUT, || {
@@ -190,7 +190,7 @@ fn any_node_tells_of_all_and_of_those_that_it_cannot_reach() {
 }
 
 #[test]
-fn a_session_goes_on_at_another_node_and_collections_merge() {
+fn a_session_continues_at_another_node_and_collections_merge() {
     let cluster = Cluster::start();
     let [first, second] = [1, 2].map(|id| cluster.http(id));
     let path = "/v1/keyspaces/db0/keys/fallbacks/counter?level=one";
@@ -211,7 +211,7 @@ fn a_session_goes_on_at_another_node_and_collections_merge() {
 }
 
 #[test]
-fn a_trace_says_who_has_what_and_who_does_not_answer() {
+fn a_trace_shows_versions_by_owner_and_unreachable_owners() {
     let mut cluster = Cluster::start();
     let address = cluster.http(1);
     assert_eq!(ask(address, &format!("PUT {KEY}?level=all"), "", b"one").status, 204);
@@ -248,7 +248,7 @@ fn a_trace_says_who_has_what_and_who_does_not_answer() {
 }
 
 #[test]
-fn a_watcher_is_told_every_second_and_when_the_node_stops() {
+fn a_watcher_gets_an_event_every_second_and_at_shutdown() {
     let mut cluster = Cluster::start();
     let address = cluster.http(1);
     let mut socket = TcpStream::connect(address).unwrap();

@@ -13,7 +13,7 @@ const KEY: &str = "/v1/keyspaces/db0/keys/draft";
 const AS_JSON: &str = "Accept: application/json\r\n";
 
 #[test]
-fn a_context_resolves_what_was_shown_and_keeps_the_rest() {
+fn a_context_replaces_only_the_versions_read() {
     let cluster = Cluster::start();
     let [first, second, third] = [1, 2, 3].map(|id| cluster.http(id));
     let with = |context: &Value| format!("Starling-Context: {}\r\n", context.as_str().unwrap());
@@ -54,7 +54,7 @@ fn a_context_resolves_what_was_shown_and_keeps_the_rest() {
 }
 
 #[test]
-fn requests_come_together_and_a_walk_meets_every_key() {
+fn batches_work_and_a_scan_returns_every_key() {
     let cluster = Cluster::start();
     let [first, second] = [1, 2].map(|id| cluster.http(id));
     let path = |number: usize| format!("/v1/keyspaces/db3/keys/k{number}");
@@ -89,7 +89,7 @@ fn requests_come_together_and_a_walk_meets_every_key() {
 }
 
 #[test]
-fn who_saves_twice_supersedes_the_own_version_and_no_other() {
+fn a_second_save_supersedes_only_the_clients_own_version() {
     let cluster = Cluster::start();
     let (node, put) = (cluster.http(2), format!("PUT {KEY}"));
     let versions = || get(node, &format!("{KEY}/versions")).json();
@@ -179,7 +179,7 @@ fn the_answer_to_a_batch_is_bounded() {
 }
 
 #[test]
-fn a_client_of_http_1_0_is_told_that_its_connection_is_kept() {
+fn http_1_0_keep_alive_is_confirmed() {
     let lone = Lone::start("");
     let head = format!("GET /health/live HTTP/1.0\r\nHost: {}\r\n", lone.http);
     let requests = format!("{head}Connection: keep-alive\r\n\r\n{head}\r\n");

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_come_back_from_their_cells() {
+    fn coordinates_round_trip_through_geohashes() {
         let mut rng = fastrand::Rng::with_seed(8);
         for _ in 0..2_000 {
             let point =

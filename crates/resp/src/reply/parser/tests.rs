@@ -20,7 +20,7 @@ fn headers_alone_reserve_little() {
 }
 
 #[test]
-fn a_string_is_not_reserved_before_it_is_there() {
+fn a_string_is_not_allocated_before_it_arrives() {
     let mut parser = ReplyParser::new(ReplyLimits::default());
     let parsed = parser.parse(b"*2\r\n$536870912\r\nabc").unwrap();
     assert_eq!(parsed, ParsedReply::Incomplete { consumed: 4, needed: 536_870_911 });
@@ -28,7 +28,7 @@ fn a_string_is_not_reserved_before_it_is_there() {
 }
 
 #[test]
-fn a_finished_reply_leaves_nothing_behind() {
+fn a_finished_reply_frees_its_state() {
     let mut parser = ReplyParser::new(ReplyLimits { elements_count_max: 3, ..Default::default() });
     for _ in 0..10 {
         let parsed = parser.parse(b"*2\r\n:1\r\n*1\r\n:2\r\n").unwrap();

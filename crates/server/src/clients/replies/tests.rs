@@ -112,7 +112,7 @@ fn replies_that_wait_behind_a_call_take_room_too() {
 }
 
 #[test]
-fn what_is_held_waits_for_its_turn_and_so_does_all_behind_it() {
+fn a_held_reply_blocks_later_replies() {
     let mut replies = Replies::default();
     replies.write(|writer| writer.simple("free"));
     assert!(replies.hold(1));
@@ -131,7 +131,7 @@ fn what_is_held_waits_for_its_turn_and_so_does_all_behind_it() {
 }
 
 #[test]
-fn outcomes_nobody_waits_for_change_nothing() {
+fn unexpected_outcomes_are_ignored() {
     let mut replies = Replies::default();
     let a = open(&mut replies, 1);
     let _ = close(&mut replies, a, 1, value("beyond"));
@@ -144,7 +144,7 @@ fn outcomes_nobody_waits_for_change_nothing() {
 }
 
 #[test]
-fn a_command_of_several_rounds_asks_again_and_is_answered_in_the_end() {
+fn a_multi_round_command_continues_until_it_replies() {
     let mut replies = Replies::default();
     let before = open(&mut replies, 1);
     let ticket = begin(&mut replies, &[b"SUNIONSTORE", b"d", b"a", b"b"]);

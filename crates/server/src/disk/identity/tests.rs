@@ -20,7 +20,7 @@ fn open(config: &Config) -> Result<Identity, DirectoryError> {
 }
 
 #[test]
-fn who_is_not_let_in_leaves_its_directory_to_others() {
+fn a_refused_join_leaves_the_directory_reusable() {
     let directory = TempDir::new().unwrap();
     Identity::open(&config(directory.path(), "node_id = 1"), NOW).unwrap();
     assert!(open(&config(directory.path(), "node_id = 2")).unwrap().is_new());
@@ -34,7 +34,7 @@ fn every_start_takes_a_new_incarnation() {
     assert!(first.is_new());
     let incarnation = first.incarnation();
     drop(first);
-    // The clock stands still, and still the incarnation is another one.
+    // The incarnation changes even if the clock does not.
     let mut second = open(&config).unwrap();
     assert!(!second.is_new() && second.incarnation() > incarnation);
     let later = Incarnation(second.incarnation().0 + 1_000);
@@ -44,7 +44,7 @@ fn every_start_takes_a_new_incarnation() {
 }
 
 #[test]
-fn what_earlier_versions_wrote_is_taken_over() {
+fn older_identity_files_are_accepted() {
     let directory = TempDir::new().unwrap();
     let config = config(directory.path(), "node_id = 1");
     let Record { cluster, .. } = open(&config).unwrap().record;
@@ -62,7 +62,7 @@ fn what_earlier_versions_wrote_is_taken_over() {
 }
 
 #[test]
-fn a_lost_directory_is_not_repeated() {
+fn a_lost_directory_does_not_reuse_an_incarnation() {
     let directory = TempDir::new().unwrap();
     let config = config(&directory.path().join("a"), "node_id = 1");
     let first = open(&config).unwrap().incarnation();
@@ -82,7 +82,7 @@ fn only_one_process_at_a_time() {
 }
 
 #[test]
-fn directories_of_others_are_refused() {
+fn directories_of_other_nodes_are_refused() {
     let directory = TempDir::new().unwrap();
     drop(open(&config(directory.path(), "node_id = 1")).unwrap());
     let error = open(&config(directory.path(), "node_id = 2")).unwrap_err().to_string();
@@ -93,7 +93,7 @@ fn directories_of_others_are_refused() {
 }
 
 #[test]
-fn directories_with_something_else_are_refused() {
+fn directories_with_foreign_files_are_refused() {
     let directory = TempDir::new().unwrap();
     fs::write(directory.path().join("letter.txt"), "dear").unwrap();
     let error = open(&config(directory.path(), "node_id = 1")).unwrap_err().to_string();
@@ -103,7 +103,7 @@ fn directories_with_something_else_are_refused() {
 }
 
 #[test]
-fn a_damaged_identity_is_not_guessed() {
+fn a_damaged_identity_is_an_error() {
     let directory = TempDir::new().unwrap();
     let config = config(directory.path(), "node_id = 1");
     drop(open(&config).unwrap());
@@ -114,7 +114,7 @@ fn a_damaged_identity_is_not_guessed() {
             let mut bytes = sound.clone();
             bytes[at] ^= 1 << bit;
             fs::write(&path, &bytes).unwrap();
-            // Spaces and line ends may be others; everything that is said is covered.
+            // Whitespace may change; all other content is covered.
             let Err(error) = open(&config) else {
                 let text = String::from_utf8(bytes).unwrap();
                 let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");

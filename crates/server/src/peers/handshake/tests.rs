@@ -30,7 +30,7 @@ async fn expect(node: NodeId) -> Result<(), HandshakeError> {
     }
 }
 
-/// Lets two nodes greet each other over a real connection.
+/// Runs a handshake over a real connection.
 fn new_peer(a: &Handshaker, b: &Handshaker) -> Both {
     run(async {
         let (dialled, accepted) = sockets().await;
@@ -44,7 +44,7 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 }
 
 #[test]
-fn members_of_one_cluster_with_one_secret_meet() {
+fn members_of_one_cluster_with_one_secret_connect() {
     let (a, b) = new_peer(&handshaker(1, 9, "s"), &handshaker(2, 9, "s"));
     assert_eq!((a.unwrap().node, b.unwrap().node), (NodeId(2), NodeId(1)));
 }
@@ -56,7 +56,7 @@ fn check_refused((a, b): Both, expected: &str) {
 }
 
 #[test]
-fn strangers_do_not() {
+fn foreign_peers_are_rejected() {
     let us = handshaker(1, 9, "s");
     check_refused(new_peer(&us, &handshaker(2, 8, "s")), "another cluster");
     check_refused(new_peer(&us, &handshaker(2, 9, "t")), "secret");
@@ -64,7 +64,7 @@ fn strangers_do_not() {
 }
 
 #[test]
-fn who_uses_the_id_of_another_is_told_so() {
+fn a_duplicate_node_id_is_reported() {
     let (_, refused) = new_peer(&handshaker(1, 9, "s"), &handshaker(3, 9, "s"));
     let refused = refused.unwrap_err();
     assert!(matches!(refused, HandshakeError::Refused { reason: Reason::InUse, .. }), "{refused}");
@@ -85,7 +85,7 @@ fn a_proof_is_good_for_one_direction_only() {
 }
 
 #[test]
-fn who_has_proved_nothing_gets_no_proof() {
+fn an_unauthenticated_peer_gets_no_proof() {
     let stranger = handshaker(2, 9, "t");
     let heard = run(async {
         let (dialled, accepted) = sockets().await;
@@ -112,7 +112,7 @@ fn who_has_proved_nothing_gets_no_proof() {
 }
 
 #[test]
-fn whoever_speaks_something_else_is_turned_away() {
+fn other_protocols_are_rejected() {
     let refusal = |bytes: &'static [u8]| {
         run(async move {
             let (mut dialled, accepted) = sockets().await;

@@ -1,4 +1,4 @@
-//! One link between two ends in one process: what the node hears, in which order.
+//! One link within a process: the node's events and their order.
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{LocalSet, spawn_local};
@@ -8,7 +8,7 @@ use super::*;
 
 const PEER: NodeId = NodeId(2);
 
-/// An end of a link that has been greeted already.
+/// One end of a link after the handshake.
 fn established(socket: TcpStream) -> Established {
     let encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
     Established {
@@ -31,7 +31,7 @@ fn run(future: impl Future<Output = ()>) {
     LocalSet::new().block_on(&runtime, future);
 }
 
-/// One end and what its node has heard.
+/// One end and the events that its node received.
 struct End {
     link: Rc<Link>,
     inbox: Rc<Inbox>,
@@ -55,7 +55,7 @@ impl End {
         self.link.flush(Instant::now());
     }
 
-    /// Waits for the next event and says it in a word.
+    /// Waits for the next event and describes it.
     async fn heard(&self) -> String {
         let receive_hello = async {
             self.inbox.arrived().await;
@@ -79,7 +79,7 @@ impl End {
 }
 
 #[test]
-fn what_is_sent_arrives_in_order_between_up_and_down() {
+fn messages_arrive_in_order_between_up_and_down() {
     run(async {
         let (a, b) = (End::new(1 << 20), End::new(1 << 20));
         a.send("nobody is there yet");
@@ -100,7 +100,7 @@ fn what_is_sent_arrives_in_order_between_up_and_down() {
 }
 
 #[test]
-fn a_new_connection_takes_the_place_of_the_old_one() {
+fn a_new_connection_replaces_the_old_one() {
     run(async {
         let a = End::new(1 << 20);
         let (first, _first_peer) = sockets().await;
@@ -120,7 +120,7 @@ fn a_new_connection_takes_the_place_of_the_old_one() {
 }
 
 #[test]
-fn a_link_knows_whether_its_other_end_lives() {
+fn a_link_tracks_peer_liveness() {
     run(async {
         let (a, b) = (End::new(1 << 20), End::new(1 << 20));
         let (one, two) = sockets().await;
@@ -159,7 +159,7 @@ fn a_peer_that_does_not_read_costs_no_more_than_the_bound() {
 }
 
 #[test]
-fn bytes_that_make_no_sense_end_the_connection() {
+fn malformed_bytes_close_the_connection() {
     run(async {
         let a = End::new(1 << 20);
         let (one, stranger) = sockets().await;
