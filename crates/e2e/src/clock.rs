@@ -30,7 +30,7 @@ pub(crate) fn until<T>(
         if let Some(found) = probe() {
             return Ok(found);
         }
-        anyhow::ensure!(start.elapsed() < timeout, "waited {timeout:?} in vain: {what}");
+        anyhow::ensure!(start.elapsed() < timeout, "timed out after {timeout:?}: {what}");
         sleep(INTERVAL);
     }
 }

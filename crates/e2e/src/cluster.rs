@@ -122,7 +122,7 @@ impl Cluster {
 
     /// Joins a new node, optionally replacing a lost one. Returns its index once it responds.
     pub(crate) fn join(&mut self, replaced: Option<usize>) -> anyhow::Result<usize> {
-        let (node, contact) = (self.len(), self.members().next().context("somebody is there")?);
+        let (node, contact) = (self.len(), self.members().next().context("a node is running")?);
         self.add(node);
         self.configure(node)?;
         let mut args = vec!["--join".to_owned(), self.nodes[contact].redis.to_string()];
@@ -147,12 +147,12 @@ impl Cluster {
     /// Waits until no member is joining or leaving.
     pub(crate) fn wait_for_members(&self) -> anyhow::Result<()> {
         let is_over = || self.order(&["node", "list"]).is_ok_and(|is_over| is_over).then_some(());
-        until("members are at rest", MEMBERS_TIMEOUT, is_over)
+        until("membership is stable", MEMBERS_TIMEOUT, is_over)
     }
 
     /// Runs the CLI against a member; returns whether it succeeded.
     fn order(&self, args: &[&str]) -> anyhow::Result<bool> {
-        let contact = self.members().next().context("somebody is there")?;
+        let contact = self.members().next().context("a node is running")?;
         let address = self.nodes[contact].redis.to_string();
         let mut command = Command::new(&self.binary);
         let output = command.args(args).args(["--node", &address]).output()?;
@@ -201,7 +201,7 @@ impl Cluster {
         let status = fs::read_to_string(format!("/proc/{}/status", child.id()))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kilobytes = line.and_then(|line| line.trim().strip_suffix(" kB"));
-        Ok(kilobytes.context("the system says how much")?.trim().parse::<u64>()? * 1024)
+        Ok(kilobytes.context("the system reports memory use")?.trim().parse::<u64>()? * 1024)
     }
 
     /// Starts every node that is down and waits until all are linked.
@@ -235,7 +235,7 @@ impl Cluster {
     }
 
     fn begin(&mut self, node: usize) -> anyhow::Result<()> {
-        assert!(self.nodes[node].child.is_none(), "node {node} runs already");
+        assert!(self.nodes[node].child.is_none(), "node {node} is already running");
         self.nodes[node].child = Some(self.spawn(node, &[])?);
         Ok(())
     }
@@ -256,7 +256,7 @@ impl Cluster {
     /// Starts a second process over a node's directory; returns its exit status and the log.
     pub(crate) fn start_again(&self, node: usize) -> anyhow::Result<(ExitStatus, String)> {
         let mut child = self.spawn(node, &[])?;
-        let ended = until("the second process ends", TIMEOUT, || child.try_wait().ok().flatten());
+        let ended = until("the second process exits", TIMEOUT, || child.try_wait().ok().flatten());
         let Ok(status) = ended else {
             child.kill()?;
             child.wait()?;
@@ -300,7 +300,7 @@ impl Cluster {
         self.signal(node, Signal::TERM)?;
         let mut child = self.nodes[node].child.take().context("the node is down already")?;
         let ended = until("a node stops", TIMEOUT, || child.try_wait().ok().flatten())?;
-        ensure!(ended.success(), "node {node} ended with {ended}: {}", self.log(node));
+        ensure!(ended.success(), "node {node} exited with {ended}: {}", self.log(node));
         Ok(())
     }
 
@@ -348,7 +348,7 @@ impl Cluster {
     /// of them loses next, the others have.
     pub(crate) fn wait_until_caught_up(&self) -> anyhow::Result<()> {
         for node in self.members() {
-            let what = format!("all others have what node {node} wrote");
+            let what = format!("the writes of node {node} converge");
             until(&what, TIMEOUT, || self.is_caught_up(node)).with_context(|| self.log(node))?;
         }
         Ok(())

@@ -34,7 +34,7 @@ struct Arguments {
     /// List the scenarios
     #[arg(long)]
     list: bool,
-    /// How long writers write while things break, in seconds
+    /// Duration of the write load, in seconds
     #[arg(long, default_value_t = 8)]
     seconds: u64,
     /// Writes a second, all writers together
@@ -49,7 +49,7 @@ struct Arguments {
     /// Write the table between the marks of this file
     #[arg(long, value_name = "FILE")]
     table: Option<PathBuf>,
-    /// Leave the directories of the clusters behind, with the nodes' logs
+    /// Keep the clusters' directories, with the nodes' logs
     #[arg(long)]
     keep: bool,
     /// The program under test
@@ -65,7 +65,7 @@ fn main() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let binary = arguments.binary.canonicalize().with_context(|| {
-        format!("{} is not there: cargo build --release --bin starling", arguments.binary.display())
+        format!("{} is missing: cargo build --release --bin starling", arguments.binary.display())
     })?;
     let settings = scenario::Settings {
         binary,
@@ -94,7 +94,7 @@ fn choose(arguments: &Arguments) -> anyhow::Result<Vec<&'static Scenario>> {
     }
     let find = |name: &String| {
         let found = all().find(|scenario| scenario.name == *name);
-        found.with_context(|| format!("there is no scenario `{name}`; --list names them"))
+        found.with_context(|| format!("unknown scenario `{name}`; see --list"))
     };
     arguments.names.iter().map(find).collect()
 }

@@ -69,8 +69,8 @@ impl Report {
     fn row(&self) -> String {
         let what = self.scenario.what;
         match &self.end {
-            End::Failed(error) => format!("| {what} | did not end: {error:#} | | | | | | |"),
-            End::Skipped(lacks) => format!("| {what} | left out: {lacks} | | | | | | |"),
+            End::Failed(error) => format!("| {what} | failed: {error:#} | | | | | | |"),
+            End::Skipped(lacks) => format!("| {what} | skipped: {lacks} | | | | | | |"),
             End::Played(outcome) => format!(
                 "| {what} | {} | {} | {} | {} | {:.2} | {:.2} | {} |",
                 outcome.acknowledged,
@@ -88,9 +88,9 @@ impl Report {
 /// Describes how missed writes were repaired.
 fn path(outcome: &Outcome) -> String {
     match (outcome.by_exchange, outcome.snapshot_syncs) {
-        (0, 0) => "writes alone".into(),
+        (0, 0) => "replication".into(),
         (operations, 0) => format!("exchange of {operations} operations"),
-        (operations, shards) => format!("{operations} operations, {shards} whole shards"),
+        (operations, shards) => format!("{operations} operations, {shards} snapshot syncs"),
     }
 }
 
@@ -120,7 +120,7 @@ fn text(report: &Report) -> String {
     let mut line = format!("{verdict:<6} {:<18} ", report.scenario.name);
     match &report.end {
         End::Failed(error) => line += &format!("{error:#}"),
-        End::Skipped(what) => line += &format!("left out: {what}"),
+        End::Skipped(what) => line += &format!("skipped: {what}"),
         End::Played(outcome) => {
             let found = &outcome.findings;
             let _ = write!(
@@ -155,8 +155,8 @@ pub(crate) fn write_table(path: &Path, reports: &[Report]) -> anyhow::Result<()>
     let (before, rest) = text.split_once(BEGIN).with_context(marks)?;
     let (_, after) = rest.split_once(END).with_context(marks)?;
     let mut table = String::from(
-        "| what breaks | acknowledged | lost | resurrected | differ | unavailable s \
-         | converged s | healed by |\n|---|--:|--:|--:|--:|--:|--:|---|\n",
+        "| fault | acknowledged | lost | resurrected | differ | unavailable s | converged s | \
+         healed by |\n|---|--:|--:|--:|--:|--:|--:|---|\n",
     );
     reports.iter().for_each(|report| table += &(report.row() + "\n"));
     fs::write(path, format!("{before}{BEGIN}\n\n{table}\n{END}{after}"))?;

@@ -33,7 +33,7 @@ type Values = BTreeMap<String, Reply>;
 pub(crate) fn check(nodes: &[SocketAddr], promises: &[Promises]) -> anyhow::Result<Findings> {
     let commands = commands(promises);
     let start = clock::now();
-    let agreed = until("all nodes say the same", CONVERGE_TIMEOUT, || {
+    let agreed = until("all nodes agree", CONVERGE_TIMEOUT, || {
         let all: Option<Vec<Values>> =
             nodes.iter().map(|node| ask(*node, &commands).ok()).collect();
         let all = all?;
@@ -105,7 +105,7 @@ fn check_writer(one: &Promises, values: &Values, findings: &mut Findings) -> any
         if held < number.acknowledged {
             findings.lost.push(format!("{name}: {held} of {}", number.acknowledged));
         }
-        anyhow::ensure!(held <= number.attempted, "{name} holds {held}, which nobody wrote");
+        anyhow::ensure!(held <= number.attempted, "{name} holds {held}, never written");
     }
     for (key, members) in &one.members {
         let name = one.set_key(*key);
@@ -116,7 +116,7 @@ fn check_writer(one: &Promises, values: &Values, findings: &mut Findings) -> any
             }
         }
         let stranger = held.iter().find(|member| !members.contains_key(member));
-        anyhow::ensure!(stranger.is_none(), "{name} holds {stranger:?}, which nobody added");
+        anyhow::ensure!(stranger.is_none(), "{name} holds {stranger:?}, never added");
     }
     for key in &one.deleted {
         let name = one.brief_key(*key);
@@ -152,14 +152,14 @@ fn number_of(values: &Values, key: &str) -> anyhow::Result<u64> {
     match values.get(key) {
         None | Some(Reply::Null) => Ok(0),
         Some(reply) => {
-            let bytes = reply.as_bytes().with_context(|| format!("{key} is no string"))?;
+            let bytes = reply.as_bytes().with_context(|| format!("{key} is not a string"))?;
             Ok(String::from_utf8_lossy(bytes).parse()?)
         }
     }
 }
 
 fn members_of(values: &Values, key: &str) -> anyhow::Result<Vec<u64>> {
-    let Some(Reply::Array(items)) = values.get(key) else { bail!("{key} is no set") };
+    let Some(Reply::Array(items)) = values.get(key) else { bail!("{key} is not a set") };
     let member = |item: &Reply| {
         let bytes = item.as_bytes().context("members are strings")?;
         Ok(String::from_utf8_lossy(bytes).parse()?)

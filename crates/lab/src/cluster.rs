@@ -85,7 +85,7 @@ impl Cluster {
         for at in 0..count {
             let seed = cluster.rng.u64(..);
             let started = Gossip::new(Millis(START_MS), config.clone(), identity(at), seed);
-            let gossip = started.expect("the settings of experiments fit");
+            let gossip = started.expect("the settings are valid");
             let sim_node = SimNode {
                 gossip,
                 is_up: true,
@@ -235,7 +235,7 @@ impl Cluster {
                 }
             }
             Output::Met(_) | Output::Refused { .. } => {}
-            Output::IdentityTaken { seen } => panic!("nobody takes the identity of {seen:?}"),
+            Output::IdentityTaken { seen } => panic!("unexpected identity conflict: {seen:?}"),
         }
     }
 
@@ -246,7 +246,7 @@ impl Cluster {
         }
         let slow = self.nodes[from].slow_ms + self.nodes[to].slow_ms;
         let at = self.now + self.rng.u64(self.links.least_ms..=self.links.most_ms) + slow;
-        assert!(self.wheel.reaches(at), "no way is that long");
+        assert!(self.wheel.reaches(at), "the delay is in range");
         self.wheel.put(at, Due::Arrive(to, Box::new(message)));
     }
 

@@ -48,7 +48,7 @@ fn by_factor(size: Size, section: &mut Section) {
         row.extend(found.times());
         row.extend(found.ways(case.setup.owner_count()));
         rows.push(row);
-        if ["usual", "5 % lost", "2 datacenters"].contains(&case.factor) {
+        if ["baseline", "5 % lost", "2 datacenters"].contains(&case.factor) {
             lines.push(found.line(case.factor));
         }
         if case.factor == "2 datacenters" {
@@ -56,17 +56,17 @@ fn by_factor(size: Size, section: &mut Section) {
         }
     }
     section.paragraph(format!(
-        "Usual is: three nodes, three copies, ways of 1 to 2 ms, 100 commands a second, clocks \
-         compared every second, writes at LOCAL_QUORUM, no loss and no fault, {} s. In \
+        "Baseline: three nodes, three copies, one-way delay 1 to 2 ms, 100 commands a second, an \
+         exchange every second, writes at LOCAL_QUORUM, no loss or faults, {} s. Times in \
          milliseconds; {seeds} seeds from {SEED}.",
         usual(size).duration_ms / 1_000
     ));
-    let titles = titles(&["what is different"], &["last", "needed an exchange", "conflicts"]);
+    let titles = titles(&["variant"], &["last", "needed an exchange", "conflicts"]);
     section.table(&titles, &rows);
     section.plot(
         "convergence",
         Plot {
-            title: "Writes that every owner has".into(),
+            title: "Converged writes".into(),
             x: "milliseconds since the write".into(),
             y: "% of writes".into(),
             scale_x: sim::Scale::Logarithmic,
@@ -98,8 +98,7 @@ fn by_extent(size: Size, section: &mut Section) {
             rows.push(row);
         }
     }
-    section
-        .paragraph("By how many nodes there are, and how far apart; otherwise as usual, for 3 s:");
+    section.paragraph("By cluster size and distance; otherwise the baseline, for 3 s:");
     section.table(&titles(&["where", "nodes"], &[]), &rows);
 }
 
@@ -146,13 +145,13 @@ fn cases(size: Size) -> Vec<Case> {
         one.mix = Mix::values(places);
     };
     vec![
-        with("usual", &|_| {}),
-        with("ways of 10 to 20 ms", &|one| one.near = Delay::between(10, 20)),
+        with("baseline", &|_| {}),
+        with("delay 10 to 20 ms", &|one| one.near = Delay::between(10, 20)),
         with("9 nodes", &|one| one.datacenters = vec![9]),
         with("1,000 commands a second", &|one| one.ask_every_ms = 1),
-        with("the same to 300 places, ways of 10 to 20 ms", &|one| busy(one, 100)),
-        with("the same to 30 places", &|one| busy(one, 10)),
-        with("the same to 3 places", &|one| busy(one, 1)),
+        with("the same on 300 keys, delay 10 to 20 ms", &|one| busy(one, 100)),
+        with("the same on 30 keys", &|one| busy(one, 10)),
+        with("the same on 3 keys", &|one| busy(one, 1)),
         with("1 % lost", &|one| one.noise = lost(10)),
         with("5 % lost", &|one| one.noise = lost(50)),
         with("5 % lost, exchange every 250 ms", &|one| {

@@ -50,8 +50,9 @@ fn measure(pair: &mut Pair, differences: u64) -> Row {
 
 fn by_difference(keys: u64, rows: &[Row], copy: Cost, section: &mut Section) {
     section.paragraph(format!(
-        "{} keys of 16 bytes with values of {VALUE_SIZE}; so many of them have a new value at one \
-         of the two. Bytes on the wire in both directions, and messages in brackets.",
+        "{} keys of 16 bytes with values of {VALUE_SIZE} bytes. A difference is a key updated at \
+         only one of the two replicas. Bytes on the wire in both directions, messages in \
+         brackets.",
         whole(keys)
     ));
     let cell = |cost: &Cost| format!("{} ({})", bytes(cost.bytes as f64), whole(cost.messages));
@@ -70,7 +71,7 @@ fn by_difference(keys: u64, rows: &[Row], copy: Cost, section: &mut Section) {
         ]
     });
     let titles =
-        ["differences", "limit", "by clock", "above the limit, each", "by tree", "by full copy"];
+        ["differences", "minimum", "by clock", "overhead per key", "by tree", "by full copy"];
     section.table(&titles, &cells.collect::<Vec<_>>());
     let line = |name: &str, of: &dyn Fn(&Row) -> f64| Line {
         name: name.into(),
@@ -86,7 +87,7 @@ fn by_difference(keys: u64, rows: &[Row], copy: Cost, section: &mut Section) {
         line("by tree", &|row| row.by_tree.bytes as f64),
         line("by full copy", &|_| copy.bytes as f64),
     ];
-    let limit = line("limit", &|row| limit(keys, row.differences));
+    let limit = line("minimum", &|row| limit(keys, row.differences));
     lines.push(Line { is_dashed: true, ..limit });
     section.plot(
         "exchange",
@@ -106,7 +107,7 @@ fn judge(rows: &[Row], section: &mut Section) {
     let identical = &rows[0];
     section.bar(
         identical.by_clock.bytes <= 100 && identical.by_clock.messages == 2,
-        "identical replicas cost one question and one answer, 100 B together",
+        "identical replicas cost one request and one reply, 100 B together",
         format!("{} B", identical.by_clock.bytes),
     );
     let data = |row: &Row| row.differences * pair::DATA_SIZE;
@@ -143,8 +144,8 @@ fn by_size(sizes: &[u64], section: &mut Section) {
         }
     }
     section.paragraph(
-        "By the number of keys: identical replicas cost the same however many there are, and one \
-         key costs the same by clock and a path through the tree by tree:",
+        "By the number of keys. Identical replicas have a constant cost. One differing key has a \
+         constant cost by clock, and costs one root-to-leaf path by tree:",
     );
     section.table(&["", "by clock", "messages", "by tree", "messages"], &rows);
 }

@@ -46,42 +46,42 @@ pub struct Experiment {
 pub const EXPERIMENTS: &[Experiment] = &[
     Experiment {
         name: "gossip-spread",
-        question: "How many rounds and bytes until all nodes know a change?",
+        question: "How many rounds and bytes until a change reaches all nodes?",
         run: gossip::spread::run,
     },
     Experiment {
         name: "gossip-deaths",
-        question: "How long until all nodes know that one has died?",
+        question: "How long until all nodes detect a failure?",
         run: gossip::deaths::run,
     },
     Experiment {
         name: "gossip-suspicions",
-        question: "How often are nodes suspected that live?",
+        question: "How often are live nodes suspected?",
         run: gossip::suspicions::run,
     },
     Experiment {
         name: "placement",
-        question: "How even is the load, and how much moves when members come and go?",
+        question: "How even is the load, and how much data does a membership change move?",
         run: placement::run,
     },
     Experiment {
         name: "exchange",
-        question: "What does it cost to make two replicas equal?",
+        question: "What does it cost to repair a replica?",
         run: exchange::run,
     },
     Experiment {
         name: "metadata",
-        question: "What does a node of a large cluster take before it serves anything?",
+        question: "What does an idle node of a large cluster cost?",
         run: metadata::run,
     },
     Experiment {
         name: "convergence",
-        question: "How long until every owner has a write, by what differs?",
+        question: "How long do writes take to converge?",
         run: convergence::run,
     },
     Experiment {
         name: "levels",
-        question: "What does each level cost and buy while something is down?",
+        question: "How available, fast and fresh is each level during an outage?",
         run: convergence::levels::run,
     },
 ];

@@ -13,7 +13,7 @@ static MEMORY: PeakAlloc = PeakAlloc;
 pub(crate) struct Stopwatch(Instant);
 
 impl Stopwatch {
-    #[expect(clippy::disallowed_methods, reason = "how long an experiment takes is a figure of it")]
+    #[expect(clippy::disallowed_methods, reason = "experiments report their run time")]
     pub(crate) fn start() -> Self {
         Self(Instant::now())
     }

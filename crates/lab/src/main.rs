@@ -1,5 +1,5 @@
 //! Runs experiments and writes what they found: `lab all`, or the names of some.
-#![allow(clippy::print_stdout, reason = "a command of developers tells what it does")]
+#![allow(clippy::print_stdout, reason = "a developer tool prints its progress")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,9 +15,9 @@ usage: cargo run --release -p lab -- [--dry] [--small] all | NAME...
 
 Writes tables into docs/scale.md and plots into docs/scale/.
   --dry    write nothing, only print
-  --small  little of everything, as the tests do; writes nothing
+  --small  run at a small size, as the tests do; writes nothing
 
-Exits with 1 if a bar is missed.
+Exits with 1 if a target is missed.
 ";
 
 fn main() -> ExitCode {
@@ -36,7 +36,7 @@ fn run(arguments: Vec<String>) -> anyhow::Result<bool> {
         arguments.into_iter().partition(|argument| argument.starts_with('-'));
     if let Some(unknown) = flags.iter().find(|flag| !["--dry", "--small"].contains(&flag.as_str()))
     {
-        bail!("{unknown} is not known\n\n{}", usage());
+        bail!("unknown option {unknown}\n\n{}", usage());
     }
     let size = if flags.iter().any(|flag| flag == "--small") { Size::Small } else { Size::Full };
     let is_written = flags.is_empty();
@@ -61,7 +61,7 @@ fn wanted(names: &[String]) -> anyhow::Result<Vec<&'static Experiment>> {
             .iter()
             .map(|name| {
                 let known = Experiment::named(name);
-                known.with_context(|| format!("there is no {name}\n\n{}", usage()))
+                known.with_context(|| format!("unknown experiment {name}\n\n{}", usage()))
             })
             .collect(),
     }

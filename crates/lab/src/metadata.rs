@@ -32,17 +32,17 @@ pub(crate) fn run(size: Size) -> Section {
     let mut section = Section::new();
     let rows: Vec<Vec<String>> = cases.iter().map(|&(nodes, shards)| row(nodes, shards)).collect();
     section.paragraph(format!(
-        "One node opens over an empty store, and again over what it has kept: {DATACENTERS} \
-         datacenters, three copies in each. Idle is a second with a link to every peer and \
-         nothing to do; peers are silent, so it also sees them all die. Times are those of one \
-         core of the machine that wrote this page, without what other programs took."
+        "One node starts on an empty store, then restarts: {DATACENTERS} datacenters, three \
+         copies in each. Idle is one second with a link to every peer and no requests; peers are \
+         silent, so the node also declares them all down. Times are CPU time on the machine that \
+         generated this page."
     ));
     let titles = [
         "nodes",
         "shards",
-        "of which here",
+        "owned",
         "first start",
-        "start again",
+        "restart",
         "memory",
         "idle, per second",
         "messages",
@@ -92,7 +92,7 @@ fn take(nodes: u32, shards: u16) -> Taken {
         }
         messages
     });
-    node.save_states().expect("it holds in memory");
+    node.save_states().expect("the store is in memory");
     let store = std::mem::take(node.store_mut());
     drop(node);
     let (_node, again_ms) = timed(|| open(config, store, Millis(end.0)));
@@ -107,7 +107,7 @@ fn take(nodes: u32, shards: u16) -> Taken {
 }
 
 fn open(config: Config, store: MemoryStore, now: Millis) -> Node<MemoryStore> {
-    Node::open(config, store, Clocks::at(now)).expect("the settings fit")
+    Node::open(config, store, Clocks::at(now)).expect("the settings are valid")
 }
 
 fn timed<T>(run: impl FnOnce() -> T) -> (T, f64) {

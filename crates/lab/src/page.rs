@@ -17,7 +17,7 @@ pub struct PageError {
 
 impl fmt::Display for PageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the page lacks `{}` in its place", self.mark)
+        write!(f, "the marker `{}` is missing or misplaced", self.mark)
     }
 }
 

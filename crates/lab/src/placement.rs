@@ -79,9 +79,9 @@ pub(crate) fn run(size: Size) -> Section {
         rows.push(case.row(fullest, emptiest, &movements));
     }
     section.paragraph(format!(
-        "Three copies in each datacenter; members of one weight; {trials} clusters each. Moved is \
-         what was fetched, divided by the least that had to be: what the newcomer then owns, or \
-         what the one that went had owned. Seed {SEED}."
+        "Three copies in each datacenter; equal weights; {trials} clusters each. Moved is the \
+         shards transferred, divided by the minimum: the shards of the joining or leaving node. \
+         Seed {SEED}."
     ));
     let titles = [
         "nodes",
@@ -189,7 +189,7 @@ impl Case {
 
 impl Movement {
     fn add(&mut self, (moved, least): (u64, u64)) {
-        assert!(moved >= least, "{moved} moved where {least} had to");
+        assert!(moved >= least, "{moved} moved, the minimum is {least}");
         self.moved += moved;
         self.least += least;
         self.worst = self.worst.max(moved as f64 / least.max(1) as f64);

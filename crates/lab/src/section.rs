@@ -77,11 +77,11 @@ impl Section {
     pub fn markdown(&self) -> String {
         let mut text = self.text.clone();
         if !self.bars.is_empty() {
-            text.push_str("| bar | measured | |\n| --- | --- | --- |\n");
+            text.push_str("| target | measured | |\n| --- | --- | --- |\n");
         }
         for Bar { promise, measured, is_met } in &self.bars {
             let verdict = if *is_met { "met" } else { "**missed**" };
-            writeln!(text, "| {promise} | {measured} | {verdict} |").expect("text takes all");
+            writeln!(text, "| {promise} | {measured} | {verdict} |").expect("infallible");
         }
         text.trim_end().to_owned()
     }
@@ -99,7 +99,7 @@ impl Section {
     }
 
     fn put(&mut self, text: std::fmt::Arguments<'_>) {
-        self.text.write_fmt(text).expect("text takes all");
+        self.text.write_fmt(text).expect("infallible");
     }
 }
 
@@ -160,7 +160,7 @@ mod tests {
         section.bar(true, "at most 2", "1");
         section.bar(false, "at most 2", "3");
         let expected = "Found.\n\n| a | b |\n| --- | ---: |\n| 1 | 2 |\n\n\
-                        | bar | measured | |\n| --- | --- | --- |\n\
+                        | target | measured | |\n| --- | --- | --- |\n\
                         | at most 2 | 1 | met |\n| at most 2 | 3 | **missed** |";
         assert_eq!(section.markdown(), expected);
     }

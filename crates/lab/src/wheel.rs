@@ -35,7 +35,7 @@ impl<T> Wheel<T> {
 
     /// Goes on to the next millisecond; the present one must be empty.
     pub(crate) fn turn(&mut self) {
-        assert!(self.slots[slot(self.now)].is_empty(), "nothing is left behind");
+        assert!(self.slots[slot(self.now)].is_empty(), "no event is skipped");
         self.now += 1;
     }
 }

@@ -12,7 +12,7 @@ fn docs() -> PathBuf {
 }
 
 fn page() -> String {
-    fs::read_to_string(docs().join("scale.md")).expect("the page is kept")
+    fs::read_to_string(docs().join("scale.md")).expect("the page exists")
 }
 
 /// Held exclusively by an experiment that measures the memory of the process.
@@ -24,7 +24,7 @@ fn run(name: &str) -> Section {
 }
 
 fn find(name: &str) -> Section {
-    (Experiment::named(name).expect("the test names one that is there").run)(Size::Small)
+    (Experiment::named(name).expect("the experiment exists").run)(Size::Small)
 }
 
 /// Runs an experiment at a small size and checks its results.
@@ -105,6 +105,6 @@ fn the_page_has_every_experiment_and_no_missed_target() {
         assert!(replace(&page, experiment.name, "").is_ok(), "no place for {}", experiment.name);
     }
     let marked = page.matches(": written by the experiment -->").count();
-    assert_eq!(marked, EXPERIMENTS.len(), "a place of an experiment that is gone");
-    assert!(!page.contains("**missed**"), "a bar is missed");
+    assert_eq!(marked, EXPERIMENTS.len(), "a marker has no experiment");
+    assert!(!page.contains("**missed**"), "a target is missed");
 }

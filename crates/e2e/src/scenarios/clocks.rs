@@ -61,8 +61,8 @@ fn check_expiries(stage: &Stage<'_>, node: usize) -> anyhow::Result<()> {
             .is_ok_and(|one| one.as_bytes() == Some(b"OK"))
     };
     let taken = clock::now();
-    ensure!(is_taken(&mut right), "nobody can take a lock");
-    until("the lock ends", seconds(8), || is_taken(&mut wrong).then_some(()))?;
+    ensure!(is_taken(&mut right), "the lock cannot be acquired");
+    until("the lock expires", seconds(8), || is_taken(&mut wrong).then_some(()))?;
     let held_ms = taken.elapsed().as_millis();
     ensure!(
         (3_400..4_900).contains(&held_ms),
@@ -80,7 +80,7 @@ fn check_expiries(stage: &Stage<'_>, node: usize) -> anyhow::Result<()> {
 
 pub(crate) const BEHIND: Scenario = Scenario {
     name: "clock-behind",
-    what: "one node starts again with its clock ten minutes behind",
+    what: "one node restarts with its clock ten minutes behind",
     shape: SHAPE,
     during: |stage| {
         stage.wait(0.2);

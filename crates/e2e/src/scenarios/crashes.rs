@@ -5,7 +5,7 @@ use crate::scenario::{Scenario, Stage};
 
 pub(crate) const CALM: Scenario = Scenario {
     name: "calm",
-    what: "nothing breaks",
+    what: "no fault",
     shape: Shape::THREE,
     during: |stage| {
         stage.wait(1.0);
@@ -15,7 +15,7 @@ pub(crate) const CALM: Scenario = Scenario {
 
 pub(crate) const KILL_ONE: Scenario = Scenario {
     name: "kill-one",
-    what: "kill -9 of one node, started again",
+    what: "kill -9 of one node, restarted",
     shape: Shape::THREE,
     during: |stage| {
         let node = stage.any_node();
@@ -25,7 +25,7 @@ pub(crate) const KILL_ONE: Scenario = Scenario {
 
 pub(crate) const KILL_TWO: Scenario = Scenario {
     name: "kill-two",
-    what: "kill -9 of two nodes of three, started again",
+    what: "kill -9 of two nodes of three, restarted",
     shape: Shape::THREE,
     during: |stage| {
         let spared = stage.any_node();
@@ -35,7 +35,7 @@ pub(crate) const KILL_TWO: Scenario = Scenario {
 
 pub(crate) const KILL_MACHINE: Scenario = Scenario {
     name: "kill-machine",
-    what: "kill -9 of both nodes of one machine of three, started again",
+    what: "kill -9 of both nodes of one machine of three, restarted",
     shape: Shape { nodes: 6, nodes_per_machine: 2, ..Shape::THREE },
     during: |stage| {
         let machine = stage.any_node() / 2;
@@ -45,7 +45,7 @@ pub(crate) const KILL_MACHINE: Scenario = Scenario {
 
 pub(crate) const KILL_ALL: Scenario = Scenario {
     name: "kill-all",
-    what: "kill -9 of all nodes at once, started again",
+    what: "kill -9 of all nodes at once, restarted",
     shape: Shape::THREE,
     during: |stage| {
         stage.wait(0.4);
@@ -58,7 +58,7 @@ pub(crate) const KILL_ALL: Scenario = Scenario {
 
 pub(crate) const KILL_OFTEN: Scenario = Scenario {
     name: "kill-often",
-    what: "kill -9 of a random node, ten times over",
+    what: "kill -9 of a random node, ten times",
     shape: Shape::THREE,
     during: |stage| {
         for _ in 0..10 {
@@ -74,7 +74,7 @@ pub(crate) const KILL_OFTEN: Scenario = Scenario {
 
 pub(crate) const AWAY: Scenario = Scenario {
     name: "away-for-long",
-    what: "one node away for longer than hints are kept",
+    what: "one node down for longer than hints are kept",
     shape: Shape { settings: "hint_ttl_ms = 500\n", ..Shape::THREE },
     during: |stage| {
         let node = stage.any_node();
@@ -84,7 +84,7 @@ pub(crate) const AWAY: Scenario = Scenario {
 
 pub(crate) const ROLLING: Scenario = Scenario {
     name: "rolling-restart",
-    what: "every node stopped and started in turn",
+    what: "rolling restart",
     shape: Shape::THREE,
     during: |stage| {
         for node in 0..3 {
@@ -100,7 +100,7 @@ pub(crate) const ROLLING: Scenario = Scenario {
 
 pub(crate) const PAUSE: Scenario = Scenario {
     name: "pause-one",
-    what: "one node frozen (SIGSTOP) and thawed",
+    what: "one node paused (SIGSTOP) and resumed",
     shape: Shape::THREE,
     during: pause,
 };

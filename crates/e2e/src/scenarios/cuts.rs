@@ -19,7 +19,7 @@ pub(crate) const CUT_ONE: Scenario = Scenario {
 
 pub(crate) const CUT_FLAPPING: Scenario = Scenario {
     name: "cut-flapping",
-    what: "links cut and mended at random, twenty times",
+    what: "links cut and healed at random, twenty times",
     shape: Shape::THREE,
     during: |stage| {
         for _ in 0..20 {
@@ -35,7 +35,7 @@ pub(crate) const CUT_FLAPPING: Scenario = Scenario {
 
 pub(crate) const CUT_DATACENTERS: Scenario = Scenario {
     name: "cut-datacenters",
-    what: "two datacenters cut apart, both written to",
+    what: "two datacenters partitioned, both written to",
     shape: Shape::TWO_BY_TWO,
     during: |stage| {
         stage.wait(0.2);

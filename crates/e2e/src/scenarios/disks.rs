@@ -11,7 +11,7 @@ use crate::world::World;
 
 pub(crate) const WIPE: Scenario = Scenario {
     name: "wipe-one",
-    what: "one node's directory removed; it comes back empty",
+    what: "one node's directory removed; it restarts empty",
     shape: Shape::THREE,
     during: |stage| {
         stage.wait(0.3);
@@ -27,7 +27,7 @@ pub(crate) const WIPE: Scenario = Scenario {
 
 pub(crate) const RESTORE: Scenario = Scenario {
     name: "restore-old",
-    what: "one node's directory replaced by a copy made earlier",
+    what: "one node restored from an old backup",
     shape: Shape::THREE,
     during: |stage| {
         stage.wait(0.2);
@@ -63,7 +63,7 @@ fn damage(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     }
     if let Err(stderr) = stage.cluster.try_start(node)? {
         // The node must report the damage. Then wipe it, as an operator would.
-        ensure!(stderr.contains("damaged"), "the node does not say what is wrong: {stderr}");
+        ensure!(stderr.contains("damaged"), "the node does not report the damage: {stderr}");
         fs::remove_dir_all(&data)?;
         stage.cluster.start_one(node)?;
     }
@@ -73,7 +73,7 @@ fn damage(stage: &mut Stage<'_>) -> anyhow::Result<()> {
 
 pub(crate) const FULL: Scenario = Scenario {
     name: "disk-full",
-    what: "one node's disk is full, and has room again",
+    what: "one node's disk fills up, then space is freed",
     shape: Shape {
         world: World::SmallDisks,
         settings: "disk_free_min = 16777216\n",
@@ -95,13 +95,13 @@ pub(crate) const FULL: Scenario = Scenario {
 
 pub(crate) const DOUBLE: Scenario = Scenario {
     name: "start-twice",
-    what: "a second process over the same directory",
+    what: "a second process on the same directory",
     shape: Shape::THREE,
     during: |stage| {
         stage.wait(0.3);
         let node = stage.any_node();
         let (status, stderr) = stage.cluster.start_again(node)?;
-        ensure!(!status.success(), "the second process ended as if all were well: {stderr}");
+        ensure!(!status.success(), "the second process exited successfully: {stderr}");
         stage.wait(0.4);
         stage.cluster.wait_for_links()
     },
@@ -109,7 +109,7 @@ pub(crate) const DOUBLE: Scenario = Scenario {
 
 pub(crate) const FOREIGN: Scenario = Scenario {
     name: "foreign-files",
-    what: "one node started over another node's files",
+    what: "one node started on another node's files",
     shape: Shape::THREE,
     during: |stage| {
         stage.wait(0.2);

@@ -26,7 +26,7 @@ pub(crate) const JOIN_AND_LEAVE: Scenario = Scenario {
 
 pub(crate) const REPLACE: Scenario = Scenario {
     name: "replace-lost",
-    what: "a node and its disk are lost, and a new node takes its place",
+    what: "a node and its disk are lost, and a new node replaces it",
     shape: Shape::THREE,
     during: |stage| {
         stage.wait(0.2);
@@ -43,7 +43,7 @@ pub(crate) const REPLACE: Scenario = Scenario {
 
 pub(crate) const TWO_JOIN: Scenario = Scenario {
     name: "two-join",
-    what: "two nodes join at once, and one that was there is killed and started again",
+    what: "two nodes join at once, and an existing one is killed and restarted",
     shape: Shape::THREE,
     during: |stage| {
         stage.wait(0.2);

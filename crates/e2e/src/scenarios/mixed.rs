@@ -14,7 +14,7 @@ const SPAN: Duration = Duration::from_secs(4);
 
 pub(crate) const MIXED: Scenario = Scenario {
     name: "mixed",
-    what: "one of these after another, chosen at random",
+    what: "a random sequence of these faults",
     shape: Shape::THREE,
     during: mixed,
 };
@@ -42,7 +42,7 @@ const CRASH_BEHIND_A_CUT: Scenario = Scenario {
 
 const CRASH_BESIDE_A_PAUSE: Scenario = Scenario {
     name: "crash-beside-a-pause",
-    what: "one node is killed while another one stands still",
+    what: "one node is killed while another one is paused",
     shape: Shape::THREE,
     during: |stage| {
         let still = stage.any_node();

@@ -23,7 +23,7 @@ pub(crate) const SILENT: Scenario = Scenario {
 
 pub(crate) const ONE_WAY: Scenario = Scenario {
     name: "net-one-way",
-    what: "one node hears no other, and is heard",
+    what: "one node can send but not receive",
     shape: SHAPE,
     during: |stage| {
         let (alone, others) = alone(stage);
@@ -33,7 +33,7 @@ pub(crate) const ONE_WAY: Scenario = Scenario {
 
 pub(crate) const LOSSY: Scenario = Scenario {
     name: "net-lossy",
-    what: "30 of 100 packets between all nodes lost",
+    what: "30 % packet loss between all nodes",
     shape: SHAPE,
     during: |stage| {
         with_network_fault(stage, |stage| {
@@ -57,7 +57,7 @@ pub(crate) const SLOW: Scenario = Scenario {
 
 pub(crate) const FLAPPING: Scenario = Scenario {
     name: "net-flapping",
-    what: "all packets of one node lost, ten times over",
+    what: "all packets of one node lost, ten times",
     shape: SHAPE,
     during: |stage| {
         for _ in 0..10 {

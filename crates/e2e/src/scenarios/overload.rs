@@ -20,20 +20,20 @@ const PIPELINE: usize = 64;
 
 pub(crate) const FLOOD: Scenario = Scenario {
     name: "flood",
-    what: "48 more clients that write a kilobyte as often as they can",
+    what: "48 more clients writing 1 kB values at full speed",
     shape: Shape::THREE,
     during: |stage| {
         let value = "x".repeat(1_000);
         let command = |at: u64| ["SET".to_owned(), format!("flood{}", at % 50_000), value.clone()];
         let sent = storm(stage, command)?;
-        ensure!(sent > 0, "nothing at all was taken");
+        ensure!(sent > 0, "no write was accepted");
         Ok(())
     },
 };
 
 pub(crate) const HOT_KEY: Scenario = Scenario {
     name: "hot-key",
-    what: "48 more clients that all count with one key",
+    what: "48 more clients incrementing one key",
     shape: Shape::THREE,
     during: |stage| {
         let key = format!("hot{}", stage.rng.u64(..));

@@ -69,6 +69,6 @@ fn measured(message: Message) -> (Message, u64) {
     let bytes = HEADER_SIZE + control.encode().len();
     match control {
         ControlMessage::Rumours(message) => (message, bytes as u64),
-        _ => unreachable!("it was put there above"),
+        _ => unreachable!("inserted above"),
     }
 }

@@ -39,30 +39,30 @@ pub(crate) fn run(size: Size) -> Section {
         }
     }
     section.paragraph(format!(
-        "Two datacenters of {NODES} nodes, three copies in each, 30 to 40 ms apart. Something is \
-         down for all of {} s but the first, and clients ask the nodes that are up, 100 times a \
-         second, reading and writing at one level. Times in milliseconds. A read is behind when it \
-         lacks a write that was answered before it was asked; the last column is how long before, \
-         at worst. Seed {SEED}.",
+        "Two datacenters of {NODES} nodes, three copies in each, 30 to 40 ms apart. The outage \
+         lasts for all of {} s but the first. Clients send 100 commands a second to live nodes, \
+         reading and writing at one level. Times in milliseconds. A read is stale if it misses a \
+         write acknowledged before it began; the last column is the maximum staleness. Seed \
+         {SEED}.",
         usual(size).duration_ms / 1_000
     ));
     let titles = [
         "down",
         "level",
         "quorums",
-        "writes answered",
+        "writes ok",
         "p50",
         "p99",
-        "reads answered",
+        "reads ok",
         "p50",
         "p99",
-        "reads behind",
-        "by",
+        "stale reads",
+        "staleness",
     ];
     section.table(&titles, &rows);
     section.bar(
         kept > 0.99,
-        "with one node down, LOCAL_QUORUM goes on answering",
+        "LOCAL_QUORUM stays available with one node down",
         format!("{} % of writes at least", number(kept * 100.0)),
     );
     section

@@ -50,11 +50,11 @@ impl Pair {
         pair.source
             .replica
             .fit_tree(&mut pair.source.store, usize::MAX)
-            .expect("it holds in memory");
+            .expect("the store is in memory");
         pair.receiver
             .replica
             .fit_tree(&mut pair.receiver.store, usize::MAX)
-            .expect("it holds in memory");
+            .expect("the store is in memory");
         pair
     }
 
@@ -79,20 +79,21 @@ impl Pair {
             let wanted = self.receiver.replica.groups_request(BUDGET, SealedDetail::Hash);
             self.receiver.send(&Message::Wanted { shard, request, wanted: wanted.clone() });
             let Side { replica, store, .. } = &mut self.source;
-            let given = replica.serve_groups(store, &wanted).expect("the giver serves");
+            let given = replica.serve_groups(store, &wanted).expect("the source is serving");
             self.source.send(&Message::Given { shard, request, given: given.clone() });
             let OpsResponse::Groups { groups, rest, horizon, .. } = given else {
                 panic!("the log has everything: {given:?}")
             };
             let Side { replica, store, .. } = &mut self.receiver;
-            let taken = replica.take_groups(store, NOW, horizon, &groups).expect("it is sound");
-            assert_eq!(taken.known_count, 0, "nothing is sent that is there");
+            let taken =
+                replica.take_groups(store, NOW, horizon, &groups).expect("the data is valid");
+            assert_eq!(taken.known_count, 0, "no duplicates are sent");
             applied += taken.applied.len() as u64;
             if rest == Rest::Nothing {
                 break;
             }
         }
-        assert_eq!(applied, missing, "everything that was missing has come");
+        assert_eq!(applied, missing, "all missing operations arrived");
         let (source, receiver) = (self.source.replica.summary(), self.receiver.replica.summary());
         assert_eq!(source, receiver, "the replicas are equal");
         self.cost()
@@ -122,10 +123,10 @@ impl Pair {
         let (shard, request, horizon) = (SHARD, REQUEST, Millis(0));
         self.receiver.send(&Message::StateWanted { shard, request, horizon });
         let Side { replica, store, .. } = &mut self.source;
-        let opened = replica.open_snapshot(store, NOW, horizon).expect("the rows are sound");
+        let opened = replica.open_snapshot(store, NOW, horizon).expect("the rows are valid");
         self.source.send(&Message::StateOpened { shard, request, opened: opened.clone() });
         let Side { replica, store, .. } = &mut self.receiver;
-        replica.begin_snapshot_sync(store, NOW, opened).expect("nothing forbids it")
+        replica.begin_snapshot_sync(store, NOW, opened).expect("the sync can start")
     }
 
     fn walk(&mut self, taking: &StagedSnapshot) -> Vec<HashRange> {
@@ -133,9 +134,10 @@ impl Pair {
         let mut walk = self.receiver.replica.start_walk();
         while let Some(ask) = self.receiver.replica.walk_request(&walk) {
             self.receiver.send(&Message::Ask { shard, request, session, ask: ask.clone() });
-            let tell = self.source.replica.snapshot_answer(session, &ask).expect("it is open");
+            let tell =
+                self.source.replica.snapshot_answer(session, &ask).expect("the sync is open");
             self.source.send(&Message::Tell { shard, request, session, tell: tell.clone() });
-            self.receiver.replica.walk_reply(&mut walk, &tell).expect("it answers the ask");
+            self.receiver.replica.walk_reply(&mut walk, &tell).expect("the reply matches");
         }
         walk.take_ranges()
     }
@@ -154,10 +156,10 @@ impl Pair {
             };
             self.receiver.send(&Message::CellsWanted { shard, request, wanted: wanted.clone() });
             let Side { replica, store, .. } = &mut self.source;
-            let cells = replica.snapshot_cells(store, &wanted).expect("it is open");
+            let cells = replica.snapshot_cells(store, &wanted).expect("the sync is open");
             self.source.send(&Message::CellsGiven { shard, request, cells: cells.clone() });
             after = cells.next.clone();
-            taking.stage(range, cells).expect("they are those of the range");
+            taking.stage(range, cells).expect("the cells are in the range");
             if after.is_none() {
                 return;
             }

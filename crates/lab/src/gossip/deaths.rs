@@ -37,7 +37,7 @@ pub(crate) fn run(size: Size) -> Section {
             let worst = found.all.last().copied().unwrap_or(u64::MAX);
             section.bar(
                 worst <= BOUND_MS,
-                format!("a death among {} nodes is known to all in 15 s", whole(count as u64)),
+                format!("all {} nodes detect a failure within 15 s", whole(count as u64)),
                 format!("{} s at worst of {deaths}", seconds(worst)),
             );
         }
@@ -53,26 +53,26 @@ pub(crate) fn run(size: Size) -> Section {
         }
     }
     section.paragraph(format!(
-        "One node after the other ends without a word, at default settings: a probe a second, \
-         suspicions of 4.2 s and 0.1 s more per doubling of the cluster, twice that while nobody \
-         else confirms. Seed {SEED}."
+        "Nodes crash one at a time. Default settings: one probe a second; a suspicion timeout of \
+         4.2 s plus 0.1 s per doubling of the cluster, doubled while no other node confirms. \
+         Seed {SEED}."
     ));
     let titles = [
         "nodes",
         "messages lost",
-        "deaths",
-        "known to the first",
-        "to all, p50",
-        "to all, at worst",
-        "living declared down",
+        "failures",
+        "first detection",
+        "all nodes, p50",
+        "all nodes, max",
+        "false positives",
     ];
     section.table(&titles, &rows);
     section.plot(
         "gossip-deaths",
         Plot {
-            title: "Deaths that all nodes know of".into(),
-            x: "seconds since the death".into(),
-            y: "% of deaths".into(),
+            title: "Failures detected by all nodes".into(),
+            x: "seconds since the failure".into(),
+            y: "% of failures".into(),
             lines,
             ..Plot::default()
         },
@@ -107,7 +107,7 @@ fn die(count: usize, loss: f64, deaths: usize) -> Deaths {
         let is_known = cluster.run_until(died + TIMEOUT_MS, |cluster| {
             cluster.opinions.is_down_for_all(victim, up_count)
         });
-        assert!(is_known, "a death among {count} nodes is known to all in a minute");
+        assert!(is_known, "all {count} nodes detect a failure within a minute");
         let declared = cluster.opinions.declared_down();
         let first = declared.iter().rev().find(|(_, subject)| *subject == victim);
         found.first.push(first.map_or(0, |(at, _)| at - died));

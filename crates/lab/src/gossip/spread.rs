@@ -63,27 +63,27 @@ fn by_count(size: Size, section: &mut Section) {
     let points = counts.iter().map(modelled).collect();
     lines.push(Line { name: "model, fanout 3".into(), points, is_dashed: true });
     section.paragraph(format!(
-        "One node writes, {CHANGES} times after each other; fanout {USUAL}, no loss. Exchange is \
-         what the change itself costs; the rest flows whether anything happens or not. Seed {SEED}."
+        "One node makes {CHANGES} changes in sequence; fanout {USUAL}, no loss. Exchange is the \
+         traffic caused by a change; idle traffic flows regardless. Seed {SEED}."
     ));
     let titles = [
         "nodes",
         "rounds to 99.9 %",
-        "at worst",
+        "max",
         "to all",
-        "at worst",
+        "max",
         "model",
         "log2 N",
         "exchange per node",
-        "at rest per node and second",
+        "idle per node and second",
     ];
     section.table(&titles, &rows);
     section.plot(
         "gossip-rounds",
         Plot {
-            title: "Rounds until all nodes know a change".into(),
+            title: "Rounds until a change reaches all nodes".into(),
             x: "nodes".into(),
-            y: "rounds of a second".into(),
+            y: "rounds (1 s each)".into(),
             scale_x: Scale::Logarithmic,
             lines,
             ..Plot::default()
@@ -140,7 +140,7 @@ fn by_loss(size: Size, section: &mut Section) {
         }
         lines.push(Line { name: format!("fanout {fanout}"), points, ..Line::default() });
     }
-    section.paragraph(format!("Rounds until all of {} nodes know, by loss:", whole(count as u64)));
+    section.paragraph(format!("Rounds to reach all {} nodes, by loss:", whole(count as u64)));
     let titles = [
         "messages lost",
         "fanout 1",
@@ -156,9 +156,9 @@ fn by_loss(size: Size, section: &mut Section) {
     section.plot(
         "gossip-loss",
         Plot {
-            title: format!("Rounds until all of {} nodes know, by loss", whole(count as u64)),
+            title: format!("Rounds to reach all {} nodes, by loss", whole(count as u64)),
             x: "% of messages lost".into(),
-            y: "rounds of a second".into(),
+            y: "rounds (1 s each)".into(),
             lines,
             ..Plot::default()
         },
@@ -177,7 +177,7 @@ fn all_at_once(size: Size, section: &mut Section) {
         let is_done = cluster.run_until(began + 10 * TIMEOUT_MS, |cluster| {
             cluster.now().is_multiple_of(50) && cluster.is_equal()
         });
-        assert!(is_done, "{count} nodes agree in the end");
+        assert!(is_done, "{count} nodes converge");
         let spent: Traffic = cluster.traffic.since(&before);
         rows.push(vec![
             whole(count as u64),
@@ -186,8 +186,8 @@ fn all_at_once(size: Size, section: &mut Section) {
             number(spent.exchange_messages as f64 / count as f64),
         ]);
     }
-    section.paragraph("Every node writes in the same moment, the most there can be to tell:");
-    let titles = ["nodes", "rounds until all is equal", "exchange per node", "messages per node"];
+    section.paragraph("The worst case, in which all nodes write at once:");
+    let titles = ["nodes", "rounds to converge", "exchange per node", "messages per node"];
     section.table(&titles, &rows);
 }
 

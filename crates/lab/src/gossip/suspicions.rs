@@ -58,14 +58,14 @@ fn under_loss(size: Size, section: &mut Section) {
         }
         section.bar(
             deaths == 0,
-            format!("no living node of {} is declared down at {loss} % loss", whole(count as u64)),
+            format!("no live node of {} is declared down at {loss} % loss", whole(count as u64)),
             format!("{deaths} in {} node-hours", number(node_hours)),
         );
         judge_cost(size, cpu_time(watch) - began, section);
     }
     suspected.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
     declared.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
-    section.paragraph(format!("Some minutes in which nobody dies. Seed {SEED}."));
+    section.paragraph(format!("Several minutes without failures. Seed {SEED}."));
     let titles = [
         "nodes",
         "messages lost",
@@ -79,7 +79,7 @@ fn under_loss(size: Size, section: &mut Section) {
     section.plot(
         "gossip-suspicions",
         Plot {
-            title: "Nodes that live and are suspected".into(),
+            title: "False suspicions".into(),
             x: "% of messages lost".into(),
             y: "per node-hour".into(),
             lines: vec![
@@ -128,14 +128,14 @@ fn when_slow(size: Size, section: &mut Section) {
         ]);
     }
     section.paragraph(format!(
-        "{slow_count} of {count} nodes are slow: every message to and from them takes so much \
-         longer. {minutes} minutes."
+        "{slow_count} of {count} nodes are slow: every message to and from them is delayed. \
+         {minutes} minutes."
     ));
     let titles = [
-        "longer by",
-        "suspicions per node-hour of the slow",
+        "added delay",
+        "suspicions per node-hour, slow nodes",
         "declared down",
-        "of the others",
+        "other nodes",
         "declared down",
     ];
     section.table(&titles, &rows);
@@ -170,7 +170,7 @@ fn when_paused(size: Size, section: &mut Section) {
             whole(wrongly as u64),
         ]);
     }
-    section.paragraph(format!("One of {count} nodes pauses, {pauses} times, and goes on:"));
+    section.paragraph(format!("One of {count} nodes pauses and resumes {pauses} times:"));
     let titles = ["pause", "suspected", "declared down", "others declared down"];
     section.table(&titles, &rows);
 }
