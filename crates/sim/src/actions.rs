@@ -188,18 +188,18 @@ impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Add { place, by } => write!(f, "add {by} to {place}"),
-            Self::Put { place, item, until: None } => write!(f, "put {item} into {place}"),
+            Self::Put { place, item, until: None } => write!(f, "insert {item} into {place}"),
             Self::Put { place, item, until: Some(until) } => {
-                write!(f, "put {item} into {place} until {}", until.0)
+                write!(f, "insert {item} into {place}, expiring at {}", until.0)
             }
             Self::Extend { place, item, until } => {
-                write!(f, "let {item} of {place} last until {}", until.0)
+                write!(f, "expire {item} of {place} at {}", until.0)
             }
-            Self::Remove { place, item } => write!(f, "take {item} out of {place}"),
+            Self::Remove { place, item } => write!(f, "remove {item} from {place}"),
             Self::Clear { place } => write!(f, "clear {place}"),
             Self::Write { place, number } => write!(f, "write {number} into {place}"),
-            Self::Read { place } => write!(f, "look at {place}"),
-            Self::ReadSiblings { place } => write!(f, "look at all versions of {place}"),
+            Self::Read { place } => write!(f, "read {place}"),
+            Self::ReadSiblings { place } => write!(f, "read all versions of {place}"),
         }
     }
 }

@@ -22,7 +22,7 @@ use promises::Promises;
 /// The requests and sessions of applications have this bit.
 pub(crate) const APPLICATION_BIT: u64 = 1 << 60;
 
-const CHECKER: &str = "applications are right";
+const CHECKER: &str = "application invariants";
 
 /// How often a blocked command retries before it times out.
 const RETRIES_MAX: u32 = 3;

@@ -126,15 +126,15 @@ fn look(world: &mut World<'_>, at: usize, place: Place) -> Result<Shown, Violati
     for _ in 0..TRIES {
         let asked = world.now;
         let looked = world.look(at, actions::look(place));
-        outcome = looked.map_err(|text| world.violation("answers", text))?;
+        outcome = looked.map_err(|text| world.violation("final reads", text))?;
         let seen = outcome.as_ref().and_then(|outcome| actions::seen(place, outcome));
         if let (Some(seen), Some(outcome)) = (seen, &outcome) {
             let (outcome, answered) = (outcome.clone(), world.now);
             return Ok(Shown { at, place, seen, outcome, asked, answered });
         }
     }
-    let text = format!("{place} at n{} in the end: {outcome:?}", at + 1);
-    Err(world.violation("answers", text))
+    let text = format!("final read of {place} at n{}: {outcome:?}", at + 1);
+    Err(world.violation("final reads", text))
 }
 
 impl World<'_> {

@@ -111,7 +111,7 @@ impl<'a> Demonstration<'a> {
                 );
             }
         }
-        panic!("not equal after 100 seconds: {:?}", check::unsettled_reason(&self.world));
+        panic!("not converged after 100 seconds: {:?}", check::unsettled_reason(&self.world));
     }
 }
 

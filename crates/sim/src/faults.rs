@@ -79,7 +79,7 @@ pub(crate) fn names() -> Vec<&'static str> {
 pub(crate) fn draw(rng: &mut Rng, setup: &Setup) -> Rc<dyn Fault> {
     let name = setup.faults[rng.usize(0..setup.faults.len())];
     let kind = DEFAULT_FAULTS.iter().chain(&OPT_IN_FAULTS).find(|kind| kind.name == name);
-    let kind = kind.unwrap_or_else(|| panic!("`{name}` is not on the menu of faults"));
+    let kind = kind.unwrap_or_else(|| panic!("unknown fault `{name}`"));
     (kind.draw)(rng, setup)
 }
 

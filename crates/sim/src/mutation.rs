@@ -5,7 +5,7 @@
 
 use crate::setup::Setup;
 
-/// One wrong rule.
+/// One deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "mutation"), expect(unreachable_pub, reason = "set by test suites only"))]
 pub enum Mutation {
@@ -24,7 +24,7 @@ pub enum Mutation {
 
 #[cfg(feature = "mutation")]
 impl Mutation {
-    /// The wrong rules of a driver that show in the usual worlds.
+    /// The driver mutations that the standard profiles catch.
     pub const OF_DRIVERS: [Self; 3] =
         [Self::FlushLate, Self::CheckpointWithoutClocks, Self::ReplaySkipped];
 
@@ -40,13 +40,13 @@ impl Mutation {
 }
 
 impl Setup {
-    /// Returns whether a rule is broken in this world.
+    /// Returns whether a mutation is enabled in this run.
     #[cfg(feature = "mutation")]
     pub(crate) fn is_broken(&self, mutation: Mutation) -> bool {
         self.mutation == Some(mutation)
     }
 
-    /// Returns whether a rule is broken in this world.
+    /// Returns whether a mutation is enabled in this run.
     #[cfg(not(feature = "mutation"))]
     #[expect(clippy::unused_self, reason = "the same calls as with the feature")]
     pub(crate) const fn is_broken(&self, _: Mutation) -> bool {

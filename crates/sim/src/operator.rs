@@ -137,7 +137,7 @@ impl World<'_> {
                 continue;
             }
             let who = self.name(at);
-            self.trace.log(self.now, &who, || format!("is told to take shard {shard} as it is"));
+            self.trace.log(self.now, &who, || format!("is asked to accept shard {shard} as it is"));
             let (out, is_accepted) = self.machines[at].accept(self.now, shard, self.setup);
             self.turned(at, out, true);
             if !is_accepted {
@@ -190,7 +190,7 @@ impl World<'_> {
                 return Some(format!("n{id} still holds shard {shard}, which it does not own"));
             }
             if *view.get_or_insert(process.view_hash()) != process.view_hash() {
-                return Some(format!("n{id} has another view"));
+                return Some(format!("n{id} has a different view"));
             }
         }
         None
@@ -258,7 +258,7 @@ impl World<'_> {
 
     fn lose(&mut self, at: usize) {
         let who = self.name(at);
-        self.trace.log(self.now, &who, || "is lost for good".into());
+        self.trace.log(self.now, &who, || "is lost permanently".into());
         self.machines[at].is_lost = true;
         self.crash(at, Crash::Power);
         self.record_data_loss(at);
@@ -296,9 +296,9 @@ impl World<'_> {
         let who = self.name(by);
         let (out, answer) = self.machines[by].order(self.now, change, self.setup);
         self.trace.log(self.now, &who, || match &answer {
-            Some(Ok(_)) => format!("is ordered to {}", describe(change)),
+            Some(Ok(_)) => format!("is asked to {}", describe(change)),
             Some(Err(error)) => format!("refuses to {}: {error}", describe(change)),
-            None => format!("dies when it is ordered to {}", describe(change)),
+            None => format!("crashes when asked to {}", describe(change)),
         });
         self.turned(by, out, true);
         answer?.ok()
@@ -321,11 +321,11 @@ fn admission(id: NodeId, datacenter: &str, replaces: Option<NodeId>) -> MemberCh
 
 fn describe(change: &MemberChange) -> String {
     match change {
-        MemberChange::Admit(Admission { id, replaces: None, .. }) => format!("let n{} in", id.0),
+        MemberChange::Admit(Admission { id, replaces: None, .. }) => format!("admit n{}", id.0),
         MemberChange::Admit(Admission { id, replaces: Some(old), .. }) => {
-            format!("let n{} in for n{}", id.0, old.0)
+            format!("admit n{} to replace n{}", id.0, old.0)
         }
-        MemberChange::Leave(id) => format!("let n{} leave", id.0),
+        MemberChange::Leave(id) => format!("decommission n{}", id.0),
         MemberChange::Remove(id, _) => format!("remove n{}", id.0),
     }
 }

@@ -69,27 +69,27 @@ impl Page {
     }
 
     fn line(&mut self, text: std::fmt::Arguments<'_>) {
-        writeln!(self.0, "{text}").expect("a string takes everything");
+        writeln!(self.0, "{text}").expect("writing to a string cannot fail");
     }
 }
 
 /// Renders the report of a run.
 #[must_use]
 pub fn page(command: &str, facts: &[(String, String)], measures: &Measures) -> String {
-    let mut page = Page::new("Starling, simulated", command);
+    let mut page = Page::new("Starling simulation", command);
     page.table(["", ""], facts.iter().map(|(name, fact)| [name.clone(), fact.clone()]));
     plots(measures).iter().for_each(|plot| page.plot(plot));
     let paths = measures.paths.iter();
     let paths = paths.map(|(path, count)| [path.name().to_owned(), count.to_string()]);
-    page.table(["copies came by", "how many"], paths);
+    page.table(["delivered by", "count"], paths);
     let sent = measures.sent.iter();
     let sent = sent.map(|(kind, sent)| {
         [format!("{kind:?}"), format!("{} with {} bytes", sent.messages, sent.bytes)]
     });
-    page.table(["messages", "how many"], sent);
+    page.table(["messages", "count"], sent);
     let failures = measures.failures.iter();
     let failures = failures.map(|(error, count)| [error.clone(), count.to_string()]);
-    page.table(["failed commands", "how many"], failures);
+    page.table(["failed commands", "count"], failures);
     page.finish()
 }
 
@@ -110,14 +110,14 @@ fn plots(measures: &Measures) -> Vec<Plot> {
     let x = "seconds since the start; shaded: faults".to_owned();
     vec![
         Plot {
-            title: "Writes that every owner has, by time since the write".into(),
+            title: "Converged writes, by time since the write".into(),
             x: "milliseconds".into(),
             y: "% of writes".into(),
             lines: vec![shares("writes", &measures.converged_ms)],
             ..Plot::default()
         },
         Plot {
-            title: "Writes that some owner lacks".into(),
+            title: "Writes not yet converged".into(),
             x: x.clone(),
             y: "writes".into(),
             lines: vec![over_time("writes", &|held| held.open_writes as u64)],
@@ -136,7 +136,7 @@ fn plots(measures: &Measures) -> Vec<Plot> {
             ..Plot::default()
         },
         Plot {
-            title: "Answers, by time since the command".into(),
+            title: "Command latency".into(),
             x: "milliseconds".into(),
             y: "% of commands".into(),
             lines: vec![shares("reads", &measures.read_ms), shares("writes", &measures.write_ms)],

@@ -39,7 +39,7 @@ pub struct Outage {
 pub struct Plan {
     /// Seeds everything that is not a step: delays, what survives a power failure.
     pub seed: u64,
-    /// The world it happens in.
+    /// The setup that it runs in.
     pub setup: Setup,
     pub(crate) steps: Vec<Step>,
 }
@@ -48,7 +48,7 @@ impl Plan {
     /// By then the founders of a cluster have met, if all are there.
     pub const READY_MS: u64 = 1_000;
 
-    /// Draws the steps of a world.
+    /// Generates the steps for a setup.
     #[must_use]
     pub fn draw(seed: u64, setup: Setup) -> Self {
         let mut steps = commands(&mut fastrand::Rng::with_seed(seed), &setup);

@@ -250,7 +250,7 @@ fn class(index: usize, line: &Line) -> String {
 }
 
 fn put(svg: &mut String, text: std::fmt::Arguments<'_>) {
-    writeln!(svg, "{text}").expect("a string takes everything");
+    writeln!(svg, "{text}").expect("writing to a string cannot fail");
 }
 
 /// A number without needless digits.

@@ -182,7 +182,7 @@ fn members(rng: &mut Rng) -> Setup {
     Setup { flush: FlushPolicy::Always, ..setup }
 }
 
-/// Members come and go while disks are lost or put back, dates are wrong, and fallback nodes take
+/// Members come and go while disks are lost or restored, dates are wrong, and fallback nodes take
 /// writes.
 fn wilder(rng: &mut Rng) -> Setup {
     let mut setup = members(rng);

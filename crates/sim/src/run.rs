@@ -65,7 +65,7 @@ impl fmt::Display for Failure {
         writeln!(f, "  seed {} of `{profile}`; {commands} commands, {faults} faults", plan.seed)?;
         write!(
             f,
-            "  again: STARLING_PROFILE={profile} STARLING_SEED={} cargo test -p sim seed -- \
+            "  replay: STARLING_PROFILE={profile} STARLING_SEED={} cargo test -p sim seed -- \
              --nocapture",
             plan.seed
         )
@@ -111,7 +111,7 @@ fn follow(
     measures: Option<&mut Measures>,
 ) -> Result<Report, Violation> {
     let setup = &plan.setup;
-    let stuck = |text| Violation { checker: "nodes start", at_ms: 0, text };
+    let stuck = |text| Violation { checker: "startup", at_ms: 0, text };
     let mut world = World::start(plan.seed, setup, trace).map_err(stuck)?;
     if measures.is_some() {
         world.measure();
@@ -129,11 +129,11 @@ fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     for step in &plan.steps {
         let at = START.plus(step.at_ms);
         let outcome = world.run_until(at).and_then(|()| world.act(step));
-        outcome.map_err(|text| world.violation("nodes start", text))?;
+        outcome.map_err(|text| world.violation("startup", text))?;
         broken(world)?;
     }
     let outcome = world.run_until(START.plus(setup.duration_ms));
-    outcome.map_err(|text| world.violation("nodes start", text))?;
+    outcome.map_err(|text| world.violation("startup", text))?;
     broken(world)?;
     world.collect_status();
     let converged_after_ms = calm(world)?;
@@ -161,17 +161,17 @@ fn broken(world: &mut World<'_>) -> Result<(), Violation> {
 /// Ends all faults and waits until the nodes are equal.
 fn calm(world: &mut World<'_>) -> Result<u64, Violation> {
     let outcome = world.end_all_faults();
-    outcome.map_err(|text| world.violation("nodes start", text))?;
+    outcome.map_err(|text| world.violation("startup", text))?;
     let start = world.now;
     let timeout_ms = world.setup.timeout_ms;
     let mut left = None;
     while world.now.0 - start.0 < timeout_ms {
         let outcome = world.run_for(250);
-        outcome.map_err(|text| world.violation("nodes start", text))?;
+        outcome.map_err(|text| world.violation("startup", text))?;
         broken(world)?;
         // Pending calls must finish first.
         left = match world.is_asked() {
-            true => Some("a command is not answered".into()),
+            true => Some("a command got no reply".into()),
             false => check::unsettled_reason(world),
         };
         if left.is_none() {
@@ -184,5 +184,5 @@ fn calm(world: &mut World<'_>) -> Result<u64, Violation> {
     }
     let left = left.unwrap_or_default();
     let text = format!("{left}, {timeout_ms} ms after the last fault");
-    Err(world.violation("everything comes to rest", text))
+    Err(world.violation("convergence", text))
 }

@@ -38,7 +38,7 @@ impl World<'_> {
             session.known_at = here;
             process.end_session(id);
             let adopted = process.adopt_token(id, &session.token);
-            adopted.expect("the token is one of this cluster");
+            adopted.expect("the token belongs to this cluster");
         }
         Some(id)
     }

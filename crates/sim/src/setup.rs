@@ -54,7 +54,7 @@ pub struct Setup {
     pub duration_ms: u64,
     /// The mean time between two commands, all clients together.
     pub ask_every_ms: u64,
-    /// The mean time between two faults; `None` for a world without any.
+    /// The mean time between two faults; `None` for no faults.
     pub fault_every_ms: Option<u64>,
     /// The latency within a datacenter.
     pub near: Delay,

@@ -59,7 +59,7 @@ impl Surface {
                 let mut carried = read.expect("all machines run one release");
                 let mut here = Here { node, clock };
                 let reply = carried.resume(now, &view, &mut here);
-                let reply = reply.expect("nobody else wants a turn");
+                let reply = reply.expect("no other work is waiting");
                 node.finish_transaction(clock, command, reply, out);
             }
         }

@@ -344,7 +344,7 @@ impl<'a> World<'a> {
         let out = self.machines[at].turn(self.now, event, self.setup);
         if let Some(line) = line.filter(|_| was_up) {
             let who = self.name(at);
-            let then = out.as_ref().map_or_else(|| ", and dies".into(), describe::outbox);
+            let then = out.as_ref().map_or_else(|| ", and crashes".into(), describe::outbox);
             self.trace.log(self.now, &who, || line + &then);
         }
         if let (Some(meter), Some(process)) = (&mut self.meter, &self.machines[at].process) {
@@ -409,7 +409,7 @@ impl<'a> World<'a> {
     /// Handles a crash: disconnects the clients and notifies the peers.
     fn died(&mut self, at: usize, crash: Crash) {
         let who = self.name(at);
-        self.trace.log(self.now, &who, || format!("is gone: {crash:?}"));
+        self.trace.log(self.now, &who, || format!("crashed: {crash:?}"));
         self.reschedule_wake(at);
         self.network.forget(self.machines[at].id);
         self.applications.disconnect(at);

@@ -122,7 +122,8 @@ fn item(rng: &mut Rng, place: Place, dice: u8, history: &History, number: u64) -
 
 fn key(rng: &mut Rng, dice: u8, (history, varies): (&History, bool), number: u64) -> Action {
     let until = dice.is_multiple_of(2).then(|| history.now().plus(rng.u64(TTL_MS)));
-    let kind = if varies { *rng.choice(&Kind::ALL).expect("there are some") } else { Kind::String };
+    let kind =
+        if varies { *rng.choice(&Kind::ALL).expect("the list is not empty") } else { Kind::String };
     let put = Action::Put { place: Place::Key(kind, number), item: number, until };
     let Some(place @ Place::Key(_, item)) = history.recent_key(rng) else { return put };
     match dice {

@@ -107,7 +107,7 @@ impl Promises {
         let group = missed(&self.consumed)
             .map(|value| (u32::MAX, Job::Recover, format!("the group lost entry {value}")));
         let audit = (!self.is_audited && setup.has_one_primary())
-            .then(|| (u32::MAX - 1, Job::Audit, "no audit was answered".to_owned()));
+            .then(|| (u32::MAX - 1, Job::Audit, "no audit succeeded".to_owned()));
         readers.chain(group).chain(audit).collect()
     }
 
@@ -120,6 +120,6 @@ impl Promises {
     }
 
     fn give(&mut self, what: String) -> Result<(), String> {
-        self.given.replace(what).map_or(Ok(()), |what| Err(format!("{what} was given twice")))
+        self.given.replace(what).map_or(Ok(()), |what| Err(format!("{what} was handed out twice")))
     }
 }

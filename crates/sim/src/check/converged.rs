@@ -58,15 +58,15 @@ fn difference(world: &World<'_>) -> String {
                 return format!("n{other} has {theirs} of shard {shard}, n{id} {mine}");
             }
             if held.horizon == summary.horizon && held.digest != summary.digest {
-                return format!("n{other} and n{id} know the same of shard {shard} and differ");
+                return format!("n{other} and n{id} differ in shard {shard} with equal clocks");
             }
         }
         let kept = process.status().kept.fallback_count;
         if kept > 0 {
-            return format!("n{id} keeps operations of {kept} shards for others");
+            return format!("n{id} holds hints for {kept} shards");
         }
     }
-    "the owners are not equal".into()
+    "the owners have not converged".into()
 }
 
 /// Describes a shard that an owner does not serve.
@@ -78,7 +78,7 @@ fn unserved(world: &World<'_>) -> Option<String> {
         }
         let progress = process.progress();
         if progress.shards_done < progress.shards_total {
-            return Some(format!("n{id} fetches its shards"));
+            return Some(format!("n{id} is still fetching shards"));
         }
         let is_damaged = |shard: &u16| process.soundness(*shard) == Some(Soundness::Damaged);
         let shard = (0..world.setup.shards).find(is_damaged)?;

@@ -13,7 +13,7 @@ pub(super) struct FallbackActors;
 
 impl Checker for FallbackActors {
     fn name(&self) -> &'static str {
-        "fallback replicas leave no trace"
+        "fallback cleanup"
     }
 
     fn end(&mut self, world: &World<'_>, shown: &Shown) -> Result<(), String> {
@@ -30,14 +30,14 @@ fn traces_at(world: &World<'_>, machine: &Machine) -> Option<String> {
     let process = machine.process.as_ref()?;
     let fallbacks = process.status().kept.fallback_count;
     if fallbacks > 0 {
-        return Some(format!("n{} still keeps {fallbacks} shards for others", machine.id.0));
+        return Some(format!("n{} still has {fallbacks} fallback replicas", machine.id.0));
     }
     let is_left = |actor: Actor| {
         node::is_fallback_actor(actor) && !world.with_data_loss.contains(&actor.node())
     };
     process.open_clocks().into_iter().find_map(|(shard, clock)| {
         let (actor, _) = clock.iter().find(|(actor, _)| is_left(*actor))?;
-        let text = || format!("n{} counts {actor} in shard {shard}", machine.id.0);
+        let text = || format!("n{} tracks {actor} in shard {shard}", machine.id.0);
         is_remembered(world, shard).then(text)
     })
 }

@@ -20,7 +20,7 @@ pub(super) struct Ledger {
 
 impl Checker for Ledger {
     fn name(&self) -> &'static str {
-        "the ledger tells the truth"
+        "ledger accuracy"
     }
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
@@ -55,7 +55,7 @@ fn look(world: &World<'_>) -> Result<(), String> {
             if lacking > behind {
                 let (me, peer) = (me.0, peer.0);
                 return Err(format!(
-                    "n{peer} lacks {lacking} writes of n{me}, which says {behind}"
+                    "n{peer} lacks {lacking} writes of n{me}, which reports {behind}"
                 ));
             }
         }

@@ -12,7 +12,7 @@ pub(super) struct Levels;
 
 impl Checker for Levels {
     fn name(&self) -> &'static str {
-        "what is written is read"
+        "consistency levels"
     }
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {

@@ -12,7 +12,7 @@ pub(super) struct Lost;
 
 impl Checker for Lost {
     fn name(&self) -> &'static str {
-        "nothing acknowledged is lost"
+        "no lost writes"
     }
 
     fn end(&mut self, world: &World<'_>, shown: &Shown) -> Result<(), String> {
@@ -57,7 +57,7 @@ fn check_numbers(world: &World<'_>, shown: &Shown, numbers: &BTreeSet<u64>) -> R
         .of(shown.place)
         .any(|record| matches!(record.action, Action::Write { .. }) && record.is_promised());
     if is_promised && numbers.is_empty() {
-        return Err(format!("{} at n{} is not there", shown.place, shown.at + 1));
+        return Err(format!("{} is missing at n{}", shown.place, shown.at + 1));
     }
     Ok(())
 }

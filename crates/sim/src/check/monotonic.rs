@@ -33,7 +33,7 @@ pub(super) struct Monotonic {
 
 impl Checker for Monotonic {
     fn name(&self) -> &'static str {
-        "nobody goes back"
+        "monotonic reads"
     }
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {

@@ -49,13 +49,13 @@ impl UniqueDots {
             return Ok(());
         }
         let (one, other) = ((&known.header, &known.body), (header, body));
-        Err(format!("{dot} of shard {} names {one:?} and {other:?}", shard.0))
+        Err(format!("{dot} of shard {} is both {one:?} and {other:?}", shard.0))
     }
 }
 
 impl Checker for UniqueDots {
     fn name(&self) -> &'static str {
-        "one name, one operation"
+        "unique dots"
     }
 
     fn observe(&mut self, _: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {

@@ -11,7 +11,7 @@ pub(super) struct Order;
 
 impl Checker for Order {
     fn name(&self) -> &'static str {
-        "calls have one order"
+        "per-key ordering"
     }
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {

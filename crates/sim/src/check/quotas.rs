@@ -17,7 +17,7 @@ pub(super) struct Quotas {
 
 impl Checker for Quotas {
     fn name(&self) -> &'static str {
-        "bounds are kept"
+        "quotas"
     }
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
@@ -31,7 +31,7 @@ impl Checker for Quotas {
         let (limits, status, node) = (&world.setup.coordination, process.status(), at + 1);
         let (waiting, most) = (status.waiting_count, limits.calls_max);
         if waiting > most {
-            return Err(format!("{waiting} calls wait at n{node}, of {most}"));
+            return Err(format!("{waiting} pending calls at n{node}, limit {most}"));
         }
         // What no owner holds is never dropped: it is bounded by what fallback replicas may keep.
         let owners = u64::from(world.setup.owner_count());
@@ -39,7 +39,7 @@ impl Checker for Quotas {
         let kept = status.kept;
         if kept.fallback_bytes > kept_max {
             return Err(format!(
-                "{} bytes are kept at n{node}, of {kept_max}",
+                "{} fallback bytes at n{node}, limit {kept_max}",
                 kept.fallback_bytes
             ));
         }
@@ -47,7 +47,7 @@ impl Checker for Quotas {
         let hinted_max = limits.hint_bytes_max * peers + kept_max * owners;
         if kept.hint_bytes > hinted_max {
             return Err(format!(
-                "{} bytes are hinted at n{node}, of {hinted_max}",
+                "{} bytes of hints at n{node}, limit {hinted_max}",
                 kept.hint_bytes
             ));
         }

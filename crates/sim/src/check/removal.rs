@@ -15,7 +15,7 @@ pub(super) struct Removal;
 
 impl Checker for Removal {
     fn name(&self) -> &'static str {
-        "a removal removes what was written before"
+        "deletes cover earlier writes"
     }
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
@@ -80,7 +80,7 @@ fn check_found_nothing(world: &World<'_>, removal: &Record) -> Result<(), String
         let lasts = world.history.expiry_bounds(put).0.is_none_or(|end| end > lasts_until);
         if is_meant && lasts && sees(world, removal, put) && removals.next().is_none() {
             let (action, node) = (&removal.action, removal.node + 1);
-            return Err(format!("`{action}` at n{node} did not find {item}, put in before"));
+            return Err(format!("`{action}` at n{node} missed {item}, inserted earlier"));
         }
     }
     Ok(())
@@ -98,7 +98,7 @@ fn check_cleared(
         for put in world.history.of(place) {
             let Action::Put { item, .. } = put.action else { continue };
             if items.contains(&item) && sees(world, clear, put) {
-                return Err(format!("{item} is in {place}, which was emptied after it was put in"));
+                return Err(format!("{item} is in {place}, which was cleared after the insert"));
             }
         }
     }

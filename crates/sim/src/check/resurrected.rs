@@ -16,7 +16,7 @@ pub(super) struct Resurrected;
 
 impl Checker for Resurrected {
     fn name(&self) -> &'static str {
-        "nothing comes back"
+        "no resurrection"
     }
 
     /// An item that was never inserted, or has expired, is never shown.
@@ -67,7 +67,7 @@ fn check_items(world: &World<'_>, read: &Record, items: &BTreeSet<u64>) -> Resul
             && items.contains(&item)
             && (ends_alone || is_heard(item))
         {
-            return Err(format!("n{} shows {item} of {place} after its time", read.node + 1));
+            return Err(format!("n{} returns expired {item} of {place}", read.node + 1));
         }
     }
     check_known(world, place, items)
@@ -85,6 +85,6 @@ fn check_known(world: &World<'_>, place: Place, items: &BTreeSet<u64>) -> Result
     let put: BTreeSet<u64> = put.collect();
     match items.difference(&put).next() {
         None => Ok(()),
-        Some(item) => Err(format!("{item} of {place} was never put in")),
+        Some(item) => Err(format!("{item} of {place} was never inserted")),
     }
 }

@@ -15,7 +15,7 @@ pub(super) struct Same {
 
 impl Checker for Same {
     fn name(&self) -> &'static str {
-        "everybody shows the same"
+        "equal final reads"
     }
 
     fn end(&mut self, _: &World<'_>, shown: &Shown) -> Result<(), String> {

@@ -22,7 +22,7 @@ pub(super) struct Sessions {
 
 impl Checker for Sessions {
     fn name(&self) -> &'static str {
-        "a session is one story"
+        "session guarantees"
     }
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {

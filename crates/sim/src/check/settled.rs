@@ -7,7 +7,7 @@ pub(super) struct Settled;
 
 impl Checker for Settled {
     fn name(&self) -> &'static str {
-        "nothing is left behind"
+        "no pending calls"
     }
 
     fn end(&mut self, world: &World<'_>, shown: &Shown) -> Result<(), String> {

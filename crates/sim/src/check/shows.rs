@@ -53,7 +53,7 @@ fn check_items(
                 let lasts =
                     world.history.expiry_bounds(record).0.is_none_or(|end| end > lasts_until);
                 if lasts && !world.history.may_be_removed(record) {
-                    return Err(format!("{item} of {place} is not shown at n{node}"));
+                    return Err(format!("{item} of {place} is missing at n{node}"));
                 }
             }
             Action::Remove { item, .. }
@@ -61,7 +61,7 @@ fn check_items(
                     && must_see(record)
                     && removal::is_final(world, record) =>
             {
-                return Err(format!("{item} of {place} is shown after it was taken out"));
+                return Err(format!("{item} of {place} was read after its removal"));
             }
             _ => {}
         }

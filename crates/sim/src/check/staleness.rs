@@ -34,7 +34,7 @@ pub(super) struct Stale;
 
 impl Checker for Stale {
     fn name(&self) -> &'static str {
-        "no read is staler than it may be"
+        "bounded staleness"
     }
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {

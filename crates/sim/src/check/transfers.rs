@@ -26,7 +26,7 @@ pub(super) struct Transfers {
 
 impl Checker for Transfers {
     fn name(&self) -> &'static str {
-        "shards move without loss"
+        "safe shard transfers"
     }
 
     fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
@@ -121,7 +121,7 @@ impl Transfers {
                 let held = held.map_or_else(|| "nothing".into(), describe::clock);
                 let (to, gave) = (owner.0, describe::clock(clock));
                 return Err(format!(
-                    "n{from} gave up shard {shard} with {gave}, of which n{to} has {held}"
+                    "n{from} dropped shard {shard} with {gave}, of which n{to} has {held}"
                 ));
             }
         }
@@ -144,7 +144,7 @@ fn check_removals(world: &World<'_>, process: &node::Node<SimStore>) -> Result<(
     let removed = process.members().into_iter();
     let mut removed = removed.filter(|member| member.state.is_out());
     match removed.find(|member| !world.orders.dismissed.contains(&member.id)) {
-        Some(member) => Err(format!("n{} was removed, and nobody said so", member.id.0)),
+        Some(member) => Err(format!("n{} was removed without a request", member.id.0)),
         None => Ok(()),
     }
 }
@@ -172,7 +172,7 @@ fn check_ownership(world: &World<'_>) -> Result<(), String> {
             }
         }
         if *agreed.get_or_insert_with(|| owners.clone()) != owners {
-            return Err(format!("n{id} places shards otherwise than others"));
+            return Err(format!("n{id} disagrees on the placement"));
         }
         let held = process.shard_summaries().into_iter().map(|(shard, _)| shard);
         let held: BTreeSet<u16> = held.collect();

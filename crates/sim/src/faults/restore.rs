@@ -1,4 +1,4 @@
-//! Restored copies: a backup is taken, and some time later put back.
+//! Restored copies: a backup is taken, and restored later.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -13,7 +13,7 @@ const PROFILES: [&str; 3] = ["small", "mixed", "true_clocks"];
 fn plan(number: u64) -> (Plan, &'static str) {
     let count = PROFILES.len() as u64;
     let name = PROFILES[usize::try_from(number % count).expect("a small number")];
-    let profile = Profile::named(name).expect("every name in the list is one");
+    let profile = Profile::named(name).expect("the profile exists");
     let seed = number / count;
     (Plan::draw(seed, profile.setup(seed)), name)
 }
@@ -38,11 +38,11 @@ fn check_caught(mutation: Mutation) {
         noticed(plan, mutation).map(|how| (number, name, how))
     });
     let (number, name, how) =
-        caught.unwrap_or_else(|| panic!("{mutation:?} survived {SEEDS_MAX} worlds"));
+        caught.unwrap_or_else(|| panic!("{mutation:?} survived {SEEDS_MAX} seeds"));
     let how: String = how.chars().take(90).collect();
-    println!("{mutation:?}: caught in world {number} ({name}): {how}");
+    println!("{mutation:?}: caught by seed {number} ({name}): {how}");
     let (plan, name) = plan(number);
-    assert_eq!(run_plan(&plan).err(), None, "{name}: the rule itself fails in world {number}");
+    assert_eq!(run_plan(&plan).err(), None, "{name}: seed {number} fails without the mutation");
 }
 
 #[test]
@@ -82,12 +82,12 @@ fn membership_mutations_are_caught() {
 
 /// Checks that one of the given seeds of a profile catches a mutation.
 fn check_caught_in(name: &str, mutation: Mutation, mut seeds: impl Iterator<Item = u64>) {
-    let profile = Profile::named(name).expect("it is one of all");
+    let profile = Profile::named(name).expect("the profile exists");
     let draw = |seed| Plan::draw(seed, profile.setup(seed));
     let caught = seeds.find_map(|seed| noticed(draw(seed), mutation).map(|how| (seed, how)));
-    let (seed, how) = caught.unwrap_or_else(|| panic!("{mutation:?} survived them all ({name})"));
-    println!("{mutation:?}: caught in world {seed} ({name}): {how}");
-    assert_eq!(run_plan(&draw(seed)).err(), None, "the rule itself fails in world {seed}");
+    let (seed, how) = caught.unwrap_or_else(|| panic!("{mutation:?} survived all seeds ({name})"));
+    println!("{mutation:?}: caught by seed {seed} ({name}): {how}");
+    assert_eq!(run_plan(&draw(seed)).err(), None, "seed {seed} fails without the mutation");
 }
 
 #[test]

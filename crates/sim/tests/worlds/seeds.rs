@@ -17,7 +17,7 @@ fn profile(name: &str) -> Profile {
 /// Shrinks a failure, prints it and panics.
 fn fail(failure: &Failure) -> ! {
     let (plan, violation) = shrink(&failure.plan, &failure.violation, 300);
-    println!("{} commands and {} faults are enough:", plan.ask_count(), plan.fault_count());
+    println!("shrunk to {} commands and {} faults:", plan.ask_count(), plan.fault_count());
     let mut lines = Vec::new();
     let outcome = replay(&plan, |line| lines.push(line.to_owned()));
     println!("{violation}");
@@ -46,13 +46,10 @@ fn check_first(name: &str, count: u64, promised_percent: usize) {
         }
     }
     println!(
-        "{name}: {count} seeds, {events} events, {promised} of {attempted} commands promised and \
-         kept, equal within {slowest_ms} ms"
+        "{name}: {count} seeds, {events} events, {promised} of {attempted} commands \
+         acknowledged, converged within {slowest_ms} ms"
     );
-    assert!(
-        promised * 100 >= attempted * promised_percent,
-        "a cluster that promises nothing keeps every promise"
-    );
+    assert!(promised * 100 >= attempted * promised_percent, "too few commands were acknowledged");
 }
 
 #[test]
