@@ -59,7 +59,7 @@ struct Zipf {
 const EXPONENT: f64 = 0.99;
 
 impl Zipf {
-    #[expect(clippy::cast_precision_loss, reason = "a count of keys, not its last digit")]
+    #[expect(clippy::cast_precision_loss, reason = "an approximate count is enough")]
     fn new(count: u64) -> Self {
         let zeta = |count: u64| (1..=count).map(|rank| (rank as f64).powf(-EXPONENT)).sum::<f64>();
         let (all, two) = (zeta(count), zeta(2));

@@ -104,10 +104,8 @@ pub fn run(plan: &Plan) -> Result<Results, LoadError> {
         let (span, used_after) = (start.elapsed(), servers.seconds());
         let mut tallies = Tallies::default();
         for worker in workers {
-            let worker = worker.map_err(|source| LoadError::Socket {
-                address: "a thread of the load".into(),
-                source,
-            })?;
+            let worker = worker
+                .map_err(|source| LoadError::Socket { address: "a load thread".into(), source })?;
             tallies.take(&worker.join().expect("loaders do not panic")?);
         }
         let used = used.zip(used_after).map(|(before, after)| after - before);

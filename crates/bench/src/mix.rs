@@ -93,7 +93,7 @@ impl Mix {
             }
             at -= share;
         }
-        unreachable!("what is drawn is below the sum of all shares")
+        unreachable!("the draw is below the sum of all shares")
     }
 
     /// Returns whether some request reads the index.

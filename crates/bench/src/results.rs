@@ -70,7 +70,7 @@ pub struct Results {
 
 impl Tally {
     fn new() -> Self {
-        let latencies = Histogram::new_with_max(LATENCY_MAX_NS, 2).expect("these bounds are sound");
+        let latencies = Histogram::new_with_max(LATENCY_MAX_NS, 2).expect("the bounds are valid");
         Self { latencies, errors: 0, example: None }
     }
 
@@ -80,7 +80,7 @@ impl Tally {
         self.example = self.example.take().or_else(|| other.example.clone());
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "rates and latencies, not their last digits")]
+    #[expect(clippy::cast_precision_loss, reason = "approximate figures are enough")]
     fn figures(&self, what: &str, seconds: f64) -> Statistics {
         let point = |part| {
             let us = self.latencies.value_at_quantile(part) as f64 / 1000.0;
@@ -115,7 +115,7 @@ impl Tallies {
         }
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "a time per request, not its last digit")]
+    #[expect(clippy::cast_precision_loss, reason = "an approximate time is enough")]
     pub(crate) fn measured(
         &self,
         plan: String,

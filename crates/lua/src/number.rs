@@ -30,7 +30,7 @@ pub(crate) fn general(value: f64, digits: usize) -> String {
 }
 
 /// Truncates like a C cast on x86-64: values out of range give `i64::MIN`.
-#[expect(clippy::cast_possible_truncation, reason = "that is what is wanted")]
+#[expect(clippy::cast_possible_truncation, reason = "intended")]
 pub(crate) fn whole(value: f64) -> i64 {
     let limit = 9_223_372_036_854_775_808.0;
     if (-limit..limit).contains(&value) { value as i64 } else { i64::MIN }

@@ -182,7 +182,7 @@ fn may_run(
             let text = reply.strip_prefix(b"-").unwrap_or(&reply).trim_ascii();
             Err(raise(lua, text, Shape::Reply))
         }
-        _ => Err(raise(lua, b"ERR the question was not answered", Shape::Reply)),
+        _ => Err(raise(lua, b"ERR the request was not answered", Shape::Reply)),
     }
 }
 

@@ -50,7 +50,7 @@ pub(crate) struct Check {
     /// How long to write
     #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = crate::duration::parse)]
     duration: u64,
-    /// Between two writes of a session
+    /// The interval between a session's writes
     #[arg(long, value_name = "SPAN", default_value = "5ms", value_parser = crate::duration::parse)]
     pause: u64,
     /// The limit for p99 of the time until a write is visible everywhere
@@ -65,7 +65,7 @@ pub(crate) struct Check {
     /// Save the history to a file, one line of JSON per operation
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
-    /// Judge a history from a file instead of testing a cluster
+    /// Check a history from a file instead of testing a cluster
     #[arg(long, value_name = "FILE", conflicts_with_all = ["against", "save"])]
     history: Option<PathBuf>,
     /// Print JSON
@@ -105,7 +105,7 @@ impl Check {
     fn test_under_faults(&self) -> anyhow::Result<Vec<Record>> {
         let cluster = LocalCluster::open(&self.data)?;
         let endpoints = cluster.endpoints()?;
-        ensure!(endpoints.len() > 1, "one node alone cannot be cut off: start more");
+        ensure!(endpoints.len() > 1, "a single node cannot be cut off: start more");
         let plan = self.plan(endpoints);
         ensure!(
             plan.duration >= faults::DURATION_MIN,
@@ -197,7 +197,7 @@ fn text(
 }
 
 fn faults_table(recoveries: &[Recovery]) -> String {
-    let heads = ["fault", "node", "lasted", "refused elsewhere", "writes held up", "healed after"];
+    let heads = ["fault", "node", "lasted", "refused elsewhere", "writes delayed", "healed after"];
     let mut table = Table::new(&heads);
     for one in recoveries {
         let span = |millis: f64| json!(format!("{millis:.0} ms"));

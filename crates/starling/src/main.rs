@@ -1,7 +1,6 @@
 //! The binary `starling`: one file per subcommand.
 //!
-//! Exit codes: 0 done, 1 failed, 2 wrong usage, 3 nothing there, 4 cluster not whole, 5 a promise
-//! broken.
+//! Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 cluster degraded, 5 check failed.
 
 mod address;
 mod bench;
@@ -36,8 +35,7 @@ use clap::{Parser, Subcommand};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const AFTER_HELP: &str = "\
-Exit codes: 0 done, 1 failed, 2 wrong usage, 3 nothing there, 4 cluster not whole,
-5 a promise broken.
+Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 cluster degraded, 5 check failed.
 
 Example:
   starling up              # a cluster of three nodes

@@ -82,14 +82,14 @@ struct Leave {
     options: ChangeOptions,
 }
 
-/// Remove a node that does not come back
+/// Remove a permanently lost node
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  starling node remove 3 --yes --wait")]
 struct Remove {
     /// The node
     #[arg(value_name = "ID")]
     id: u32,
-    /// Remove it at once, and accept that what only it holds is lost
+    /// Remove it at once; data held only by this node is lost
     #[arg(long)]
     force: bool,
     /// Wait until others have its shards
@@ -99,7 +99,7 @@ struct Remove {
     options: ChangeOptions,
 }
 
-/// Show what a new node in the place of a lost one would take over; with --yes, run it
+/// Show what the replacement of a lost node would take over; with --yes, run it
 #[derive(Args, Debug)]
 #[command(
     after_help = "With --yes this is `starling serve --config FILE --join ADDRESS --replace \
@@ -171,7 +171,7 @@ impl ChangeOptions {
             let is_removed = gone.is_some_and(|member| member["state"] == "removed");
             if seen["at_rest"] == true && is_removed && is_done {
                 if !self.json {
-                    output::line(format!("node {id} is out: it can be stopped and deleted"))?;
+                    output::line(format!("node {id} has left: it can be stopped and deleted"))?;
                 }
                 return Ok(Exit::Done);
             }
@@ -192,7 +192,7 @@ fn join_cluster(
     let node = options.address.endpoint()?;
     let forecast = ask(&node, &["PLAN", "ADMIT", &request, &proof])?;
     let title = match replaces {
-        Some(lost) => format!("node {} takes the place of node {lost}", config.me.0),
+        Some(lost) => format!("node {} replaces node {lost}", config.me.0),
         None => format!("node {} joins", config.me.0),
     };
     let exit = plan::show(&forecast, &title, options.yes, options.json)?;

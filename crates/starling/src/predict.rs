@@ -58,7 +58,7 @@ fn show(predicted: &Value) -> String {
     let number = |name: &str| measured[name].as_f64().unwrap_or_default();
     format!(
         "{}\nmeasured over {} writes: answered after p50 {:.1} ms, p99 {:.1} ms; at every owner \
-         after p50 {:.1} ms, p99 {:.1} ms; {} of {} compared reads were behind",
+         after p50 {:.1} ms, p99 {:.1} ms; {} of {} compared reads were stale",
         table.text(),
         measured["writes"],
         number("answered_p50_ms"),

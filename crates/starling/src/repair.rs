@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct Repair {
     #[command(flatten)]
     address: NodeAddress,
-    /// Repair the asked node and no other one
+    /// Repair only the node given by --node
     #[arg(long)]
     only: bool,
     /// Repair some shards, such as 0-15,20
@@ -104,8 +104,8 @@ fn ended(repair: &Value) -> String {
     let count = |name: &str| repair[name].as_u64().unwrap_or_default();
     let took_ms = count("ended_ms").saturating_sub(count("began_ms"));
     let mut text = format!(
-        "node {}: {} shards read and compared in {}.{} s; {} versions were lost and are back, {} \
-         were given to others",
+        "node {}: {} shards read and compared in {}.{} s; {} lost versions restored, {} sent to \
+         peers",
         repair["node"],
         count("shards_done"),
         took_ms / 1_000,
@@ -142,9 +142,9 @@ mod tests {
         });
         assert_eq!(
             ended(&done),
-            "node 2: 64 shards read and compared in 1.2 s; 3 versions were lost and are back, 0 \
-             were given to others; 7 comparisons could not be made: an owner does not answer; 1 \
-             shards had rows that did not match their digest"
+            "node 2: 64 shards read and compared in 1.2 s; 3 lost versions restored, 0 sent to \
+             peers; 7 comparisons could not be made: an owner does not answer; 1 shards had rows \
+             that did not match their digest"
         );
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct Serve {
     /// Join the cluster of the node at this Redis address
     #[arg(long, value_name = "ADDRESS")]
     join: Option<String>,
-    /// Take the place of this node, which does not come back
+    /// Replace this permanently lost node
     #[arg(long, value_name = "ID", requires = "join")]
     replace: Option<u32>,
     #[command(flatten)]

@@ -14,7 +14,7 @@ use sim::{Delay, Noise, Outage, Plan, Profile, Report, Setup, Violation};
 use crate::{Exit, output};
 use summary::Summary;
 
-/// Simulate a cluster: production nodes in virtual time, with checked promises
+/// Simulate a cluster: production nodes in virtual time, with correctness checks
 ///
 /// Nothing is started and nothing is written but the page that `--html` names. The same flags and
 /// the same seed give the same run. `--cut` and `--crash` take `FROM-TO`, in seconds, and the
@@ -25,13 +25,13 @@ use summary::Summary;
                         starling sim --profile mixed --runs 300\n  \
                         starling sim --profile mixed --replay 17 --trace")]
 pub(crate) struct Sim {
-    /// Nodes in all datacenters together
+    /// Total number of nodes
     #[arg(long, default_value_t = 3)]
     nodes: u32,
     /// Datacenters
     #[arg(long, default_value_t = 1)]
     dcs: u32,
-    /// Copies of everything in each datacenter
+    /// Replication factor per datacenter
     #[arg(long, default_value_t = 3)]
     rf: u8,
     /// Messages that are lost, in percent
@@ -46,7 +46,7 @@ pub(crate) struct Sim {
     /// Cut nodes off from the others for a while
     #[arg(long, value_name = "FROM-TO[:NODES]", value_parser = parse_outage)]
     cut: Vec<Outage>,
-    /// Let nodes be down for a while
+    /// Crash nodes for a while
     #[arg(long, value_name = "FROM-TO[:NODES]", value_parser = parse_outage)]
     crash: Vec<Outage>,
     /// Clients, each with one command at a time
@@ -64,7 +64,7 @@ pub(crate) struct Sim {
     /// Seconds during which clients send commands
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     duration: u64,
-    /// Draw worlds from a family (mixed, small, members, ...) instead of these flags
+    /// Generate random setups from a profile (mixed, small, members, ...) instead of these flags
     #[arg(long, value_parser = parse_profile)]
     profile: Option<Profile>,
     /// The first seed
@@ -110,8 +110,8 @@ impl Sim {
         output::line(if self.json { summary.json().to_string() } else { summary.text() })?;
         match summary.violations() {
             [] => Ok(Exit::Done),
-            [(seed, violation)] => bail!("seed {seed} broke a promise: {violation}"),
-            many => bail!("{} of {} seeds broke a promise", many.len(), self.runs),
+            [(seed, violation)] => bail!("seed {seed} failed: {violation}"),
+            many => bail!("{} of {} seeds failed", many.len(), self.runs),
         }
     }
 
@@ -123,12 +123,12 @@ impl Sim {
     fn replay(&self, seed: u64) -> anyhow::Result<Exit> {
         let plan = self.plan(seed);
         let Err(violation) = self.follow(&plan) else {
-            return output::line(format!("seed {seed}: every promise was kept"));
+            return output::line(format!("seed {seed}: all checks passed"));
         };
         output::note(&format!("seed {seed}: {violation}"));
         let (small, _) = sim::shrink(&plan, &violation, 300);
         let (asks, faults) = (small.ask_count(), small.fault_count());
-        output::note(&format!("{asks} commands and {faults} faults are enough:"));
+        output::note(&format!("shrunk to {asks} commands and {faults} faults:"));
         match self.follow(&small) {
             Err(violation) => bail!("{violation}"),
             Ok(_) => bail!("{violation}"),
@@ -203,12 +203,12 @@ impl Sim {
 
     fn describe(&self) -> String {
         if let Some(profile) = &self.profile {
-            return format!("worlds of `{}`", profile.name);
+            return format!("profile `{}`", profile.name);
         }
         let plural =
             |count: u32, word: &str| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
         format!(
-            "{} in {}, {} of everything in each; {} at {} commands/s for {} s; {}/{}",
+            "{} in {}, {} in each; {} at {} commands/s for {} s; {}/{}",
             plural(self.nodes, "node"),
             plural(self.dcs, "datacenter"),
             if self.rf == 1 { "1 copy".into() } else { format!("{} copies", self.rf) },
@@ -229,7 +229,7 @@ impl Sim {
 
 fn parse_profile(text: &str) -> Result<Profile, String> {
     let names: Vec<&str> = Profile::ALL.iter().map(|profile| profile.name).collect();
-    Profile::named(text).ok_or_else(|| format!("there are {}", names.join(", ")))
+    Profile::named(text).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }
 
 /// Reads a span in seconds and the nodes concerned, the first if none is named.

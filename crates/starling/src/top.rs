@@ -23,7 +23,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 pub(crate) struct Top {
     #[command(flatten)]
     address: NodeAddress,
-    /// Print once and end
+    /// Print once and exit
     #[arg(long)]
     once: bool,
     /// Print JSON, once

@@ -10,7 +10,7 @@ use crate::{Exit, http_client, output};
 /// Show where a key is
 ///
 /// Asks every owner: every live version, who wrote it and when, and whether each owner has it,
-/// knows a newer one, or has not heard of it yet.
+/// has superseded it, or has not received it yet.
 #[derive(Args, Debug)]
 #[command(after_help = "Exits with 3 when no owner has a live version.\n\n\
                         Example:\n  starling trace greeting --node 127.0.0.1:7002")]
@@ -66,7 +66,7 @@ fn state(version: &Value, owner: &Value) -> Value {
     let found = all.clone().find(|one| one["node"] == owner["node"]);
     json!(match found.and_then(|one| one["state"].as_str()) {
         Some("live") => "has it",
-        Some("gone") => "knows a newer one",
+        Some("gone") => "superseded",
         Some("missing") => "not yet",
         _ => "does not answer",
     })

@@ -33,7 +33,7 @@ pub(crate) const DATA_DEFAULT: &str = "data";
 pub(crate) struct Up {
     #[command(subcommand)]
     action: Option<Action>,
-    /// Nodes in all datacenters together
+    /// Total number of nodes
     #[arg(long, default_value_t = 3)]
     nodes: u16,
     /// Datacenters

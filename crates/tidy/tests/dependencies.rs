@@ -123,7 +123,7 @@ fn the_table_goes_bottom_up() {
         if let Use(list) = may {
             let is_below = |used: &str| TABLE[..index].iter().any(|(one, _)| *one == used);
             let up: Vec<_> = list.iter().filter(|used| !is_below(used)).collect();
-            assert!(up.is_empty(), "`{name}` stands on what is not below it: {up:?}");
+            assert!(up.is_empty(), "`{name}` depends on a higher crate: {up:?}");
         }
     }
 }

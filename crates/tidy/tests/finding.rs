@@ -35,7 +35,7 @@ impl fmt::Display for Finding {
 /// When a finding is left over, or an exception excuses nothing any more.
 pub(crate) fn verdict(rule: &str, findings: &[Finding]) {
     let left = judge(rule, findings, EXCEPTIONS);
-    assert!(left.is_empty(), "\n{rule}: {} to mend\n{}\n", left.len(), left.join("\n"));
+    assert!(left.is_empty(), "\n{rule}: {} to fix\n{}\n", left.len(), left.join("\n"));
 }
 
 fn judge(rule: &str, findings: &[Finding], exceptions: &[Exception]) -> Vec<String> {

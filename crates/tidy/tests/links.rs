@@ -30,7 +30,7 @@ fn resolve(from: &str, target: &str, places: &Places<'_>) -> Result<(), String> 
     let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
     let place = if file.is_empty() { Some(from.to_owned()) } else { join(from, file) };
     let place = place.filter(|place| (places.has)(place));
-    let place = place.ok_or(format!("`{target}` leads nowhere: mend the link"))?;
+    let place = place.ok_or(format!("`{target}` does not exist: fix the link"))?;
     if anchor.is_empty() || !place.ends_with(".md") {
         return Ok(());
     }

@@ -22,8 +22,8 @@ const WORDS: &[Word] = &[
     Word { text: "unimplemented!(", suffixes: RUST, advice: "finish it or leave it out" },
     Word { text: "TODO", suffixes: WRITTEN, advice: "do it now, or open an issue" },
     Word { text: "FIXME", suffixes: WRITTEN, advice: "fix it now, or open an issue" },
-    Word { text: "XXX", suffixes: WRITTEN, advice: "mend it now, or say plainly what is odd" },
-    Word { text: "#[ignore", suffixes: RUST, advice: "mend the test or delete it" },
+    Word { text: "XXX", suffixes: WRITTEN, advice: "fix it now, or explain the problem" },
+    Word { text: "#[ignore", suffixes: RUST, advice: "fix the test or delete it" },
     Word { text: "dbg!(", suffixes: RUST, advice: "delete the debugging aid" },
     // Words of our own that the field has better ones for.
     Word { text: "beat", suffixes: TEXTS, advice: "say exchange round" },

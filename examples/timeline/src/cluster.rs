@@ -46,7 +46,7 @@ impl Cluster {
             list.filter_map(|one| one.as_str().map(ToOwned::to_owned)).collect()
         };
         let (redis, http) = (addresses("redis"), addresses("http"));
-        ensure!(redis.len() == NODES, "the cluster said something odd: {line}");
+        ensure!(redis.len() == NODES, "unexpected cluster output: {line}");
         Ok(Self { starling, data, process, redis, http })
     }
 

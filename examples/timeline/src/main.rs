@@ -1,5 +1,5 @@
 //! The demo: users keep posting while two datacenters are partitioned.
-#![allow(clippy::print_stdout, reason = "it tells a story")]
+#![allow(clippy::print_stdout, reason = "the demo prints its steps")]
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -67,8 +67,8 @@ fn wait(mut holds: impl FnMut() -> anyhow::Result<bool>) -> anyhow::Result<()> {
         if holds()? {
             return Ok(());
         }
-        #[expect(clippy::disallowed_methods, reason = "people wait too")]
+        #[expect(clippy::disallowed_methods, reason = "the demo runs in real time")]
         sleep(Duration::from_millis(50));
     }
-    anyhow::bail!("it did not happen in half a minute")
+    anyhow::bail!("timed out after 30 s")
 }

@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let started = Instant::now();
     while !holds() {
-        assert!(started.elapsed() < TIMEOUT, "not in time: {what}");
+        assert!(started.elapsed() < TIMEOUT, "timed out: {what}");
         sleep(Duration::from_millis(20));
     }
 }
@@ -34,7 +34,7 @@ impl Reader {
         let ids: BTreeSet<String> = posts.into_iter().map(|post| post.id).collect();
         let hidden: Vec<_> = self.shown.difference(&ids).collect();
         assert!(hidden.is_empty(), "the timeline went backwards: {hidden:?}");
-        assert!(self.posted.iter().all(|id| ids.contains(id)), "an own post is not shown");
+        assert!(self.posted.iter().all(|id| ids.contains(id)), "an author's own post is missing");
         self.shown = ids;
     }
 
@@ -58,7 +58,7 @@ fn authors_see_their_posts_timelines_never_go_back_and_nothing_is_lost() {
     for reader in &mut readers {
         NAMES.iter().for_each(|author| reader.user.follow(author).unwrap());
     }
-    until("it is known who follows whom", || {
+    until("followers have replicated", || {
         readers.iter_mut().all(|reader| reader.user.followers().unwrap().len() == NAMES.len())
     });
     let first = readers[0].user.post("before the cut").unwrap();
@@ -79,7 +79,7 @@ fn authors_see_their_posts_timelines_never_go_back_and_nothing_is_lost() {
         }
     }
     let apart = readers[0].shown.symmetric_difference(&readers[1].shown).count();
-    assert!(apart > 0, "the cut was none");
+    assert!(apart > 0, "the partition had no effect");
     // A user crosses the partition: reads are complete or refused, and stay monotonic.
     readers[2].user.travel(cluster.node(1, 0)).unwrap();
     readers[2].read();
@@ -88,7 +88,7 @@ fn authors_see_their_posts_timelines_never_go_back_and_nothing_is_lost() {
     let everything: BTreeSet<String> =
         readers.iter().flat_map(|reader| reader.posted.iter().cloned()).collect();
     assert_eq!(everything.len(), 41);
-    until("all timelines are whole", || {
+    until("all timelines are complete", || {
         readers.iter_mut().for_each(Reader::read);
         readers.iter().all(|reader| reader.shown == everything)
     });

@@ -200,7 +200,7 @@ fn input_that_would_be_ignored_is_rejected() {
     }
     let long = format!(r#"{{"remove": ["gone"], "add": ["{}"]}}"#, "x".repeat(70_000));
     let Step::Reply(refused) = begin(&format!("POST {key}/set"), &[], long.as_bytes()) else {
-        panic!("nothing is removed before what is added is known to fit");
+        panic!("additions are validated before anything is removed");
     };
     assert_eq!(refused.status, 413);
 }

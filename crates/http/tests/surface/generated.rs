@@ -56,6 +56,9 @@ fn no_generated_request_fails_the_node() {
         let status = response.status.to_string();
         let is_told = operation["responses"].get(&status).is_some();
         // A path whose braces were filled with nothing is another path.
-        assert!(is_told || response.status == 404, "seed {seed}: {line} gives {status}, untold");
+        assert!(
+            is_told || response.status == 404,
+            "seed {seed}: {line} gives {status}, undocumented"
+        );
     }
 }

@@ -149,7 +149,7 @@ fn pack(lua: &Lua, format: &BString, values: &Variadic<Value>) -> Result<BString
         let number = lua.coerce_number(value)?.ok_or_else(wanted)?;
         let start = out.len();
         match letter {
-            #[expect(clippy::cast_possible_truncation, reason = "the format asks for that")]
+            #[expect(clippy::cast_possible_truncation, reason = "the format requires it")]
             b'f' => out.extend_from_slice(&(number as f32).to_le_bytes()),
             b'd' => out.extend_from_slice(&number.to_le_bytes()),
             _ => {
@@ -163,7 +163,7 @@ fn pack(lua: &Lua, format: &BString, values: &Variadic<Value>) -> Result<BString
     Ok(out.into())
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "numbers beyond wrap or end at the limits")]
+#[expect(clippy::cast_possible_truncation, reason = "out-of-range numbers wrap or saturate")]
 #[expect(clippy::cast_sign_loss, reason = "negative ones are taken as signed")]
 const fn integer_bytes(number: f64) -> [u8; 8] {
     if number < 0.0 { (number as i64).to_le_bytes() } else { (number as u64).to_le_bytes() }
@@ -184,7 +184,7 @@ fn unpack(lua: &Lua, format: &[u8], data: &[u8], start: i64) -> Result<MultiValu
         if letter == b'c' && size == 0 {
             let previous = values.pop().and_then(|value: Value| value.as_number());
             let previous = previous.ok_or("format 'c0' needs a previous size")?;
-            #[expect(clippy::cast_possible_truncation, reason = "too long is found below")]
+            #[expect(clippy::cast_possible_truncation, reason = "the length is checked below")]
             #[expect(clippy::cast_sign_loss, reason = "negative ones are empty")]
             let wanted = previous as usize;
             size = wanted;

@@ -119,7 +119,7 @@ fn put_text(out: &mut Vec<u8>, text: &[u8]) {
     out.extend_from_slice(text);
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "whether something is lost is asked")]
+#[expect(clippy::cast_possible_truncation, reason = "this tests for precision loss")]
 fn put_number(out: &mut Vec<u8>, value: f64) {
     let whole = value as i64;
     if whole as f64 == value && whole != i64::MAX {

@@ -76,7 +76,7 @@ fn search(
 }
 
 /// Turns a position that counts from 1, or from the end when it is negative, into an offset.
-#[expect(clippy::cast_possible_truncation, reason = "what is beyond the text is cut off")]
+#[expect(clippy::cast_possible_truncation, reason = "clamped to the text")]
 #[expect(clippy::cast_sign_loss, reason = "it is not negative")]
 fn offset(start: f64, size: usize) -> usize {
     let start = if start < 0.0 { size as f64 + start } else { start - 1.0 };

@@ -92,7 +92,7 @@ fn rows_are_consistent() {
             assert_eq!(modes.len(), 1, "{name}: one of RO, RW, OW, RM");
             writes += usize::from(*modes[0] != "RO");
         }
-        assert_eq!(writes > 0, has(Flag::Write), "{name}: what writes has a key to write");
+        assert_eq!(writes > 0, has(Flag::Write), "{name}: a write command has a written key");
     }
 }
 
@@ -102,7 +102,7 @@ fn unsupported_commands_are_not_in_the_table() {
     assert!(absent.is_sorted());
     assert!(absent.contains(&"module"));
     for name in absent {
-        assert!(command(name.as_bytes()).is_none(), "{name} is there: strike it off");
+        assert!(command(name.as_bytes()).is_none(), "{name} is implemented: unlist it");
     }
 }
 

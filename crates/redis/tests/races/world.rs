@@ -112,7 +112,7 @@ impl World {
 
     fn take(&mut self, at: NodeId, event: Event) {
         let mut out = Outbox::default();
-        let node = self.nodes.get_mut(&at).expect("nobody ends");
+        let node = self.nodes.get_mut(&at).expect("no node exits");
         node.handle(self.now, event, &mut out);
         self.replies.extend(out.replies);
         for (to, message) in out.sends {

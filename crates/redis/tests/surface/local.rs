@@ -258,7 +258,7 @@ fn levels_default_to_those_of_the_keyspace() {
     client.local("STARLING LEVEL READ one");
     assert_eq!(levels(&mut client), (Level::One, Level::All, Some(Staleness(7))));
     client.local("SELECT 0");
-    assert_eq!(levels(&mut client).0, Level::One, "it has said so itself");
+    assert_eq!(levels(&mut client).0, Level::One, "the client set it explicitly");
     client.local("RESET");
     assert_eq!(levels(&mut client), usual);
 }
@@ -442,7 +442,7 @@ fn client_reply_suppresses_replies() {
 }
 
 #[test]
-fn one_invalid_argument_rejects_the_whole_command() {
+fn one_oversized_argument_rejects_the_whole_command() {
     let (mut client, mut node) = (Client::new(), Lone::start(NOW));
     let long = vec![b'm'; 70_000];
     for line in ["SADD s a b", "HSET h a 1 b 2"] {

@@ -140,7 +140,7 @@ impl Lone {
             self.node.finish_transaction(self.now, command, reply, &mut out);
         }
         let answered = out.replies.into_iter().find(|(replied, _)| *replied == request);
-        answered.expect("a node that waits for nobody answers at once").1
+        answered.expect("a single node answers at once").1
     }
 }
 

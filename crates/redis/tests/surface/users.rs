@@ -315,7 +315,7 @@ fn users_are_shown_and_changes_are_checked() {
     let Begun::Asked(Query::ChangeUsers(change)) = client.begin(setuser) else {
         panic!("the driver keeps users");
     };
-    assert!(!format!("{change:?}").contains("secret"), "nobody prints passwords");
+    assert!(!format!("{change:?}").contains("secret"), "passwords are redacted");
     let UsersChange::Set { words, .. } = change else { panic!("a change") };
     assert_eq!(words, [">secret", "+get"]);
 }

@@ -148,7 +148,7 @@ mod tests {
         let (fresh, waits) = (column(&rows, "fresh_at_once"), column(&rows, "write_p50_ms"));
         assert_eq!(rows.len(), 4);
         assert!(fresh[0] < fresh[1] && fresh[1] < fresh[2], "{fresh:?}");
-        assert_eq!((fresh[2], fresh[3]), (1.0, 1.0), "what overlaps is seen");
+        assert_eq!((fresh[2], fresh[3]), (1.0, 1.0), "overlapping levels are fresh");
         assert!(waits[0] < waits[1] && waits[2] < waits[3], "{waits:?}");
     }
 
@@ -159,7 +159,7 @@ mod tests {
         let remote: Vec<Value> = rows.into_iter().filter(|row| row["reader"] == "b").collect();
         assert!(column(&remote, "fresh_at_once")[1] < 0.01, "{remote:?}");
         assert!(column(&remote, "fresh_after_100_ms")[1] > 0.99);
-        assert!(column(&remote, "write_p99_ms")[1] < 2.0, "the write is answered at home");
+        assert!(column(&remote, "write_p99_ms")[1] < 2.0, "the write is acknowledged locally");
     }
 
     #[test]

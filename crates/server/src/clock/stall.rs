@@ -66,7 +66,7 @@ mod tests {
         assert_eq!(since(), None, "what is overdue is done now");
         let long_ago = now.minus(5_000);
         DUE.set(Some(long_ago));
-        assert_eq!(since(), Some(long_ago), "the thread has not gone on yet");
+        assert_eq!(since(), Some(long_ago), "the thread has not resumed");
         sleep_ended();
         assert_eq!(since(), Some(long_ago), "what is read first has waited too");
         assert!(arrived() <= Micros::from_millis(long_ago));

@@ -175,7 +175,7 @@ fn non_loopback_clients_must_authenticate() {
     std::fs::write(&path, "correct horse\n").unwrap();
     let config = config(&format!("{exposed}password_file = {path:?}")).unwrap();
     assert_eq!(config.password.as_ref().unwrap().bytes(), b"correct horse");
-    assert!(!format!("{config:?}").contains("horse"), "nobody prints it");
+    assert!(!format!("{config:?}").contains("horse"), "it is redacted");
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn member_host_names_require_a_listen_address() {
     let listening = "redis_address = \"127.0.0.1:1\"\npeer_address = \"127.0.0.1:2\"\n";
     let config = config(&format!("{listening}{named}")).unwrap();
     assert_eq!(config.redis_address().port(), 1);
-    assert_eq!(config.own().redis.to_string(), "db2.example:7002", "others still go there");
+    assert_eq!(config.own().redis.to_string(), "db2.example:7002", "peers still use that address");
 }
 
 #[test]

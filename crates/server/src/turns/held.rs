@@ -116,12 +116,12 @@ mod tests {
                     said = word;
                 }
             }
-            assert!(said > 0, "seed {seed}: something was said");
+            assert!(said > 0, "seed {seed}: some output was sent");
         }
     }
 
     #[test]
-    fn overflow_is_reported() {
+    fn the_queue_is_full_at_its_limit() {
         let mut held = Held::new(3);
         held.hold(Ticket::default(), 0, 'n');
         held.hold(Ticket::default(), 2, 'a');

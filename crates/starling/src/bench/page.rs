@@ -12,7 +12,7 @@ const LINES_MAX: usize = 6;
 pub(crate) fn page(runs: &[(&str, &Results)]) -> String {
     let mut plans: Vec<&str> = runs.iter().map(|(_, run)| &*run.plan).collect();
     plans.dedup();
-    let mut page = Page::new("Starling, measured", &plans.join("; then "));
+    let mut page = Page::new("Starling benchmark", &plans.join("; then "));
     let figures = runs.iter().flat_map(|(run, measured)| {
         let name = move |what: &str| format!("{run} {what}").trim().to_owned();
         measured.figures.iter().map(move |figures| (name(&figures.what), figures))

@@ -61,10 +61,12 @@ fn writers(records: &[Record]) -> anyhow::Result<BTreeMap<&str, Vec<&Record>>> {
     for (key, writes) in &mut writes {
         writes.sort_by_key(|write| write.start_us);
         if writes.iter().any(|write| write.process != writes[0].process) {
-            bail!("`{key}` has more than one writer: only histories with one can be judged");
+            bail!("`{key}` has more than one writer: only histories with one can be checked");
         }
         if writes.windows(2).any(|pair| pair[0].value >= pair[1].value) {
-            bail!("the values written to `{key}` do not rise: such a history cannot be judged");
+            bail!(
+                "the values written to `{key}` do not increase: such a history cannot be checked"
+            );
         }
     }
     Ok(writes)
@@ -138,7 +140,7 @@ fn reads_see_written_values(records: &[Record], writers: &BTreeMap<&str, Vec<&Re
 
 /// At every endpoint, a counter's final value must equal the sum of its additions.
 fn counters(records: &[Record]) -> Verdict {
-    let mut verdict = Verdict::new("counters count exactly");
+    let mut verdict = Verdict::new("exact counters");
     let mut sums: BTreeMap<&str, (i64, i64, u64)> = BTreeMap::new();
     for record in records.iter().filter(|record| record.op == Op::Add) {
         let (sure, possible, end) = sums.entry(&record.key).or_default();
@@ -213,8 +215,8 @@ mod tests {
         let add = |by, at| record("a", Add, "n", Some(by), at);
         let count = |seen, at| record("b", Read, "n", Some(seen), at);
         assert!(broken(&[add(2, 0), add(3, 2), count(2, 3), count(5, 6)]).is_empty());
-        assert_eq!(broken(&[add(2, 0), add(3, 2), count(4, 6)]), ["counters count exactly"]);
-        assert_eq!(broken(&[add(2, 0), add(3, 2), count(6, 6)]), ["counters count exactly"]);
+        assert_eq!(broken(&[add(2, 0), add(3, 2), count(4, 6)]), ["exact counters"]);
+        assert_eq!(broken(&[add(2, 0), add(3, 2), count(6, 6)]), ["exact counters"]);
     }
 
     #[test]

@@ -28,7 +28,7 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 pub(super) struct Plan {
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) duration: Duration,
-    /// Between two writes of a session.
+    /// The interval between a session's writes.
     pub(super) pause: Duration,
     /// A key prefix that is unique to this run.
     pub(super) prefix: String,
@@ -103,7 +103,7 @@ fn settle(plan: &Plan, begun: Instant, keys: &[String], done: &[Record]) -> Vec<
     wanted.insert(&counter, Some(sum));
     let endpoints = 0..plan.endpoints.len();
     let mut workers: Vec<Worker> =
-        endpoints.map(|index| Worker::new(plan, "last look", index, begun)).collect();
+        endpoints.map(|index| Worker::new(plan, "final read", index, begun)).collect();
     let deadline = now() + SETTLE_TIMEOUT;
     loop {
         let mut is_settled = true;

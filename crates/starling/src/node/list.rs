@@ -17,7 +17,7 @@ use crate::{Exit, output};
 pub(super) struct List {
     #[command(flatten)]
     address: NodeAddress,
-    /// Show those that were removed, too
+    /// Include removed members
     #[arg(long)]
     all: bool,
     /// Print JSON
@@ -60,7 +60,7 @@ fn table(members: &[Value]) -> Table {
         "rack",
         "redis",
         "shards",
-        "on the way",
+        "transfers",
     ]);
     for member in members {
         let keys = ["node", "state", "liveness", "datacenter", "rack", "redis", "shards"];
@@ -84,7 +84,7 @@ fn moving(progress: &Value) -> String {
         ));
     }
     if number("shards_to_drop") > 0 {
-        words.push(format!("{} shards to give up", number("shards_to_drop")));
+        words.push(format!("{} shards to hand off", number("shards_to_drop")));
     }
     words.join("; ")
 }
@@ -102,7 +102,7 @@ mod tests {
         progress["eta_ms"] = json!(1_500);
         progress["bytes_done"] = json!(70);
         progress["shards_to_drop"] = json!(2);
-        let expected = "fetched 1 of 3 shards, 70 bytes, 2 s left; 2 shards to give up";
+        let expected = "fetched 1 of 3 shards, 70 bytes, 2 s left; 2 shards to hand off";
         assert_eq!(moving(&progress), expected);
     }
 }

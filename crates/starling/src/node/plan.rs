@@ -17,7 +17,7 @@ pub(super) fn show(
         answer["begun"] = is_begun.into();
         return output::line(answer.to_string());
     }
-    let mut table = Table::new(&["node", "shards before", "shards after", "fetches", "gives up"]);
+    let mut table = Table::new(&["node", "shards before", "shards after", "fetches", "hands off"]);
     for node in forecast["nodes"].as_array().into_iter().flatten() {
         let keys = ["node", "shards_before", "shards_after", "fetches", "gives_up"];
         table.row(keys.iter().map(|key| &node[*key]));
@@ -27,7 +27,7 @@ pub(super) fn show(
     output::line(copies(forecast))?;
     output::line(summary(forecast))?;
     output::line(if is_begun {
-        "begun: `starling node list` shows the progress"
+        "started: `starling node list` shows the progress"
     } else {
         "nothing was changed: add --yes to proceed"
     })
@@ -58,8 +58,8 @@ fn summary(forecast: &Value) -> String {
         (0, 0) => "no data is lost".to_owned(),
         (0, few) => format!("AT RISK: {few} shard(s) have too few owners that are up"),
         (lost, few) => format!(
-            "AT RISK: {lost} shard(s) have no owner that is up, {few} have too few: what only \
-             lost nodes hold is lost"
+            "AT RISK: {lost} shard(s) have no owner that is up, {few} have too few: data held \
+             only by lost nodes is lost"
         ),
     };
     format!(

@@ -75,7 +75,7 @@ impl Summary {
         self.seeds.len() as f64 * 3_600.0 / self.wall_seconds.max(1e-9)
     }
 
-    /// The seeds that broke a promise.
+    /// The seeds that failed.
     pub(crate) fn violations(&self) -> &[(u64, Violation)] {
         &self.violations
     }
@@ -90,20 +90,20 @@ impl Summary {
         let bytes: u64 = measures.sent.values().map(|sent| sent.bytes).sum();
         let seed_count = self.seeds.len();
         let promises = match &self.violations[..] {
-            [] => format!("all kept, over {seed_count} seed(s)"),
-            broken => format!("BROKEN at {} of {seed_count} seed(s)", broken.len()),
+            [] => format!("all passed, over {seed_count} seed(s)"),
+            broken => format!("FAILED at {} of {seed_count} seed(s)", broken.len()),
         };
         let failed = self.attempted - self.promised;
         [
             ("cluster", self.what.clone()),
-            ("promises", promises),
+            ("checks", promises),
             ("commands", format!("{} answered, {failed} failed", self.promised)),
             ("reads", spread(&measures.read_ms)),
             ("writes", spread(&measures.write_ms)),
-            ("every owner has it", spread(&measures.converged_ms)),
-            ("rounds of exchange", rounds(&measures.rounds)),
-            ("copies came by", Path::ALL.map(path).join(", ")),
-            ("all equal", format!("at most {} ms after the last fault", self.equal_ms)),
+            ("write convergence", spread(&measures.converged_ms)),
+            ("exchange rounds", rounds(&measures.rounds)),
+            ("delivered by", Path::ALL.map(path).join(", ")),
+            ("cluster converged", format!("at most {} ms after the last fault", self.equal_ms)),
             (
                 "sent",
                 format!("{messages} messages, {bytes} bytes, {} lost", measures.lost_messages),
@@ -234,7 +234,7 @@ mod tests {
         }
         summary.finish();
         let text = summary.text();
-        assert!(text.contains("BROKEN at 2 of 4 seed(s)"), "{text}");
+        assert!(text.contains("FAILED at 2 of 4 seed(s)"), "{text}");
         assert!(text.contains("seed 2: a promise: what 2 saw (at 1.202 s)"), "{text}");
         assert!(text.contains("seed 4: a promise: what 4 saw (at 1.204 s)"), "{text}");
         let told = summary.json();

@@ -39,7 +39,7 @@ pub(super) fn wait_until_answering(root: &Path, name: &str) -> anyhow::Result<()
     while layout.endpoint(node).and_then(|one| status::ask(&one)).is_err() {
         ensure!(
             is_running(root, node)?,
-            "node {node} ended: {}",
+            "node {node} exited: {}",
             process::last_log_line(&layout, node)
         );
         ensure!(now() < deadline, "node {node} runs, but does not answer");

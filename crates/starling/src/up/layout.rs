@@ -37,7 +37,7 @@ const CERTIFICATE_DAYS: u32 = 90;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Layout {
     pub(super) root: PathBuf,
-    /// Nodes in all datacenters together.
+    /// Total number of nodes.
     pub(super) nodes_count: u16,
     pub(super) datacenters_count: u16,
     /// Port of node 1 for clients.

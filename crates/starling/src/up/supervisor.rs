@@ -112,8 +112,8 @@ impl Supervisor {
             if let Some(how) = process.ended(&self.layout) {
                 let (node, root) = (process.node, self.layout.root.display());
                 output::note(&format!(
-                    "node {node} died ({how}); its log is {root}/n{node}/log; \
-                     `starling up start {node} --data {root}` brings it back"
+                    "node {node} died ({how}); its log is {root}/n{node}/log; `starling up start \
+                     {node} --data {root}` restarts it"
                 ));
             }
         }

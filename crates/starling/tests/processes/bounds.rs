@@ -27,7 +27,7 @@ fn clients_and_requests_over_the_limits_get_errors() {
     let refusal = held[0].call(&["SET", "k", &"x".repeat(8192)]).unwrap();
     assert!(error(&refusal).contains("invalid bulk length"), "{refusal:?}");
     assert!(held[0].receive().is_err(), "the node closes the connection");
-    assert!(held[1].set("k", "others go on"));
+    assert!(held[1].set("k", "other clients are served"));
 }
 
 #[test]

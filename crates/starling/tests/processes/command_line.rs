@@ -66,5 +66,5 @@ fn a_startup_error_is_one_sentence() {
     let said = serve(&["--redis-address", &address]);
     assert!(said.contains("is taken") && !said.contains("os error"), "{said}");
     assert_eq!(said.lines().count(), 1, "{said}");
-    assert!(!data.join("identity.toml").exists(), "nothing has begun");
+    assert!(!data.join("identity.toml").exists(), "the node did not start");
 }

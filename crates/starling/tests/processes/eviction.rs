@@ -49,7 +49,7 @@ fn an_expiry_is_notified_once_at_every_node() {
         let all: BTreeSet<String> = [heard(), heard()].into();
         assert_eq!(all, BTreeSet::from(["hash".to_owned(), "string".to_owned()]));
         let next = listener.call(&["PING"]).unwrap();
-        assert!(format!("{next:?}").contains("Bulk"), "nothing is told twice: {next:?}");
+        assert!(format!("{next:?}").contains("Bulk"), "duplicate event: {next:?}");
     }
     assert_eq!(number(&mut writer, &["DBSIZE"]), 1);
     up.stop();
@@ -67,22 +67,22 @@ fn keys_are_evicted_only_if_configured_and_are_counted() {
         let key = format!("ends:{number}");
         client.call(&["SET", &key, &value, "EX", &(1_000 + number).to_string()]).unwrap();
     }
-    assert_eq!(number(&mut client, &["DBSIZE"]), 300, "nobody asked for evictions");
+    assert_eq!(number(&mut client, &["DBSIZE"]), 300, "eviction is off");
 
     configure(&mut client, &[("maxmemory", "200kb"), ("maxmemory-policy", "volatile-ttl")]);
     let until = |client: &mut Client, most: i64| {
         let start = now();
         while number(client, &["DBSIZE"]) > most {
-            assert!(start.elapsed() < TIMEOUT, "keys do not go");
+            assert!(start.elapsed() < TIMEOUT, "no keys are evicted");
         }
     };
     until(&mut client, 203);
     assert!(client.get("stays:0").is_some() && client.get("ends:149").is_some());
-    assert_eq!(client.get("ends:0"), None, "what ends next goes first");
+    assert_eq!(client.get("ends:0"), None, "the earliest expiry is evicted first");
 
     configure(&mut client, &[("maxmemory", "50kb"), ("maxmemory-policy", "allkeys-lru")]);
     until(&mut client, 51);
     let left = number(&mut client, &["DBSIZE"]);
-    assert!(left > 30, "no more go than must: {left} are left");
+    assert!(left > 30, "too many evicted: {left} are left");
     assert_eq!(evicted_count(&mut client), 300 - left);
 }

@@ -72,7 +72,7 @@ impl Up {
         assert!(ended.success(), "{ended}");
         for node in 1..=self.redis.len() {
             let path = self.directory.path().join(format!("n{node}/pid"));
-            assert!(!path.exists(), "node {node} was left behind");
+            assert!(!path.exists(), "node {node} is still running");
             let free = until("its port is free", TIMEOUT, || {
                 Client::connect(self.redis[node - 1]).is_err().then_some(true)
             });
@@ -127,7 +127,7 @@ fn a_cluster_can_be_cut_and_healed() {
 }
 
 #[test]
-fn a_resumed_node_drops_calls_that_timed_out() {
+fn a_resumed_node_drops_calls_of_closed_connections() {
     let up = Up::start(&[]);
     assert!(up.client(1).set("k", "first"));
     let mut given_up: Vec<Client> = (0..20).map(|_| up.client(1)).collect();
@@ -135,7 +135,7 @@ fn a_resumed_node_drops_calls_that_timed_out() {
     given_up.iter_mut().for_each(|client| client.send(&["SET", "k", "given up"]).unwrap());
     drop(given_up);
     until("others go on", TIMEOUT, || up.client(2).set("k", "last").then_some(()));
-    #[expect(clippy::disallowed_methods, reason = "it has to stand still for a while")]
+    #[expect(clippy::disallowed_methods, reason = "the node must stay paused")]
     std::thread::sleep(std::time::Duration::from_secs(2));
     up.order(&["resume", "1"]);
     until("node 1 has caught up", TIMEOUT, || {

@@ -61,7 +61,7 @@ fn concurrent_writes_converge_as_documented() {
         play(&mut clients[left[0] - 1], &race.both);
     }
     let spread = ask(&mut clients[left[0] - 1], "WAIT 3 10000");
-    assert_eq!(spread, "3", "everybody has what stands before the cut");
+    assert_eq!(spread, "3", "all nodes converge before the partition");
     cut_between(&up, &left, &right);
     for race in &all {
         play(&mut clients[left[1] - 1], &race.left);

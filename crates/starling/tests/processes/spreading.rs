@@ -34,7 +34,7 @@ fn wait_counts_the_owners_that_have_a_write_and_no_others() {
     assert!(client.set("k", "two have it"));
     let start = now();
     assert_eq!(number(&mut client, &["WAIT", "2", "300"]), 1);
-    assert!(start.elapsed() >= Duration::from_millis(290), "it waits to the end");
+    assert!(start.elapsed() >= Duration::from_millis(290), "it waits until the timeout");
     assert_eq!(number(&mut client, &["WAIT", "1", "0"]), 1, "that is enough");
 
     // A wait without a timeout ends when the owner resumes.
@@ -77,7 +77,7 @@ fn client_pause_blocks_writes_or_all_until_unpaused() {
     let (mut operator, mut client) = (up.client(1), up.client(1));
     assert!(client.set("k", "before"));
     assert!(!operator.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap().is_error());
-    assert_eq!(client.get("k").as_deref(), Some("before"), "reads go on");
+    assert_eq!(client.get("k").as_deref(), Some("before"), "reads continue");
     client.send(&["SET", "k", "after"]).unwrap();
     client.send(&["GET", "k"]).unwrap();
     until("the client is held up", TIMEOUT, || {

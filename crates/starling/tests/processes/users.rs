@@ -122,8 +122,8 @@ fn subscribers_and_blocked_clients_are_closed_when_access_is_revoked() {
     check(&mut admin, "ACL DELUSER u", "1");
     check(&mut admin, "PUBLISH news second", "1");
     check(&mut admin, "RPUSH q element", "1");
-    assert!(listener.receive().is_err(), "it is told nothing more");
-    assert!(waiter.receive().is_err(), "it is given nothing more");
+    assert!(listener.receive().is_err(), "no further message");
+    assert!(waiter.receive().is_err(), "no further element");
     check(&mut admin, "LLEN q", "1");
 }
 
@@ -196,7 +196,7 @@ fn rules_hold_over_redis_and_http_and_through_restarts() {
     check(&mut reader, "AUTH reader peek", "OK");
     check(&mut reader, "GET secret", "NOPERM ");
     for hidden in [PASSWORD, "peek", "poke"] {
-        assert!(!node.log().contains(hidden), "{hidden} stands in the log");
+        assert!(!node.log().contains(hidden), "{hidden} appears in the log");
         check_absent(&node.directory.path().join("data"), hidden);
     }
 }

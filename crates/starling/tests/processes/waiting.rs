@@ -14,7 +14,7 @@ pub(crate) fn until<T>(what: &str, timeout: Duration, mut probe: impl FnMut() ->
         if let Some(found) = probe() {
             return found;
         }
-        assert!(start.elapsed() < timeout, "waited {timeout:?} in vain: {what}");
+        assert!(start.elapsed() < timeout, "timed out after {timeout:?}: {what}");
         #[expect(clippy::disallowed_methods, reason = "real processes take real time")]
         std::thread::sleep(INTERVAL);
     }

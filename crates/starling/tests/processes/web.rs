@@ -183,7 +183,7 @@ fn any_node_reports_all_members_including_unreachable_ones() {
         let node = get(address, "/v1/cluster").json()["nodes"][0].clone();
         (node["age_ms"].as_u64() > Some(300)).then_some(node)
     });
-    assert!(late["report"].is_object(), "what it said last is still there: {late}");
+    assert!(late["report"].is_object(), "its last report is kept: {late}");
     let history = get(address, "/v1/convergence").json()["history"].clone();
     assert!(history["series"].as_array().unwrap().contains(&"links_down".into()), "{history}");
     assert!(!history["seconds"].as_array().unwrap().is_empty());
@@ -266,5 +266,5 @@ fn a_watcher_gets_an_event_every_second_and_at_shutdown() {
     assert!(told.contains("Content-Type: text/event-stream"), "{told}");
     assert_eq!(told.matches("event: history\n").count(), 1);
     assert!(told.matches("event: cluster\n").count() > 2, "{told}");
-    assert!(told.ends_with("0\r\n\r\n"), "the stream ends in order: {told}");
+    assert!(told.ends_with("0\r\n\r\n"), "the stream ends cleanly: {told}");
 }

@@ -36,7 +36,7 @@ fn a_context_replaces_only_the_versions_read() {
         .iter()
         .map(|version| version["value"].as_str().unwrap())
         .collect();
-    assert_eq!(values, BTreeSet::from(["late", "ours"]), "what was not shown stays");
+    assert_eq!(values, BTreeSet::from(["late", "ours"]), "the unread version is kept");
 
     // Over Redis it is the same context.
     let context = left["context"].as_str().unwrap();

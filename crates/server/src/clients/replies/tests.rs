@@ -87,7 +87,7 @@ fn long_replies_leave_room_for_few_calls_and_short_ones_for_many() {
     assert_eq!(first, OUTPUT_SIZE_MAX / REPLY_SIZE_FIRST);
     let long = "x".repeat(100_000);
     (0..first as u64).for_each(|ticket| _ = close(&mut replies, Ticket(ticket), 0, value(&long)));
-    assert!(!replies.has_room(), "nobody has read anything");
+    assert!(!replies.has_room(), "no reply was read");
     replies.sent(replies.output().len());
     assert_eq!(fill(&mut replies).len(), 11, "as many as fit, expecting the same again");
     for ticket in 0..200 {

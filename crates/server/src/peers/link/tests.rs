@@ -71,10 +71,10 @@ impl End {
                     assert_eq!(request, PING);
                     "is anybody there?".to_owned()
                 }
-                other => panic!("nobody said {other:?}"),
+                other => panic!("unexpected {other:?}"),
             }
         };
-        timeout(Duration::from_secs(5), receive_hello).await.expect("something is heard")
+        timeout(Duration::from_secs(5), receive_hello).await.expect("an event arrives")
     }
 }
 
@@ -95,7 +95,7 @@ fn messages_arrive_in_order_between_up_and_down() {
         a.link.set_cut(true);
         assert_eq!((a.heard().await, b.heard().await), ("down".into(), "down".into()));
         assert_eq!(running.await.unwrap(), "it was cut");
-        assert_eq!(a.link.dropped_count(), 0, "what has no way is not counted as dropped");
+        assert_eq!(a.link.dropped_count(), 0, "messages without a link do not count as dropped");
     });
 }
 
@@ -126,7 +126,7 @@ fn a_link_tracks_peer_liveness() {
         let (one, two) = sockets().await;
         let (_running, _other) = (a.connect(one), b.connect(two));
         assert_eq!((a.heard().await, b.heard().await), ("up".into(), "up".into()));
-        assert!(!a.link.ping().await, "a process that hangs says nothing");
+        assert!(!a.link.ping().await, "a hung process is silent");
         assert_eq!(b.heard().await, "is anybody there?");
         let answer = async {
             assert_eq!(b.heard().await, "is anybody there?");
