@@ -59,7 +59,7 @@ struct Zipf {
 const EXPONENT: f64 = 0.99;
 
 impl Zipf {
-    #[expect(clippy::cast_precision_loss, reason = "a count of keys, not its last digit")]
+    #[expect(clippy::cast_precision_loss, reason = "an approximate count is enough")]
     fn new(count: u64) -> Self {
         let zeta = |count: u64| (1..=count).map(|rank| (rank as f64).powf(-EXPONENT)).sum::<f64>();
         let (all, two) = (zeta(count), zeta(2));
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn uniform_keys_are_alike() {
+    fn uniform_keys_are_equally_likely() {
         let shares = shares(Distribution::Uniform, 100);
         assert_eq!(shares.len(), 100);
         assert!(shares[0] < 1200 && shares[99] > 800, "{shares:?}");

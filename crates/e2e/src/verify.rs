@@ -33,7 +33,7 @@ type Values = BTreeMap<String, Reply>;
 pub(crate) fn check(nodes: &[SocketAddr], promises: &[Promises]) -> anyhow::Result<Findings> {
     let commands = commands(promises);
     let start = clock::now();
-    let agreed = until("all nodes say the same", CONVERGE_TIMEOUT, || {
+    let agreed = until("all nodes agree", CONVERGE_TIMEOUT, || {
         let all: Option<Vec<Values>> =
             nodes.iter().map(|node| ask(*node, &commands).ok()).collect();
         let all = all?;
@@ -105,7 +105,7 @@ fn check_writer(one: &Promises, values: &Values, findings: &mut Findings) -> any
         if held < number.acknowledged {
             findings.lost.push(format!("{name}: {held} of {}", number.acknowledged));
         }
-        anyhow::ensure!(held <= number.attempted, "{name} holds {held}, which nobody wrote");
+        anyhow::ensure!(held <= number.attempted, "{name} holds {held}, never written");
     }
     for (key, members) in &one.members {
         let name = one.set_key(*key);
@@ -116,7 +116,7 @@ fn check_writer(one: &Promises, values: &Values, findings: &mut Findings) -> any
             }
         }
         let stranger = held.iter().find(|member| !members.contains_key(member));
-        anyhow::ensure!(stranger.is_none(), "{name} holds {stranger:?}, which nobody added");
+        anyhow::ensure!(stranger.is_none(), "{name} holds {stranger:?}, never added");
     }
     for key in &one.deleted {
         let name = one.brief_key(*key);
@@ -152,14 +152,14 @@ fn number_of(values: &Values, key: &str) -> anyhow::Result<u64> {
     match values.get(key) {
         None | Some(Reply::Null) => Ok(0),
         Some(reply) => {
-            let bytes = reply.as_bytes().with_context(|| format!("{key} is no string"))?;
+            let bytes = reply.as_bytes().with_context(|| format!("{key} is not a string"))?;
             Ok(String::from_utf8_lossy(bytes).parse()?)
         }
     }
 }
 
 fn members_of(values: &Values, key: &str) -> anyhow::Result<Vec<u64>> {
-    let Some(Reply::Array(items)) = values.get(key) else { bail!("{key} is no set") };
+    let Some(Reply::Array(items)) = values.get(key) else { bail!("{key} is not a set") };
     let member = |item: &Reply| {
         let bytes = item.as_bytes().context("members are strings")?;
         Ok(String::from_utf8_lossy(bytes).parse()?)
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
     use crate::promises::Action;
 
-    /// A writer that was promised one of everything.
+    /// A writer with one acknowledged write of each kind.
     fn promised() -> Promises {
         let mut one = Promises::new(0);
         one.strings.insert(1, Number { acknowledged: 7, attempted: 9 });
@@ -189,7 +189,7 @@ mod tests {
         Reply::Bulk(text.into())
     }
 
-    /// What a node says that kept everything, with one answer replaced.
+    /// The replies of a correct node, with one replaced.
     fn values(key: &str, reply: Reply) -> Values {
         let mut values = Values::from([
             ("w0:string1".to_owned(), bulk("7")),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_kept_its_promises_passes() {
+    fn a_correct_node_passes() {
         let kept = [("w0:string1", bulk("9")), ("counter0", bulk("2"))];
         for (key, reply) in kept {
             let findings = check(key, reply).unwrap();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_is_found() {
+    fn lost_writes_are_detected() {
         let losses = [
             ("w0:string1", bulk("6")),
             ("w0:string1", Reply::Null),
@@ -232,13 +232,13 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_back_from_the_dead_is_found() {
+    fn resurrected_data_is_detected() {
         let findings = check("w0:brief3", bulk("brief")).unwrap();
         assert_eq!(findings.resurrected, ["w0:brief3"]);
     }
 
     #[test]
-    fn what_nobody_wrote_is_found() {
+    fn values_never_written_are_detected() {
         let strange = [
             ("w0:string1", bulk("10")),
             ("w0:set2", Reply::Array(vec![bulk("5"), bulk("7")])),

@@ -85,7 +85,7 @@ impl Cluster {
         for at in 0..count {
             let seed = cluster.rng.u64(..);
             let started = Gossip::new(Millis(START_MS), config.clone(), identity(at), seed);
-            let gossip = started.expect("the settings of experiments fit");
+            let gossip = started.expect("the settings are valid");
             let sim_node = SimNode {
                 gossip,
                 is_up: true,
@@ -235,7 +235,7 @@ impl Cluster {
                 }
             }
             Output::Met(_) | Output::Refused { .. } => {}
-            Output::IdentityTaken { seen } => panic!("nobody takes the identity of {seen:?}"),
+            Output::IdentityTaken { seen } => panic!("unexpected identity conflict: {seen:?}"),
         }
     }
 
@@ -246,7 +246,7 @@ impl Cluster {
         }
         let slow = self.nodes[from].slow_ms + self.nodes[to].slow_ms;
         let at = self.now + self.rng.u64(self.links.least_ms..=self.links.most_ms) + slow;
-        assert!(self.wheel.reaches(at), "no way is that long");
+        assert!(self.wheel.reaches(at), "the delay is in range");
         self.wheel.put(at, Due::Arrive(to, Box::new(message)));
     }
 
@@ -326,14 +326,14 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_is_the_same_flight_and_all_learn() {
+    fn gossip_is_deterministic_and_reaches_all_nodes() {
         let first = flight();
         assert_eq!(first, flight());
         assert_eq!(first.2.len(), 39);
     }
 
     #[test]
-    fn the_dead_and_the_sleeping_are_noticed_and_the_slow_are_not_lost() {
+    fn dead_and_paused_nodes_are_detected_and_slow_ones_stay_up() {
         let mut cluster = Cluster::warm(6, 30, &defaults());
         cluster.run(3_000);
         cluster.kill(7);

@@ -77,11 +77,11 @@ impl Section {
     pub fn markdown(&self) -> String {
         let mut text = self.text.clone();
         if !self.bars.is_empty() {
-            text.push_str("| bar | measured | |\n| --- | --- | --- |\n");
+            text.push_str("| target | measured | |\n| --- | --- | --- |\n");
         }
         for Bar { promise, measured, is_met } in &self.bars {
             let verdict = if *is_met { "met" } else { "**missed**" };
-            writeln!(text, "| {promise} | {measured} | {verdict} |").expect("text takes all");
+            writeln!(text, "| {promise} | {measured} | {verdict} |").expect("infallible");
         }
         text.trim_end().to_owned()
     }
@@ -99,7 +99,7 @@ impl Section {
     }
 
     fn put(&mut self, text: std::fmt::Arguments<'_>) {
-        self.text.write_fmt(text).expect("text takes all");
+        self.text.write_fmt(text).expect("infallible");
     }
 }
 
@@ -153,14 +153,14 @@ mod tests {
     }
 
     #[test]
-    fn a_section_says_what_was_found_and_whether_the_bars_were_met() {
+    fn a_section_renders_results_and_targets() {
         let mut section = Section::new();
         section.paragraph("Found.");
         section.table(&["a", "b"], &[vec!["1".into(), "2".into()]]);
         section.bar(true, "at most 2", "1");
         section.bar(false, "at most 2", "3");
         let expected = "Found.\n\n| a | b |\n| --- | ---: |\n| 1 | 2 |\n\n\
-                        | bar | measured | |\n| --- | --- | --- |\n\
+                        | target | measured | |\n| --- | --- | --- |\n\
                         | at most 2 | 1 | met |\n| at most 2 | 3 | **missed** |";
         assert_eq!(section.markdown(), expected);
     }

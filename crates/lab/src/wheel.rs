@@ -35,7 +35,7 @@ impl<T> Wheel<T> {
 
     /// Goes on to the next millisecond; the present one must be empty.
     pub(crate) fn turn(&mut self) {
-        assert!(self.slots[slot(self.now)].is_empty(), "nothing is left behind");
+        assert!(self.slots[slot(self.now)].is_empty(), "no event is skipped");
         self.now += 1;
     }
 }
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_at_their_time_and_in_their_order() {
+    fn events_fire_on_time_and_in_order() {
         let mut wheel = Wheel::new(SPAN - 1);
         wheel.put(SPAN, 'b');
         wheel.put(0, 'a');

@@ -1,4 +1,4 @@
-//! Every experiment runs over little, keeps its bars there, and has its place on the page.
+//! Every experiment runs at a small size, meets its targets, and appears on the page.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,10 +12,10 @@ fn docs() -> PathBuf {
 }
 
 fn page() -> String {
-    fs::read_to_string(docs().join("scale.md")).expect("the page is kept")
+    fs::read_to_string(docs().join("scale.md")).expect("the page exists")
 }
 
-/// Held alone by an experiment that measures the memory of the process.
+/// Held exclusively by an experiment that measures the memory of the process.
 static PROCESS: RwLock<()> = RwLock::new(());
 
 fn run(name: &str) -> Section {
@@ -24,10 +24,10 @@ fn run(name: &str) -> Section {
 }
 
 fn find(name: &str) -> Section {
-    (Experiment::named(name).expect("the test names one that is there").run)(Size::Small)
+    (Experiment::named(name).expect("the experiment exists").run)(Size::Small)
 }
 
-/// Runs one over little and looks at what it found.
+/// Runs an experiment at a small size and checks its results.
 #[track_caller]
 fn check(name: &str) -> Section {
     look_at(name, run(name))
@@ -92,12 +92,12 @@ fn levels() {
 }
 
 #[test]
-fn the_same_seed_finds_the_same() {
+fn experiments_are_deterministic() {
     assert_eq!(run("gossip-spread").markdown(), run("gossip-spread").markdown());
 }
 
 #[test]
-fn the_page_has_a_place_for_every_experiment_and_no_bar_is_missed_on_it() {
+fn the_page_has_every_experiment_and_no_missed_target() {
     let page = page();
     let mut names = BTreeSet::new();
     for experiment in EXPERIMENTS {
@@ -105,6 +105,6 @@ fn the_page_has_a_place_for_every_experiment_and_no_bar_is_missed_on_it() {
         assert!(replace(&page, experiment.name, "").is_ok(), "no place for {}", experiment.name);
     }
     let marked = page.matches(": written by the experiment -->").count();
-    assert_eq!(marked, EXPERIMENTS.len(), "a place of an experiment that is gone");
-    assert!(!page.contains("**missed**"), "a bar is missed");
+    assert_eq!(marked, EXPERIMENTS.len(), "a marker has no experiment");
+    assert!(!page.contains("**missed**"), "a target is missed");
 }

@@ -33,7 +33,7 @@ pub(crate) const DATA_DEFAULT: &str = "data";
 pub(crate) struct Up {
     #[command(subcommand)]
     action: Option<Action>,
-    /// Nodes in all datacenters together
+    /// Total number of nodes
     #[arg(long, default_value_t = 3)]
     nodes: u16,
     /// Datacenters
@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn datacenters_are_a_minute_apart_at_most() {
+    fn datacenter_latency_is_at_most_a_minute() {
         assert_eq!(parse_latency("60s"), Ok(60_000));
         assert!(parse_latency("61s").is_err() && parse_latency("1h").is_err());
     }

@@ -1,4 +1,4 @@
-//! Rule: every link within the repository leads somewhere, down to the heading.
+//! Rule: every internal link resolves, including its anchor.
 
 use crate::finding::{Finding, verdict};
 use crate::markdown;
@@ -30,7 +30,7 @@ fn resolve(from: &str, target: &str, places: &Places<'_>) -> Result<(), String> 
     let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
     let place = if file.is_empty() { Some(from.to_owned()) } else { join(from, file) };
     let place = place.filter(|place| (places.has)(place));
-    let place = place.ok_or(format!("`{target}` leads nowhere: mend the link"))?;
+    let place = place.ok_or(format!("`{target}` does not exist: fix the link"))?;
     if anchor.is_empty() || !place.ends_with(".md") {
         return Ok(());
     }
@@ -67,7 +67,7 @@ fn the_repository() {
 }
 
 #[test]
-fn catches_links_that_lead_nowhere() {
+fn catches_broken_links() {
     let places = Places {
         has: &|path| ["docs/a.md", "docs/b.md", "README.md", "crates"].contains(&path),
         text: &|path| (path == "docs/b.md").then(|| "# B\n\n## The end\n".to_owned()),

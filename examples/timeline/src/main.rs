@@ -1,5 +1,5 @@
-//! The story: two datacenters are cut apart, and users hardly notice.
-#![allow(clippy::print_stdout, reason = "it tells a story")]
+//! The demo: users keep posting while two datacenters are partitioned.
+#![allow(clippy::print_stdout, reason = "the demo prints its steps")]
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -61,14 +61,14 @@ fn show(title: &str, posts: &[Post]) {
     println!();
 }
 
-/// Looks again and again, for a while.
+/// Polls until a timeout.
 fn wait(mut holds: impl FnMut() -> anyhow::Result<bool>) -> anyhow::Result<()> {
     for _ in 0..600 {
         if holds()? {
             return Ok(());
         }
-        #[expect(clippy::disallowed_methods, reason = "people wait too")]
+        #[expect(clippy::disallowed_methods, reason = "the demo runs in real time")]
         sleep(Duration::from_millis(50));
     }
-    anyhow::bail!("it did not happen in half a minute")
+    anyhow::bail!("timed out after 30 s")
 }

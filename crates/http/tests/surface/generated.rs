@@ -35,7 +35,7 @@ fn line(rng: &mut Rng, path: &str, method: &str, operation: &Value) -> String {
 }
 
 #[test]
-fn no_request_that_can_be_written_fails_the_node() {
+fn no_generated_request_fails_the_node() {
     let document = http::openapi();
     for seed in 0..3000 {
         let mut rng = Rng::with_seed(seed);
@@ -56,6 +56,9 @@ fn no_request_that_can_be_written_fails_the_node() {
         let status = response.status.to_string();
         let is_told = operation["responses"].get(&status).is_some();
         // A path whose braces were filled with nothing is another path.
-        assert!(is_told || response.status == 404, "seed {seed}: {line} gives {status}, untold");
+        assert!(
+            is_told || response.status == 404,
+            "seed {seed}: {line} gives {status}, undocumented"
+        );
     }
 }

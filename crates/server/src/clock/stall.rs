@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_turn_that_is_late_tells_of_a_standstill() {
+    fn a_late_turn_reports_a_stall() {
         let now = clock::now();
         sleep_begins(Some(now.plus(50)));
         assert_eq!(since(), None);
@@ -66,7 +66,7 @@ mod tests {
         assert_eq!(since(), None, "what is overdue is done now");
         let long_ago = now.minus(5_000);
         DUE.set(Some(long_ago));
-        assert_eq!(since(), Some(long_ago), "the thread has not gone on yet");
+        assert_eq!(since(), Some(long_ago), "the thread has not resumed");
         sleep_ended();
         assert_eq!(since(), Some(long_ago), "what is read first has waited too");
         assert!(arrived() <= Micros::from_millis(long_ago));

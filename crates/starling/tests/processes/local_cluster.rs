@@ -72,7 +72,7 @@ impl Up {
         assert!(ended.success(), "{ended}");
         for node in 1..=self.redis.len() {
             let path = self.directory.path().join(format!("n{node}/pid"));
-            assert!(!path.exists(), "node {node} was left behind");
+            assert!(!path.exists(), "node {node} is still running");
             let free = until("its port is free", TIMEOUT, || {
                 Client::connect(self.redis[node - 1]).is_err().then_some(true)
             });
@@ -89,12 +89,12 @@ impl Drop for Up {
     }
 }
 
-/// A port from which on three are free, and three more 1000 and 2000 above.
+/// A base port with three free ports at each of the offsets 0, 1000 and 2000.
 fn free_port() -> u16 {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     until("ports are free", TIMEOUT, || {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        // Below the ports that the system gives to connections.
+        // Below the ephemeral port range.
         let port = port % 10_000 + 20_000;
         let all = [0, 1000, 2000].into_iter().flat_map(|above| port + above..port + above + 4);
         all.clone().all(is_free).then_some(port)
@@ -127,7 +127,7 @@ fn a_cluster_can_be_cut_and_healed() {
 }
 
 #[test]
-fn a_paused_node_does_not_do_late_what_its_client_gave_up() {
+fn a_resumed_node_drops_calls_of_closed_connections() {
     let up = Up::start(&[]);
     assert!(up.client(1).set("k", "first"));
     let mut given_up: Vec<Client> = (0..20).map(|_| up.client(1)).collect();
@@ -135,7 +135,7 @@ fn a_paused_node_does_not_do_late_what_its_client_gave_up() {
     given_up.iter_mut().for_each(|client| client.send(&["SET", "k", "given up"]).unwrap());
     drop(given_up);
     until("others go on", TIMEOUT, || up.client(2).set("k", "last").then_some(()));
-    #[expect(clippy::disallowed_methods, reason = "it has to stand still for a while")]
+    #[expect(clippy::disallowed_methods, reason = "the node must stay paused")]
     std::thread::sleep(std::time::Duration::from_secs(2));
     up.order(&["resume", "1"]);
     until("node 1 has caught up", TIMEOUT, || {
@@ -164,7 +164,7 @@ fn one_dead_link_of_three_does_not_hide_convergence() {
 }
 
 #[test]
-fn what_a_cut_leaves_to_do_and_to_know_is_told() {
+fn the_backlog_of_a_partition_is_reported() {
     let up = Up::start(&["--nodes", "4", "--dcs", "2"]);
     let cut = [("1", "3"), ("1", "4"), ("2", "3"), ("2", "4")];
     cut.iter().for_each(|(a, b)| up.order(&["cut", a, b]));
@@ -222,7 +222,7 @@ fn nodes_can_be_killed_started_paused_and_resumed() {
 }
 
 #[test]
-fn a_check_under_faults_tells_what_each_did_and_leaves_a_whole_cluster() {
+fn check_with_faults_reports_each_and_leaves_a_healthy_cluster() {
     let up = Up::start(&[]);
     let check = |duration: &str| {
         let mut command = starling();
@@ -248,7 +248,7 @@ fn a_check_under_faults_tells_what_each_did_and_leaves_a_whole_cluster() {
 }
 
 #[test]
-fn a_cluster_keeps_its_directory_to_itself() {
+fn a_cluster_locks_its_directory() {
     let up = Up::start(&["--nodes", "1"]);
     let complain = |root: &Path, flags: &[&str]| {
         let output = starling().arg("up").args(flags).arg("--data").arg(root).output().unwrap();

@@ -1,4 +1,4 @@
-//! Two datacenters of real processes, cut apart: the table that is also played in virtual time.
+//! Runs the table of races on two partitioned datacenters of real processes.
 
 #[path = "../../../redis/tests/races/table.rs"]
 mod table;
@@ -45,7 +45,7 @@ pub(crate) fn cut_between(up: &Up, left: &[usize], right: &[usize]) {
 }
 
 #[test]
-fn both_sides_agree_on_what_is_documented() {
+fn concurrent_writes_converge_as_documented() {
     let up = Up::start(&["--nodes", "4", "--dcs", "2"]);
     let [left, right] = sides(&up);
     assert_eq!((left.len(), right.len()), (2, 2));
@@ -61,7 +61,7 @@ fn both_sides_agree_on_what_is_documented() {
         play(&mut clients[left[0] - 1], &race.both);
     }
     let spread = ask(&mut clients[left[0] - 1], "WAIT 3 10000");
-    assert_eq!(spread, "3", "everybody has what stands before the cut");
+    assert_eq!(spread, "3", "all nodes converge before the partition");
     cut_between(&up, &left, &right);
     for race in &all {
         play(&mut clients[left[1] - 1], &race.left);

@@ -1,8 +1,8 @@
-//! Waiting for something to become true, with a deadline instead of a hope.
+//! Polls a condition until a deadline.
 
 use std::time::{Duration, Instant};
 
-/// How often the condition is looked at.
+/// The polling interval.
 const INTERVAL: Duration = Duration::from_millis(10);
 
 /// Waits until `probe` gives something; panics with `what` when it has not in time.
@@ -14,7 +14,7 @@ pub(crate) fn until<T>(what: &str, timeout: Duration, mut probe: impl FnMut() ->
         if let Some(found) = probe() {
             return found;
         }
-        assert!(start.elapsed() < timeout, "waited {timeout:?} in vain: {what}");
+        assert!(start.elapsed() < timeout, "timed out after {timeout:?}: {what}");
         #[expect(clippy::disallowed_methods, reason = "real processes take real time")]
         std::thread::sleep(INTERVAL);
     }

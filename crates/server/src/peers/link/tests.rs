@@ -1,4 +1,4 @@
-//! One link between two ends in one process: what the node hears, in which order.
+//! One link within a process: the node's events and their order.
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{LocalSet, spawn_local};
@@ -8,7 +8,7 @@ use super::*;
 
 const PEER: NodeId = NodeId(2);
 
-/// An end of a link that has been greeted already.
+/// One end of a link after the handshake.
 fn established(socket: TcpStream) -> Established {
     let encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
     Established {
@@ -31,7 +31,7 @@ fn run(future: impl Future<Output = ()>) {
     LocalSet::new().block_on(&runtime, future);
 }
 
-/// One end and what its node has heard.
+/// One end and the events that its node received.
 struct End {
     link: Rc<Link>,
     inbox: Rc<Inbox>,
@@ -55,7 +55,7 @@ impl End {
         self.link.flush(Instant::now());
     }
 
-    /// Waits for the next event and says it in a word.
+    /// Waits for the next event and describes it.
     async fn heard(&self) -> String {
         let receive_hello = async {
             self.inbox.arrived().await;
@@ -71,15 +71,15 @@ impl End {
                     assert_eq!(request, PING);
                     "is anybody there?".to_owned()
                 }
-                other => panic!("nobody said {other:?}"),
+                other => panic!("unexpected {other:?}"),
             }
         };
-        timeout(Duration::from_secs(5), receive_hello).await.expect("something is heard")
+        timeout(Duration::from_secs(5), receive_hello).await.expect("an event arrives")
     }
 }
 
 #[test]
-fn what_is_sent_arrives_in_order_between_up_and_down() {
+fn messages_arrive_in_order_between_up_and_down() {
     run(async {
         let (a, b) = (End::new(1 << 20), End::new(1 << 20));
         a.send("nobody is there yet");
@@ -95,12 +95,12 @@ fn what_is_sent_arrives_in_order_between_up_and_down() {
         a.link.set_cut(true);
         assert_eq!((a.heard().await, b.heard().await), ("down".into(), "down".into()));
         assert_eq!(running.await.unwrap(), "it was cut");
-        assert_eq!(a.link.dropped_count(), 0, "what has no way is not counted as dropped");
+        assert_eq!(a.link.dropped_count(), 0, "messages without a link do not count as dropped");
     });
 }
 
 #[test]
-fn a_new_connection_takes_the_place_of_the_old_one() {
+fn a_new_connection_replaces_the_old_one() {
     run(async {
         let a = End::new(1 << 20);
         let (first, _first_peer) = sockets().await;
@@ -120,13 +120,13 @@ fn a_new_connection_takes_the_place_of_the_old_one() {
 }
 
 #[test]
-fn a_link_knows_whether_its_other_end_lives() {
+fn a_link_tracks_peer_liveness() {
     run(async {
         let (a, b) = (End::new(1 << 20), End::new(1 << 20));
         let (one, two) = sockets().await;
         let (_running, _other) = (a.connect(one), b.connect(two));
         assert_eq!((a.heard().await, b.heard().await), ("up".into(), "up".into()));
-        assert!(!a.link.ping().await, "a process that hangs says nothing");
+        assert!(!a.link.ping().await, "a hung process is silent");
         assert_eq!(b.heard().await, "is anybody there?");
         let answer = async {
             assert_eq!(b.heard().await, "is anybody there?");
@@ -159,7 +159,7 @@ fn a_peer_that_does_not_read_costs_no_more_than_the_bound() {
 }
 
 #[test]
-fn bytes_that_make_no_sense_end_the_connection() {
+fn malformed_bytes_close_the_connection() {
     run(async {
         let a = End::new(1 << 20);
         let (one, stranger) = sockets().await;
