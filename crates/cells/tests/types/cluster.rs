@@ -203,7 +203,7 @@ impl ReadCells for View<'_> {
     ) -> Result<T, ReadError> {
         let nothing = StoredCell::default();
         let held = self.replica.cells.get(column).unwrap_or(&nothing);
-        Ok(query(&self.visible(column, held)))
+        Ok(see(&self.visible(column, held)))
     }
 
     fn scan(

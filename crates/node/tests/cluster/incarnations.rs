@@ -189,7 +189,7 @@ fn a_restored_node_starts_a_new_incarnation() {
 #[test]
 fn a_retired_incarnation_is_not_reused() {
     (0..6).for_each(|seed| {
-        assert_eq!(restore_retired_incarnation(seed, None), Ok(()), "seed {seed}")
+        assert_eq!(restore_retired_incarnation(seed, None), Ok(()), "seed {seed}");
     });
 }
 
