@@ -1,7 +1,7 @@
 //! The encoding of a forwarded call and its answer, with the session's clocks.
 //!
 //! ```text
-//! asked:  how long the asking node waits, in ms, varint | way 1 B [| sequence varint]
+//! asked:  how long the asking node waits, in ms, varint | role 1 B [| sequence varint]
 //!         | 0 (no session) or 1 (needs nothing) or 2, clock or 3 (needs a quorum)
 //!         | 0 or how stale in ms + 1, varint | call
 //! told:   1 B: + 1 a clock follows, + 2 fallback nodes took part, + 4 written shards follow
@@ -18,31 +18,30 @@ use crate::format::{call_format, outcome_format};
 
 /// The role in which the receiver runs a forwarded call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Role {
     /// As any owner.
     Near,
     /// As any owner, since there is no primary.
     Unled,
     /// As the primary of its shard.
-    Primary,
+    Primary(Sequence),
     /// As the primary of its shard, or as a proxy that can reach the primary.
-    Through,
-    /// As the primary, if it has run all earlier calls of this sequence.
-    Sequence(u64),
-    /// The same, or as a proxy that passes the whole sequence on to one primary.
-    SequenceThrough(u64),
+    Proxy(Sequence),
 }
 
-impl Way {
+/// The id of a run of pipelined calls. Each runs only if all earlier ones ran at the same primary.
+type Sequence = Option<u64>;
+
+impl Role {
     /// Whether the call has a place in the order of a primary.
     pub(crate) const fn is_ordered(self) -> bool {
-        matches!(self, Self::Primary | Self::Through | Self::Sequence(_) | Self::SequenceThrough(_))
+        matches!(self, Self::Primary(_) | Self::Proxy(_))
     }
 
     pub(super) const fn sequence(self) -> Option<u64> {
         match self {
-            Self::Sequence(id) | Self::SequenceThrough(id) => Some(id),
-            _ => None,
+            Self::Primary(sequence) | Self::Proxy(sequence) => sequence,
+            Self::Near | Self::Unled => None,
         }
     }
 }
@@ -51,7 +50,7 @@ impl Way {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ForwardedCall {
     pub(super) call: Call,
-    pub(super) way: Way,
+    pub(super) role: Role,
     pub(super) needs: Needs,
     /// Whether the answer must include the owner's clock.
     pub(super) wants_seen: bool,
@@ -75,22 +74,22 @@ const HAS_WRITTEN: u8 = 4;
 
 pub(super) fn ask(
     call: &Call,
-    way: Way,
+    role: Role,
     needs: &Needs,
     wants_seen: bool,
     timeout_ms: u64,
 ) -> Vec<u8> {
     let mut out = Vec::new();
     put_varint(&mut out, timeout_ms);
-    match way {
-        Way::Near => out.push(0),
-        Way::Unled => out.push(1),
-        Way::Primary => out.push(2),
-        Way::Through => out.push(3),
-        Way::Sequence(_) => out.push(4),
-        Way::SequenceThrough(_) => out.push(5),
+    match role {
+        Role::Near => out.push(0),
+        Role::Unled => out.push(1),
+        Role::Primary(None) => out.push(2),
+        Role::Proxy(None) => out.push(3),
+        Role::Primary(Some(_)) => out.push(4),
+        Role::Proxy(Some(_)) => out.push(5),
     }
-    if let Some(id) = way.sequence() {
+    if let Some(id) = role.sequence() {
         put_varint(&mut out, id);
     }
     match needs {
@@ -109,14 +108,14 @@ pub(super) fn ask(
 pub(super) fn read_ask(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
     let mut reader = Reader::new(bytes);
     let timeout_ms = reader.varint()?;
-    let way = match reader.byte()? {
-        0 => Way::Near,
-        1 => Way::Unled,
-        2 => Way::Primary,
-        3 => Way::Through,
-        4 => Way::Sequence(reader.varint()?),
-        5 => Way::SequenceThrough(reader.varint()?),
-        _ => return Err(DecodeError::Unknown("way")),
+    let role = match reader.byte()? {
+        0 => Role::Near,
+        1 => Role::Unled,
+        2 => Role::Primary(None),
+        3 => Role::Proxy(None),
+        4 => Role::Primary(Some(reader.varint()?)),
+        5 => Role::Proxy(Some(reader.varint()?)),
+        _ => return Err(DecodeError::Unknown("role")),
     };
     let (needs, wants_seen) = match reader.byte()? {
         0 => (Needs::Nothing, false),
@@ -128,8 +127,8 @@ pub(super) fn read_ask(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
     let staleness = reader.varint()?.checked_sub(1).map(Staleness);
     let mut call = call_format::decode(reader.rest())?;
     call.staleness = staleness;
-    call.order = if way == Way::Near { CallOrder::Near } else { CallOrder::Primary };
-    Ok(ForwardedCall { call, way, needs, wants_seen, timeout_ms })
+    call.order = if role == Role::Near { CallOrder::Near } else { CallOrder::Primary };
+    Ok(ForwardedCall { call, role, needs, wants_seen, timeout_ms })
 }
 
 pub(super) fn answer(
@@ -193,15 +192,21 @@ mod tests {
             order: CallOrder::Primary,
             operation: Operation::Get,
         };
-        let ways = [Way::Near, Way::Sequence(300), Way::Unled, Way::Primary, Way::Through]
-            .into_iter()
-            .cycle();
+        let roles = [
+            Role::Near,
+            Role::Primary(Some(300)),
+            Role::Unled,
+            Role::Primary(None),
+            Role::Proxy(None),
+        ]
+        .into_iter()
+        .cycle();
         let all_needs = [Needs::Nothing, Needs::Clock(clock.clone()), Needs::Forgotten];
-        for (needs, way) in all_needs.into_iter().zip(ways) {
+        for (needs, role) in all_needs.into_iter().zip(roles) {
             for session in [None, Some(SessionId(1))] {
                 call.session = session;
-                let asked = read_ask(&ask(&call, way, &needs, session.is_some(), 700)).unwrap();
-                assert_eq!(asked.way, way);
+                let asked = read_ask(&ask(&call, role, &needs, session.is_some(), 700)).unwrap();
+                assert_eq!(asked.role, role);
                 assert_eq!(asked.needs, needs);
                 assert_eq!(asked.timeout_ms, 700);
                 assert_eq!(asked.wants_seen, session.is_some() || needs != Needs::Nothing);

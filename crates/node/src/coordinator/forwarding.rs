@@ -10,7 +10,7 @@ use causality::NodeId;
 use wire::Message;
 
 use super::call::IncomingCall;
-use super::envelope::{ForwardedAnswer, Way};
+use super::envelope::{ForwardedAnswer, Role};
 use super::fallback_nodes::first_fallback_node;
 use super::forwards::Forwarded;
 use super::owner_choice::level_of;
@@ -22,9 +22,9 @@ use crate::mutation::Mutation;
 impl Coordinator {
     /// Forwards a call to the nearest owner, or to a fallback node if there is none.
     pub(super) fn forward(&mut self, cx: &mut Context, shard: u16, incoming: IncomingCall) {
-        let way = way_near(cx, &incoming.call);
+        let role = role_without_primary(cx, &incoming.call);
         if let Some(to) = self.forwards.next_owner(cx, shard, &incoming.call, &[]) {
-            self.forward_to(cx, to, shard, (incoming, way), Vec::new());
+            self.forward_to(cx, to, shard, (incoming, role), Vec::new());
             return;
         }
         let owners = cx.topology.owners(shard);
@@ -43,7 +43,7 @@ impl Coordinator {
         }
         match first_fallback_node(cx, shard) {
             me if me == cx.config.me => self.run_on_fallback(cx, shard, &incoming),
-            to => self.forward_to(cx, to, shard, (incoming, way), Vec::new()),
+            to => self.forward_to(cx, to, shard, (incoming, role), Vec::new()),
         }
     }
 
@@ -52,7 +52,7 @@ impl Coordinator {
         cx: &mut Context,
         to: NodeId,
         shard: u16,
-        (incoming, way): (IncomingCall, Way),
+        (incoming, role): (IncomingCall, Role),
         mut tried: Vec<NodeId>,
     ) {
         if self.is_full(cx) {
@@ -61,15 +61,15 @@ impl Coordinator {
         }
         tried.push(to);
         let request = cx.new_request();
-        let bytes = self.forwards.envelope(cx.now, &incoming, way);
+        let bytes = self.forwards.envelope(cx.now, &incoming, role);
         let (size, legs) = (bytes.len(), vec![(to, cx.steady_time())]);
         // Calls for the primary are not hedged: no other node can answer them.
-        let is_hedged = !way.is_ordered()
+        let is_hedged = !role.is_ordered()
             && (!incoming.call.operation.is_write() || cx.is_mutated(Mutation::WritesHedged));
         let slowest_ms = self.forwards.latencies.slowest_ms(to).filter(|_| is_hedged);
         let hedge_at = slowest_ms.map(|slowest_ms| cx.now.plus(slowest_ms));
         self.forwards.budget.asked();
-        let forwarded = Forwarded { incoming, way, shard, legs, hedge_at, tried, size };
+        let forwarded = Forwarded { incoming, role, shard, legs, hedge_at, tried, size };
         self.forwards.insert(request, Box::new(forwarded));
         cx.send(to, Message::Forward { request, bytes });
     }
@@ -85,7 +85,7 @@ impl Coordinator {
             if let Some(to) = next.filter(|_| cx.now < held.incoming.deadline)
                 && self.forwards.budget.take()
             {
-                let bytes = self.forwards.envelope(cx.now, &held.incoming, held.way);
+                let bytes = self.forwards.envelope(cx.now, &held.incoming, held.role);
                 held.tried.push(to);
                 held.legs.push((to, cx.steady_time()));
                 self.forwards.counts.asked += 1;
@@ -98,16 +98,16 @@ impl Coordinator {
     /// Retries a call that had no effect at the next owner, or replies with `outcome`. A call for
     /// the primary is parked until the primary is known again.
     fn forward_to_next(&mut self, cx: &mut Context, held: Box<Forwarded>, outcome: Outcome) {
-        if held.way.is_ordered() {
+        if held.role.is_ordered() {
             match outcome {
                 Outcome::Failed(CallError::Busy) => {
                     cx.reply(held.incoming.client, outcome);
                 }
                 // A proxy leaves the retry to the node that knows the order.
-                _ if held.way.sequence().is_some() && held.incoming.call.session.is_none() => {
+                _ if held.role.sequence().is_some() && held.incoming.call.session.is_none() => {
                     cx.reply(held.incoming.client, outcome);
                 }
-                _ if held.way.sequence().is_some() => {
+                _ if held.role.sequence().is_some() => {
                     self.pipelines.retry(held.shard, held.incoming);
                 }
                 _ => self.park(cx, held.shard, held.incoming),
@@ -117,7 +117,7 @@ impl Coordinator {
         let next = self.forwards.next_owner(cx, held.shard, &held.incoming.call, &held.tried);
         match next.filter(|_| cx.now < held.incoming.deadline) {
             Some(to) => {
-                self.forward_to(cx, to, held.shard, (held.incoming, held.way), held.tried);
+                self.forward_to(cx, to, held.shard, (held.incoming, held.role), held.tried);
             }
             None => cx.reply(held.incoming.client, outcome),
         }
@@ -177,7 +177,7 @@ impl Coordinator {
     pub(crate) fn lose_forwards_of(&mut self, cx: &mut Context, owner: NodeId, shard: u16) {
         let is_of_shard = |request: &wire::RequestId| {
             let held = self.forwards.out.get(*request);
-            held.is_some_and(|held| held.shard == shard && held.way.is_ordered())
+            held.is_some_and(|held| held.shard == shard && held.role.is_ordered())
         };
         let lost = self.forwards.held_by(owner).filter(is_of_shard).collect();
         self.lose(cx, owner, lost);
@@ -205,10 +205,10 @@ impl Coordinator {
 }
 
 /// The role for a call that is forwarded to any owner.
-const fn way_near(cx: &Context, call: &Call) -> Way {
+const fn role_without_primary(cx: &Context, call: &Call) -> Role {
     match call.order {
-        CallOrder::Primary if cx.has_primaries() => Way::Unled,
-        _ => Way::Near,
+        CallOrder::Primary if cx.has_primaries() => Role::Unled,
+        _ => Role::Near,
     }
 }
 

@@ -11,7 +11,7 @@ use wire::Message;
 
 use super::call::IncomingCall;
 use super::envelope;
-use super::envelope::{ForwardedAnswer, Way};
+use super::envelope::{ForwardedAnswer, Role};
 use super::latencies::{HedgeBudget, Latencies};
 use crate::context::Context;
 use crate::event::RequestId;
@@ -64,7 +64,7 @@ pub struct HedgeCounts {
 #[derive(Debug)]
 pub(super) struct Forwarded {
     pub(super) incoming: IncomingCall,
-    pub(super) way: Way,
+    pub(super) role: Role,
     pub(super) shard: u16,
     /// The nodes that it was sent to, and when.
     pub(super) legs: Vec<(NodeId, Micros)>,
@@ -122,11 +122,11 @@ impl Forwards {
     pub(super) fn pin_sequence(
         &mut self,
         cx: &Context,
-        (from, way): (NodeId, Way),
+        (from, role): (NodeId, Role),
         last_call: RequestId,
         primary: Option<NodeId>,
     ) {
-        if let Some(id) = way.sequence() {
+        if let Some(id) = role.sequence() {
             let until = cx.deadline().plus(INTERRUPTED_MS);
             // An interrupted sequence is kept for as long as the call that interrupted it.
             if self.sequences.get(&(from, id)).is_none_or(|known| known.primary.is_some()) {
@@ -136,8 +136,8 @@ impl Forwards {
     }
 
     /// Whether a peer's call could overtake an earlier one of its sequence on this route.
-    pub(super) fn could_overtake(&self, (from, way): (NodeId, Way), route: Route) -> bool {
-        let sequence = way.sequence().and_then(|id| self.sequences.get(&(from, id)));
+    pub(super) fn could_overtake(&self, (from, role): (NodeId, Role), route: Route) -> bool {
+        let sequence = role.sequence().and_then(|id| self.sequences.get(&(from, id)));
         sequence.is_some_and(|sequence| sequence.primary.map(Route::Primary) != Some(route))
     }
 
@@ -161,12 +161,12 @@ impl Forwards {
     }
 
     /// Encodes a call for another node.
-    pub(super) fn envelope(&self, now: Instant, incoming: &IncomingCall, way: Way) -> Box<[u8]> {
+    pub(super) fn envelope(&self, now: Instant, incoming: &IncomingCall, role: Role) -> Box<[u8]> {
         let has_session = incoming.call.session.is_some()
             || self.taken.get(&incoming.client).is_some_and(|taken| taken.seen_of.is_some());
         envelope::ask(
             &incoming.call,
-            way,
+            role,
             &incoming.needs,
             has_session,
             incoming.deadline.since(now),

@@ -4,7 +4,7 @@ use api::{Call, CallError, CallOrder, Operation};
 use causality::NodeId;
 
 use super::call::IncomingCall;
-use super::envelope::{ForwardedCall, Way};
+use super::envelope::{ForwardedCall, Role};
 use super::forwards::{PEER_CALL_BIT, PeerCall};
 use super::open_transactions::RunTime;
 use super::pipelines::{Access, Held, Mode, Position};
@@ -133,13 +133,13 @@ impl Coordinator {
             Route::Near => self.forward(cx, shard, incoming),
             Route::Primary(node) => {
                 self.primaries.counts.passed_on += 1;
-                let way = sequence.map_or(Way::Primary, Way::Sequence);
-                self.forward_to(cx, node, shard, (incoming, way), Vec::new());
+                let role = Role::Primary(sequence);
+                self.forward_to(cx, node, shard, (incoming, role), Vec::new());
             }
             Route::Through(node) => {
                 self.primaries.counts.passed_on += 1;
-                let way = sequence.map_or(Way::Through, Way::SequenceThrough);
-                self.forward_to(cx, node, shard, (incoming, way), Vec::new());
+                let role = Role::Proxy(sequence);
+                self.forward_to(cx, node, shard, (incoming, role), Vec::new());
             }
             Route::Later => self.park(cx, shard, incoming),
         }
@@ -177,7 +177,7 @@ impl Coordinator {
         bytes: &[u8],
     ) {
         let Ok(handed) = envelope::read_ask(bytes) else { return };
-        let ForwardedCall { call, way, needs, wants_seen, timeout_ms } = handed;
+        let ForwardedCall { call, role, needs, wants_seen, timeout_ms } = handed;
         let Some(timeout_ms) = cx.time_left(timeout_ms) else { return };
         let shard = shard_of_call(cx, &call);
         let here = RequestId(PEER_CALL_BIT | self.forwards.next_taken);
@@ -198,8 +198,8 @@ impl Coordinator {
         }
         match shard {
             None => cx.fail(here, CallError::EmptyKey),
-            Some(shard) if way.is_ordered() => {
-                self.on_forward_as_primary(cx, shard, incoming, (from, way));
+            Some(shard) if role.is_ordered() => {
+                self.on_forward_as_primary(cx, shard, incoming, (from, role));
             }
             Some(shard) if cx.serves(shard) => {
                 let counting = counting_near(cx, &incoming.call);
@@ -220,7 +220,7 @@ impl Coordinator {
         cx: &mut Context,
         shard: u16,
         incoming: IncomingCall,
-        sender @ (from, way): (NodeId, Way),
+        sender @ (from, role): (NodeId, Role),
     ) {
         let (client, route) = (incoming.client, self.route(cx, shard, &incoming.call));
         let mut passed_to = None;
@@ -235,16 +235,14 @@ impl Coordinator {
                     return;
                 }
             }
-            Route::Primary(node) if let Way::SequenceThrough(id) = way => {
+            Route::Primary(node) if let Role::Proxy(sequence) = role => {
                 // Should two sequences get the same id, calls are only refused and retried.
-                let way = Way::Sequence(id ^ u64::from(from.0) << 32);
+                let role = Role::Primary(sequence.map(|id| id ^ u64::from(from.0) << 32));
                 passed_to = Some(node);
-                self.forward_to(cx, node, shard, (incoming, way), Vec::new());
+                self.forward_to(cx, node, shard, (incoming, role), Vec::new());
             }
             Route::Later => self.park(cx, shard, incoming),
-            Route::Primary(node) if way == Way::Through => {
-                self.forward_to(cx, node, shard, (incoming, Way::Primary), Vec::new());
-            }
+
             // The sender has newer information on the primary, or will soon.
             Route::Primary(_) | Route::Through(_) | Route::Near => {
                 cx.fail(incoming.client, CallError::NoPrimary);
