@@ -115,7 +115,7 @@ impl Requirement {
 
     /// Returns whether enough owners have taken part, of those that count at the moment.
     pub(crate) fn is_met_among(&self, counts: impl Fn(NodeId) -> bool) -> bool {
-        self.is_met_by(|owner| self.answered.contains(&owner.node) && counts(owner.node))
+        meet_level(self.level, &self.sets, |node| self.answered.contains(&node) && counts(node))
     }
 
     /// Returns whether enough owners have taken part.
@@ -125,7 +125,7 @@ impl Requirement {
 
     /// Returns whether the level can be met by the owners that can be reached.
     pub(crate) fn can_be_met(&self, is_reachable: impl Fn(NodeId) -> bool) -> bool {
-        self.is_met_by(|owner| is_reachable(owner.node))
+        meet_level(self.level, &self.sets, is_reachable)
     }
 
     /// How many owners have taken part.
@@ -137,71 +137,72 @@ impl Requirement {
     pub(crate) fn missed(&self, has_part: impl Fn(NodeId) -> bool) -> CallError {
         let has_part = |owner: &Owner| has_part(owner.node);
         let set = self.lacking(has_part);
-        let owners = self.counted(set).count();
+        let owners = counted(self.level, set).count();
         CallError::NotEnoughReplicas {
             level: self.level,
-            needed: self.needed(owners),
+            needed: needed(self.level, owners),
             owners,
-            answered: self.counted(set).filter(|owner| owner.has_part(has_part)).count(),
+            answered: counted(self.level, set).filter(|owner| owner.has_part(has_part)).count(),
         }
-    }
-
-    fn is_met_by(&self, has_part: impl Fn(&Owner) -> bool) -> bool {
-        self.sets.iter().all(|set| self.is_met_in(set, &has_part))
-    }
-
-    fn is_met_in(&self, set: &[Owner], has_part: impl Fn(&Owner) -> bool) -> bool {
-        let has_part = |owner: &Owner| owner.has_part(&has_part);
-        if self.level == Level::EachQuorum {
-            let mut by_datacenter: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
-            for owner in set {
-                let (parts, owners) = by_datacenter.entry(owner.datacenter).or_default();
-                *owners += 1;
-                *parts += usize::from(has_part(owner));
-            }
-            return by_datacenter.values().all(|(parts, owners)| *parts > owners / 2);
-        }
-        let parts = self.counted(set).filter(|owner| has_part(owner)).count();
-        parts >= self.needed(self.counted(set).count())
     }
 
     /// The first set in which the level is not met, or the first: what an error is about.
     fn lacking(&self, has_part: impl Fn(&Owner) -> bool) -> &[Owner] {
-        let unmet = self.sets.iter().find(|set| !self.is_met_in(set, &has_part));
+        let unmet = self.sets.iter().find(|set| !is_met_in(self.level, set, &has_part));
         unmet.or(self.sets.first()).map_or(&[], |set| set)
-    }
-
-    /// The owners of a set that count for the level.
-    fn counted<'a>(&self, set: &'a [Owner]) -> impl Iterator<Item = &'a Owner> + use<'a> {
-        let is_local = matches!(self.level, Level::LocalOne | Level::LocalQuorum);
-        set.iter().filter(move |owner| owner.is_local || !is_local)
     }
 
     /// How many owners must take part in all.
     pub(crate) fn needed_count(&self) -> usize {
-        let counted = |set: &Owners| self.needed_in(set);
+        let counted = |set: &Owners| needed_in(self.level, set);
         self.sets.iter().map(counted).max().unwrap_or(0)
     }
+}
 
-    fn needed_in(&self, set: &[Owner]) -> usize {
-        if self.level != Level::EachQuorum {
-            return self.needed(self.counted(set).count());
-        }
-        let mut by_datacenter: BTreeMap<usize, usize> = BTreeMap::new();
+/// Returns whether the nodes for which `counts` holds meet a level in every owner set.
+pub(crate) fn meet_level(level: Level, sets: &[Owners], counts: impl Fn(NodeId) -> bool) -> bool {
+    sets.iter().all(|set| is_met_in(level, set, |owner| counts(owner.node)))
+}
+
+fn is_met_in(level: Level, set: &[Owner], has_part: impl Fn(&Owner) -> bool) -> bool {
+    let has_part = |owner: &Owner| owner.has_part(&has_part);
+    if level == Level::EachQuorum {
+        let mut by_datacenter: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
         for owner in set {
-            *by_datacenter.entry(owner.datacenter).or_default() += 1;
+            let (parts, owners) = by_datacenter.entry(owner.datacenter).or_default();
+            *owners += 1;
+            *parts += usize::from(has_part(owner));
         }
-        by_datacenter.values().map(|owners| owners / 2 + 1).sum()
+        return by_datacenter.values().all(|(parts, owners)| *parts > owners / 2);
     }
+    let parts = counted(level, set).filter(|owner| has_part(owner)).count();
+    parts >= needed(level, counted(level, set).count())
+}
 
-    fn needed(&self, owners: usize) -> usize {
-        match self.level {
-            Level::Any | Level::One | Level::LocalOne => 1,
-            Level::Two => 2,
-            Level::Three => 3,
-            Level::Quorum | Level::LocalQuorum | Level::EachQuorum => owners / 2 + 1,
-            Level::All => owners,
-        }
+/// The owners of a set that count for the level.
+fn counted(level: Level, set: &[Owner]) -> impl Iterator<Item = &Owner> {
+    let is_local = matches!(level, Level::LocalOne | Level::LocalQuorum);
+    set.iter().filter(move |owner| owner.is_local || !is_local)
+}
+
+fn needed_in(level: Level, set: &[Owner]) -> usize {
+    if level != Level::EachQuorum {
+        return needed(level, counted(level, set).count());
+    }
+    let mut by_datacenter: BTreeMap<usize, usize> = BTreeMap::new();
+    for owner in set {
+        *by_datacenter.entry(owner.datacenter).or_default() += 1;
+    }
+    by_datacenter.values().map(|owners| owners / 2 + 1).sum()
+}
+
+const fn needed(level: Level, owners: usize) -> usize {
+    match level {
+        Level::Any | Level::One | Level::LocalOne => 1,
+        Level::Two => 2,
+        Level::Three => 3,
+        Level::Quorum | Level::LocalQuorum | Level::EachQuorum => owners / 2 + 1,
+        Level::All => owners,
     }
 }
 

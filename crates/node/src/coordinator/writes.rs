@@ -13,7 +13,7 @@ use super::call::{PendingCall, Phase};
 use super::fallback_nodes::fallback_nodes;
 use super::fast_path::execute_point;
 use super::sessions::Touch;
-use crate::cluster::levels::{FallbackNode, Requirement};
+use crate::cluster::levels::{FallbackNode, Requirement, meet_level};
 use crate::context::Context;
 use crate::effect::{Effect, Write};
 use crate::event::{AtomicCommand, ReplyTo};
@@ -170,11 +170,12 @@ pub(super) fn refusal(
     call: &Call,
     fallback_nodes: &[FallbackNode],
 ) -> Option<CallError> {
-    let requirement = Requirement::across(call.write, cx.write_sets(shard));
+    let sets = cx.write_sets(shard);
     let has_part = |node| {
         cx.is_reachable(node)
             || cx.is_mutated(Mutation::HintCountsAsOwner)
             || fallback_nodes.iter().any(|fallback_node| fallback_node.owner == node)
     };
-    (!requirement.can_be_met(has_part)).then(|| requirement.missed(has_part))
+    let is_met = meet_level(call.write, sets, has_part);
+    (!is_met).then(|| Requirement::across(call.write, sets).missed(has_part))
 }
