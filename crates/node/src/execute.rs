@@ -108,13 +108,14 @@ fn execute_on_key(
     let group = replica.lend_group();
     let reader = replica.reader(&mut cx.store, read_time).over(group);
     let mut reader = reader.with_budget(limits.command_reads_max as u64);
+    let budget = reader.budget_left().unwrap_or(0);
     let outcome = match on_stream {
         Some(operation) => streams::run(&mut reader, key, operation, &mut draft),
         None => run(&mut reader, key, &call.operation, &mut draft, contexts),
     };
     let written = draft.changes().len();
     let begun = key::begin(&mut reader, key, &mut draft);
-    let read = (limits.command_reads_max as u64).saturating_sub(reader.budget_left().unwrap_or(0));
+    let read = budget - reader.budget_left().unwrap_or(0);
     cx.counts.elements += read + written as u64;
     if reader.budget_left().is_none() {
         // A deletion reads only the counters that it has to reset.
