@@ -37,7 +37,7 @@ pub use point::{PointCall, PointOperation, PointResult};
 pub use session::{SessionId, Staleness, Token, TokenError};
 pub use shard::{Position, ShardOperation};
 pub use siblings::{NotAContext, SealedContext, Sibling, Siblings};
-pub use size::{ANSWER_SIZE_MAX, SHORT_ANSWER_SIZE_MAX, SHORT_KEY_SIZE_MAX};
+pub use size::{ANSWER_SIZE_MAX, SHORT_ANSWER_SIZE_MAX};
 pub use strings::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Sign, StringOperation};
 pub use zset::{
     Amount, Bound, Comparison, Counted, LexBound, Order, Pick, Presence, Score, ScoreRule,

@@ -10,10 +10,6 @@ const ELEMENT_SIZE: usize = 32;
 /// Up to this size an answer is kept also when its transaction has reached [`ANSWER_SIZE_MAX`].
 pub const SHORT_ANSWER_SIZE_MAX: usize = 1 << 10;
 
-/// Every element that is written holds a copy of its key. Up to this size, no write is refused for
-/// the size of its key.
-pub const SHORT_KEY_SIZE_MAX: usize = 1 << 10;
-
 impl Outcome {
     /// Returns about how many bytes it holds.
     #[must_use]

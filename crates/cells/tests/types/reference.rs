@@ -178,7 +178,7 @@ fn check_shown(of: Type, cluster: &Cluster, expected: &BTreeMap<u8, i64>, seed: 
     let count = expected.len() as u64;
     match of {
         Type::Set => {
-            assert_eq!(cluster.query(0, |view| set::count(view, KEY)), count, "seed {seed}")
+            assert_eq!(cluster.query(0, |view| set::count(view, KEY)), count, "seed {seed}");
         }
         Type::Map => {
             assert_eq!(cluster.query(0, |view| map::count(view, KEY)), count, "seed {seed}");

@@ -121,8 +121,9 @@ pub(crate) fn replica_error(error: &ReplicaError) -> CallError {
 /// Refuses many elements at once under a long key: each of their operations holds the key.
 fn check_key_copies(key: KeyAddress<'_>, draft: &Draft) -> Result<(), ReplicaError> {
     const SIZE_MAX: usize = 64 << 20;
+    const SHORT_KEY_SIZE_MAX: usize = 1 << 10;
     let count = || draft.changes().iter().filter(|change| change.insert.is_some()).count();
-    if key.key.len() > api::SHORT_KEY_SIZE_MAX && key.key.len() * count() > SIZE_MAX {
+    if key.key.len() > SHORT_KEY_SIZE_MAX && key.key.len() * count() > SIZE_MAX {
         return Err(ReplicaError::TooLarge { what: "key times elements", limit: SIZE_MAX });
     }
     Ok(())
