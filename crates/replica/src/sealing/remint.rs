@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Counters, Dot, Dots, Millis, Sealed};
-use cells::{Body, Insert, Op, OwnedOp, Version};
+use cells::{Body, CellAddress, Insert, Op, OwnedBody, OwnedOp, Version};
 use storage::Store;
 
 use crate::error::ReplicaError;
@@ -71,9 +71,18 @@ impl Replica {
                 let Some(old) = old else { continue };
                 renamed.count += 1;
                 match name(dot) {
-                    Some(known) if self.state.is_applied(known) => {}
+                    Some(known) if self.state.is_applied(known) => {
+                        self.drop_version(store, old.cell.borrow(), dot)?;
+                    }
                     Some(dot) if self.may_arrive(dot) => {
                         self.apply_new(store, now, &Op { dot, ..old.borrow() })?;
+                        if old.body == OwnedBody::Remove {
+                            // A peer may have the original insert under this dot, from a hint.
+                            let removed = Dots::from_slice(&[dot]);
+                            let removal = OwnedOp { dot: self.next_dot(), removed, ..old };
+                            self.apply_new(store, now, &removal.borrow())?;
+                            renamed.minted.push(removal);
+                        }
                     }
                     _ => {
                         let op = Op { dot: self.next_dot(), ..old.borrow() };
@@ -95,6 +104,20 @@ impl Replica {
         self.cached_hash = None;
         self.drop_index();
         Ok(renamed)
+    }
+
+    /// Drops a version whose operation is already applied under its new dot.
+    fn drop_version(
+        &mut self,
+        store: &mut dyn Store,
+        cell: CellAddress<'_>,
+        dot: Dot,
+    ) -> Result<(), ReplicaError> {
+        let row = self.read_row(store, cell)?;
+        let old = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
+        let mut new = old.clone();
+        new.live.retain(|version| version.dot != dot);
+        self.replace_cell(store, cell, &old, &new)
     }
 
     /// Finds the live versions that arrived by snapshot sync and have no log record. Returns for

@@ -333,3 +333,48 @@ fn damaged_rows_records_and_states_are_errors() {
     let replayed = side.replica.replay(&mut side.store, NOW, &entry);
     assert!(matches!(replayed, Err(ReplicaError::Damaged { .. })));
 }
+
+/// The dot of a write that its actor's seal excludes, and the dot that it gets instead.
+fn excluded_and_late() -> (Dot, Dot) {
+    (Dot::new(actor(2), 1), Dot::new(actor(7), 1))
+}
+
+fn remint_excluded(side: &mut Side) -> Vec<OwnedOp> {
+    let (excluded, late) = excluded_and_late();
+    let mut dots = Clock::new();
+    dots.insert(excluded);
+    side.replica.rename(&mut side.store, NOW, &dots, |_| Some(late)).unwrap().minted
+}
+
+fn live_dots(side: &mut Side) -> Vec<Dot> {
+    let mut dots = Vec::new();
+    side.replica
+        .for_each_cell(&mut side.store, &mut |_, cell| {
+            dots.extend(cell.live.iter().map(|version| version.dot))
+        })
+        .unwrap();
+    dots
+}
+
+#[test]
+fn an_excluded_version_is_dropped_if_its_late_copy_is_here() {
+    let (mut side, (excluded, late)) = (Side::new(), excluded_and_late());
+    side.apply(&write(excluded, b"one")).unwrap();
+    side.apply(&write(late, b"one")).unwrap();
+    remint_excluded(&mut side);
+    assert_eq!(live_dots(&mut side), [late]);
+}
+
+#[test]
+fn deleting_an_excluded_version_deletes_its_late_copy_at_a_peer() {
+    let (mut side, mut peer, (excluded, late)) = (Side::new(), Side::new(), excluded_and_late());
+    peer.replica = Replica::open(SHARD, actor(4), Settings::default(), &mut peer.store).unwrap();
+    let (removed, body) = (Dots::from_slice(&[excluded]), OwnedBody::Remove);
+    let delete = OwnedOp { removed, body, ..write(Dot::new(actor(3), 1), b"") };
+    side.apply(&write(excluded, b"one")).unwrap();
+    side.apply(&delete).unwrap();
+    for op in [write(late, b"one"), delete].into_iter().chain(remint_excluded(&mut side)) {
+        peer.apply(&op).unwrap();
+    }
+    assert_eq!((live_dots(&mut side), live_dots(&mut peer)), (vec![], vec![]));
+}
