@@ -16,7 +16,7 @@ pub(crate) mod late;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use causality::{Actor, Clock, Dot, Incarnation, Millis, NodeId};
+use causality::{Actor, Clock, Dot, Incarnation, Instant, Millis, NodeId};
 use cells::OwnedOp;
 use replica::{Replica, ReplicaError, Settings};
 use storage::{Entry, Store};
@@ -26,6 +26,11 @@ use actor::{fallback_actor, is_fallback};
 
 /// What a hint costs besides its operation.
 const HINT_SIZE: u32 = 64;
+
+/// How long a replacement actor is used before it is sealed. The time doubles with each one, up to
+/// more than the largest step between incarnations, so that they do not outrun the clock.
+const SEAL_DELAY_MS_MIN: u64 = 4_000;
+const SEAL_DELAY_MS_MAX: u64 = 512_000;
 
 /// One fallback replica.
 #[derive(Debug)]
@@ -55,6 +60,9 @@ pub(crate) struct Fallbacks {
     actor: Actor,
     /// The shards in which `actor` is sealed or being sealed.
     spent: BTreeSet<u16>,
+    /// From when on `actor` may be sealed.
+    seal_from: Instant,
+    seal_delay_ms: u64,
     /// A fallback replica is stored under its shard's number plus this.
     shard_count: u16,
     bytes: u64,
@@ -95,7 +103,8 @@ impl Fallbacks {
             }
             open.insert(shard, fallback);
         }
-        Ok((Self { open, actor, spent: BTreeSet::new(), shard_count, bytes }, hints))
+        let (spent, seal_from) = (BTreeSet::new(), Instant(0));
+        Ok((Self { open, actor, spent, seal_from, seal_delay_ms: 0, shard_count, bytes }, hints))
     }
 
     pub(crate) fn replica(&self, shard: u16) -> Option<&Replica> {
@@ -212,6 +221,12 @@ impl Fallbacks {
         self.spent.contains(&shard)
     }
 
+    /// Backs off from sealing, after a spent actor has cost the node an incarnation.
+    pub(crate) fn delay_sealing(&mut self, now: Instant) {
+        self.seal_delay_ms = (2 * self.seal_delay_ms).clamp(SEAL_DELAY_MS_MIN, SEAL_DELAY_MS_MAX);
+        self.seal_from = now.plus(self.seal_delay_ms);
+    }
+
     /// The bytes of the operations that are kept for others.
     pub(crate) const fn bytes(&self) -> u64 {
         self.bytes
@@ -267,11 +282,12 @@ impl Fallbacks {
             .find(|actor| !sealed.contains(actor))
     }
 
-    /// Ends minting as an actor in a shard, so that it can be sealed.
-    pub(crate) fn stop_minting(&mut self, shard: u16, actor: Actor) {
-        if actor == self.actor {
+    /// Ends minting as an actor in a shard, unless it is too early; returns whether it has ended.
+    pub(crate) fn stop_minting(&mut self, now: Instant, shard: u16, actor: Actor) -> bool {
+        if actor == self.actor && self.seal_from <= now {
             self.spent.insert(shard);
         }
+        actor != self.actor || self.is_actor_spent(shard)
     }
 
     /// Deletes a fallback replica. If the store fails, it is delivered again after a restart.

@@ -84,6 +84,7 @@ impl Coordinator {
             }
             if cx.fallbacks.is_actor_spent(shard) && !cx.is_mutated(Mutation::FallbackNameReused) {
                 advance_incarnation(cx);
+                cx.fallbacks.delay_sealing(cx.now);
             }
             let fallback = cx.fallbacks.fallback(&mut cx.store, shard);
             fallback.map_err(|error| replica_error(&error))?;

@@ -1,7 +1,7 @@
 //! The actor that fallback replicas mint as.
 //!
-//! It derives from the node's incarnation, and so depends on nothing that a restored backup could
-//! roll back. A shard uses it once: after it is sealed there, the node needs a new incarnation.
+//! It derives from the node's incarnation, so it is as unique as that is, also after a restored
+//! backup. A shard uses it once: after it is sealed there, the node needs a new incarnation.
 
 use causality::{Actor, Incarnation, NodeId};
 

@@ -136,8 +136,8 @@ impl SealingRounds {
     pub(crate) fn close_fallbacks(&mut self, cx: &mut Context) {
         for shard in cx.fallbacks.delivered() {
             let unsealed = cx.fallbacks.unsealed(shard);
-            if let Some(actor) = unsealed {
-                cx.fallbacks.stop_minting(shard, actor);
+            if unsealed.is_some_and(|actor| !cx.fallbacks.stop_minting(cx.now, shard, actor)) {
+                continue;
             }
             match unsealed.filter(|_| !cx.is_mutated(Mutation::FallbackNotSealed)) {
                 Some(actor) => self.start_sealing(cx, shard, actor),

@@ -50,7 +50,7 @@ impl<S: Store + 'static> Node<S> {
         }
         let at = started.max(latest(&replicas).unwrap_or_default());
         let fallback = replay(&mut replicas, &mut store, (me, config.shard_count), at)?;
-        drop_journal(&mut store, 2 * config.shard_count)?;
+        drop_journal(&mut store, 2 * config.shard_count, &fallback)?;
         let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
         let whose = (config.me, config.incarnation, config.shard_count);
@@ -120,8 +120,8 @@ impl Node<dyn Store> {
 }
 
 /// Deletes the journal of fallback actors that earlier releases kept: it would pin a log segment.
-fn drop_journal(store: &mut dyn Store, shard: u16) -> Result<(), OpenError> {
-    if store.state(shard)?.is_some() {
+fn drop_journal(store: &mut dyn Store, shard: u16, replayed: &[Entry]) -> Result<(), OpenError> {
+    if store.state(shard)?.is_some() || replayed.iter().any(|entry| entry.shard == shard) {
         store.drop_shard(shard)?;
     }
     Ok(())

@@ -228,3 +228,22 @@ fn the_largest_read_limit_is_usable() {
         assert_eq!(net.ask(owner, at(Level::One, add())), Outcome::Integer(sum));
     }
 }
+
+#[test]
+fn recurring_fallback_writes_take_few_incarnations() {
+    let mut net = Net::start(&[4], 1);
+    let owners = net.owners("k");
+    let other = net.nodes.keys().copied().find(|node| !owners.contains(node)).unwrap();
+    let mut incarnations = std::collections::BTreeSet::new();
+    for _ in 0..16 {
+        net.isolate(other);
+        net.ask(other, at(Level::Any, add()));
+        incarnations.insert(net.incarnation_of(other));
+        net.heal();
+        net.run(10_000);
+    }
+    assert!(incarnations.len() <= 8, "{incarnations:?}");
+    net.run(300_000);
+    assert_eq!(net.ask(owners[0], at(Level::One, Operation::Get)), Outcome::Value(b"16".to_vec()));
+    assert_eq!(net.fallback_actors(), []);
+}
