@@ -37,6 +37,8 @@ pub(crate) enum Effect {
     ShardDropped { shard: u16 },
     /// A node is no member any more.
     MemberRemoved(NodeId),
+    /// This node mints as a new actor, whose counters start over.
+    IncarnationBegan,
     /// Shards have other owners.
     OwnersChanged,
     /// This node has adopted another view.

@@ -279,7 +279,11 @@ impl Primaries {
     /// An operation of this node that a majority of the datacenter has, with all before it.
     pub(crate) fn committed_through(&self, cx: &Context, shard: u16) -> Option<Dot> {
         let (state, actor) = (self.state(shard)?, cx.replicas.get(shard)?.actor());
-        let own = || state.acknowledged.iter().filter(|(_, dot)| dot.actor == actor);
+        // An owner that is not in sync may lack earlier writes of other actors.
+        let is_in_sync = |owner: &NodeId| self.in_sync.contains(&(*owner, shard));
+        let own = || {
+            state.acknowledged.iter().filter(|(owner, dot)| dot.actor == actor && is_in_sync(owner))
+        };
         let is_committed = |dot: &Dot| {
             let has = |node| own().any(|(owner, last)| *owner == node && last >= dot);
             is_majority(cx, shard, |node| node == cx.config.me || has(node))

@@ -16,6 +16,7 @@ use causality::{Actor, Clock, Counters, Incarnation, Millis, NodeId, Sealed};
 use super::bootstrap::refill;
 use super::views::adopt_roster;
 use crate::context::Context;
+use crate::effect::Effect;
 use crate::fallbacks::actor::node_incarnation;
 use crate::fallbacks::late::LAST_INCARNATION;
 use crate::mutation::Mutation;
@@ -136,6 +137,7 @@ fn rename(cx: &mut Context, above: Incarnation) {
         .map(|(_, replica)| replica)
         .for_each(|replica| replica.reincarnate(time, me));
     cx.fallbacks.begin_incarnation(time, next);
+    cx.emit(Effect::IncarnationBegan);
     cx.out.incarnation = Some(next);
     cx.out.is_checkpoint_due = true;
 }

@@ -185,6 +185,11 @@ impl Walk {
         (found.passed, found.next.map(|key| Cursor { key: Some(key), column: None }))
     }
 
+    /// Forgets the births that wait: they are counters of the previous actor.
+    pub(crate) fn forget_orphans(&mut self) {
+        self.orphans.clear();
+    }
+
     fn end_walk_of(&mut self, shard: u16) {
         let orphans = &mut self.orphans;
         if orphans.get_mut(&shard).is_some_and(Orphans::end) {

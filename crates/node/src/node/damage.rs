@@ -12,6 +12,12 @@ impl Node<dyn Store> {
         self.cx.mutation = mutation;
     }
 
+    /// Begins a new incarnation, as after a clock correction or a rebuilt shard.
+    pub fn advance_incarnation(&mut self) {
+        crate::cluster::incarnations::advance_incarnation(&mut self.cx);
+        self.run_effects();
+    }
+
     /// Drops a version and every local trace of it: only a comparison with a peer can notice.
     pub fn lose_unnoticed(
         &mut self,

@@ -56,6 +56,10 @@ impl Node<dyn Store> {
                 anti_entropy.snapshot_syncs.forget(shard);
             }
             Effect::MemberRemoved(node) => replication.hints.forget(node),
+            Effect::IncarnationBegan => {
+                coordinator.primaries.resync_followers(cx);
+                maintenance.walk.forget_orphans();
+            }
             Effect::OwnersChanged => replication.hints.retarget_hints(cx),
             Effect::ViewChanged => {
                 coordinator.primaries.on_view_changed(cx);

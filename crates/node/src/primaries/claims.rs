@@ -395,6 +395,19 @@ impl Primaries {
         }
     }
 
+    /// Has all followers catch up again before they count. They detect gaps only within one actor,
+    /// so a new incarnation would hide missing writes of the previous one.
+    pub(crate) fn resync_followers(&mut self, cx: &mut Context) {
+        let next_claim = cx.new_request();
+        for state in &mut self.shards {
+            if let Role::Primary { first_claim, .. } = &mut state.role {
+                *first_claim = next_claim;
+            }
+        }
+        self.in_sync.clear();
+        self.claim_soon(cx.now);
+    }
+
     /// Schedules an early claim, to check whether the followers have caught up.
     fn claim_soon(&mut self, now: Instant) {
         self.next_claim = self.next_claim.min(now.plus(CLAIM_SOON_MS));

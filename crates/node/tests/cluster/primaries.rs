@@ -401,3 +401,20 @@ fn hints_of_other_shards_commit_no_stream_entry() {
     let StreamOutcome::Read { entries, .. } = *outcome else { panic!("entries") };
     assert_eq!(entries.len(), 1, "only the primary has the second one");
 }
+
+#[test]
+fn a_new_incarnation_does_not_hide_a_gap_from_followers() {
+    let mut net = without_exchange();
+    let add = |key| ordered(key, Operation::Increment { by: 1 });
+    net.mute(id(2));
+    net.mute(id(3));
+    net.ask_later(id(1), add("{k}first"));
+    net.run(30);
+    net.unmute_all();
+    net.nodes.get_mut(&id(1)).unwrap().advance_incarnation();
+    assert_eq!(net.ask(id(1), add("{k}second")), Outcome::Integer(1));
+    net.kill(id(1));
+    net.run(5_000);
+    let first = net.ask(id(2), ordered("{k}first", Operation::Get));
+    assert_eq!(first, Outcome::Value(b"1".to_vec()), "the later write was acknowledged");
+}
