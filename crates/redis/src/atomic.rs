@@ -2,8 +2,7 @@
 //!
 //! Such a command is not executed call by call: it is forwarded as a unit, with its session's
 //! settings, to the primary, which executes it in one turn. No other command interleaves, as in a
-//! single Redis. Where every shard has a primary of its own, only scripts are forwarded, and touch
-//! one shard.
+//! single Redis. Where every shard has a primary of its own, all keys must be in one shard.
 
 mod command;
 mod execution;
@@ -13,13 +12,15 @@ mod script_forwarding;
 mod script_store;
 mod scripts;
 
-use api::{Batch, Call, Check, Consistency, Level, Operation, Outcome, Part};
+use api::{Call, CallOrder, Check, Consistency, Level, Operation, Outcome};
 
-use crate::command::{Flag, Group};
+use crate::args::is_keyword;
+use crate::command::{Command, Flag, Group};
 use crate::continuation::{Caller, Next, Then, unexpected_outcome};
 use crate::families::blocking::Blocking;
+use crate::families::transaction_batches::batch_command;
 use crate::request::Request;
-use crate::slot::shard_of;
+use crate::slot::{common_shard, shard_of};
 use crate::{Pending, Step, table};
 pub use execution::{Execution, World};
 use format::{Commands, ForwardedCommand};
@@ -32,56 +33,40 @@ pub(crate) use scripts::{Manage, RunOptions, ScriptCommand, ScriptRef, Scripts, 
 /// Commands that touch no data and may run on any node as part of a transaction.
 const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];
 
-/// Replaces a multi-key or multi-round step by one call that runs the whole command on the primary.
-/// Without such a primary, calls on one shard become a batch. Returns other steps unchanged.
+/// A command with more calls is forwarded if possible, because a batch cannot run in slices.
+const BATCH_CALLS_MAX: usize = 1024;
+
+/// Replaces a multi-key or multi-round step by one call that runs the whole command on the primary,
+/// or by one batch. Returns the step unchanged if it needs neither, or if neither is possible.
 pub(crate) fn forward_if_needed(step: Step, request: &Request<'_, '_>) -> Step {
     let Step::Calls { calls, pending } = &step else { return step };
     // `NOLOOP` needs the writer's client id, which only a forwarded command carries.
-    let is_named = request.session.caching.is_some_and(|caching| caching.skips_own_writes)
+    let needs_client_id = request.session.caching.is_some_and(|caching| caching.skips_own_writes)
         && request.command.flags.contains(&Flag::Write);
-    let is_one = calls.len() == 1 && pending.is_last_round() && !is_named;
+    let is_one = calls.len() == 1 && pending.is_last_round() && !needs_client_id;
     let is_of_shard = |call: &Call| matches!(call.operation, Operation::OnShard { .. });
     let is_blocking = request.command.flags.contains(&Flag::Blocking);
-    let is_settling = matches!(request.command.group, Group::Transactions | Group::Scripting);
-    if is_one || is_blocking || is_settling || calls.iter().any(is_of_shard) {
+    let forwards_itself = matches!(request.command.group, Group::Transactions | Group::Scripting);
+    if is_one || is_blocking || forwards_itself || calls.iter().any(is_of_shard) {
         return step;
     }
-    if !is_atomic(request) {
-        return batch_if_one_shard(step, request);
+    let Some(first) = calls.first().filter(|_| !request.session.is_atomic) else { return step };
+    // A batch is cheaper, and a fallback node can run it.
+    let is_batching = request.session.is_batching;
+    let prefers_batch = pending.is_last_round() && (is_batching || calls.len() <= BATCH_CALLS_MAX);
+    if (spans_all(request) || !prefers_batch)
+        && let Some(forwarded) = forwardable(request, || shard_of_request(request))
+    {
+        let is_write = request.command.flags.contains(&Flag::Write);
+        return send(request, first.key.clone(), &forwarded, is_write);
     }
-    let Some(first) = calls.first() else { return step };
-    let is_write = request.command.flags.contains(&Flag::Write);
-    send(request, first.key.clone(), &ForwardedCommand::of(request), is_write)
-}
-
-/// Joins the calls of a command, so that no other call on their shard runs between them.
-fn batch_if_one_shard(step: Step, request: &Request<'_, '_>) -> Step {
-    let Step::Calls { calls, pending } = step else { return step };
-    let shard = |call: &Call| shard_of(&call.key, request.view.shard_count);
-    let fits = |call: &Call| {
-        shard(call) == shard(&calls[0]) && !matches!(call.operation, Operation::Batch(_))
-    };
-    let is_nested = request.session.is_atomic || request.session.is_batching;
-    if is_nested || calls.len() < 2 || !pending.is_last_round() || !calls.iter().all(fits) {
-        return Step::Calls { calls, pending };
-    }
-    let (key, count) = (calls[0].key.clone(), calls.len());
-    let part = |Call { keyspace, key, operation, .. }| Part { keyspace, key, operation };
-    let batch = Batch::of(calls.into_iter().map(part).collect());
-    let calls = vec![pending.caller.make(key, Operation::Batch(batch))];
-    let reply = pending.then;
-    let then = Then::write_any(move |outcomes, writer| match outcomes {
-        [Outcome::Batch(parts)] => reply.run(parts, writer).map(drop),
-        [failed @ Outcome::Failed(_)] => reply.run(&vec![failed.clone(); count], writer).map(drop),
-        _ => Err(unexpected_outcome()),
-    });
-    Step::Calls { calls, pending: Pending { then, ..pending } }
+    if is_batching { step } else { batch_command(step, request.view.shard_count) }
 }
 
 /// Forwards each attempt of a blocking move to the primary; `None` if it cannot run atomically.
 pub(crate) fn attempts(request: &Request<'_, '_>, key: &[u8], blocking: &Blocking) -> Option<Step> {
-    let call = is_atomic(request)
-        .then(|| call_of(&request.caller(), key.to_vec(), &ForwardedCommand::of(request), true))?;
+    let forwarded = forwardable(request, || shard_of_request(request))?;
+    let call = call_of(&request.caller(), key.to_vec(), &forwarded, true);
     let then = after_attempt(call.clone(), blocking.clone());
     Some(Step::Calls { calls: vec![call], pending: pending(request, then) })
 }
@@ -118,36 +103,79 @@ pub(crate) fn transaction(
         let first = found.key_specs().flat_map(|keys| keys.of(&args)).next().map(<[u8]>::to_vec);
         key = key.or(first).or_else(|| is_script.then(|| SCRIPTS.to_vec()));
     }
-    let key = key.filter(|key| !key.is_empty() && is_atomic(request))?;
+    let key = key.filter(|key| !key.is_empty())?;
+    let forwarded = forwardable(request, || shard_of_transaction(request, commands, checks))?;
     let (commands, checks) = (commands.clone(), checks.to_vec());
-    let forwarded = ForwardedCommand {
-        is_transaction: true,
-        commands,
-        checks,
-        ..ForwardedCommand::of(request)
-    };
+    let forwarded = ForwardedCommand { is_transaction: true, commands, checks, ..forwarded };
     Some(send(request, key, &forwarded, is_write))
 }
 
+/// Prepares the request for the primary of all shards, or else for the primary of `shard`.
+fn forwardable(
+    request: &Request<'_, '_>,
+    shard: impl FnOnce() -> Option<u16>,
+) -> Option<ForwardedCommand> {
+    if !may_forward(request) {
+        return None;
+    }
+    let only_shard = if spans_all(request) { None } else { Some(shard()?) };
+    Some(ForwardedCommand { only_shard, ..ForwardedCommand::of(request) })
+}
+
+/// The shard of a multi-key command, if it has only one.
+fn shard_of_request(request: &Request<'_, '_>) -> Option<u16> {
+    let shards = key_shards(request.command, request.args, request.view.shard_count)?;
+    common_shard(shards.iter().copied()).filter(|_| shards.len() > 1)
+}
+
+/// The same for a transaction that holds a multi-key command.
+fn shard_of_transaction(
+    request: &Request<'_, '_>,
+    commands: &Commands,
+    checks: &[Check],
+) -> Option<u16> {
+    let shard_count = request.view.shard_count;
+    let mut all: Vec<u16> = checks.iter().map(|check| shard_of(&check.key, shard_count)).collect();
+    let mut is_multi_key = false;
+    for command in commands {
+        let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
+        let shards = key_shards(table::find(&args).ok()?, &args, shard_count)?;
+        is_multi_key |= shards.len() > 1;
+        all.extend(shards);
+    }
+    common_shard(all).filter(|_| is_multi_key)
+}
+
+/// The shard of each key of a command; `None` if it may use keys that it does not name.
+fn key_shards(command: &Command, args: &[&[u8]], shard_count: u16) -> Option<Vec<u16>> {
+    let keys = command.key_specs().flat_map(|keys| keys.of(args));
+    let shards: Vec<u16> = keys.map(|key| shard_of(key, shard_count)).collect();
+    let is_lookup = |arg: &&[u8]| is_keyword(arg, "by") || is_keyword(arg, "get");
+    let uses_others = command.group == Group::Scripting
+        || command.touches_data() && shards.is_empty()
+        || matches!(command.name, "sort" | "sort_ro") && args.iter().any(is_lookup);
+    (!uses_others).then_some(shards)
+}
+
 /// Whether the session's settings allow a command to be forwarded as a unit.
-fn is_atomic(request: &Request<'_, '_>) -> bool {
-    let Consistency { read, write, staleness, .. } = request.session.consistency();
-    let is_had = |level| match level {
+fn may_forward(request: &Request<'_, '_>) -> bool {
+    let Consistency { read, write, staleness, order, .. } = request.session.consistency();
+    let is_met_by_primary = |level| match level {
         Level::One | Level::LocalOne | Level::LocalQuorum => true,
         Level::Quorum | Level::EachQuorum => request.view.has_one_datacenter,
         _ => false,
     };
-    spans_all(request)
+    order == CallOrder::Primary
         && !request.session.is_atomic
         && staleness.is_none()
         && !request.session.reads_near
-        && is_had(read)
-        && is_had(write)
+        && is_met_by_primary(read)
+        && is_met_by_primary(write)
 }
 
 /// Whether the session's calls go to one primary for all shards.
 fn spans_all(request: &Request<'_, '_>) -> bool {
-    request.view.has_one_primary && request.session.consistency().order == api::CallOrder::Primary
+    request.view.has_one_primary && request.session.consistency().order == CallOrder::Primary
 }
 
 fn send(

@@ -38,7 +38,7 @@ mod streams;
 mod string_edits;
 mod strings;
 pub(crate) mod tracking;
-mod transaction_batches;
+pub(crate) mod transaction_batches;
 pub(crate) mod transactions;
 mod wait;
 pub(crate) mod zsets;

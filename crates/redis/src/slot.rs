@@ -35,6 +35,12 @@ fn crc16(bytes: &[u8]) -> u16 {
     })
 }
 
+/// Returns the shard if all are the same; `None` if they differ or there is none.
+pub(crate) fn common_shard(shards: impl IntoIterator<Item = u16>) -> Option<u16> {
+    let mut shards = shards.into_iter();
+    shards.next().filter(|first| shards.all(|shard| shard == *first))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

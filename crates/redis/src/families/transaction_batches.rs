@@ -1,5 +1,6 @@
-//! Executes a transaction that cannot be forwarded as a unit, in as few batches as possible.
+//! Executes a transaction or command that is not forwarded, in as few batches as possible.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
 use api::{Batch, Call, CallError, Check, Operation, Outcome, Part};
@@ -8,7 +9,7 @@ use resp::{Protocol, Writer};
 use crate::continuation::{Caller, Next, Then, unexpected_outcome};
 use crate::refusal::Refusal;
 use crate::reply::{bound_reply, write_failure};
-use crate::slot::shard_of;
+use crate::slot::{common_shard, shard_of};
 use crate::{Pending, Step};
 
 /// A started command of a transaction.
@@ -24,17 +25,83 @@ impl Planned {
     fn is_batchable(&self) -> bool {
         match self {
             Self::Replied(_) => true,
-            Self::Calls(calls, pending) => {
-                // These operations cannot be parts of a batch.
-                let is_alone = |call: &Call| {
-                    matches!(
-                        call.operation,
-                        Operation::Batch(_) | Operation::OnShard { .. } | Operation::Atomic { .. }
-                    )
-                };
-                pending.is_last_round() && !calls.iter().any(is_alone)
-            }
+            Self::Calls(calls, pending) => is_batchable(calls, pending),
         }
+    }
+}
+
+fn is_batchable(calls: &[Call], pending: &Pending) -> bool {
+    // These operations cannot be parts of a batch.
+    let is_alone = |call: &Call| {
+        matches!(
+            call.operation,
+            Operation::Batch(_) | Operation::OnShard { .. } | Operation::Atomic { .. }
+        )
+    };
+    pending.is_last_round() && !calls.iter().any(is_alone)
+}
+
+/// Joins the calls of a command on one shard, so that no other call runs between them.
+pub(crate) fn batch_command(step: Step, shard_count: u16) -> Step {
+    let Step::Calls { calls, pending } = step else { return step };
+    let shard = common_shard(calls.iter().map(|call| shard_of(&call.key, shard_count)));
+    if calls.len() < 2 || shard.is_none() || !is_batchable(&calls, &pending) {
+        return Step::Calls { calls, pending };
+    }
+    let mut batches = Batches::new(Vec::new(), shard_count);
+    let places = batches.add(calls);
+    let (calls, reply) = (batches.into_calls(&pending.caller), pending.then);
+    let then = Then::write_any(move |outcomes, writer| {
+        reply.run(&outcomes_at(outcomes, &places), writer).map(drop)
+    });
+    Step::Calls { calls, pending: Pending { then, ..pending } }
+}
+
+/// One batch for each shard, in the order of first use.
+struct Batches {
+    all: Vec<Batch>,
+    index_by_shard: BTreeMap<u16, usize>,
+    shard_count: u16,
+}
+
+/// The index of a call's batch, and its index in that batch.
+type PartIndex = (usize, usize);
+
+impl Batches {
+    fn new(checks: Vec<Check>, shard_count: u16) -> Self {
+        let mut batches = Self { all: Vec::new(), index_by_shard: BTreeMap::new(), shard_count };
+        for check in checks {
+            let index = batches.index_of(&check.key);
+            batches.all[index].checks.push(check);
+        }
+        batches
+    }
+
+    fn add(&mut self, calls: Vec<Call>) -> Vec<PartIndex> {
+        let add = |Call { keyspace, key, operation, .. }| {
+            let index = self.index_of(&key);
+            let parts = &mut self.all[index].parts;
+            parts.push(Part { keyspace, key, operation });
+            (index, parts.len() - 1)
+        };
+        calls.into_iter().map(add).collect()
+    }
+
+    fn index_of(&mut self, key: &[u8]) -> usize {
+        *self.index_by_shard.entry(shard_of(key, self.shard_count)).or_insert_with(|| {
+            self.all.push(Batch::default());
+            self.all.len() - 1
+        })
+    }
+
+    /// One call for each batch; its key is any key of its shard.
+    fn into_calls(self, caller: &Caller) -> Vec<Call> {
+        let call = |batch: Batch| {
+            let checked = batch.checks.first().map(|check| &check.key);
+            let key = checked.or(batch.parts.first().map(|part| &part.key)).cloned();
+            caller.make(key.expect("no batch is empty"), Operation::Batch(batch))
+        };
+        self.all.into_iter().map(call).collect()
     }
 }
 
@@ -48,9 +115,6 @@ pub(crate) struct Run {
     /// Replies so far.
     replies: Vec<u8>,
 }
-
-/// A call's shard, and its index in that shard's batch.
-type PartIndex = (u16, usize);
 
 impl Run {
     pub(crate) fn new(
@@ -68,8 +132,7 @@ impl Run {
         if self.checks.is_empty() || self.is_of_one_shard() {
             return self.next(writer);
         }
-        let batches = self.take_checks();
-        let calls = self.calls(batches);
+        let calls = self.take_checks().into_calls(&self.caller);
         let then = Then::next_any(move |outcomes, writer| match verdict(outcomes) {
             Verdict::Done => self.next(writer),
             other => other.write(writer),
@@ -123,35 +186,21 @@ impl Run {
         let mut batches = self.take_checks();
         let mut together = Vec::new();
         while let Some(planned) = self.remaining.pop_front_if(|planned| planned.is_batchable()) {
-            let mut places: Vec<PartIndex> = Vec::new();
-            let (reply, pending) = match planned {
+            together.push(match planned {
                 Planned::Replied(reply) => (reply, None),
-                Planned::Calls(calls, pending) => {
-                    for Call { keyspace, key, operation, .. } in calls {
-                        let shard = self.shard_of(&key);
-                        let parts = &mut batches.entry(shard).or_default().parts;
-                        places.push((shard, parts.len()));
-                        parts.push(Part { keyspace, key, operation });
-                    }
-                    (Vec::new(), Some(pending))
-                }
-            };
-            together.push((reply, pending, places));
+                Planned::Calls(calls, pending) => (Vec::new(), Some((pending, batches.add(calls)))),
+            });
         }
-        let shards: Vec<u16> = batches.keys().copied().collect();
-        let calls = self.calls(batches);
+        let calls = batches.into_calls(&self.caller);
         let then = Then::next_any(move |outcomes, writer| {
-            let by_shard: BTreeMap<u16, &Outcome> = shards.into_iter().zip(outcomes).collect();
             if outcomes.contains(&Outcome::Nothing) {
                 return Verdict::Changed.write(writer);
             }
             let protocol = writer.protocol();
-            for (reply, pending, places) in together {
+            for (reply, called) in together {
                 self.replies.extend_from_slice(&reply);
-                if let Some(pending) = pending {
-                    let outcomes: Vec<_> =
-                        places.iter().map(|place| outcome_at(&by_shard, *place)).collect();
-                    self.answer(pending, &outcomes, protocol)?;
+                if let Some((pending, places)) = called {
+                    self.answer(pending, &outcomes_at(outcomes, &places), protocol)?;
                 }
             }
             self.next(writer)
@@ -160,12 +209,8 @@ impl Run {
     }
 
     /// Moves the checks of watched keys into one batch per shard.
-    fn take_checks(&mut self) -> BTreeMap<u16, Batch> {
-        let mut batches: BTreeMap<u16, Batch> = BTreeMap::new();
-        for check in std::mem::take(&mut self.checks) {
-            batches.entry(self.shard_of(&check.key)).or_default().checks.push(check);
-        }
-        batches
+    fn take_checks(&mut self) -> Batches {
+        Batches::new(std::mem::take(&mut self.checks), self.shard_count)
     }
 
     fn answer(
@@ -183,21 +228,6 @@ impl Run {
         Ok(())
     }
 
-    /// One call for each batch; its key is any key of its shard.
-    fn calls(&self, batches: BTreeMap<u16, Batch>) -> Vec<Call> {
-        let call = |batch: Batch| {
-            let checked = batch.checks.first().map(|check| &check.key);
-            let key = checked.or(batch.parts.first().map(|part| &part.key)).cloned();
-            let key = key.expect("a batch that is there holds something");
-            self.caller.make(key, Operation::Batch(batch))
-        };
-        batches.into_values().map(call).collect()
-    }
-
-    fn shard_of(&self, key: &[u8]) -> u16 {
-        shard_of(key, self.shard_count)
-    }
-
     fn is_of_one_shard(&self) -> bool {
         let operations = self.remaining.iter().flat_map(|planned| match planned {
             Planned::Replied(_) => &[],
@@ -205,9 +235,8 @@ impl Run {
         });
         let keys =
             operations.map(|call| &call.key).chain(self.checks.iter().map(|check| &check.key));
-        let mut shards = keys.map(|key| self.shard_of(key));
-        let first = shards.next();
-        self.remaining.iter().all(Planned::is_batchable) && shards.all(|shard| Some(shard) == first)
+        let shard = common_shard(keys.map(|key| shard_of(key, self.shard_count)));
+        shard.is_some() && self.remaining.iter().all(Planned::is_batchable)
     }
 }
 
@@ -246,9 +275,21 @@ impl Verdict {
     }
 }
 
+/// Extracts the outcomes of one command. They are copied only if they are in several batches.
+fn outcomes_at<'a>(batches: &'a [Outcome], places: &[PartIndex]) -> Cow<'a, [Outcome]> {
+    if let Some(&(batch, first)) = places.first()
+        && places.iter().all(|place| place.0 == batch)
+        && let Some(Outcome::Batch(outcomes)) = batches.get(batch)
+        && let Some(outcomes) = outcomes.get(first..first + places.len())
+    {
+        return Cow::Borrowed(outcomes);
+    }
+    places.iter().map(|place| outcome_at(batches, *place)).collect()
+}
+
 /// Extracts one call's outcome. If the batch failed, each of its calls gets that error.
-fn outcome_at(by_shard: &BTreeMap<u16, &Outcome>, (shard, place): PartIndex) -> Outcome {
-    let found = match by_shard.get(&shard) {
+fn outcome_at(batches: &[Outcome], (batch, place): PartIndex) -> Outcome {
+    let found = match batches.get(batch) {
         Some(Outcome::Batch(outcomes)) => outcomes.get(place).cloned(),
         Some(Outcome::Failed(error)) => Some(Outcome::Failed(error.clone())),
         _ => None,

@@ -12,6 +12,7 @@ mod generated;
 mod interruptions;
 mod local;
 mod lone;
+mod one_shard;
 mod real;
 mod repeats;
 mod replies;
