@@ -9,6 +9,8 @@
 //!
 //! If a fence fails, the client gets the result of the first round.
 
+use std::borrow::Cow;
+
 use api::streams::{
     Consumer, Entry, Fences, ReadFrom, StreamError, StreamOperation, StreamOutcome, StreamReads,
     Watermark,
@@ -59,10 +61,12 @@ struct Source {
     key: Vec<u8>,
     /// For a group, `End` means `>`: the entries not yet delivered.
     from: ReadFrom,
-    /// `None` if the stream is left out of the reply.
-    entries: Option<Vec<Entry>>,
     fences: Option<Fences>,
 }
+
+/// The entries of each source; `None` if it is left out of the reply. They may be large, so they
+/// are copied only to keep them for another round.
+type Found<'a> = Vec<Option<Cow<'a, [Entry]>>>;
 
 fn read(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let caller = request.caller();
@@ -92,7 +96,7 @@ fn read(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (keys, ids) = args.split_at(args.len() / 2);
     for (key, id) in keys.iter().zip(ids) {
         let from = reading.parse_from(id)?;
-        reading.sources.push(Source { key: key.to_vec(), from, entries: None, fences: None });
+        reading.sources.push(Source { key: key.to_vec(), from, fences: None });
     }
     request.start(reading.check_groups())
 }
@@ -171,12 +175,13 @@ impl Reading {
             self.sources.iter().map(|one| (one.key.clone(), self.operation(one).into()));
         let operations = operations.collect();
         let then = Then::next_any(move |outcomes, writer| {
-            self.sources.iter_mut().zip(outcomes).for_each(|(source, found)| source.take(found));
+            let each = self.sources.iter_mut().zip(outcomes);
+            let found: Found<'_> = each.map(|(source, outcome)| source.take(outcome)).collect();
             // Entries marked as delivered must be returned, even if another stream failed.
-            if self.consumer.is_none() || self.sources.iter().all(|one| one.entries.is_none()) {
+            if self.consumer.is_none() || found.iter().all(Option::is_none) {
                 self.check(outcomes)?;
             }
-            Ok(self.fence(writer))
+            Ok(self.fence(found, writer))
         });
         Next::Run(operations, then)
     }
@@ -212,7 +217,7 @@ impl Reading {
         Ok(())
     }
 
-    fn fence(self, writer: &mut Writer<'_>) -> Next {
+    fn fence(self, found: Found<'_>, writer: &mut Writer<'_>) -> Next {
         let mut calls = Vec::new();
         for source in &self.sources {
             let Some(Fences { beside, clock }) = &source.fences else { continue };
@@ -222,12 +227,19 @@ impl Reading {
             }));
         }
         if calls.is_empty() {
-            return self.answer(writer);
+            return self.answer(&found, writer);
         }
-        Next::Call(calls, Then::next_any(|fenced, writer| Ok(self.read_fenced(fenced, writer))))
+        let kept = found.into_iter().map(|one| Some(Cow::Owned(one?.into_owned()))).collect();
+        let then = Then::next_any(|fenced, writer| Ok(self.read_fenced(kept, fenced, writer)));
+        Next::Call(calls, then)
     }
 
-    fn read_fenced(mut self, mut fenced: &[Outcome], writer: &mut Writer<'_>) -> Next {
+    fn read_fenced(
+        mut self,
+        found: Found<'static>,
+        mut fenced: &[Outcome],
+        writer: &mut Writer<'_>,
+    ) -> Next {
         let (mut places, mut calls) = (Vec::new(), Vec::new());
         for (place, source) in self.sources.iter().enumerate() {
             let count = source.fences.as_ref().map_or(0, |fences| fences.beside.len());
@@ -239,11 +251,16 @@ impl Reading {
             }
         }
         if calls.is_empty() {
-            return self.answer(writer);
+            return self.answer(&found, writer);
         }
         let then = Then::next_any(move |outcomes, writer| {
-            places.iter().zip(outcomes).for_each(|(at, found)| self.sources[*at].take(found));
-            Ok(self.answer(writer))
+            let mut found: Found<'_> = found;
+            for (at, outcome) in places.into_iter().zip(outcomes) {
+                if !matches!(outcome, Outcome::Failed(_)) {
+                    found[at] = self.sources[at].take(outcome);
+                }
+            }
+            Ok(self.answer(&found, writer))
         });
         Next::Call(calls, then)
     }
@@ -255,8 +272,9 @@ impl Reading {
         Call { read, write, order, session: None, staleness: None, ..call }
     }
 
-    fn answer(mut self, writer: &mut Writer<'_>) -> Next {
-        let found = self.sources.iter().filter_map(|one| Some((&one.key, one.entries.as_ref()?)));
+    fn answer(mut self, found: &Found<'_>, writer: &mut Writer<'_>) -> Next {
+        let each = self.sources.iter().zip(found);
+        let found = each.filter_map(|(source, entries)| Some((&source.key, entries.as_ref()?)));
         let is_map = writer.protocol() == Protocol::Resp3;
         match (found.clone().count(), self.blocking.clone()) {
             (0, Some(blocking)) => {
@@ -281,20 +299,21 @@ impl Reading {
 }
 
 impl Source {
-    fn take(&mut self, outcome: &Outcome) {
+    /// Updates the position and the fences; returns the entries for the reply.
+    fn take<'a>(&mut self, outcome: &'a Outcome) -> Option<Cow<'a, [Entry]>> {
         self.fences = None;
         match of_stream(outcome) {
             Some(StreamOutcome::Read { after, entries, fences }) => {
                 (self.from, self.fences) = (ReadFrom::After(*after), fences.clone());
-                self.entries = (!entries.is_empty()).then(|| entries.clone());
+                (!entries.is_empty()).then(|| entries.into())
             }
             // A consumer's history is returned even when it is empty.
             Some(StreamOutcome::Entries(entries))
                 if !entries.is_empty() || self.from != ReadFrom::End =>
             {
-                self.entries = Some(entries.clone());
+                Some(entries.into())
             }
-            _ => {}
+            _ => None,
         }
     }
 }
