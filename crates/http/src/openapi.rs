@@ -18,6 +18,9 @@ const ABOUT: &str = "Keys and values of a Starling cluster, and how far its repl
 static READ: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(SCHEMAS).expect("a file of ours, read by a test"));
 
+/// The document as JSON, built once.
+pub(crate) static TEXT: LazyLock<String> = LazyLock::new(|| document().to_string());
+
 /// Finds a member of a document that is not in its schema.
 pub(crate) fn unknown_member(schema: &str, document: &Value) -> Option<String> {
     unknown_in(&READ[schema], document)

@@ -9,7 +9,7 @@ use crate::problem::{BUSY, NO_SUCH_KEYSPACE, NOT_FOUND, NOT_READY, PROBLEMS, Pro
 use crate::request::Method;
 use crate::response::Response;
 use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
-use crate::{Query, Step};
+use crate::{Query, Step, openapi};
 
 const PROBLEM_NAME: Parameter = Parameter {
     name: "name",
@@ -144,7 +144,7 @@ pub(crate) const ROUTES: &[Route] = &[
             "openapi",
             "This interface, as an OpenAPI document",
             &[ResponseSpec { status: 200, about: "The document", media: &[document("Object")] }],
-            |_| Ok(Step::Reply(Response::json(200, &crate::openapi::document()))),
+            |_| Ok(Step::Reply(Response::new(200, "application/json", openapi::TEXT.as_bytes()))),
         )
     },
     Route {

@@ -27,3 +27,9 @@ fn every_kind_of_problem_is_described_where_its_type_says() {
     }
     assert_eq!(reply("GET /problems/none").status, 404);
 }
+
+#[test]
+fn the_openapi_document_is_built_once() {
+    let [first, second] = ["GET /openapi.json"; 2].map(reply);
+    assert_eq!(first.body.as_ptr(), second.body.as_ptr());
+}
