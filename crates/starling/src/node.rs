@@ -212,5 +212,27 @@ fn ask(node: &Endpoint, arguments: &[&str]) -> anyhow::Result<Value> {
     let args: Vec<&[u8]> = [&b"STARLING"[..], b"NODE"].into_iter().chain(arguments).collect();
     let reply = Client::connect(node, TIMEOUT)?.call(&args)?;
     let text = reply.as_bytes().context("the node's answer is not text")?;
-    serde_json::from_slice(text).context("the node's answer is not JSON")
+    parse_answer(text)
+}
+
+/// Callers add fields to the answer and to its members, which panics unless they are objects.
+fn parse_answer(text: &[u8]) -> anyhow::Result<Value> {
+    let answer: Value = serde_json::from_slice(text).context("the node's answer is not JSON")?;
+    let mut members = answer["members"].as_array().into_iter().flatten();
+    let is_valid = answer.is_object() && members.all(Value::is_object);
+    anyhow::ensure!(is_valid, "the node's answer has an unexpected format");
+    Ok(answer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_and_members_must_be_objects() {
+        for text in ["1", "[]", r#"{"members":[1]}"#] {
+            assert!(parse_answer(text.as_bytes()).is_err(), "{text}");
+        }
+        assert!(parse_answer(br#"{"members":[{}]}"#).is_ok());
+    }
 }
