@@ -114,7 +114,7 @@ impl Coordinator {
     }
 
     /// Whether a transaction spans several turns, so that other calls must wait.
-    fn is_script_running(&self) -> bool {
+    fn is_in_transaction(&self) -> bool {
         self.transactions.run_time != RunTime::Short
     }
 }

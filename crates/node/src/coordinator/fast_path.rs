@@ -95,7 +95,7 @@ impl Coordinator {
     fn is_mine_alone(&self, cx: &Context, shard: u16, write: Level) -> bool {
         !matches!(write, Level::Two | Level::Three)
             && cx.topology.is_mine_alone(shard)
-            && !self.is_script_running()
+            && !self.is_in_transaction()
     }
 
     /// Records `count` operations of a session that need no replication.
@@ -107,7 +107,7 @@ impl Coordinator {
 
     /// Whether reads of a shard are answered here.
     fn may_read_here(&self, cx: &Context, shard: u16, order: CallOrder) -> bool {
-        let is_first = || self.primaries.leads(cx.now, shard) && !self.is_script_running();
+        let is_first = || self.primaries.leads(cx.now, shard) && !self.is_in_transaction();
         order == CallOrder::Near || !cx.has_primaries() || is_first()
     }
 

@@ -101,7 +101,7 @@ impl Coordinator {
     /// Returns where a call on a shard runs.
     fn route(&self, cx: &Context, shard: u16, call: &Call) -> Route {
         match self.primaries.route_to_primary(cx, shard, call) {
-            Route::Here if self.is_script_running() => Route::Later,
+            Route::Here if self.is_in_transaction() => Route::Later,
             route => route,
         }
     }
@@ -149,7 +149,7 @@ impl Coordinator {
     /// Resumes the calls that have waited for a primary.
     fn retry_parked(&mut self, cx: &mut Context) {
         for Parked { shard, mut incoming, mut since } in std::mem::take(&mut self.parked) {
-            if self.is_script_running() {
+            if self.is_in_transaction() {
                 // Time spent waiting for a script does not count.
                 (incoming.deadline, since) = (cx.deadline(), cx.now);
             }
@@ -259,7 +259,7 @@ impl Coordinator {
             return;
         }
         // A transaction that the driver has yet to run may write to any shard.
-        let busy = match self.is_script_running() || !cx.out.commands.is_empty() {
+        let busy = match self.is_in_transaction() || !cx.out.commands.is_empty() {
             true => (0..cx.topology.shard_count()).collect(),
             false => self.calls.led_shards().collect(),
         };

@@ -75,7 +75,7 @@ impl Coordinator {
         AtomicCommand { reply_to, session, .. }: AtomicCommand,
         reply: Vec<u8>,
     ) -> bool {
-        if self.is_script_running() {
+        if self.is_in_transaction() {
             self.transactions.run_time = RunTime::Short;
             self.primaries.hurry();
         }
