@@ -199,7 +199,7 @@ fn call_of(caller: &Caller, key: Vec<u8>, forwarded: &ForwardedCommand, is_write
 fn pending(request: &Request<'_, '_>, then: Then) -> Pending {
     let mut caller = request.caller();
     caller.permissions = None;
-    let (command, protocol) = (request.command, request.session.protocol);
+    let (command, protocol) = (request.command, request.session.protocol());
     Pending { then, caller, command, protocol, is_silent: false }
 }
 

@@ -3,11 +3,13 @@
 use std::cell::{Cell, RefCell};
 
 use causality::Instant;
+use resp::Protocol;
 
 use crate::command::Command;
 use crate::session::ClientId;
 
-/// Written only by the connection's own session.
+/// Written only by the connection's own session. That keeps private copies of the user, the
+/// database and the protocol, which every command reads; its setters write both.
 #[derive(Debug)]
 pub(crate) struct ClientInfo {
     pub(crate) id: ClientId,
@@ -22,7 +24,8 @@ pub(crate) struct ClientInfo {
     pub(crate) library_name: RefCell<Vec<u8>>,
     pub(crate) library_version: RefCell<Vec<u8>>,
     pub(crate) database: Cell<u32>,
-    pub(crate) protocol: Cell<i64>,
+    pub(crate) protocol: Cell<Protocol>,
+    /// The number of queued commands; -1 outside `MULTI`.
     pub(crate) multi: Cell<i64>,
     pub(crate) command: Cell<Option<&'static Command>>,
     /// When its last command began.
@@ -41,7 +44,7 @@ impl ClientInfo {
             library_name: RefCell::default(),
             library_version: RefCell::default(),
             database: Cell::new(0),
-            protocol: Cell::new(2),
+            protocol: Cell::new(Protocol::Resp2),
             multi: Cell::new(-1),
             command: Cell::new(None),
             active: Cell::new(since),

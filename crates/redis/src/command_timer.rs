@@ -75,13 +75,10 @@ impl Meter {
         reply: &[u8],
         args: impl FnOnce() -> Vec<Vec<u8>>,
     ) {
-        let is_slow = {
-            let mut statistics = self.hub.statistics.borrow_mut();
-            statistics.answered(command, micros, &now, reply);
-            statistics.is_slow(micros)
-        };
-        if is_slow {
-            self.hub.log_if_slow(&self.info, micros, now(), args());
+        let mut statistics = self.hub.statistics.borrow_mut();
+        statistics.answered(command, micros, &now, reply);
+        if statistics.is_slow(micros) {
+            statistics.log_if_slow(micros, now(), args(), &self.info);
         }
     }
 }

@@ -26,7 +26,7 @@ pub fn begin(
     view: &ClusterView,
     writer: &mut Writer<'_>,
 ) -> Step {
-    writer.set_protocol(session.protocol);
+    writer.set_protocol(session.protocol());
     if args.is_empty() {
         // The parser skips empty commands, and clients expect no reply to them.
         return Step::Reply;
@@ -39,7 +39,7 @@ pub fn begin(
     }
     // With replies turned off, they go to a buffer that is discarded.
     let mut unread = Vec::new();
-    let mut nowhere = Writer::new(&mut unread, session.protocol);
+    let mut nowhere = Writer::new(&mut unread, session.protocol());
     let step = look_up(session, args, now, view, &mut nowhere);
     // `CLIENT REPLY ON` is itself answered. Subscription confirmations are pushes, which are always
     // sent.
@@ -68,8 +68,7 @@ fn look_up(
         // Probably a cross-protocol attack from a web page: do not run the request body.
         Err(_) if is_http(args) => Step::Close,
         Err(refusal) => {
-            session.transaction.mark_failed();
-            session.info.command.set(None);
+            session.note_unknown_command();
             refusal.write("", writer);
             Step::Reply
         }
@@ -112,7 +111,6 @@ fn run_or_queue(
         }
     };
     request.session.end_caching_override();
-    request.session.publish_info();
     match step {
         Ok(step) => step,
         Err(Refusal::Arity) if session.transaction.is_open() && found.name == "exec" => {
@@ -153,7 +151,7 @@ fn authorize(
         return Ok(None);
     }
     let permissions = Permissions::new(session, user, now);
-    match permissions.user.check(command, args, session.database.0) {
+    match permissions.user.check(command, args, session.database().0) {
         Ok(()) => Ok(Some(Rc::new(permissions))),
         Err(denial) => Err(permissions.refuse(&denial)),
     }

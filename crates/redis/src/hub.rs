@@ -26,7 +26,7 @@ use crate::client_info::ClientInfo;
 use crate::session::ClientId;
 use channels::Channels;
 pub use channels::{Kind, Publication, Push};
-use command_stats::{Runner, Statistics, Thresholds};
+use command_stats::{Statistics, Thresholds};
 pub(crate) use cursors::{Cursors, cursor_of};
 pub use events::{EventClasses, KeyEvent, events_of};
 pub(crate) use settings::{SetError, Settings};
@@ -234,6 +234,14 @@ impl ClientHub {
         self.statistics.borrow_mut().reset();
     }
 
+    pub(crate) fn count_command(&self) {
+        self.commands_count.set(self.commands_count.get() + 1);
+    }
+
+    pub(crate) fn add_monitor(&self, client: ClientId) {
+        self.monitors.borrow_mut().insert(client);
+    }
+
     /// Adds a new connection.
     pub(crate) fn register(&self, info: Rc<ClientInfo>) {
         self.clients.borrow_mut().insert(info.id, info);
@@ -242,10 +250,15 @@ impl ClientHub {
 
     /// Removes all state of a disconnected client.
     pub fn leave(&self, client: ClientId) {
-        self.channels.borrow_mut().leave(client);
-        self.waiters.borrow_mut().leave(client);
+        self.unsubscribe_all(client);
+        self.stop_waiting(client);
         self.clients.borrow_mut().remove(&client);
-        self.tracking.borrow_mut().remove(client);
+        self.stop_tracking(client);
+    }
+
+    /// Ends a client's subscriptions and its `MONITOR`.
+    pub(crate) fn unsubscribe_all(&self, client: ClientId) {
+        self.channels.borrow_mut().leave(client);
         self.monitors.borrow_mut().remove(&client);
     }
 
@@ -258,13 +271,13 @@ impl ClientHub {
             SetError::Unknown => "unknown parameter".to_owned(),
             SetError::Refused(why) => why,
         })?;
-        self.settings.borrow_mut().keep(checked);
-        self.refresh_settings();
+        self.apply_settings([checked]);
         Ok(())
     }
 
-    /// Refreshes the cached values of the parameters that every command reads.
-    pub(crate) fn refresh_settings(&self) {
+    /// Stores checked parameters, and refreshes the cached values that every command reads.
+    pub(crate) fn apply_settings(&self, checked: impl IntoIterator<Item = (&'static str, String)>) {
+        checked.into_iter().for_each(|one| self.settings.borrow_mut().keep(one));
         let settings = self.settings.borrow();
         let size = |name| usize::try_from(settings.number(name)).unwrap_or(usize::MAX);
         let thresholds = Thresholds {
@@ -317,19 +330,6 @@ impl ClientHub {
             self.deliver_locally(&publication);
             self.add_action(ClientAction::Publish(publication));
         }
-    }
-
-    /// Puts a command into the slow log, if it took long enough.
-    pub(crate) fn log_if_slow(
-        &self,
-        info: &ClientInfo,
-        micros: u64,
-        now: Millis,
-        args: Vec<Vec<u8>>,
-    ) {
-        let name = info.name.borrow();
-        let by = Runner { peer: &info.peer, name: &name };
-        self.statistics.borrow_mut().log_if_slow(micros, now, args, by);
     }
 
     /// Starts a pause. If one is active, the later deadline and the stricter mode apply.

@@ -70,8 +70,8 @@ impl Session {
             return None;
         }
         let user = self.guard.active(self.user()?)?;
-        user.check(command, args, self.database.0).ok()?;
-        let key = KeyAddress { keyspace: self.database.keyspace(), key };
+        user.check(command, args, self.database().0).ok()?;
+        let key = KeyAddress { keyspace: self.keyspace(), key };
         let mut consistency = self.consistency();
         if self.reads_near && !operation.is_write() {
             consistency.order = CallOrder::Near;
@@ -95,7 +95,7 @@ impl Session {
         }
         let command = point.command;
         self.note(command, now.instant);
-        writer.set_protocol(self.protocol);
+        writer.set_protocol(self.protocol());
         let step =
             Request { session: self, command, args, now, view, writer, permissions: None }.run();
         step.unwrap_or_else(|refusal| {
@@ -125,7 +125,7 @@ impl Session {
         writer: &mut Writer<'_>,
     ) -> Named {
         self.note(point.command, now);
-        writer.set_protocol(self.protocol);
+        writer.set_protocol(self.protocol());
         match (point.call.operation, done) {
             (PointOperation::Read(Item::Member(_)), PointResult::Read(found)) => {
                 writer.integer(i64::from(found.is_some()));

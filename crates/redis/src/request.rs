@@ -98,14 +98,14 @@ impl<'t> Request<'t, '_> {
 
     /// Starts the command's first round.
     pub(crate) fn start(&self, next: Next) -> Result<Step, Refusal> {
-        let (caller, protocol) = (self.caller(), self.session.protocol);
+        let (caller, protocol) = (self.caller(), self.session.protocol());
         crate::continuation::into_step(next, caller, self.command, protocol)
     }
 
     pub(crate) fn caller(&self) -> Caller {
         Caller {
             permissions: self.permissions.clone(),
-            keyspace: self.session.database.keyspace(),
+            keyspace: self.session.keyspace(),
             consistency: self.session.consistency(),
             reads_near: self.session.reads_near && !self.session.is_caching(),
             session: self.session.session_id(),

@@ -18,7 +18,7 @@ use crate::command::Command;
 use crate::command_timer::Meter;
 use crate::continuation::Blocked;
 use crate::hub::{ClientHub, Push};
-use crate::session::login::{Login, protocol_number};
+use crate::session::login::Login;
 use crate::session::tracking::Caching;
 use crate::session::transaction::Transaction;
 use crate::table;
@@ -46,8 +46,8 @@ pub struct Session {
     pub(crate) id: ClientId,
     /// The part that other connections can see.
     pub(crate) info: Rc<ClientInfo>,
-    pub(crate) protocol: Protocol,
-    pub(crate) database: Database,
+    protocol: Protocol,
+    database: Database,
     /// Overrides the keyspace's default consistency.
     pub(crate) consistency: Option<Consistency>,
     /// This is a temporary session that executes a forwarded command.
@@ -103,9 +103,9 @@ impl Session {
         (id, peer, local): (ClientId, String, String),
         now: Instant,
     ) -> Self {
+        let info = Rc::new(ClientInfo::new(id, peer, local, now));
         Self {
             id,
-            info: Rc::new(ClientInfo::new(id, peer, local, now)),
             protocol: Protocol::Resp2,
             database: Database::default(),
             consistency: None,
@@ -117,7 +117,8 @@ impl Session {
             caching: None,
             reads_near: false,
             reply_mode: ReplyMode::On,
-            transaction: Transaction::default(),
+            transaction: Transaction::new(Rc::clone(&info)),
+            info,
             hub,
             sloppy_count: 0,
             guard,
@@ -179,17 +180,28 @@ impl Session {
     pub(crate) fn note(&self, command: &'static Command, now: Instant) {
         self.info.command.set(Some(command));
         self.info.active.set(now);
-        if self.is_atomic {
-            return;
+        if !self.is_atomic {
+            self.hub.count_command();
         }
-        self.hub.commands_count.set(self.hub.commands_count.get() + 1);
     }
 
-    /// Publishes the session's settings to other connections.
-    pub(crate) fn publish_info(&self) {
-        self.info.database.set(self.database.0);
-        self.info.protocol.set(protocol_number(self.protocol));
-        self.info.multi.set(self.multi_count());
+    pub(crate) fn note_unknown_command(&mut self) {
+        self.info.command.set(None);
+        self.transaction.mark_failed();
+    }
+
+    pub(crate) fn set_protocol(&mut self, protocol: Protocol) {
+        self.protocol = protocol;
+        self.info.protocol.set(protocol);
+    }
+
+    pub(crate) fn set_database(&mut self, database: Database) {
+        self.database = database;
+        self.info.database.set(database.0);
+    }
+
+    pub(crate) const fn database(&self) -> Database {
+        self.database
     }
 
     pub(crate) fn set_name(&self, name: &[u8]) {
@@ -238,14 +250,13 @@ impl Session {
 
     /// Implements `RESET`. The library name and version are kept, as in Redis.
     pub(crate) fn reset(&mut self) {
-        self.protocol = Protocol::Resp2;
-        self.database = Database::default();
+        self.set_protocol(Protocol::Resp2);
+        self.set_database(Database::default());
         self.consistency = None;
         self.reads_near = false;
         self.set_name(&[]);
         self.reply_mode = ReplyMode::On;
-        self.hub.channels.borrow_mut().leave(self.id);
-        self.hub.monitors.borrow_mut().remove(&self.id);
+        self.hub.unsubscribe_all(self.id);
         self.transaction.end();
         self.stop_caching();
         self.replace_user(self.guard.anonymous_user());

@@ -67,14 +67,14 @@ impl Execution {
         session.read_keys = forwarded.tracks_reads.then(BTreeSet::new);
         session.only_shard = forwarded.only_shard;
         session.set_user(forwarded.user);
-        session.database = forwarded.database;
-        session.protocol = forwarded.protocol;
+        session.set_database(forwarded.database);
+        session.set_protocol(forwarded.protocol);
         let [read, write] = forwarded.levels;
         session.consistency = Some(Consistency { read, write, ..Consistency::default() });
 
         let mut reply = Vec::new();
         if forwarded.is_transaction {
-            Writer::new(&mut reply, session.protocol).array(forwarded.commands.len());
+            Writer::new(&mut reply, session.protocol()).array(forwarded.commands.len());
         }
         let queued = forwarded.commands.into();
         Some(Self {
@@ -117,7 +117,7 @@ impl Execution {
                 self.script = None;
                 self.track_declared_keys();
             } else if let Some(command) = self.paused.take() {
-                let mut writer = Writer::new(&mut self.reply, self.session.protocol);
+                let mut writer = Writer::new(&mut self.reply, self.session.protocol());
                 self.paused = command.resume(world, &mut writer);
             } else if let Some(words) = self.queued.pop_front() {
                 self.start_command(words, (now, view), world);
@@ -141,7 +141,7 @@ impl Execution {
     ) {
         let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         self.reply_start = self.reply.len();
-        let mut writer = Writer::new(&mut self.reply, self.session.protocol);
+        let mut writer = Writer::new(&mut self.reply, self.session.protocol());
         if self.is_timed_out {
             return writer.error(NOT_FINISHED);
         }
@@ -170,7 +170,7 @@ impl Execution {
                 Call { keyspace, key, read, write, session: None, staleness, order, operation };
             let outcome = world.call(call);
             let mut reply = Vec::new();
-            let mut writer = Writer::new(&mut reply, self.session.protocol);
+            let mut writer = Writer::new(&mut reply, self.session.protocol());
             match outcome {
                 Outcome::Nothing => writer.null_array(),
                 Outcome::Failed(error) => write_failure(&error, &mut writer),
@@ -232,7 +232,7 @@ impl Execution {
         self.kill("Script ended at its time limit; what it wrote stays.");
         if self.paused.take().is_some() {
             self.reply.truncate(self.reply_start);
-            Writer::new(&mut self.reply, self.session.protocol).error(NOT_FINISHED);
+            Writer::new(&mut self.reply, self.session.protocol()).error(NOT_FINISHED);
         }
     }
 }

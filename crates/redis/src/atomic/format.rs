@@ -47,8 +47,8 @@ impl ForwardedCommand {
         let Consistency { read, write, .. } = request.session.consistency();
         Self {
             user: request.session.user().unwrap_or_default().to_owned(),
-            database: request.session.database,
-            protocol: request.session.protocol,
+            database: request.session.database(),
+            protocol: request.session.protocol(),
             levels: [read, write],
             only_shard: None,
             is_transaction: false,

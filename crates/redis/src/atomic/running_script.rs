@@ -80,7 +80,7 @@ impl RunningScript {
             callee,
             keys: owned(keys),
             arguments: owned(arguments),
-            protocol: session.protocol,
+            protocol: session.protocol(),
             seed: session.seed(),
         };
         Ok(Self {
@@ -90,7 +90,7 @@ impl RunningScript {
             is_function: by == ScriptRef::Function,
             has_written: false,
             calls_count: 0,
-            database: session.database,
+            database: session.database(),
         })
     }
 
@@ -136,7 +136,7 @@ impl RunningScript {
                 Step::Paused if world.should_yield() => return None,
                 Step::Paused => interpreter().proceed(),
                 Step::Done(reply) => {
-                    session.database = self.database;
+                    session.set_database(self.database);
                     return Some(reply);
                 }
             }
@@ -163,9 +163,10 @@ impl RunningScript {
         };
         let mut reply = Vec::new();
         let mut writer = Writer::new(&mut reply, protocol);
-        let client_protocol = std::mem::replace(&mut session.protocol, protocol);
+        let client_protocol = session.protocol();
+        session.set_protocol(protocol);
         let step = begin(session, &args, now, view, &mut writer);
-        session.protocol = client_protocol;
+        session.set_protocol(client_protocol);
         let paused = RunningCommand::start(step, world, &mut writer);
         self.has_written |= command.flags.contains(&Flag::Write) && !reply.starts_with(b"-");
         self.reply_unless_paused(paused, protocol, reply)
@@ -261,7 +262,7 @@ impl RunningScript {
 fn denial(session: &Session, command: &Command, args: &[&[u8]]) -> Option<Denial> {
     let user = session.user().and_then(|name| session.guard.active(name));
     let Some(user) = user else { return Some(Denial::Command(command.full_name())) };
-    user.check(command, args, session.database.0).err()
+    user.check(command, args, session.database().0).err()
 }
 
 /// Answers `redis.acl_check_cmd`.

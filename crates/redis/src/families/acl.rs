@@ -176,7 +176,7 @@ fn dryrun(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         let text = format!("ERR wrong number of arguments for '{}' command", command.full_name());
         return Err(Refusal::owned(text));
     }
-    match user.check(command, args, request.session.database.0) {
+    match user.check(command, args, request.session.database().0) {
         Ok(()) => request.writer.ok(),
         Err(denial) => request.writer.bulk(denial.text(name).as_bytes()),
     }

@@ -234,7 +234,7 @@ impl Pop {
         kind: PopKind,
         blocking: Option<Blocking>,
     ) -> Result<Step, Refusal> {
-        let keyspace = request.session.database.keyspace();
+        let keyspace = request.session.keyspace();
         let keys = keys.iter().map(|key| (keyspace, key.to_vec())).collect();
         let pop = Rc::new(Self { keys, kind, blocking });
         request.start(pop.attempt(0, Attempt::First))

@@ -153,7 +153,6 @@ fn reply(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.session.publish_info();
     let line = client_line(&request.session.info, &request.session.hub, request.now.instant);
     request.writer.verbatim(*b"txt", line.as_bytes());
     Ok(Step::Reply)
@@ -170,7 +169,6 @@ fn is_of_type(info: &ClientInfo, hub: &ClientHub, kind: &[u8]) -> Result<bool, R
 }
 
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.session.publish_info();
     let hub = Rc::clone(&request.session.hub);
     let mut wanted: Vec<Rc<ClientInfo>> = hub.clients.borrow().values().cloned().collect();
     match request.args.get(2..).unwrap_or_default() {

@@ -99,10 +99,7 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if let Some(refusal) = refused {
         return Err(refusal);
     }
-    let mut settings = request.session.hub.settings.borrow_mut();
-    checked.into_iter().for_each(|one| settings.keep(one));
-    drop(settings);
-    request.session.hub.refresh_settings();
+    request.session.hub.apply_settings(checked);
     request.ok()
 }
 

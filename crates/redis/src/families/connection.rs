@@ -173,7 +173,7 @@ fn select(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     })?;
     let index = u32::try_from(number).ok().filter(|index| *index < KEYSPACE_COUNT);
     let index = index.ok_or(Refusal::text("ERR DB index is out of range"))?;
-    request.session.database = Database(index);
+    request.session.set_database(Database(index));
     request.ok()
 }
 
@@ -184,7 +184,7 @@ fn quit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn reset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.session.reset();
-    request.writer.set_protocol(request.session.protocol);
+    request.writer.set_protocol(request.session.protocol());
     request.writer.simple("RESET");
     Ok(Step::Reply)
 }

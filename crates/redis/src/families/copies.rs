@@ -85,7 +85,7 @@ fn copy(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::Arity);
     };
     let mut args = args;
-    let (mut database, mut target) = (request.session.database, Target::Kept);
+    let (mut database, mut target) = (request.session.database(), Target::Kept);
     while let [word, rest @ ..] = args {
         args = match rest {
             [number, rest @ ..] if is_keyword(word, "db") => {
@@ -99,7 +99,7 @@ fn copy(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             _ => return Err(Refusal::Syntax),
         };
     }
-    if from == to && database == request.session.database {
+    if from == to && database == request.session.database() {
         return Err(Refusal::text("ERR source and destination objects are the same"));
     }
     start(request, from, (database, to), (Source::Kept, target, ReplyKind::Count))
@@ -109,7 +109,7 @@ fn rename(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [_, from, to] = request.args else {
         return Err(Refusal::Arity);
     };
-    let to = (request.session.database, *to);
+    let to = (request.session.database(), *to);
     start(request, from, to, (Source::Deleted, Target::Replaced, ReplyKind::Ok))
 }
 
@@ -117,7 +117,7 @@ fn renamenx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [_, from, to] = request.args else {
         return Err(Refusal::Arity);
     };
-    let to = (request.session.database, *to);
+    let to = (request.session.database(), *to);
     start(request, from, to, (Source::Deleted, Target::Kept, ReplyKind::CountOfKey))
 }
 
@@ -126,7 +126,7 @@ fn move_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::Arity);
     };
     let database = parse_database(number)?;
-    if database == request.session.database {
+    if database == request.session.database() {
         return Err(Refusal::text("ERR source and destination objects are the same"));
     }
     start(request, key, (database, key), (Source::Deleted, Target::Kept, ReplyKind::Count))
@@ -144,7 +144,7 @@ fn start(
     (database, to): (Database, &[u8]),
     (source, target, reply_kind): (Source, Target, ReplyKind),
 ) -> Result<Step, Refusal> {
-    let from = KeyRef { keyspace: request.session.database.keyspace(), key: from.to_vec() };
+    let from = KeyRef { keyspace: request.session.keyspace(), key: from.to_vec() };
     let to = KeyRef { keyspace: database.keyspace(), key: to.to_vec() };
     let shard_count = request.view.shard_count;
     request.start(

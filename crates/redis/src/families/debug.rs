@@ -50,7 +50,8 @@ fn sleep(request: &Request<'_, '_>, seconds: &[u8]) -> Result<Step, Refusal> {
     let until = request.now.instant.plus(millis);
     // Blocked time is not measured, so the slow log entry is added here.
     let (hub, shown) = (&request.session.hub, command_stats::shown(request.args));
-    hub.log_if_slow(&request.session.info, millis.saturating_mul(1000), request.now.date, shown);
+    let micros = millis.saturating_mul(1000);
+    hub.statistics.borrow_mut().log_if_slow(micros, request.now.date, shown, &request.session.info);
     request.start(rest(request.now.time, until))
 }
 
@@ -68,7 +69,7 @@ fn rest(since: Millis, until: Instant) -> Next {
 }
 
 fn object(request: &Request<'_, '_>, key: &[u8]) -> Result<Step, Refusal> {
-    let key_ref = KeyRef { keyspace: request.session.database.keyspace(), key: key.to_vec() };
+    let key_ref = KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() };
     let hub = std::rc::Rc::clone(&request.session.hub);
     let then = Then::write(move |outcomes, writer| {
         let [outcome] = outcomes else { return Err(unexpected_outcome()) };
@@ -92,7 +93,7 @@ fn object(request: &Request<'_, '_>, key: &[u8]) -> Result<Step, Refusal> {
 
 /// Replies with a digest of each key's value; zeros for a missing key.
 fn digests(request: &Request<'_, '_>, keys: &[&[u8]]) -> Result<Step, Refusal> {
-    let keyspace = request.session.database.keyspace();
+    let keyspace = request.session.keyspace();
     let key_refs = keys.iter().map(|key| KeyRef { keyspace, key: key.to_vec() });
     let operations = key_refs.map(|key_ref| (key_ref.key.clone(), key_ref.read_all())).collect();
     let then = Then::write(|outcomes, writer| {

@@ -140,5 +140,5 @@ fn write(
 }
 
 fn key_ref(request: &Request<'_, '_>, key: &[u8]) -> KeyRef {
-    KeyRef { keyspace: request.session.database.keyspace(), key: key.to_vec() }
+    KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() }
 }

@@ -394,7 +394,7 @@ fn first_key(mut places: FullScan, width: usize) -> (Vec<ShardRequest>, Then) {
 }
 
 fn flush_database(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keyspace = request.session.database.keyspace();
+    let keyspace = request.session.keyspace();
     flush(request, vec![keyspace])
 }
 

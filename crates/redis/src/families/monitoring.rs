@@ -63,7 +63,7 @@ fn monitor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     let (hub, id) = (Rc::clone(&request.session.hub), request.session.id);
     let act = move |writer: &mut resp::Writer<'_>| {
-        hub.monitors.borrow_mut().insert(id);
+        hub.add_monitor(id);
         writer.ok();
     };
     request.run_round(Vec::new(), Then::act(act))
@@ -77,7 +77,7 @@ pub(crate) fn feed_monitors(session: &Session, args: &[&[u8]], now: Now) {
         return;
     }
     let (seconds, micros) = (now.date.0 / 1000, now.date.0 % 1000 * 1000);
-    let (database, peer) = (session.database.0, &session.info.peer);
+    let (database, peer) = (session.database().0, &session.info.peer);
     let mut line = format!("{seconds}.{micros:06} [{database} {peer}]").into_bytes();
     for arg in args {
         line.extend_from_slice(b" \"");

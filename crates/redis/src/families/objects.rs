@@ -117,7 +117,7 @@ impl KeySummary {
 }
 
 fn key_ref(request: &Request<'_, '_>, key: &[u8]) -> KeyRef {
-    KeyRef { keyspace: request.session.database.keyspace(), key: key.to_vec() }
+    KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() }
 }
 
 /// Reads a key's type and size, and passes them to `go`.

@@ -165,7 +165,7 @@ fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
         return Err(Refusal::Arity);
     };
     let options = SortOptions::parse(args, may_store)?;
-    let key_ref = KeyRef { keyspace: request.session.database.keyspace(), key: key.to_vec() };
+    let key_ref = KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() };
     let all = ListOperation::Range { start: 0, stop: -1 };
     let parts = [
         Operation::Type,

@@ -192,7 +192,7 @@ fn trace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if key.is_empty() {
         return Err(Refusal::EmptyKey);
     }
-    let (keyspace, key) = (request.session.database.keyspace(), key.to_vec());
+    let (keyspace, key) = (request.session.keyspace(), key.to_vec());
     Ok(Step::Query(Query::Trace { keyspace, key }))
 }
 

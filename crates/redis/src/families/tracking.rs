@@ -1,13 +1,11 @@
 //! `CLIENT TRACKING`, `CACHING`, `GETREDIR` and `TRACKINGINFO`.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Flag, Group};
-use crate::hub::ClientAction;
-use crate::hub::tracking::{Mode, Options, Tracker};
+use crate::hub::tracking::{Mode, Options};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::session::tracking::Caching;
@@ -51,14 +49,7 @@ pub(super) fn tracking(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if options.mode == Mode::Broadcast && prefixes.is_empty() {
         options.prefixes = BTreeSet::from([Vec::new()]);
     }
-    let (Options { mode, skips_own_writes, .. }, session) = (&options, &mut *request.session);
-    session.caching =
-        Some(Caching { mode: *mode, skips_own_writes: *skips_own_writes, is_overridden: false });
-    if !session.hub.is_tracking() {
-        session.hub.add_action(ClientAction::FollowChanges);
-    }
-    let (info, guard) = (Rc::clone(&session.info), Rc::clone(&session.guard));
-    session.hub.tracking.borrow_mut().insert(session.id, Tracker { options, info, guard });
+    request.session.start_caching(options);
     request.ok()
 }
 

@@ -94,7 +94,7 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR WATCH inside MULTI is not allowed"));
     }
-    let keyspace = request.session.database.keyspace();
+    let keyspace = request.session.keyspace();
     let keys: Vec<Vec<u8>> = request.args.iter().skip(1).map(|key| key.to_vec()).collect();
     let watched = request.session.transaction.watched();
     if watched.borrow().len() + keys.len() > WATCHED_MAX {
@@ -152,7 +152,7 @@ fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn plan(request: &mut Request<'_, '_>, command: &[Vec<u8>]) -> Planned {
     let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
     let mut reply = Vec::new();
-    let mut writer = resp::Writer::new(&mut reply, request.session.protocol);
+    let mut writer = resp::Writer::new(&mut reply, request.session.protocol());
     request.session.is_batching = true;
     let step = crate::begin(request.session, &args, request.now, request.view, &mut writer);
     request.session.is_batching = false;

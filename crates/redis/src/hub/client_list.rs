@@ -7,6 +7,7 @@ use causality::Instant;
 use crate::client_info::ClientInfo;
 use crate::command::Command;
 use crate::hub::{ClientHub, Kind};
+use crate::session::login::protocol_number;
 
 /// Formats one line of `CLIENT LIST`.
 pub(crate) fn client_line(info: &ClientInfo, hub: &ClientHub, now: Instant) -> String {
@@ -42,7 +43,7 @@ pub(crate) fn client_line(info: &ClientInfo, hub: &ClientHub, now: Instant) -> S
         ("tot-mem", "0".to_owned()),
         ("cmd", command),
         ("user", info.user.borrow().clone().unwrap_or_default()),
-        ("resp", info.protocol.get().to_string()),
+        ("resp", protocol_number(info.protocol.get()).to_string()),
         ("lib-name", text(&info.library_name)),
         ("lib-ver", text(&info.library_version)),
     ];

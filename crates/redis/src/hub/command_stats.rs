@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use causality::Millis;
 
+use crate::client_info::ClientInfo;
 use crate::command::{Command, Flag};
 
 /// How many arguments an entry of the slow log shows, and how many bytes of each.
@@ -57,13 +58,6 @@ pub(crate) struct Thresholds {
     pub(crate) slow_count_max: usize,
     /// `latency-monitor-threshold`; 0 disables the monitor.
     pub(crate) event_ms: u64,
-}
-
-/// The client that ran a command, for its entry in the slow log.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Runner<'a> {
-    pub(crate) peer: &'a str,
-    pub(crate) name: &'a [u8],
 }
 
 /// The slow log, latency events, and command and error statistics.
@@ -151,12 +145,12 @@ impl Statistics {
         micros: u64,
         at: Millis,
         args: Vec<Vec<u8>>,
-        by: Runner<'_>,
+        by: &ClientInfo,
     ) {
         if !self.is_slow(micros) {
             return;
         }
-        let (peer, name) = (by.peer.to_owned(), by.name.to_vec());
+        let (peer, name) = (by.peer.clone(), by.name.borrow().clone());
         self.slow.push_front(SlowEntry { id: self.last_id, at, micros, args, peer, name });
         self.last_id += 1;
         self.slow.truncate(self.thresholds.slow_count_max);
@@ -269,7 +263,8 @@ mod tests {
     #[test]
     fn the_slow_log_keeps_the_last_that_took_long() {
         let mut statistics = Statistics::default();
-        let by = Runner { peer: "p", name: b"n" };
+        let by =
+            &ClientInfo::new(crate::ClientId(1), "p".into(), "l".into(), causality::Instant(0));
         statistics.set_thresholds(Thresholds { slow_micros: 5, slow_count_max: 2, event_ms: 0 });
         for micros in [4, 5, 6, 7] {
             statistics.log_if_slow(micros, Millis(1), vec![b"PING".to_vec()], by);

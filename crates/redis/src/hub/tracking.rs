@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use causality::NodeId;
 use cells::Keyspace;
+use resp::Protocol;
 
 use super::{ClientAction, ClientHub, Kind, Push};
 use crate::client_info::ClientInfo;
@@ -59,18 +60,6 @@ pub(crate) struct Tracking {
 }
 
 impl Tracking {
-    pub(crate) fn insert(&mut self, client: ClientId, tracker: Tracker) {
-        self.broadcast.extend((tracker.options.mode == Mode::Broadcast).then_some(client));
-        self.trackers.insert(client, tracker);
-    }
-
-    pub(crate) fn remove(&mut self, client: ClientId) {
-        self.broadcast.remove(&client);
-        if self.trackers.remove(&client).is_some() && self.trackers.is_empty() {
-            self.keys.clear();
-        }
-    }
-
     /// The counters for `INFO`.
     pub(crate) fn counts(&self) -> [(&'static str, usize); 3] {
         let prefixes = self.trackers.values().flat_map(|tracker| &tracker.options.prefixes);
@@ -91,6 +80,23 @@ impl Tracking {
 }
 
 impl ClientHub {
+    pub(crate) fn start_tracking(&self, tracker: Tracker) {
+        if !self.is_tracking() {
+            self.add_action(ClientAction::FollowChanges);
+        }
+        let (client, mut tracking) = (tracker.info.id, self.tracking.borrow_mut());
+        tracking.broadcast.extend((tracker.options.mode == Mode::Broadcast).then_some(client));
+        tracking.trackers.insert(client, tracker);
+    }
+
+    pub(crate) fn stop_tracking(&self, client: ClientId) {
+        let mut tracking = self.tracking.borrow_mut();
+        tracking.broadcast.remove(&client);
+        if tracking.trackers.remove(&client).is_some() && tracking.trackers.is_empty() {
+            tracking.keys.clear();
+        }
+    }
+
     /// Returns whether any local client has tracking enabled.
     pub fn is_tracking(&self) -> bool {
         !self.tracking.borrow().trackers.is_empty()
@@ -174,10 +180,10 @@ impl ClientHub {
         let is_listening = || self.channels.borrow().count(to, &[Kind::Channel, Kind::Pattern]) > 0;
         // In RESP2, only a subscribed client can receive pushes.
         match clients.get(&to) {
-            Some(info) if info.protocol.get() == 3 || is_listening() => {
+            Some(info) if info.protocol.get() == Protocol::Resp3 || is_listening() => {
                 self.add_action(ClientAction::Push(to, Push::Invalidate(keys)));
             }
-            None if tracker.info.protocol.get() == 3 => {
+            None if tracker.info.protocol.get() == Protocol::Resp3 => {
                 self.add_action(ClientAction::Push(own, Push::RedirectBroken(to)));
             }
             _ => {}

@@ -21,7 +21,6 @@ impl Login {
             Some(greeting) => greeting.execute(session, writer),
             None => writer.ok(),
         }
-        session.publish_info();
     }
 }
 
@@ -38,7 +37,7 @@ impl Greeting {
             session.set_name(&name);
         }
         if let Some(protocol) = self.protocol {
-            session.protocol = protocol;
+            session.set_protocol(protocol);
             writer.set_protocol(protocol);
         }
         write_greeting(session, writer);

@@ -1,6 +1,8 @@
 //! The client tracking state of a session.
 
-use crate::hub::tracking::Mode;
+use std::rc::Rc;
+
+use crate::hub::tracking::{Mode, Options, Tracker};
 use crate::session::Session;
 
 /// The tracking state that a session checks for every command.
@@ -31,9 +33,16 @@ impl Session {
         self.caching.is_some()
     }
 
+    pub(crate) fn start_caching(&mut self, options: Options) {
+        let Options { mode, skips_own_writes, .. } = options;
+        self.caching = Some(Caching { mode, skips_own_writes, is_overridden: false });
+        let (info, guard) = (Rc::clone(&self.info), Rc::clone(&self.guard));
+        self.hub.start_tracking(Tracker { options, info, guard });
+    }
+
     pub(crate) fn stop_caching(&mut self) {
         self.caching = None;
-        self.hub.tracking.borrow_mut().remove(self.id);
+        self.hub.stop_tracking(self.id);
     }
 
     pub(crate) const fn repeat_caching_override(&mut self, earlier: Option<Caching>) {

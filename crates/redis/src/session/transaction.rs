@@ -5,11 +5,11 @@ use std::rc::Rc;
 
 use api::Check;
 
+use crate::client_info::ClientInfo;
 use crate::command::{Command, Flag};
 use crate::continuation::unexpected_outcome;
 use crate::refusal::Refusal;
 use crate::reply::integer;
-use crate::session::Session;
 
 /// Commands that one transaction holds at most.
 const COMMANDS_MAX: usize = 1 << 16;
@@ -21,8 +21,9 @@ const SIZE_MAX: usize = 64 * 1024 * 1024;
 const MAY_REPLICATE: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
 
 /// A connection's queued commands and watched keys.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Transaction {
+    info: Rc<ClientInfo>,
     queue: Option<Queue>,
     watched: Rc<RefCell<Vec<Check>>>,
 }
@@ -37,9 +38,14 @@ struct Queue {
 }
 
 impl Transaction {
+    pub(super) fn new(info: Rc<ClientInfo>) -> Self {
+        Self { info, queue: None, watched: Rc::default() }
+    }
+
     /// Starts queueing commands.
     pub(crate) fn open(&mut self) {
         self.queue = Some(Queue::default());
+        self.info.multi.set(0);
     }
 
     /// Queues a command, unless the transaction would grow too large.
@@ -51,13 +57,14 @@ impl Transaction {
         }
         queue.may_write |= may_write(command);
         queue.commands.push(args.iter().map(|arg| arg.to_vec()).collect());
+        self.info.multi.set(integer(queue.commands.len()));
         Ok(())
     }
 
     /// Ends the transaction for `EXEC`, and returns the commands to run.
     pub(crate) fn take_commands(&mut self) -> Result<Vec<Vec<Vec<u8>>>, Refusal> {
         let queue = self.queue.take().ok_or(Refusal::text("ERR EXEC without MULTI"))?;
-        self.unwatch();
+        self.end();
         if queue.has_failed {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return Err(Refusal::text(text));
@@ -80,11 +87,6 @@ impl Transaction {
         self.queue.is_some()
     }
 
-    /// The number of queued commands; `None` outside a transaction.
-    pub(crate) fn count(&self) -> Option<usize> {
-        self.queue.as_ref().map(|queue| queue.commands.len())
-    }
-
     /// Whether `command` may write, or is an `EXEC` of a command that may.
     pub(crate) fn would_write(&self, command: &Command) -> bool {
         may_write(command)
@@ -100,14 +102,9 @@ impl Transaction {
 
     /// Discards the queue and the watched keys.
     pub(crate) fn end(&mut self) {
-        *self = Self::default();
-    }
-}
-
-impl Session {
-    /// The `multi` field of `CLIENT INFO`.
-    pub(crate) fn multi_count(&self) -> i64 {
-        self.transaction.count().map_or(-1, integer)
+        self.queue = None;
+        self.info.multi.set(-1);
+        self.unwatch();
     }
 }
 

@@ -92,7 +92,7 @@ pub(crate) fn start(
     if let Some(step) = blocking.as_ref().and_then(|one| atomic::attempts(request, source, one)) {
         return Ok(step);
     }
-    let keyspace = request.session.database.keyspace();
+    let keyspace = request.session.keyspace();
     let (source, target) = (source.to_vec(), target.to_vec());
     let is_atomic = request.session.is_atomic;
     request.start(Move { keyspace, source, from, target, to, is_atomic, blocking }.check_lists())
