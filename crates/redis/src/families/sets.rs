@@ -147,7 +147,8 @@ fn write_first(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refu
     Ok(())
 }
 
-/// Adds before it removes: another client may see the member in both sets, but never in neither.
+/// Adds before it removes, so that a failure does not lose the member. Unless the command runs
+/// atomically, two concurrent moves in opposite directions can remove it from both sets.
 fn smove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [_, source, target, member] = request.args else {
         return Err(Refusal::Arity);
