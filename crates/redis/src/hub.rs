@@ -221,6 +221,19 @@ impl ClientHub {
         }
     }
 
+    /// Handles a wake-up from another node. A local waiter goes first: an older remote one may have
+    /// left, and the wake-up would not come back. Returns the start time of the next local waiter,
+    /// which must be registered with the sender again.
+    pub fn feed_from_peer(&self, me: NodeId, ready: &ReadyKey, now: Instant) -> Option<Millis> {
+        let first = self.waiters.borrow().local(&ready.0).next();
+        let (Some((client, _)), Wakes::First) = (first, ready.1) else {
+            self.feed(me, ready, now);
+            return None;
+        };
+        self.retry(client);
+        self.waiters.borrow().local(&ready.0).nth(1).map(|(_, since)| since)
+    }
+
     /// Counts a client's subscriptions of all kinds.
     pub(crate) fn subscription_count(&self, client: ClientId) -> usize {
         self.channels.borrow().count(client, &[Kind::Channel, Kind::Pattern, Kind::Shard])

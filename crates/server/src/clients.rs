@@ -362,7 +362,11 @@ impl Clients {
             Some(PeerMessage::BlockedKey(key, since)) => {
                 self.hub.add_remote_waiter(from, key, since, clock::now());
             }
-            Some(PeerMessage::ReadyKey(key)) => self.feed(&key),
+            Some(PeerMessage::ReadyKey(ready)) => {
+                if let Some(since) = self.hub.feed_from_peer(self.view().me, &ready, clock::now()) {
+                    self.send_to_peers(Some(from), &PeerMessage::BlockedKey(ready.0, since));
+                }
+            }
             Some(PeerMessage::Busy(script, took)) => {
                 self.hub.set_busy((took.0 > 0).then_some(script), took, clock::now());
             }

@@ -172,17 +172,20 @@ impl Waiters {
 
     /// Returns all waiters for a key; those of this node in their order.
     pub(crate) fn all(&self, key: &BlockedKey, now: Instant) -> Vec<Wake> {
-        let local =
-            self.local.get(key).into_iter().flatten().map(|(_, client)| Wake::Here(*client));
+        let local = self.local(key).map(|(client, _)| Wake::Here(client));
         let nodes = self.remote.get(key).into_iter().flatten();
         let live = nodes.filter(|(_, remote)| remote.until > now);
         local.chain(live.map(|(node, _)| Wake::At(*node))).collect()
     }
 
+    /// Returns the local waiters for a key with their start times, oldest first.
+    pub(crate) fn local(&self, key: &BlockedKey) -> impl Iterator<Item = (ClientId, Millis)> {
+        self.local.get(key).into_iter().flatten().map(|((since, _), client)| (*client, *since))
+    }
+
     /// Chooses the waiter to wake now that a key has data: the oldest.
     pub(crate) fn choose(&mut self, me: NodeId, key: &BlockedKey, now: Instant) -> Option<Wake> {
-        let local = self.local.get(key).and_then(|waiting| waiting.first_key_value());
-        let local = local.map(|((since, _), client)| ((*since, me), Wake::Here(*client)));
+        let local = self.local(key).next().map(|(client, since)| ((since, me), Wake::Here(client)));
         let nodes = self.remote.get(key).into_iter().flatten();
         let live = nodes.filter(|(_, remote)| remote.until > now);
         let there = live.map(|(node, remote)| ((remote.since, *node), Wake::At(*node)));
@@ -203,8 +206,24 @@ impl Waiters {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::hub::{ClientAction, ClientHub};
 
     const ME: NodeId = NodeId(1);
+
+    #[test]
+    fn a_wake_up_from_a_peer_is_passed_on_only_without_a_local_waiter() {
+        let (hub, ready) = (ClientHub::default(), (key("a"), Wakes::First));
+        hub.add_remote_waiter(NodeId(2), key("a"), Millis(10), Instant(10));
+        hub.wait(ClientId(7), &[key("a")], Millis(20));
+        hub.wait(ClientId(8), &[key("a")], Millis(21));
+        for (client, next) in [(ClientId(7), Some(Millis(21))), (ClientId(8), None)] {
+            assert_eq!(hub.feed_from_peer(ME, &ready, Instant(30)), next);
+            assert_eq!(hub.take_actions(), [ClientAction::Retry(client)]);
+            hub.stop_waiting(client);
+        }
+        assert_eq!(hub.feed_from_peer(ME, &ready, Instant(30)), None);
+        assert_eq!(hub.take_actions(), [ClientAction::RetryAt(NodeId(2), ready)]);
+    }
 
     fn key(name: &str) -> BlockedKey {
         (Keyspace(1), name.into())
