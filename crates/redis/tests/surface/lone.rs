@@ -15,7 +15,7 @@ pub(crate) struct Lone {
     now: Instant,
     asked: u64,
     pub(crate) hub: Rc<ClientHub>,
-    guard: Rc<Guard>,
+    pub(crate) guard: Rc<Guard>,
     /// What the calls have touched since this was last taken.
     pub(crate) touched: Vec<Touched>,
     /// An execution pauses once in this many opportunities.
@@ -98,6 +98,10 @@ impl Lone {
     }
 
     fn note(&mut self, keyspace: Keyspace, key: &[u8], operation: &Operation) {
+        // The calls of a forwarded command are noted when they run.
+        if matches!(operation, Operation::Atomic { .. }) {
+            return;
+        }
         if let Operation::Batch(batch) = operation {
             batch.parts.iter().for_each(|part| {
                 self.note(part.keyspace, &part.key, &part.operation);

@@ -79,13 +79,16 @@ impl Allowed {
     }
 }
 
-fn speaking_as(allowed: Allowed) -> Client {
+fn guard_of(allowed: Allowed) -> Rc<Guard> {
     let user = User::parse(&allowed.rules()).expect("rules of a test");
-    let guard = Rc::new(Guard::new(Users::new([], user)));
+    Rc::new(Guard::new(Users::new([], user)))
+}
+
+fn speaking_as(allowed: Allowed) -> Client {
     let mut client = Client::new();
     let (peer, local) = ("10.0.0.9:5000".to_owned(), "10.0.0.1:7001".to_owned());
     let session = Session::new(ClientId(8), peer, local, Now::at(NOW).instant);
-    client.session = session.guarded(guard, None);
+    client.session = session.guarded(guard_of(allowed), None);
     client
 }
 
@@ -105,6 +108,7 @@ fn nobody_touches_what_is_not_allowed() {
         for _ in 0..60 {
             let line = line(&mut rng);
             node.touched.clear();
+            node.guard = guard_of(allowed);
             let reply = bound.execute(&line, &mut node);
             let touched = std::mem::take(&mut node.touched);
             let what = format!("seed {seed}, {}: {line}: {reply}", allowed.rules());
@@ -118,6 +122,7 @@ fn nobody_touches_what_is_not_allowed() {
             let written = touched.iter().find(|one| one.is_written);
             assert!(written.is_none(), "{what} is refused after {written:?}");
             // The data goes on as if the user had been free.
+            node.guard = Rc::default();
             free.execute(&line, &mut node);
         }
     }
