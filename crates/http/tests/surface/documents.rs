@@ -27,3 +27,9 @@ fn every_problem_type_is_documented_at_its_url() {
     }
     assert_eq!(reply("GET /problems/none").status, 404);
 }
+
+#[test]
+fn the_openapi_document_is_built_once() {
+    let [first, second] = ["GET /openapi.json"; 2].map(reply);
+    assert_eq!(first.body.as_ptr(), second.body.as_ptr());
+}
