@@ -350,7 +350,7 @@ fn live_dots(side: &mut Side) -> Vec<Dot> {
     let mut dots = Vec::new();
     side.replica
         .for_each_cell(&mut side.store, &mut |_, cell| {
-            dots.extend(cell.live.iter().map(|version| version.dot))
+            dots.extend(cell.live.iter().map(|version| version.dot));
         })
         .unwrap();
     dots
