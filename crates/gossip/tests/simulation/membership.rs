@@ -141,15 +141,17 @@ fn members_evict_non_members_from_a_full_peer_table() {
         sim.stop(non_member);
     }
     sim.run(Millis(60_000));
-    assert_eq!(sim.gossip(1).snapshot().nodes.len(), 4);
-    for member in [4, 5] {
+    let known = |sim: &Sim| -> Vec<u32> {
+        sim.gossip(1).snapshot().nodes.iter().map(|n| n.node.0).collect()
+    };
+    assert!(matches!(known(&sim)[..], [2, 3, 100..110, 100..110]), "{:?}", known(&sim));
+    sim.others.clear();
+    for member in [4, 5, 6] {
         sim.handle(NodeId(1), Event::PeerAdded(NodeId(member)));
     }
-    let known: Vec<u32> = sim.gossip(1).snapshot().nodes.iter().map(|n| n.node.0).collect();
-    assert_eq!(known.len(), 4);
-    assert_eq!(known[..3], [2, 3, 4], "members stay");
-    let full = Output::Refused { node: NodeId(5), refusal: Refusal::PeersFull };
-    assert_eq!(sim.others.contains(&(NodeId(1), full)), known[3] != 5);
+    assert_eq!(known(&sim), [2, 3, 4, 5], "only non-members are evicted");
+    let full = Output::Refused { node: NodeId(6), refusal: Refusal::PeersFull };
+    assert_eq!(sim.others, [(NodeId(1), full)]);
 }
 
 #[test]
