@@ -62,19 +62,15 @@ fn reported(report: &Report, shard: u16) -> (bool, bool) {
 
 /// Opens a damaged directory and checks that every difference is reported.
 fn check(disk: &SimDisk, history: &History, what: &str) -> Report {
-    let mut workload = match Workload::open(disk.process(), disk.process(), &options()) {
-        Ok(workload) => workload,
-        // Applying the entries of a damaged log may need a damaged table.
-        Err(StoreError::Damaged { .. }) => return Report::default(),
-        Err(error) => panic!("{what}: {error:?}"),
-    };
+    // Replay reads no table blocks, so no damage may prevent opening.
+    let mut workload = Workload::open(disk.process(), disk.process(), &options()).expect(what);
     let report = workload.report.clone();
     for shard in SHARDS {
         let (rows_reported, entries_reported) = reported(&report, shard);
         let expected = of_shard(history.last(), shard);
         let found = match workload.content_of(history, shard) {
             Ok(found) => found,
-            Err(StoreError::Damaged { .. }) => continue,
+            Err(StoreError::Damaged { shard: named, .. }) if named == shard => continue,
             Err(error) => panic!("{what}: {error:?}"),
         };
         let is_cut = report.cut.is_some() || report.is_tail_lost;
