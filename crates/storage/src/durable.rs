@@ -69,6 +69,8 @@ pub struct Usage {
     pub table_count: usize,
     /// Bytes written to tables since the store was opened.
     pub table_bytes_written: u64,
+    /// Slots and rows examined for eviction since the store was opened.
+    pub eviction_step_count: u64,
     /// Free disk space at the last check.
     pub disk_free_bytes: u64,
     /// Free space is below the watermark: ordinary writes are refused.

@@ -18,6 +18,8 @@ pub(crate) struct Eviction {
     within: Option<Box<[u8]>>,
     /// Wraparounds since the last progress.
     pub(super) fruitless_rounds: u8,
+    /// Slots and rows examined so far.
+    step_count: u64,
 }
 
 /// Eviction pauses after this many wraparounds, which include two full passes.
@@ -39,6 +41,7 @@ impl Memtable {
             && self.eviction.fruitless_rounds < ROUNDS_MAX
         {
             steps_left -= 1;
+            self.eviction.step_count += 1;
             let Eviction { shard, slot, .. } = self.eviction;
             let Some(found) = self.shards.held.first_from(shard) else {
                 self.eviction.go_to(0, 0);
@@ -58,7 +61,12 @@ impl Memtable {
             }
             let looked_at = self.evict_at(found, slot, steps_left + 1);
             steps_left = steps_left.saturating_sub(looked_at);
+            self.eviction.step_count += looked_at as u64;
         }
+    }
+
+    pub(crate) fn eviction_step_count(&self) -> u64 {
+        self.eviction.step_count
     }
 
     /// Evicts the group in a slot if possible, examining at most `rows_max` rows of a large one,

@@ -156,12 +156,13 @@ fn a_large_collection_after_many_small_keys_stalls_only_briefly() {
 
 /// A large collection is copied in one turn, so that no row of the copy may leave memory.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the test measures real time")]
-fn a_copy_larger_than_memory_costs_the_same_for_every_row() {
-    const COUNT: u32 = 400_000;
+fn a_copy_larger_than_memory_does_bounded_work_per_row() {
+    const COUNT: u32 = 60_000;
     const PART: u32 = 5_000;
+    // The read and the write may each take about 64 eviction steps.
+    const STEPS_MAX: u64 = 150;
     let disk = SimDisk::new(1);
-    let mut store = open_with(&disk, 8 * MEMORY_BYTES);
+    let mut store = open_with(&disk, MEMORY_BYTES / 2);
     fn at<'a>(group: &'a [u8], column: &'a [u8]) -> Row<'a> {
         Row { shard: 1, group, column }
     }
@@ -171,16 +172,18 @@ fn a_copy_larger_than_memory_costs_the_same_for_every_row() {
             store.checkpoint().unwrap();
         }
     }
-    let mut first = None;
-    for part in 0..COUNT / PART {
-        let begun = std::time::Instant::now();
-        for column in (part * PART..(part + 1) * PART).map(u32::to_be_bytes) {
-            let value = store.get(at(b"from", &column)).unwrap().expect("it was put").to_vec();
-            store.put(at(b"to", &column), &value).unwrap();
-        }
-        let (took, first) = (begun.elapsed(), *first.get_or_insert(begun.elapsed()));
-        assert!(took < first * 10, "part {part}: {took:?}, the first {first:?}");
+    let (mut steps_most, reads_before) = (0, disk.read_count());
+    for number in 0..COUNT {
+        let (column, before) = (number.to_be_bytes(), store.usage().eviction_step_count);
+        let value = store.get(at(b"from", &column)).unwrap().expect("it was put").to_vec();
+        store.put(at(b"to", &column), &value).unwrap();
+        steps_most = steps_most.max(store.usage().eviction_step_count - before);
+        assert!(steps_most <= STEPS_MAX, "row {number}: {steps_most} eviction steps");
     }
+    assert!(steps_most > 0, "eviction never ran");
+    assert!(store.is_write_stalled(), "the copy fits in memory: {:?}", store.usage());
+    let reads = disk.read_count() - reads_before;
+    assert!(reads < u64::from(COUNT) / 50, "{reads} disk reads");
 }
 
 #[test]
