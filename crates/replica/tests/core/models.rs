@@ -118,14 +118,25 @@ fn regression_seeds() {
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    for seed in 0..20 {
-        let digest = |_| {
-            let mut sim = Sim::new(seed, Profile::ALL, None);
-            run_sim(&mut sim).unwrap();
-            let alive = sim.alive();
-            alive.iter().map(|at| sim.nodes[*at].replica.summary().digest).collect::<Vec<_>>()
+    // The trace, the operations, and the state after every step and after healing.
+    let record = |seed| {
+        let mut sim = Sim::new(seed, Profile { is_traced: true, ..Profile::ALL }, None);
+        let state = |sim: &Sim| {
+            let summaries: Vec<_> = sim.nodes.iter().map(|node| node.replica.summary()).collect();
+            (sim.rng.get_seed(), sim.network.clone(), summaries)
         };
-        assert_eq!(digest(1), digest(2), "seed {seed}");
+        let mut states = Vec::new();
+        for _ in 0..sim.profile.steps {
+            sim.step().unwrap();
+            states.push(state(&sim));
+        }
+        sim.heal().unwrap();
+        states.push(state(&sim));
+        (sim.trace, sim.ops, states)
+    };
+    assert_ne!(record(0).0, record(1).0, "the trace depends on the seed");
+    for seed in 0..20 {
+        assert!(record(seed) == record(seed), "seed {seed}");
     }
 }
 
