@@ -177,7 +177,7 @@ mod tests {
         let mut roster = Roster::default();
         for id in 1..6 {
             if rng.bool() {
-                let state = MemberState::from_code(rng.u8(1..=4)).unwrap();
+                let state = MemberState::from_code(rng.u8(1..=5)).unwrap();
                 let _ = roster.view.merge_member(member(id, state));
             }
             let contact = Contact { stamp: rng.u64(..3), ..Contact::default() };

@@ -13,7 +13,7 @@ fn any_view(rng: &mut fastrand::Rng) -> View {
         .map(|_| Member {
             id: MemberId(rng.u32(0..6)),
             incarnation: Incarnation(rng.u32(0..3)),
-            state: MemberState::from_code(rng.u8(1..5)).unwrap(),
+            state: MemberState::from_code(rng.u8(1..=5)).unwrap(),
             datacenter: format!("dc{}", rng.u32(0..2)),
             rack: format!("r{}", rng.u32(0..2)),
             weight: Weight(rng.u32(0..3)),
@@ -169,8 +169,11 @@ fn a_settled_view_has_no_joining_or_leaving_members() {
         let view = any_view(&mut fastrand::Rng::with_seed(seed));
         let settled = view.settled();
         for (before, after) in view.members().zip(settled.members()) {
-            let is_in = before.state.owns_in_future();
-            let expected = if is_in { MemberState::Active } else { MemberState::Removed };
+            let expected = match before.state {
+                MemberState::Joining | MemberState::Active => MemberState::Active,
+                MemberState::Leaving | MemberState::Removed => MemberState::Removed,
+                MemberState::GivenUp => MemberState::GivenUp,
+            };
             assert_eq!((after.id, after.state), (before.id, expected), "seed {seed}");
         }
         assert_eq!(content(&merged(&view, &settled)), content(&settled), "seed {seed}");
