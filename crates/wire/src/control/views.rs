@@ -224,11 +224,16 @@ mod tests {
     }
 
     #[test]
-    fn duplicate_members_are_refused() {
-        let one = &roster().view.members().next().expect("there is one").clone();
-        let mut out = vec![3];
-        vec![one.clone(), one.clone()].put(&mut out);
-        out.extend_from_slice(&[1, 0, 0]);
-        assert_eq!(ControlMessage::decode(&out), Err(DecodeError::Inconsistent("members")));
+    fn duplicate_or_unsorted_members_are_refused() {
+        let members: Vec<Member> = roster().view.members().cloned().collect();
+        let decode = |order: [usize; 2]| {
+            let mut out = vec![3];
+            order.map(|at| members[at].clone()).to_vec().put(&mut out);
+            out.extend_from_slice(&[1, 0, 0]);
+            ControlMessage::decode(&out)
+        };
+        assert!(decode([0, 1]).is_ok());
+        assert_eq!(decode([0, 0]), Err(DecodeError::Inconsistent("members")));
+        assert_eq!(decode([1, 0]), Err(DecodeError::Inconsistent("members")));
     }
 }
