@@ -57,9 +57,9 @@ fn each_part_sees_the_effects_of_earlier_parts() {
 fn a_changed_key_aborts_the_batch() {
     let mut net = Net::start(&[3], 1);
     let changes = [
-        set("v"),
-        set("v"),
-        Operation::Increment { by: 0 },
+        set("5"),
+        set("5"),
+        Operation::Increment { by: 1 },
         Operation::Delete,
         Operation::SetAdd { members: vec![b"m".to_vec()] },
         Operation::SetAdd { members: vec![b"n".to_vec()] },
@@ -73,14 +73,22 @@ fn a_changed_key_aborts_the_batch() {
         let done = batch(&mut net, 1, check(), vec![part("{a}other", set("done"))]);
         assert_eq!(done, Outcome::Batch(vec![Outcome::Done]), "before {change:?}");
         let outcome = net.ask(id(1), call("{a}", change.clone()));
-        if matches!(outcome, Outcome::Failed(_)) {
-            continue;
-        }
+        assert!(!matches!(outcome, Outcome::Failed(_)), "{change:?}: {outcome:?}");
         let stopped = batch(&mut net, 1, check(), vec![part("{a}other", Operation::Delete)]);
         assert_eq!(stopped, Outcome::Nothing, "after {change:?}");
         let kept = net.ask(id(1), call("{a}other", Operation::Exists));
         assert_eq!(kept, Outcome::Integer(1), "after {change:?}");
     }
+}
+
+/// In Redis it would abort a transaction; docs/redis.md lists the difference.
+#[test]
+fn an_increment_by_zero_keeps_the_key_version() {
+    let mut net = Net::start(&[3], 1);
+    net.ask(id(1), call("{a}", set("5")));
+    let before = version(&mut net, 1, "{a}");
+    assert_eq!(net.ask(id(1), call("{a}", Operation::Increment { by: 0 })), Outcome::Integer(5));
+    assert_eq!(version(&mut net, 1, "{a}"), before);
 }
 
 #[test]
