@@ -320,7 +320,7 @@ const TWO: Plan = Plan { datacenters: &[4, 4], ..STRICT };
 
 /// The number of seeds per plan.
 fn seeds() -> u64 {
-    std::env::var("STARLING_PROMISE_SEEDS").map_or(4, |text| text.parse().unwrap())
+    std::env::var("STARLING_SEEDS").map_or(4, |text| text.parse().unwrap())
 }
 
 #[test]

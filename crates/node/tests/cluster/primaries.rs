@@ -287,7 +287,7 @@ fn no_fault_duplicates_an_id_a_lock_or_a_pop() {
 }
 
 fn seeds() -> u64 {
-    std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(20)
+    std::env::var("STARLING_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(20)
 }
 
 /// Each mutation runs under the faults that expose it.
