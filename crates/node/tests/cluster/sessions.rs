@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use api::{Call, CallError, Level, Operation, Outcome, SessionId, SetCondition};
+use causality::ContextKey;
 
 use crate::net::{Net, call, id};
 
@@ -81,7 +82,7 @@ fn the_later_write_of_a_session_wins_on_any_node() {
 }
 
 #[test]
-fn a_forged_token_is_rejected() {
+fn a_forged_or_foreign_token_is_rejected() {
     let mut net = Net::start(&[3], 1);
     assert_eq!(net.ask(id(1), at_one("k", set("mine"), SESSION)), Outcome::Done);
     let mut token = net.nodes[&id(1)].session_token(SESSION);
@@ -89,6 +90,13 @@ fn a_forged_token_is_rejected() {
     token.0[last] ^= 1;
     let there = net.nodes.get_mut(&id(3)).unwrap();
     assert_eq!(there.adopt_token(SESSION, &token), Err(api::TokenError::Foreign));
+    let other_id = Net::start_with(&[3], 1, |config| config.cluster += 1);
+    let other_secret = Net::start_with(&[3], 1, |config| config.secret = ContextKey::new([2; 16]));
+    for (what, mut other) in [("another cluster id", other_id), ("another secret", other_secret)] {
+        assert_eq!(other.ask(id(1), at_one("k", set("mine"), SESSION)), Outcome::Done);
+        let token = other.nodes[&id(1)].session_token(SESSION);
+        assert_eq!(there.adopt_token(SESSION, &token), Err(api::TokenError::Foreign), "{what}");
+    }
     let read = at_one("k", Operation::Get, SESSION);
     assert_eq!(net.ask(id(3), read), Outcome::Nothing, "nothing was adopted");
 }

@@ -290,7 +290,8 @@ fn a_manual_repair_scrubs_all_rows_and_reinstates_lost_ones() {
     let elsewhere = node.live_versions(lost[0].0).pop().unwrap();
     node.lose_unnoticed(lost[0].0, elsewhere.cell.borrow(), elsewhere.dot);
     net.run(5_000);
-    assert!(net.is_converged() || counts(&net).mended == 0, "periodic verification is off");
+    assert_eq!(counts(&net).mended, 0, "periodic verification is off");
+    assert!(live(&mut net).is_err(), "the rows are still lost");
 
     let now = net.instant();
     let begun = net.nodes.get_mut(&id(2)).unwrap().begin_repair(now, None).unwrap();
