@@ -91,24 +91,29 @@ pub(crate) fn merkle_walk(input: &[u8]) {
     let mut walk = Walk::new(NODES_MAX);
     let mut taken_count = 0;
     while !script.is_empty() && taken_count < ROUNDS_MAX {
-        if let Some(ask) = read_ask(&mut script) {
-            let told = merkle::answer(&mut tree, &ask, NODES_MAX);
+        if let Some(query) = read_request(&mut script) {
+            let response = merkle::answer(&mut tree, &query, NODES_MAX);
             assert!(
-                told.is_err() || !matches!(&ask, WalkRequest::Nodes(nodes) if nodes.is_empty())
+                response.is_err()
+                    || !matches!(&query, WalkRequest::Nodes(nodes) if nodes.is_empty())
             );
         }
         let before = walk.clone();
-        match read_tell(&mut script, walk.pending_count()) {
-            Some(tell) if walk.take(&mut tree, &tell).is_ok() => taken_count += 1,
-            _ => assert_eq!(walk.ask(&tree), before.ask(&tree), "a refused answer moved the walk"),
+        match read_response(&mut script, walk.pending_count()) {
+            Some(response) if walk.take(&mut tree, &response).is_ok() => taken_count += 1,
+            _ => assert_eq!(
+                walk.next_request(&tree),
+                before.next_request(&tree),
+                "a refused answer moved the walk"
+            ),
         }
-        assert_eq!(walk.is_done(), walk.ask(&tree).is_none());
+        assert_eq!(walk.is_done(), walk.next_request(&tree).is_none());
     }
     let ranges = walk.take_ranges();
     assert!(ranges.iter().all(|range| range.first <= range.last));
 }
 
-fn read_ask(script: &mut Script<'_>) -> Option<WalkRequest> {
+fn read_request(script: &mut Script<'_>) -> Option<WalkRequest> {
     let choice = script.byte();
     if choice.is_multiple_of(4) {
         let root = Digest(u128::from_le_bytes(script.array()));
@@ -119,7 +124,7 @@ fn read_ask(script: &mut Script<'_>) -> Option<WalkRequest> {
 }
 
 /// An answer, most often about as many nodes as were asked for.
-fn read_tell(script: &mut Script<'_>, pending_count: usize) -> Option<WalkResponse> {
+fn read_response(script: &mut Script<'_>, pending_count: usize) -> Option<WalkResponse> {
     let [choice, depth, fill] = script.array();
     let depth = Depth::new(depth % 8).ok()?;
     match choice % 8 {

@@ -4,12 +4,22 @@ use causality::{Dots, Millis};
 use cells::{Change, Family};
 use replica::{EVERY_KEY, Replica, ReplicaError, StagedSnapshot};
 use storage::MemoryStore;
-use wire::shard::{Detail, OpsResponse, StateCellsWanted, StateSession};
+use wire::shard::{CellsRequest, Detail, OpsResponse, SnapshotId};
 use wire::{Kind, Message};
 
 use crate::link::decode;
 use crate::script::Script;
 use crate::stored::{KEY, NOW, open, read_everything, view_everything};
+
+/// Requests the metadata of every live version.
+const ALL_VERSIONS: CellsRequest = CellsRequest {
+    session: SnapshotId::LIVE,
+    first: EVERY_KEY.first,
+    last: EVERY_KEY.last,
+    after: None,
+    detail: Detail::Metadata,
+    budget: 0,
+};
 
 /// The input is messages of one peer: whatever decodes is taken as if it were asked for.
 pub(crate) fn replica_peer(input: &[u8]) {
@@ -41,53 +51,50 @@ fn take(
                 let _ = replica.apply(store, NOW, &op.borrow());
             }
         }
-        Message::Wanted { wanted, .. } => drop(replica.serve_groups(store, &wanted)?),
-        Message::KeysWanted { keys, wanted, .. } => {
-            drop(replica.serve_key_groups(store, &wanted, &keys)?);
+        Message::OpsRequest { query, .. } => drop(replica.serve_groups(store, &query)?),
+        Message::KeyOpsRequest { keys, query, .. } => {
+            drop(replica.serve_key_groups(store, &query, &keys)?);
         }
-        Message::Given { given: OpsResponse::Groups { groups, horizon, sealed, .. }, .. } => {
+        Message::OpsResponse {
+            response: OpsResponse::Groups { groups, horizon, sealed, .. },
+            ..
+        } => {
             if let Some(sealed) = sealed {
                 replica.learn_sealed(store, &sealed)?;
             }
             drop(replica.take_groups(store, NOW, horizon, &groups)?);
         }
-        Message::StateWanted { horizon, .. } => drop(replica.open_snapshot(store, NOW, horizon)?),
-        Message::StateOpened { opened, .. } if taking.is_none() => {
+        Message::SnapshotRequest { horizon, .. } => {
+            drop(replica.open_snapshot(store, NOW, horizon)?);
+        }
+        Message::SnapshotOpened { opened, .. } if taking.is_none() => {
             *taking = Some(replica.begin_snapshot_sync(store, NOW, opened)?);
         }
-        Message::CellsWanted { wanted, .. } => {
-            drop(replica.names(store, &wanted)?);
-            drop(replica.snapshot_cells(store, &wanted)?);
+        Message::CellsRequest { query, .. } => {
+            drop(replica.version_list(store, &query)?);
+            drop(replica.snapshot_cells(store, &query)?);
         }
-        Message::Names { names, .. } => {
-            let wanted = StateCellsWanted {
-                session: StateSession::PRESENT,
-                first: EVERY_KEY.first,
-                last: EVERY_KEY.last,
-                after: None,
-                detail: Detail::Names,
-                budget: 0,
-            };
-            drop(replica.differences(store, &wanted, &names)?);
+        Message::VersionList { list, .. } => {
+            drop(replica.differences(store, &ALL_VERSIONS, &list)?);
         }
-        Message::Lost { versions, .. } => {
+        Message::ReinstateRequest { versions, .. } => {
             for lost in versions {
                 drop(replica.give_back(store, &lost.cell, lost.dot));
             }
         }
-        Message::CellsGiven { cells, .. } => {
+        Message::CellsResponse { cells, .. } => {
             if let Some(taking) = taking {
                 taking.stage(EVERY_KEY, cells)?;
             }
         }
-        Message::StateClosed { session, .. } => replica.close_snapshot(session),
-        Message::Ask { session, ask, .. } => {
-            drop(replica.walk_answer(&ask)?);
-            drop(replica.snapshot_answer(session, &ask)?);
+        Message::SnapshotClosed { session, .. } => replica.close_snapshot(session),
+        Message::TreeRequest { session, query, .. } => {
+            drop(replica.walk_answer(&query)?);
+            drop(replica.snapshot_answer(session, &query)?);
         }
-        Message::Tell { tell, .. } => {
+        Message::TreeResponse { response, .. } => {
             let mut walk = replica.start_walk();
-            replica.walk_reply(&mut walk, &tell)?;
+            replica.walk_reply(&mut walk, &response)?;
         }
         Message::Summary { summary, .. } => _ = replica.confirm(&summary),
         Message::Reinstate { reinstate, .. } => replica.reinstate(store, &reinstate)?,

@@ -12,7 +12,7 @@ use cells::{
 };
 use replica::{Condition, Replica, ReplicaError, SealedDetail, Settings};
 use storage::{Entry, EntryId, MemoryStore, Row, Store};
-use wire::shard::{Detail, OpsRequest, SealedPart, Sealing, StateCellsWanted};
+use wire::shard::{CellsRequest, Detail, OpsRequest, SealedPart, Sealing};
 
 use crate::script::Script;
 
@@ -118,9 +118,9 @@ pub(crate) fn read_everything(replica: &mut Replica, store: &mut MemoryStore) {
     let _ = replica.for_each_cell(store, &mut |_, _| {});
     if let Ok(opened) = replica.open_snapshot(store, NOW, Millis(0)) {
         let (session, budget) = (opened.session, 1000);
-        for detail in [Detail::Names, Detail::Values] {
+        for detail in [Detail::Metadata, Detail::Values] {
             let (first, last, after) = (0, u64::MAX, None);
-            let wanted = StateCellsWanted { session, first, last, after, detail, budget };
+            let wanted = CellsRequest { session, first, last, after, detail, budget };
             let _ = replica.snapshot_cells(store, &wanted);
         }
         replica.close_snapshot(session);

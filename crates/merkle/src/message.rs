@@ -73,10 +73,10 @@ pub enum WalkRequestError {
 /// The request names no node, or more than `nodes_max`.
 pub fn answer(
     tree: &mut Tree,
-    ask: &WalkRequest,
+    request: &WalkRequest,
     nodes_max: NonZeroUsize,
 ) -> Result<WalkResponse, WalkRequestError> {
-    match ask {
+    match request {
         WalkRequest::Open { root, count } if (*root, *count) == (tree.root(), tree.count()) => {
             Ok(WalkResponse::Same)
         }

@@ -6,8 +6,8 @@
 //! replies. Both trees may change between rounds: a range that changed may then be named though it
 //! is equal by now, or be missed though it differs, and the next walk will see it.
 //!
-//! Leaves to others: sending, repeating lost requests (`ask` gives the same one until an answer is
-//! taken), and what to do about the ranges found.
+//! Leaves to others: sending, repeating lost requests (`next_request` is the same until an answer
+//! is taken), and what to do about the ranges found.
 //!
 //! ```text
 //!   ask    Open(root, count)   ->   Same, the end
@@ -50,7 +50,7 @@ enum Stage {
 #[non_exhaustive]
 pub enum WalkResponseError {
     /// The walk has ended.
-    #[error("an answer to a walk that has ended")]
+    #[error("an tree response that has ended")]
     Unsolicited,
     /// The answer is of a kind that this request does not get.
     #[error("a response of the wrong kind for the request")]
@@ -85,9 +85,13 @@ impl Walk {
     ///
     /// # Errors
     /// The answer does not fit the request.
-    pub fn take(&mut self, tree: &mut Tree, tell: &WalkResponse) -> Result<(), WalkResponseError> {
+    pub fn take(
+        &mut self,
+        tree: &mut Tree,
+        response: &WalkResponse,
+    ) -> Result<(), WalkResponseError> {
         let deepest = self.frontier.last().ok_or(WalkResponseError::Unsolicited)?.level();
-        match (self.stage, tell) {
+        match (self.stage, response) {
             (Stage::Opening, WalkResponse::Same) => {
                 self.stage = Stage::Same;
                 self.frontier.clear();
@@ -118,7 +122,7 @@ impl Walk {
 
     /// Returns the request whose answer the walk needs next, or `None` if it has ended.
     #[must_use]
-    pub fn ask(&self, tree: &Tree) -> Option<WalkRequest> {
+    pub fn next_request(&self, tree: &Tree) -> Option<WalkRequest> {
         match self.stage {
             Stage::Opening => Some(WalkRequest::Open { root: tree.root(), count: tree.count() }),
             Stage::Descending if !self.frontier.is_empty() => Some(WalkRequest::Nodes(

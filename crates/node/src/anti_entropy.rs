@@ -10,7 +10,7 @@ pub(crate) mod snapshot_sync;
 pub(crate) mod verification;
 
 use causality::NodeId;
-use wire::shard::{OpsResponse, Rest, StateSession};
+use wire::shard::{OpsResponse, Remaining, SnapshotId};
 use wire::{Batch, Message};
 
 use crate::cluster::retired::learn_sealed;
@@ -54,39 +54,39 @@ impl AntiEntropy {
             Message::ShardDigests { now: at, shards } => {
                 exchange.on_shard_digests(cx, snapshot_syncs, from, at, &shards);
             }
-            Message::Wanted { shard, request, wanted } => {
-                exchange.on_wanted(cx, from, Batch { shard, request }, &wanted);
+            Message::OpsRequest { shard, request, query } => {
+                exchange.on_ops_request(cx, from, Batch { shard, request }, &query);
             }
-            Message::KeysWanted { shard, request, repair, timeout_ms, keys, wanted } => {
-                let (keys, wanted) = (&keys[..], &wanted);
-                let asked = KeyRequest { from, shard, request, repair, timeout_ms, keys, wanted };
-                repairs.on_keys_wanted(cx, exchange, asked);
+            Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query } => {
+                let (keys, query) = (&keys[..], &query);
+                let asked = KeyRequest { from, shard, request, repair, timeout_ms, keys, query };
+                repairs.on_key_ops_request(cx, exchange, asked);
             }
             Message::Summary { shard, request, summary } => {
                 verification.on_summary(cx, snapshot_syncs, from, (shard, request), &summary);
             }
-            Message::Compared { shard, request, comparison } => {
-                verification.on_compared(cx, from, shard.0, request, comparison);
+            Message::SummaryResponse { shard, request, comparison } => {
+                verification.on_summary_response(cx, from, shard.0, request, comparison);
             }
-            Message::Names { shard, request, names } => {
-                verification.on_names(cx, from, shard, request, &names);
+            Message::VersionList { shard, request, list } => {
+                verification.on_version_list(cx, from, shard, request, &list);
             }
-            Message::Lost { shard, request, versions } => {
-                verification.on_lost(cx, from, shard, request, &versions);
+            Message::ReinstateRequest { shard, request, versions } => {
+                verification.on_reinstate_request(cx, from, shard, request, &versions);
             }
             Message::Reinstate { shard, reinstate, .. } => {
                 verification.on_reinstate(cx, from, shard.0, &reinstate);
             }
-            Message::Ask { shard, request, session: StateSession::PRESENT, ask } => {
-                on_tree_request(cx, from, shard, request, &ask);
+            Message::TreeRequest { shard, request, session: SnapshotId::LIVE, query } => {
+                on_tree_request(cx, from, shard, request, &query);
             }
-            Message::Tell { shard, request, session: StateSession::PRESENT, tell } => {
-                verification.on_tree_answer(cx, from, shard.0, request, &tell);
+            Message::TreeResponse { shard, request, session: SnapshotId::LIVE, response } => {
+                verification.on_tree_response(cx, from, shard.0, request, &response);
             }
-            Message::CellsWanted { shard, request, wanted }
-                if wanted.session == StateSession::PRESENT =>
+            Message::CellsRequest { shard, request, query }
+                if query.session == SnapshotId::LIVE =>
             {
-                verification.on_names_wanted(cx, from, shard, request, wanted);
+                verification.on_version_list_request(cx, from, shard, request, query);
             }
             other => snapshot_syncs.receive(cx, from, other),
         }
@@ -99,18 +99,18 @@ impl AntiEntropy {
 
     /// Applies the response to a fetch. Returns how far it got and how many operations were new;
     /// `None` if the replica is gone.
-    pub(crate) fn apply_given(
+    pub(crate) fn apply_ops_response(
         &mut self,
         cx: &mut Context,
         primaries: &mut Primaries,
         fetch: Fetch,
-        given: OpsResponse,
+        response: OpsResponse,
     ) -> Option<(Fetched, u64)> {
         let Fetch { peer, shard, request, .. } = fetch;
         cx.replicas.get(shard)?;
-        let (groups, rest, horizon) = match given {
+        let (groups, rest, horizon) = match response {
             OpsResponse::SealedNeeded => return Some((Fetched::Partly, 0)),
-            OpsResponse::StateNeeded => {
+            OpsResponse::SnapshotNeeded => {
                 self.exchange.fetches.forget_shard(shard);
                 self.snapshot_syncs.request_snapshot(cx, shard, peer);
                 return Some((Fetched::SnapshotNeeded, 0));
@@ -141,7 +141,7 @@ impl AntiEntropy {
         cx.emit(Effect::Applied { shard });
         // Operations that were known are progress too: another peer may have sent them meanwhile.
         let has_moved = count > 0 || taken.known_count > 0;
-        let is_more = rest == Rest::More && !cx.is_mutated(Mutation::RestForgotten);
+        let is_more = rest == Remaining::More && !cx.is_mutated(Mutation::RestForgotten);
         let fetched = if is_more && has_moved {
             self.exchange.fetches.go_on(shard, peer, cx.now);
             Fetched::Partly

@@ -54,8 +54,8 @@ pub(crate) fn fetch_shard(cx: &mut Context, fetch: Fetch) {
     let Fetch { peer, shard, request, sealed } = fetch;
     let Some(replica) = cx.replicas.get(shard) else { return };
     let budget = if request == UNAWAITED { EXCHANGE_BUDGET } else { CALL_BUDGET };
-    let wanted = replica.groups_request(budget, sealed);
-    cx.send(peer, Message::Wanted { shard: ShardId(shard), request, wanted });
+    let query = replica.groups_request(budget, sealed);
+    cx.send(peer, Message::OpsRequest { shard: ShardId(shard), request, query });
 }
 
 /// Asks a peer for all that is missing of some keys; `repair` says what it does if it is behind.
@@ -68,8 +68,8 @@ pub(crate) fn fetch_keys(
 ) {
     let Fetch { peer, shard, request, sealed } = fetch;
     let Some(replica) = cx.replicas.get(shard) else { return };
-    let wanted = replica.groups_request(CALL_BUDGET, sealed);
+    let query = replica.groups_request(CALL_BUDGET, sealed);
     let (shard, timeout_ms) = (ShardId(shard), deadline.since(cx.now));
-    let message = Message::KeysWanted { shard, request, repair, timeout_ms, keys, wanted };
+    let message = Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query };
     cx.send(peer, message);
 }

@@ -57,7 +57,7 @@ impl Replication {
         for FallbackNode { node, owner } in &write.fallback_nodes {
             if *node != cx.config.me {
                 let (target, ops) = (*owner, write.ops.clone());
-                cx.send(*node, Message::Keep { shard, request, target, ops });
+                cx.send(*node, Message::Hints { shard, request, target, ops });
             }
         }
         let sent = sent.into_iter().map(|owner| owner.node).collect();

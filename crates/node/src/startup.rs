@@ -84,13 +84,13 @@ impl Startup {
 
     pub(crate) fn request_history(&self, cx: &mut Context, peer: NodeId) {
         if cx.is_starting() && !self.heard.contains(&peer) {
-            let control = ControlMessage::KnownWanted { incarnation: cx.config.incarnation.0 };
+            let control = ControlMessage::HistoryRequest { incarnation: cx.config.incarnation.0 };
             cx.send(peer, Message::Gossip(control.encode()));
         }
     }
 
     /// Handles a peer's report of this node's incarnation and dots.
-    pub(crate) fn on_known(
+    pub(crate) fn on_history_response(
         &mut self,
         cx: &Context,
         from: NodeId,
@@ -136,7 +136,7 @@ impl Startup {
 }
 
 /// Sends a starting peer its own incarnation and dots, as far as they are known here.
-pub(crate) fn on_known_wanted(
+pub(crate) fn on_history_request(
     cx: &mut Context,
     waiting_ops: &WaitingOps,
     from: NodeId,
@@ -155,7 +155,10 @@ pub(crate) fn on_known_wanted(
     let held = cx.replicas.iter().map(|(shard, replica)| (shard, replica.whole_clock()));
     let known = held.chain(cx.fallbacks.clocks()).chain(waiting_ops.clocks());
     let (incarnation, minted) = (cx.incarnation_of(from).0, known.filter_map(minted).collect());
-    cx.send(from, Message::Gossip(ControlMessage::Known { incarnation, minted }.encode()));
+    cx.send(
+        from,
+        Message::Gossip(ControlMessage::HistoryResponse { incarnation, minted }.encode()),
+    );
 }
 
 /// Returns a notice if a peer has dots of this node that the local replica lacks.

@@ -10,7 +10,7 @@ pub(crate) mod source;
 use std::collections::BTreeMap;
 
 use merkle::Tree;
-use wire::shard::StateSession;
+use wire::shard::SnapshotId;
 
 /// The most snapshots a replica keeps at once.
 const SNAPSHOTS_MAX: usize = 2;
@@ -21,7 +21,7 @@ type RowKey = (Vec<u8>, Vec<u8>);
 /// The state of one moment.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshot {
-    pub(crate) session: StateSession,
+    pub(crate) session: SnapshotId,
     pub(crate) tree: Tree,
     preimages: BTreeMap<RowKey, Option<Vec<u8>>>,
     preimage_bytes: usize,
@@ -63,12 +63,12 @@ impl Snapshot {
 
 impl Snapshots {
     /// Opens a snapshot, evicting the oldest at the limit.
-    pub(crate) fn open(&mut self, tree: Tree, budget: usize) -> StateSession {
+    pub(crate) fn open(&mut self, tree: Tree, budget: usize) -> SnapshotId {
         if self.held.len() == SNAPSHOTS_MAX {
             self.held.remove(0);
         }
         self.opened += 1;
-        let session = StateSession(self.opened);
+        let session = SnapshotId(self.opened);
         self.held.push(Snapshot {
             session,
             tree,
@@ -79,15 +79,15 @@ impl Snapshots {
         session
     }
 
-    pub(crate) fn close(&mut self, session: StateSession) {
+    pub(crate) fn close(&mut self, session: SnapshotId) {
         self.held.retain(|snapshot| snapshot.session != session);
     }
 
-    pub(crate) fn get(&self, session: StateSession) -> Option<&Snapshot> {
+    pub(crate) fn get(&self, session: SnapshotId) -> Option<&Snapshot> {
         self.held.iter().find(|snapshot| snapshot.session == session)
     }
 
-    pub(crate) fn get_mut(&mut self, session: StateSession) -> Option<&mut Snapshot> {
+    pub(crate) fn get_mut(&mut self, session: SnapshotId) -> Option<&mut Snapshot> {
         self.held.iter_mut().find(|snapshot| snapshot.session == session)
     }
 

@@ -312,13 +312,15 @@ impl Turns {
             if let Event::Called { request, .. } = &event {
                 self.clients.note_begun(*request, at);
             }
-            if let Event::Received { from, message: Message::Describe { bytes, .. } } = &event {
+            if let Event::Received { from, message: Message::StatusRequest { bytes, .. } } = &event
+            {
                 self.clients.on_subscription(node, now, *from, bytes);
             }
             match event {
                 Event::Received {
                     from,
-                    message: message @ (Message::Describe { .. } | Message::Described { .. }),
+                    message:
+                        message @ (Message::StatusRequest { .. } | Message::StatusResponse { .. }),
                 } => described.push((from, message)),
                 event => at = self.handle_event(node, now, event, out),
             }

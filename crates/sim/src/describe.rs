@@ -51,21 +51,21 @@ fn describe(message: &Message) -> String {
         Message::Acknowledged { shard, outcome, .. } => {
             format!("{kind:?} shard {}: {outcome:?}", shard.0)
         }
-        Message::Wanted { shard, wanted, .. } => {
-            format!("{kind:?} shard {}, has {}", shard.0, clock(&wanted.applied))
+        Message::OpsRequest { shard, query, .. } => {
+            format!("{kind:?} shard {}, has {}", shard.0, clock(&query.applied))
         }
-        Message::KeysWanted { shard, keys, .. } => {
+        Message::KeyOpsRequest { shard, keys, .. } => {
             let keys: Vec<_> = keys.iter().map(|key| key.key.escape_ascii().to_string()).collect();
             format!("{kind:?} shard {}: {}", shard.0, keys.join(" "))
         }
-        Message::Given { shard, given, .. } => {
-            format!("{kind:?} shard {}: {}", shard.0, groups(given))
+        Message::OpsResponse { shard, response, .. } => {
+            format!("{kind:?} shard {}: {}", shard.0, groups(response))
         }
         Message::RootDigest { root, .. } => format!("{kind:?} {root:?}"),
-        Message::StateOpened { shard, opened, .. } => {
+        Message::SnapshotOpened { shard, opened, .. } => {
             format!("{kind:?} shard {}, has {}", shard.0, clock(&opened.applied))
         }
-        Message::CellsGiven { shard, cells, .. } => {
+        Message::CellsResponse { shard, cells, .. } => {
             format!("{kind:?} shard {}: {} cells", shard.0, cells.cells.len())
         }
         _ => format!("{kind:?}"),
@@ -77,14 +77,14 @@ fn dots(ops: &[OwnedOp]) -> String {
     dots.join(" ")
 }
 
-fn groups(given: &OpsResponse) -> String {
-    match given {
+fn groups(response: &OpsResponse) -> String {
+    match response {
         OpsResponse::Groups { groups, rest, .. } => {
             let members = groups.iter().flat_map(|group| &group.members);
             let dots: Vec<String> = members.map(|member| member.dot.to_string()).collect();
             format!("{}, then {rest:?}", dots.join(" "))
         }
-        OpsResponse::StateNeeded => "state needed".into(),
+        OpsResponse::SnapshotNeeded => "snapshot needed".into(),
         OpsResponse::SealedNeeded => "sealed needed".into(),
     }
 }

@@ -168,13 +168,17 @@ impl Meter {
                 by(Path::Write)
             }
             Message::Relayed { .. } => by(Path::Relay),
-            Message::Keep { .. } => by(Path::Hint),
-            Message::Given { shard, request, given: OpsResponse::Groups { groups, .. } } => {
+            Message::Hints { .. } => by(Path::Hint),
+            Message::OpsResponse {
+                shard,
+                request,
+                response: OpsResponse::Groups { groups, .. },
+            } => {
                 let path = if request.0 == 0 { Path::Exchange } else { Path::Read };
                 let members = groups.iter().flat_map(|group| &group.members);
                 members.map(|member| ((shard.0, member.dot), path)).collect()
             }
-            Message::Tell { shard, .. } | Message::CellsGiven { shard, .. } => {
+            Message::TreeResponse { shard, .. } | Message::CellsResponse { shard, .. } => {
                 let first = (shard.0, Dot::default());
                 let of_shard = self.open.range(first..).take_while(|((of, _), _)| *of == shard.0);
                 let open = of_shard.filter(|(_, open)| open.lacking.contains(&at));

@@ -13,7 +13,7 @@ use placement::ViewHash;
 
 use crate::ids::ShardId;
 use fields::Field;
-pub use views::{Contact, MintedIn, Roster, RosterHash, ShardReport, Standing};
+pub use views::{Contact, MintedIn, ReplicaStatus, Roster, RosterHash, ShardReport};
 
 /// The maximum size of a control message.
 pub const CONTROL_SIZE_MAX: usize = gossip::MESSAGE_BYTES_HARD_MAX;
@@ -55,7 +55,7 @@ macro_rules! control {
                 match reader.byte()? {
                     $($whole_number => Field::get(reader).map(Self::$whole),)+
                     $($number => Ok(Self::$name { $($field: Field::get(reader)?),+ }),)+
-                    _ => Err(DecodeError::Unknown("news")),
+                    _ => Err(DecodeError::Unknown("control message")),
                 }
             }
         }
@@ -75,28 +75,28 @@ control! {
         roster: RosterHash,
     }
     /// Asks what the receiver holds of some shards.
-    4 ReportsWanted {
+    4 ReportsRequest {
         /// The requester's view.
         view: ViewHash,
         /// The shards.
         shards: Vec<ShardId>,
     }
     /// What the sender holds of some shards.
-    5 Reports {
+    5 ReportsResponse {
         /// The view by which the sender acts.
         view: ViewHash,
         /// Each shard.
         reports: Vec<ShardReport>,
     }
     /// Requests the receiver's time.
-    6 ClockWanted {
+    6 TimeRequest {
         /// When it was asked, by the requester's clock; the answer repeats it.
-        asked: u64,
+        sent_at: u64,
     }
     /// The sender's time.
-    7 Clock {
+    7 TimeResponse {
         /// Which request it answers.
-        asked: u64,
+        sent_at: u64,
         /// Cluster time, in milliseconds since 1970.
         time: u64,
         /// Its wall clock, in milliseconds since 1970.
@@ -105,19 +105,19 @@ control! {
         trust: u32,
     }
     /// Asks what the receiver knows of the sender, which has just started.
-    8 KnownWanted {
+    8 HistoryRequest {
         /// The incarnation that the sender has assumed.
         incarnation: u32,
     }
     /// What the sender knows of the receiver.
-    9 Known {
+    9 HistoryResponse {
         /// The latest incarnation that it has reported.
         incarnation: u32,
         /// What it has minted, by shards.
         minted: Vec<MintedIn>,
     }
     /// A message to relay between two nodes that have no direct link.
-    10 Passed {
+    10 Relayed {
         /// The original sender.
         from: u32,
         /// The recipient.
@@ -126,14 +126,14 @@ control! {
         control: Box<[u8]>,
     }
     /// Asks which of some clocks the receiver has applied, for a client's `WAIT`.
-    11 AppliedWanted {
+    11 AppliedRequest {
         /// The answer repeats it.
         request: u64,
         /// The clocks, by shards.
         clocks: Vec<MintedIn>,
     }
     /// Which of those clocks the sender has applied.
-    12 Applied {
+    12 AppliedResponse {
         /// Which request it answers.
         request: u64,
         /// Their shards.
@@ -152,7 +152,7 @@ impl ControlMessage {
     /// The bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         if bytes.len() > CONTROL_SIZE_MAX {
-            return Err(DecodeError::Limit("news"));
+            return Err(DecodeError::Limit("control message"));
         }
         let mut reader = Reader::new(bytes);
         let control = Self::read(&mut reader)?;

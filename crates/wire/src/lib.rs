@@ -9,13 +9,13 @@
 //!
 //! let limit = FrameLimit::default();
 //! let mut encoder = Encoder::new(ProtocolVersion::CURRENT, limit);
-//! let news = Message::Gossip(Box::from(*b"news"));
+//! let gossip = Message::Gossip(Box::from(*b"gossip"));
 //! let mut stream = Vec::new();
-//! encoder.message(&news, &mut stream)?;
+//! encoder.message(&gossip, &mut stream)?;
 //!
 //! let mut decoder = Decoder::new();
 //! let Scan::Complete { frame, size } = scan(&stream, limit)? else { panic!("all is there") };
-//! assert_eq!(decoder.message(&frame)?, news);
+//! assert_eq!(decoder.message(&frame)?, gossip);
 //! assert_eq!(size, stream.len());
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
@@ -34,7 +34,8 @@ pub mod shard;
 mod version;
 
 pub use control::{
-    CONTROL_SIZE_MAX, Contact, ControlMessage, MintedIn, Roster, RosterHash, ShardReport, Standing,
+    CONTROL_SIZE_MAX, Contact, ControlMessage, MintedIn, ReplicaStatus, Roster, RosterHash,
+    ShardReport,
 };
 pub use frame::{Frame, FrameLimit, HEADER_SIZE, Scan, TooLong, WireError, scan};
 pub use ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};

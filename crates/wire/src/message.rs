@@ -10,8 +10,8 @@ use merkle::{WalkRequest, WalkResponse};
 use crate::ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 use crate::ops::Ops;
 use crate::shard::{
-    Comparison, KeySum, LostVersion, Names, OpsRequest, OpsResponse, Reinstate, Repair, Sealing,
-    StateCells, StateCellsWanted, StateOpened, StateSession, Summary,
+    CellsRequest, CellsResponse, Comparison, KeySum, LostVersion, OpsRequest, OpsResponse,
+    Reinstate, Repair, Sealing, SnapshotId, SnapshotOpened, Summary, VersionList,
 };
 use crate::version::ProtocolRange;
 
@@ -91,17 +91,17 @@ pub enum Message {
         shards: Vec<ShardHash>,
     },
     /// Asks for the operations that the sender misses.
-    Wanted {
+    OpsRequest {
         /// The shard.
         shard: ShardId,
         /// Identifies the request.
         request: RequestId,
         /// What the sender has.
-        wanted: OpsRequest,
+        query: OpsRequest,
     },
     /// Asks for the operations on some keys that the sender misses, ahead of all others; answered
-    /// like [`Message::Wanted`].
-    KeysWanted {
+    /// like [`Message::OpsRequest`].
+    KeyOpsRequest {
         /// The shard.
         shard: ShardId,
         /// Identifies the request.
@@ -113,19 +113,19 @@ pub enum Message {
         /// The keys.
         keys: Vec<KeySum>,
         /// What the sender has.
-        wanted: OpsRequest,
+        query: OpsRequest,
     },
-    /// The answer to [`Message::Wanted`].
-    Given {
+    /// The answer to [`Message::OpsRequest`].
+    OpsResponse {
         /// The shard.
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
         /// What it misses.
-        given: OpsResponse,
+        response: OpsResponse,
     },
     /// Asks the receiver to freeze a snapshot of its state.
-    StateWanted {
+    SnapshotRequest {
         /// The shard.
         shard: ShardId,
         /// Identifies the request.
@@ -133,61 +133,61 @@ pub enum Message {
         /// Expired versions are dropped up to here at the sender.
         horizon: Millis,
     },
-    /// The answer to [`Message::StateWanted`].
-    StateOpened {
+    /// The answer to [`Message::SnapshotRequest`].
+    SnapshotOpened {
         /// The shard.
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
         /// The snapshot.
-        opened: StateOpened,
+        opened: SnapshotOpened,
     },
     /// Asks for cells of a snapshot.
-    CellsWanted {
+    CellsRequest {
         /// The shard.
         shard: ShardId,
         /// Identifies the request.
         request: RequestId,
         /// Which cells.
-        wanted: StateCellsWanted,
+        query: CellsRequest,
     },
-    /// The answer to [`Message::CellsWanted`].
-    CellsGiven {
+    /// The answer to [`Message::CellsRequest`].
+    CellsResponse {
         /// The shard.
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
         /// The cells.
-        cells: StateCells,
+        cells: CellsResponse,
     },
     /// Releases a snapshot.
-    StateClosed {
+    SnapshotClosed {
         /// The shard.
         shard: ShardId,
         /// The snapshot.
-        session: StateSession,
+        session: SnapshotId,
     },
     /// A step of a walk over two hash trees.
-    Ask {
+    TreeRequest {
         /// The shard.
         shard: ShardId,
         /// Identifies the request.
         request: RequestId,
         /// The snapshot whose tree is asked.
-        session: StateSession,
+        session: SnapshotId,
         /// The request.
-        ask: WalkRequest,
+        query: WalkRequest,
     },
-    /// The answer to [`Message::Ask`].
-    Tell {
+    /// The answer to [`Message::TreeRequest`].
+    TreeResponse {
         /// The shard.
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
         /// The snapshot whose tree answers.
-        session: StateSession,
+        session: SnapshotId,
         /// The answer.
-        tell: WalkResponse,
+        response: WalkResponse,
     },
     /// What the sender holds, for the receiver to compare with what it holds itself.
     Summary {
@@ -198,7 +198,7 @@ pub enum Message {
         /// What the sender holds.
         summary: Summary,
     },
-    /// Gives back a version that the receiver has lost.
+    /// Restores a version that the receiver has lost.
     Reinstate {
         /// The shard.
         shard: ShardId,
@@ -209,7 +209,7 @@ pub enum Message {
     },
     /// Hints to store for an unreachable owner. They are later delivered in a message of the same
     /// kind.
-    Keep {
+    Hints {
         /// Their shard.
         shard: ShardId,
         /// Identifies the batch; answered like [`Message::Replicate`].
@@ -251,21 +251,21 @@ pub enum Message {
         sealing: Sealing,
     },
     /// Requests status information. It is handled by the driver and changes nothing.
-    Describe {
+    StatusRequest {
         /// Identifies the request.
         request: RequestId,
         /// The request, in an encoding opaque to this crate.
         bytes: Box<[u8]>,
     },
-    /// The answer to [`Message::Describe`].
-    Described {
+    /// The answer to [`Message::StatusRequest`].
+    StatusResponse {
         /// The request that this answers.
         request: RequestId,
         /// The answer, in an encoding opaque to this crate.
         bytes: Box<[u8]>,
     },
     /// The answer to [`Message::Summary`].
-    Compared {
+    SummaryResponse {
         /// The shard.
         shard: ShardId,
         /// The comparison.
@@ -273,17 +273,17 @@ pub enum Message {
         /// How the receiver's replica compares with the summary.
         comparison: Comparison,
     },
-    /// The answer to [`Message::CellsWanted`] for the live replica instead of a snapshot.
-    Names {
+    /// The answer to [`Message::CellsRequest`] for the live replica instead of a snapshot.
+    VersionList {
         /// The shard.
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
         /// What is live there.
-        names: Names,
+        list: VersionList,
     },
     /// Asks for versions that the sender has lost; each comes back as [`Message::Reinstate`].
-    Lost {
+    ReinstateRequest {
         /// The shard.
         shard: ShardId,
         /// Identifies the request.
@@ -397,25 +397,25 @@ numbered! {
         Acknowledged = 7,
         RootDigest = 8,
         ShardDigests = 9,
-        Wanted = 10,
-        Given = 11,
-        StateWanted = 12,
-        StateOpened = 13,
-        CellsWanted = 14,
-        CellsGiven = 15,
-        StateClosed = 16,
-        Ask = 17,
-        Tell = 18,
+        OpsRequest = 10,
+        OpsResponse = 11,
+        SnapshotRequest = 12,
+        SnapshotOpened = 13,
+        CellsRequest = 14,
+        CellsResponse = 15,
+        SnapshotClosed = 16,
+        TreeRequest = 17,
+        TreeResponse = 18,
         Summary = 19,
         Reinstate = 20,
         Sealing = 21,
-        Keep = 22,
-        Describe = 23,
-        Described = 24,
-        Compared = 25,
-        Names = 26,
-        Lost = 27,
-        KeysWanted = 28,
+        Hints = 22,
+        StatusRequest = 23,
+        StatusResponse = 24,
+        SummaryResponse = 25,
+        VersionList = 26,
+        ReinstateRequest = 27,
+        KeyOpsRequest = 28,
         Relay = 29,
         Relayed = 30,
         Primaries = 31,
@@ -430,7 +430,7 @@ impl Message {
             Self::Replicate { shard, ops, .. }
             | Self::Relay { shard, ops, .. }
             | Self::Relayed { shard, ops, .. }
-            | Self::Keep { shard, ops, .. } => (Some((*shard, ops)), &[][..]),
+            | Self::Hints { shard, ops, .. } => (Some((*shard, ops)), &[][..]),
             Self::Transaction { parts } => (None, &parts[..]),
             _ => (None, &[][..]),
         };
@@ -453,25 +453,25 @@ impl Message {
             Self::Acknowledged { .. } => Kind::Acknowledged,
             Self::RootDigest { .. } => Kind::RootDigest,
             Self::ShardDigests { .. } => Kind::ShardDigests,
-            Self::Wanted { .. } => Kind::Wanted,
-            Self::Given { .. } => Kind::Given,
-            Self::StateWanted { .. } => Kind::StateWanted,
-            Self::StateOpened { .. } => Kind::StateOpened,
-            Self::CellsWanted { .. } => Kind::CellsWanted,
-            Self::CellsGiven { .. } => Kind::CellsGiven,
-            Self::StateClosed { .. } => Kind::StateClosed,
-            Self::Ask { .. } => Kind::Ask,
-            Self::Tell { .. } => Kind::Tell,
+            Self::OpsRequest { .. } => Kind::OpsRequest,
+            Self::OpsResponse { .. } => Kind::OpsResponse,
+            Self::SnapshotRequest { .. } => Kind::SnapshotRequest,
+            Self::SnapshotOpened { .. } => Kind::SnapshotOpened,
+            Self::CellsRequest { .. } => Kind::CellsRequest,
+            Self::CellsResponse { .. } => Kind::CellsResponse,
+            Self::SnapshotClosed { .. } => Kind::SnapshotClosed,
+            Self::TreeRequest { .. } => Kind::TreeRequest,
+            Self::TreeResponse { .. } => Kind::TreeResponse,
             Self::Summary { .. } => Kind::Summary,
             Self::Reinstate { .. } => Kind::Reinstate,
             Self::Sealing { .. } => Kind::Sealing,
-            Self::Keep { .. } => Kind::Keep,
-            Self::Describe { .. } => Kind::Describe,
-            Self::Described { .. } => Kind::Described,
-            Self::Compared { .. } => Kind::Compared,
-            Self::Names { .. } => Kind::Names,
-            Self::Lost { .. } => Kind::Lost,
-            Self::KeysWanted { .. } => Kind::KeysWanted,
+            Self::Hints { .. } => Kind::Hints,
+            Self::StatusRequest { .. } => Kind::StatusRequest,
+            Self::StatusResponse { .. } => Kind::StatusResponse,
+            Self::SummaryResponse { .. } => Kind::SummaryResponse,
+            Self::VersionList { .. } => Kind::VersionList,
+            Self::ReinstateRequest { .. } => Kind::ReinstateRequest,
+            Self::KeyOpsRequest { .. } => Kind::KeyOpsRequest,
             Self::Relay { .. } => Kind::Relay,
             Self::Relayed { .. } => Kind::Relayed,
         }

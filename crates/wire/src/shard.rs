@@ -67,21 +67,21 @@ pub enum OpsResponse {
         /// One group per cell; each holds every missing operation on its cell.
         groups: Vec<Group>,
         /// Are there more than the budget allowed?
-        rest: Rest,
+        rest: Remaining,
         /// Expired versions are dropped up to here at the sender.
         horizon: Millis,
         /// The sender's retired actors, when the receiver's differ.
         sealed: Option<Sealed>,
     },
     /// The log no longer holds what is missing: exchange state instead.
-    StateNeeded,
+    SnapshotNeeded,
     /// What the two know of retired actors differs: ask again with the whole.
     SealedNeeded,
 }
 
 /// Whether an answer was complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rest {
+pub enum Remaining {
     /// Everything missing was sent.
     Nothing,
     /// Ask again: the answer was cut at the budget.
@@ -132,7 +132,7 @@ pub enum Comparison {
     /// undetected.
     EqualWithLosses,
     /// The clocks or the horizons differ, so the rows cannot be compared.
-    Apart {
+    ClocksDiffer {
         /// Expired versions are dropped up to here at the answering replica.
         horizon: Millis,
     },
@@ -144,7 +144,7 @@ pub enum Comparison {
 
 /// The current live versions in a range of a replica, without values.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Names {
+pub struct VersionList {
     /// Everything applied when the cells were read, retired actors included.
     pub clock: Clock,
     /// Expired versions are dropped up to here.
@@ -166,18 +166,18 @@ pub struct LostVersion {
 
 /// Identifies a snapshot at its source; 0 means the live replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct StateSession(pub u64);
+pub struct SnapshotId(pub u64);
 
-impl StateSession {
+impl SnapshotId {
     /// The live replica instead of a snapshot.
-    pub const PRESENT: Self = Self(0);
+    pub const LIVE: Self = Self(0);
 }
 
 /// The source's answer to a request for its state: a frozen snapshot is ready to be walked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StateOpened {
+pub struct SnapshotOpened {
     /// The snapshot's id.
-    pub session: StateSession,
+    pub session: SnapshotId,
     /// The clock of the snapshot, retired actors apart.
     pub applied: Clock,
     /// The retired actors.
@@ -229,9 +229,9 @@ pub struct StateVersion {
 
 /// Asks for cells of a snapshot within an inclusive range of key hashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StateCellsWanted {
+pub struct CellsRequest {
     /// The snapshot.
-    pub session: StateSession,
+    pub session: SnapshotId,
     /// The first key hash.
     pub first: u64,
     /// The last key hash.
@@ -244,20 +244,20 @@ pub struct StateCellsWanted {
     pub budget: u32,
 }
 
-/// How much of each version is wanted.
+/// How much of each version is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
     /// Dots, times and expiries.
-    Names,
+    Metadata,
     /// Values too.
     Values,
 }
 
-/// The answer to [`StateCellsWanted`].
+/// The answer to [`CellsRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StateCells {
+pub struct CellsResponse {
     /// The snapshot.
-    pub session: StateSession,
+    pub session: SnapshotId,
     /// Its cells, in the source's order.
     pub cells: Vec<StateCell>,
     /// Where to continue; `None` when the range is done.
@@ -267,7 +267,7 @@ pub struct StateCells {
     pub digest: u128,
 }
 
-/// Gives back a version that the receiver has lost: its clock has the dot, its rows do not.
+/// Restores a version that the receiver has lost: its clock has the dot, its rows do not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reinstate {
     /// Everything the sender had applied when it read the version live.

@@ -103,14 +103,14 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     let prefix = |bytes: &[u8], rest: Vec<u8>| [bytes, &rest].concat();
     vec![
         ("operations", Kind::Replicate, prefix(&[&[0, 0][..], &count].concat(), ops)),
-        ("groups", Kind::Given, prefix(&[&[0, 0, 0, 0][..], &count].concat(), groups)),
-        ("members", Kind::Given, members(&[0xc0, 0], 3, &plain)),
-        ("clears", Kind::Given, members(&[0xc3, 0, 1, 1, 4], 1, &clear)),
-        ("cells", Kind::CellsGiven, prefix(&[0, 0], cells)),
-        ("versions", Kind::CellsGiven, prefix(&[0, 0], versions)),
+        ("groups", Kind::OpsResponse, prefix(&[&[0, 0, 0, 0][..], &count].concat(), groups)),
+        ("members", Kind::OpsResponse, members(&[0xc0, 0], 3, &plain)),
+        ("clears", Kind::OpsResponse, members(&[0xc3, 0, 1, 1, 4], 1, &clear)),
+        ("cells", Kind::CellsResponse, prefix(&[0, 0], cells)),
+        ("versions", Kind::CellsResponse, prefix(&[0, 0], versions)),
         ("runs", Kind::Acknowledged, runs),
         ("actors", Kind::Acknowledged, clock_of_known_actors(&[0, 0, 0, 1])),
-        ("sealed", Kind::Wanted, clock_of_known_actors(&[0, 0, 1])),
+        ("sealed", Kind::OpsRequest, clock_of_known_actors(&[0, 0, 1])),
     ]
 }
 

@@ -6,7 +6,7 @@ use cells::{Draft, KeyAddress, Keyspace, OwnedOp};
 use fastrand::Rng;
 use replica::{Replica, SealedDetail, Settings};
 use storage::MemoryStore;
-use wire::shard::{Detail, Sealing, StateCellsWanted};
+use wire::shard::{CellsRequest, Detail, Sealing};
 use wire::{
     Encoder, FrameLimit, HEADER_SIZE, Kind, Message, Outcome, ProtocolVersion, Repair, RequestId,
     RootHash, ShardId,
@@ -90,17 +90,17 @@ pub(crate) fn pair(rng: &mut Rng) -> (Honest, Honest) {
 pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
     let (one, mut other) = pair(rng);
     let (shard, request, actor) = (ShardId(SHARD), REQUEST, other.replica.actor());
-    let wanted = one.replica.groups_request(10_000, SealedDetail::Whole);
-    let given = other.replica.serve_groups(&mut other.store, &wanted).unwrap();
+    let query = one.replica.groups_request(10_000, SealedDetail::Whole);
+    let response = other.replica.serve_groups(&mut other.store, &query).unwrap();
     let keys = one.replica.key_sums([KEY]);
     let opened = other.replica.open_snapshot(&mut other.store, NOW, Millis(0)).unwrap();
     let (session, after, budget) = (opened.session, None, 10_000);
     let (first, last, detail) = (0, u64::MAX, Detail::Values);
-    let cells_wanted = StateCellsWanted { session, first, last, after, detail, budget };
-    let cells = other.replica.snapshot_cells(&mut other.store, &cells_wanted).unwrap();
+    let cells_request = CellsRequest { session, first, last, after, detail, budget };
+    let cells = other.replica.snapshot_cells(&mut other.store, &cells_request).unwrap();
     let walk = one.replica.start_walk();
-    let ask = one.replica.walk_request(&walk).unwrap();
-    let tell = other.replica.walk_answer(&ask).unwrap();
+    let tree_query = one.replica.walk_request(&walk).unwrap();
+    let tree_response = other.replica.walk_answer(&tree_query).unwrap();
     let counters = other.replica.clock().get(actor).cloned().unwrap_or_default();
     let sealing = match rng.u8(..3) {
         0 => Sealing::Freeze { actor, ballot: 1 },
@@ -113,24 +113,24 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
             handed_over: Millis(5000),
             root: RootHash(1),
         },
-        Message::KeysWanted {
+        Message::KeyOpsRequest {
             shard,
             request,
             repair: Repair::Later,
             timeout_ms: 500,
             keys,
-            wanted: wanted.clone(),
+            query: query.clone(),
         },
-        Message::Wanted { shard, request, wanted },
-        Message::Given { shard, request, given },
+        Message::OpsRequest { shard, request, query },
+        Message::OpsResponse { shard, request, response },
         Message::Replicate { shard, request, ops: other.minted.into() },
-        Message::StateWanted { shard, request, horizon: Millis(0) },
-        Message::CellsWanted { shard, request, wanted: cells_wanted },
-        Message::Ask { shard, request, session, ask },
-        Message::Tell { shard, request, session, tell },
+        Message::SnapshotRequest { shard, request, horizon: Millis(0) },
+        Message::CellsRequest { shard, request, query: cells_request },
+        Message::TreeRequest { shard, request, session, query: tree_query },
+        Message::TreeResponse { shard, request, session, response: tree_response },
         Message::Sealing { shard, request, sealing },
-        Message::StateOpened { shard, request, opened },
-        Message::CellsGiven { shard, request, cells },
+        Message::SnapshotOpened { shard, request, opened },
+        Message::CellsResponse { shard, request, cells },
         Message::Summary { shard, request, summary: one.replica.summary() },
         Message::Acknowledged {
             shard,
@@ -138,7 +138,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
             outcome: Outcome::Applied,
             clock: Some(other.replica.whole_clock()),
         },
-        Message::StateClosed { shard, session },
+        Message::SnapshotClosed { shard, session },
     ];
     said.retain(|_| rng.u8(..4) > 0);
     said.into_iter().map(|message| (message.kind(), body_of(&message))).collect()

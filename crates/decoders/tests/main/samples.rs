@@ -13,8 +13,8 @@ use placement::{
 };
 use storage::{EntryId, ScanControl, Store};
 use wire::{
-    Contact, ControlMessage, Kind, MintedIn, ProtocolVersion, Roster, ShardId, ShardReport,
-    Standing,
+    Contact, ControlMessage, Kind, MintedIn, ProtocolVersion, ReplicaStatus, Roster, ShardId,
+    ShardReport,
 };
 
 use crate::honest::{self, Honest, SHARD};
@@ -156,22 +156,25 @@ fn views(rng: &mut Rng) -> Vec<u8> {
     let (shard, view) = (ShardId(SHARD), ViewHash(rng.u64(..)));
     let control = match rng.u8(..7) {
         0 => ControlMessage::Roster(roster(rng)),
-        1 => ControlMessage::ReportsWanted { view, shards: vec![shard; rng.usize(..5)] },
-        5 => ControlMessage::KnownWanted { incarnation: rng.u32(..) },
+        1 => ControlMessage::ReportsRequest { view, shards: vec![shard; rng.usize(..5)] },
+        5 => ControlMessage::HistoryRequest { incarnation: rng.u32(..) },
         6 => {
             let minted = MintedIn { shard, clock: told(rng).replica.whole_clock() };
-            ControlMessage::Known { incarnation: rng.u32(..), minted: vec![minted; rng.usize(..4)] }
+            ControlMessage::HistoryResponse {
+                incarnation: rng.u32(..),
+                minted: vec![minted; rng.usize(..4)],
+            }
         }
-        2 => ControlMessage::ClockWanted { asked: rng.u64(..) },
+        2 => ControlMessage::TimeRequest { sent_at: rng.u64(..) },
         3 => {
-            let [asked, time, wall] = [(); 3].map(|()| rng.u64(..));
-            ControlMessage::Clock { asked, time, wall, trust: rng.u32(..3) }
+            let [sent_at, time, wall] = [(); 3].map(|()| rng.u64(..));
+            ControlMessage::TimeResponse { sent_at, time, wall, trust: rng.u32(..3) }
         }
         _ => {
             let replica = told(rng).replica;
             let (clock, element_count) = (replica.whole_clock(), rng.u64(..900));
-            let report = ShardReport { shard, standing: Standing::Ready, clock, element_count };
-            ControlMessage::Reports { view, reports: vec![report; rng.usize(..4)] }
+            let report = ShardReport { shard, status: ReplicaStatus::Ready, clock, element_count };
+            ControlMessage::ReportsResponse { view, reports: vec![report; rng.usize(..4)] }
         }
     };
     control.encode().into()

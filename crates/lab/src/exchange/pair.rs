@@ -5,7 +5,7 @@ use cells::{Change, Family, KeyAddress, Keyspace};
 use merkle::HashRange;
 use replica::{EVERY_KEY, Replica, SealedDetail, Settings, StagedSnapshot};
 use storage::MemoryStore;
-use wire::shard::{Detail, OpsResponse, Rest, StateCellsWanted};
+use wire::shard::{CellsRequest, Detail, OpsResponse, Remaining};
 use wire::{Encoder, FrameLimit, Message, ProtocolVersion, RequestId, ShardId};
 
 use super::Cost;
@@ -76,20 +76,20 @@ impl Pair {
         self.start();
         let mut applied = 0;
         loop {
-            let wanted = self.receiver.replica.groups_request(BUDGET, SealedDetail::Hash);
-            self.receiver.send(&Message::Wanted { shard, request, wanted: wanted.clone() });
+            let query = self.receiver.replica.groups_request(BUDGET, SealedDetail::Hash);
+            self.receiver.send(&Message::OpsRequest { shard, request, query: query.clone() });
             let Side { replica, store, .. } = &mut self.source;
-            let given = replica.serve_groups(store, &wanted).expect("the source is serving");
-            self.source.send(&Message::Given { shard, request, given: given.clone() });
-            let OpsResponse::Groups { groups, rest, horizon, .. } = given else {
-                panic!("the log has everything: {given:?}")
+            let response = replica.serve_groups(store, &query).expect("the source is serving");
+            self.source.send(&Message::OpsResponse { shard, request, response: response.clone() });
+            let OpsResponse::Groups { groups, rest, horizon, .. } = response else {
+                panic!("the log has everything: {response:?}")
             };
             let Side { replica, store, .. } = &mut self.receiver;
             let taken =
                 replica.take_groups(store, NOW, horizon, &groups).expect("the data is valid");
             assert_eq!(taken.known_count, 0, "no duplicates are sent");
             applied += taken.applied.len() as u64;
-            if rest == Rest::Nothing {
+            if rest == Remaining::Nothing {
                 break;
             }
         }
@@ -121,10 +121,10 @@ impl Pair {
 
     fn open(&mut self) -> StagedSnapshot {
         let (shard, request, horizon) = (SHARD, REQUEST, Millis(0));
-        self.receiver.send(&Message::StateWanted { shard, request, horizon });
+        self.receiver.send(&Message::SnapshotRequest { shard, request, horizon });
         let Side { replica, store, .. } = &mut self.source;
         let opened = replica.open_snapshot(store, NOW, horizon).expect("the rows are valid");
-        self.source.send(&Message::StateOpened { shard, request, opened: opened.clone() });
+        self.source.send(&Message::SnapshotOpened { shard, request, opened: opened.clone() });
         let Side { replica, store, .. } = &mut self.receiver;
         replica.begin_snapshot_sync(store, NOW, opened).expect("the sync can start")
     }
@@ -132,12 +132,22 @@ impl Pair {
     fn walk(&mut self, taking: &StagedSnapshot) -> Vec<HashRange> {
         let (shard, request, session) = (SHARD, REQUEST, taking.opened().session);
         let mut walk = self.receiver.replica.start_walk();
-        while let Some(ask) = self.receiver.replica.walk_request(&walk) {
-            self.receiver.send(&Message::Ask { shard, request, session, ask: ask.clone() });
-            let tell =
-                self.source.replica.snapshot_answer(session, &ask).expect("the sync is open");
-            self.source.send(&Message::Tell { shard, request, session, tell: tell.clone() });
-            self.receiver.replica.walk_reply(&mut walk, &tell).expect("the reply matches");
+        while let Some(query) = self.receiver.replica.walk_request(&walk) {
+            self.receiver.send(&Message::TreeRequest {
+                shard,
+                request,
+                session,
+                query: query.clone(),
+            });
+            let response =
+                self.source.replica.snapshot_answer(session, &query).expect("the sync is open");
+            self.source.send(&Message::TreeResponse {
+                shard,
+                request,
+                session,
+                response: response.clone(),
+            });
+            self.receiver.replica.walk_reply(&mut walk, &response).expect("the reply matches");
         }
         walk.take_ranges()
     }
@@ -146,7 +156,7 @@ impl Pair {
         let (shard, request, session) = (SHARD, REQUEST, taking.opened().session);
         let mut after = None;
         loop {
-            let wanted = StateCellsWanted {
+            let query = CellsRequest {
                 session,
                 first: range.first,
                 last: range.last,
@@ -154,10 +164,10 @@ impl Pair {
                 detail: Detail::Values,
                 budget: BUDGET,
             };
-            self.receiver.send(&Message::CellsWanted { shard, request, wanted: wanted.clone() });
+            self.receiver.send(&Message::CellsRequest { shard, request, query: query.clone() });
             let Side { replica, store, .. } = &mut self.source;
-            let cells = replica.snapshot_cells(store, &wanted).expect("the sync is open");
-            self.source.send(&Message::CellsGiven { shard, request, cells: cells.clone() });
+            let cells = replica.snapshot_cells(store, &query).expect("the sync is open");
+            self.source.send(&Message::CellsResponse { shard, request, cells: cells.clone() });
             after = cells.next.clone();
             taking.stage(range, cells).expect("the cells are in the range");
             if after.is_none() {
@@ -168,7 +178,7 @@ impl Pair {
 
     fn close(&mut self, taking: &StagedSnapshot) -> Cost {
         let session = taking.opened().session;
-        self.receiver.send(&Message::StateClosed { shard: SHARD, session });
+        self.receiver.send(&Message::SnapshotClosed { shard: SHARD, session });
         self.source.replica.close_snapshot(session);
         self.receiver.replica.abort_snapshot_sync();
         self.cost()

@@ -75,8 +75,8 @@ fn a_walk_can_be_stopped_repeated_and_resumed_from_a_copy() {
         let mut walk = Walk::new(limit(nodes_max));
         let mut cost = Cost::default();
         loop {
-            let ask = walk.ask(&ours.tree);
-            assert_eq!(ask, walk.ask(&ours.tree), "a lost request can be repeated");
+            let ask = walk.next_request(&ours.tree);
+            assert_eq!(ask, walk.next_request(&ours.tree), "a lost request can be repeated");
             walk = walk.clone();
             if !round(&mut walk, &mut ours.tree.clone(), &mut theirs.tree.clone(), &mut cost) {
                 break;
@@ -99,7 +99,7 @@ fn a_tree_that_shrinks_during_a_walk_responds_shallow() {
         assert!(round(&mut walk, &mut ours.tree, &mut theirs.tree, &mut cost));
     }
     theirs.tree.shrink_to(depth(2));
-    let ask = walk.ask(&ours.tree).unwrap();
+    let ask = walk.next_request(&ours.tree).unwrap();
     assert!(matches!(&ask, WalkRequest::Nodes(nodes) if nodes[0].level() == 3));
     let response = answer(&mut theirs.tree, &ask, limit(8)).unwrap();
     assert_eq!(response, WalkResponse::Shallow { depth: depth(2) });

@@ -38,7 +38,7 @@ pub(crate) fn run_walk(
 
 /// Runs one request and its response; false if the walk is done.
 pub(crate) fn round(walk: &mut Walk, ours: &mut Tree, theirs: &mut Tree, cost: &mut Cost) -> bool {
-    let Some(ask) = walk.ask(ours) else {
+    let Some(ask) = walk.next_request(ours) else {
         assert!(walk.is_done());
         return false;
     };

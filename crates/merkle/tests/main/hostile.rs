@@ -79,7 +79,7 @@ fn a_walk_terminates_under_arbitrary_responses() {
         let nodes_max = rng.usize(1..50);
         let mut walk = Walk::new(limit(nodes_max));
         let mut taken = 0;
-        while let Some(ask) = walk.ask(&tree) {
+        while let Some(ask) = walk.next_request(&tree) {
             let asked = if let WalkRequest::Nodes(nodes) = &ask { nodes.len() } else { 1 };
             assert!(1 <= asked && asked <= nodes_max);
             let before = (walk.clone().take_ranges(), walk.pending_count());
@@ -88,7 +88,7 @@ fn a_walk_terminates_under_arbitrary_responses() {
                 Err(_) => {
                     let after = (walk.clone().take_ranges(), walk.pending_count());
                     assert_eq!(after, before, "a refused answer changes nothing");
-                    assert_eq!(walk.ask(&tree), Some(ask));
+                    assert_eq!(walk.next_request(&tree), Some(ask));
                 }
             }
             assert!(walk.pending_count() <= FANOUT * nodes_max * usize::from(Depth::MAX.get()));
@@ -108,7 +108,7 @@ fn memory_is_bounded_when_every_node_differs() {
     let mut tree = Tree::with_depth(depth(4));
     let mut walk = Walk::new(limit(nodes_max));
     let mut covered = 0_u128;
-    while let Some(ask) = walk.ask(&tree) {
+    while let Some(ask) = walk.next_request(&tree) {
         let asked = if let WalkRequest::Nodes(nodes) = &ask { nodes.len() } else { 1 };
         let sums = vec![[Fingerprint(1); FANOUT]; asked];
         walk.take(&mut tree, &WalkResponse::Children { depth: Depth::MAX, sums }).unwrap();
@@ -168,5 +168,5 @@ fn a_same_response_ends_the_walk() {
     walk.take(&mut tree, &WalkResponse::Same).unwrap();
     assert!(walk.is_done());
     assert!(walk.is_same());
-    assert_eq!((walk.ask(&tree), walk.take_ranges()), (None, vec![]));
+    assert_eq!((walk.next_request(&tree), walk.take_ranges()), (None, vec![]));
 }

@@ -97,42 +97,42 @@ impl Exchange {
         }
     }
 
-    pub(crate) fn on_wanted(
+    pub(crate) fn on_ops_request(
         &mut self,
         cx: &mut Context,
         from: NodeId,
         Batch { shard, request }: Batch,
-        wanted: &OpsRequest,
+        query: &OpsRequest,
     ) {
         // A read must not count an owner that is still bootstrapping.
         if request.0 != 0 && cx.transfers.is_bootstrapping(shard.0) {
             return;
         }
         let moment = cx.ledger.lag.moment(cx.time());
-        detect_rollback(cx, from, shard.0, &wanted.applied);
-        note_covered(cx, from, shard.0, &wanted.applied);
+        detect_rollback(cx, from, shard.0, &query.applied);
+        note_covered(cx, from, shard.0, &query.applied);
         // A node that hands a shard off never fetches it, so it learns the sealed actors here.
-        if let SealedPart::Whole(sealed) = &wanted.sealed
+        if let SealedPart::Whole(sealed) = &query.sealed
             && cx.transfers.is_leaving(shard.0)
         {
             learn_sealed(cx, from, shard.0, sealed);
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
         // The request's clock shows what the peer has; the log is pruned by it.
-        replica.report(from, wanted.applied.clone());
-        if request == UNAWAITED && self.offers_snapshot(cx, from, shard.0, wanted) {
-            let given = OpsResponse::StateNeeded;
-            cx.send(from, Message::Given { shard, request, given });
+        replica.report(from, query.applied.clone());
+        if request == UNAWAITED && self.offers_snapshot(cx, from, shard.0, query) {
+            let response = OpsResponse::SnapshotNeeded;
+            cx.send(from, Message::OpsResponse { shard, request, response });
             return;
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-        let given = if request == UNAWAITED {
-            replica.serve_settled_groups(&mut cx.store, wanted, moment)
+        let response = if request == UNAWAITED {
+            replica.serve_settled_groups(&mut cx.store, query, moment)
         } else {
-            replica.serve_groups(&mut cx.store, wanted)
+            replica.serve_groups(&mut cx.store, query)
         };
-        match given {
-            Ok(given) => cx.send(from, Message::Given { shard, request, given }),
+        match response {
+            Ok(response) => cx.send(from, Message::OpsResponse { shard, request, response }),
             Err(error) if error.is_damage() => cx.emit(Effect::DamageSuspected { shard: shard.0 }),
             Err(_) => {}
         }
@@ -144,10 +144,10 @@ impl Exchange {
         cx: &Context,
         peer: NodeId,
         shard: u16,
-        wanted: &OpsRequest,
+        query: &OpsRequest,
     ) -> bool {
         let Some(replica) = cx.replicas.get(shard) else { return false };
-        let missing_count = replica.clock().count_beyond(&wanted.applied);
+        let missing_count = replica.clock().count_beyond(&query.applied);
         let is_less = missing_count > cx.config.coordination.ops_given_max
             && missing_count > replica.summary().element_count
             && replica.data_bytes() <= BYTES_MAX;
@@ -155,7 +155,7 @@ impl Exchange {
         is_less
             && replica.condition() == Condition::Serving
             && !replica.has_losses()
-            && missing_count > wanted.applied.count_beyond(replica.clock())
+            && missing_count > query.applied.count_beyond(replica.clock())
             && self.offers.begin(cx.now, peer, shard)
     }
 }

@@ -67,7 +67,7 @@ struct DeferredAnswer {
     to: NodeId,
     shard: ShardId,
     request: RequestId,
-    given: OpsResponse,
+    response: OpsResponse,
 }
 
 /// A peer's request for some keys.
@@ -79,7 +79,7 @@ pub(crate) struct KeyRequest<'a> {
     pub(crate) repair: Repair,
     pub(crate) timeout_ms: u64,
     pub(crate) keys: &'a [KeySum],
-    pub(crate) wanted: &'a OpsRequest,
+    pub(crate) query: &'a OpsRequest,
 }
 
 impl ReadRepairs {
@@ -93,33 +93,33 @@ impl ReadRepairs {
     }
 
     /// Answers a peer whose read waits for some keys.
-    pub(crate) fn on_keys_wanted(
+    pub(crate) fn on_key_ops_request(
         &mut self,
         cx: &mut Context,
         exchange: &mut Exchange,
         asked: KeyRequest<'_>,
     ) {
-        let KeyRequest { from, shard, request, keys, wanted, .. } = asked;
+        let KeyRequest { from, shard, request, keys, query, .. } = asked;
         let Some(timeout_ms) = cx.time_left(asked.timeout_ms) else { return };
         // A read must not count an owner that is still bootstrapping.
         if cx.transfers.is_bootstrapping(shard.0) {
             return;
         }
-        detect_rollback(cx, from, shard.0, &wanted.applied);
-        note_covered(cx, from, shard.0, &wanted.applied);
+        detect_rollback(cx, from, shard.0, &query.applied);
+        note_covered(cx, from, shard.0, &query.applied);
         // Finding a key's operations would read the peer's whole backlog from the log.
-        if exchange.offers_snapshot(cx, from, shard.0, wanted) {
-            let given = OpsResponse::StateNeeded;
-            cx.send(from, Message::Given { shard, request, given });
+        if exchange.offers_snapshot(cx, from, shard.0, query) {
+            let response = OpsResponse::SnapshotNeeded;
+            cx.send(from, Message::OpsResponse { shard, request, response });
             return;
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-        let Ok(given) = replica.serve_key_groups(&mut cx.store, wanted, keys) else { return };
-        let is_whole = matches!(given, OpsResponse::Groups { .. });
-        let is_behind = is_whole && asked.repair != Repair::No && replica.is_behind(wanted, keys);
+        let Ok(response) = replica.serve_key_groups(&mut cx.store, query, keys) else { return };
+        let is_whole = matches!(response, OpsResponse::Groups { .. });
+        let is_behind = is_whole && asked.repair != Repair::No && replica.is_behind(query, keys);
         let is_first = asked.repair == Repair::First && !cx.is_mutated(Mutation::RepairedLater);
         if !is_behind || !is_first && self.open.len() >= REPAIRS_MAX {
-            cx.send(from, Message::Given { shard, request, given });
+            cx.send(from, Message::OpsResponse { shard, request, response });
             return;
         }
         if self.open.len() >= BLOCKING_REPAIRS_MAX {
@@ -127,9 +127,9 @@ impl ReadRepairs {
         }
         self.counts.behind += 1;
         let owed = if is_first {
-            Some(DeferredAnswer { to: from, shard, request, given })
+            Some(DeferredAnswer { to: from, shard, request, response })
         } else {
-            cx.send(from, Message::Given { shard, request, given });
+            cx.send(from, Message::OpsResponse { shard, request, response });
             None
         };
         let deadline = cx.now.plus(timeout_ms.min(cx.config.request_timeout_ms));
@@ -204,8 +204,8 @@ impl ReadRepairs {
             return;
         }
         let open = self.open.remove(&request).expect("it was found just now");
-        if let Some(DeferredAnswer { to, shard, request, given }) = open.owed {
-            cx.send(to, Message::Given { shard, request, given });
+        if let Some(DeferredAnswer { to, shard, request, response }) = open.owed {
+            cx.send(to, Message::OpsResponse { shard, request, response });
         }
     }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use causality::{Instant, NodeId};
 use merkle::{HashRange, Walk};
 use replica::{Condition, EVERY_KEY, Replica, StagedSnapshot};
-use wire::shard::{Detail, StateCell, StateCells, StateCellsWanted, StateOpened, StateSession};
+use wire::shard::{CellsRequest, CellsResponse, Detail, SnapshotId, SnapshotOpened, StateCell};
 use wire::{Message, RequestId, ShardId};
 
 use crate::cluster::bootstrap::sources;
@@ -131,44 +131,44 @@ impl SnapshotSyncs {
         let snapshot_sync =
             SnapshotSync { source, deadline, request, asked: None, step: Step::Asked };
         self.open.insert(shard, snapshot_sync);
-        let message = Message::StateWanted { shard: ShardId(shard), request, horizon };
+        let message = Message::SnapshotRequest { shard: ShardId(shard), request, horizon };
         cx.send(source, message);
     }
 
     /// Handles the messages of a snapshot sync, as source or as receiver.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
         match message {
-            Message::StateWanted { shard, request, horizon } => {
+            Message::SnapshotRequest { shard, request, horizon } => {
                 let time = cx.time();
                 let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
                 if let Ok(opened) = replica.open_snapshot(&mut cx.store, time, horizon) {
-                    cx.send(from, Message::StateOpened { shard, request, opened });
+                    cx.send(from, Message::SnapshotOpened { shard, request, opened });
                 }
             }
-            Message::Ask { shard, request, session, ask } => {
+            Message::TreeRequest { shard, request, session, query } => {
                 let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-                if let Ok(tell) = replica.snapshot_answer(session, &ask) {
-                    cx.send(from, Message::Tell { shard, request, session, tell });
+                if let Ok(response) = replica.snapshot_answer(session, &query) {
+                    cx.send(from, Message::TreeResponse { shard, request, session, response });
                 }
             }
-            Message::CellsWanted { shard, request, wanted } => {
+            Message::CellsRequest { shard, request, query } => {
                 let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-                if let Ok(cells) = replica.snapshot_cells(&mut cx.store, &wanted) {
-                    cx.send(from, Message::CellsGiven { shard, request, cells });
+                if let Ok(cells) = replica.snapshot_cells(&mut cx.store, &query) {
+                    cx.send(from, Message::CellsResponse { shard, request, cells });
                 }
             }
-            Message::StateClosed { shard, session } => {
+            Message::SnapshotClosed { shard, session } => {
                 if let Some(replica) = cx.replicas.get_mut(shard.0) {
                     replica.close_snapshot(session);
                 }
             }
-            Message::StateOpened { shard, request, opened } => {
+            Message::SnapshotOpened { shard, request, opened } => {
                 self.begin_walk(cx, from, shard.0, request, opened);
             }
-            Message::Tell { shard, request, tell, .. } => {
-                self.walk_on(cx, from, shard.0, request, &tell);
+            Message::TreeResponse { shard, request, response, .. } => {
+                self.walk_on(cx, from, shard.0, request, &response);
             }
-            Message::CellsGiven { shard, request, cells } => {
+            Message::CellsResponse { shard, request, cells } => {
                 self.stage(cx, from, shard.0, request, cells);
             }
             // Meant for the driver, or from a later release.
@@ -182,7 +182,7 @@ impl SnapshotSyncs {
         from: NodeId,
         shard: u16,
         request: RequestId,
-        opened: StateOpened,
+        opened: SnapshotOpened,
     ) {
         let Some(snapshot_sync) = self.snapshot_sync_asked(cx, from, shard, request) else {
             return;
@@ -220,7 +220,7 @@ impl SnapshotSyncs {
         from: NodeId,
         shard: u16,
         request: RequestId,
-        tell: &merkle::WalkResponse,
+        response: &merkle::WalkResponse,
     ) {
         let Some(snapshot_sync) = self.snapshot_sync_asked(cx, from, shard, request) else {
             return;
@@ -231,7 +231,7 @@ impl SnapshotSyncs {
             return;
         };
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        if replica.walk_reply(&mut walk, tell).is_err() {
+        if replica.walk_reply(&mut walk, response).is_err() {
             self.give_up(cx, shard);
             return;
         }
@@ -249,7 +249,7 @@ impl SnapshotSyncs {
         from: NodeId,
         shard: u16,
         request: RequestId,
-        cells: StateCells,
+        cells: CellsResponse,
     ) {
         let Some(snapshot_sync) = self.snapshot_sync_asked(cx, from, shard, request) else {
             return;
@@ -280,11 +280,12 @@ impl SnapshotSyncs {
                 self.fetch(cx, shard, taking, ranges, None);
             }
             Step::Walking { taking, walk } => {
-                let ask = cx.replicas[shard].walk_request(&walk);
+                let query = cx.replicas[shard].walk_request(&walk);
                 let session = taking.opened().session;
                 self.keep(cx.now, shard, Step::Walking { taking, walk });
-                if let Some(ask) = ask {
-                    let question = |shard, request| Message::Ask { shard, request, session, ask };
+                if let Some(query) = query {
+                    let question =
+                        |shard, request| Message::TreeRequest { shard, request, session, query };
                     self.ask_source(cx, shard, question);
                 }
             }
@@ -310,7 +311,7 @@ impl SnapshotSyncs {
             }
             return;
         };
-        let wanted = StateCellsWanted {
+        let query = CellsRequest {
             session,
             first: range.first,
             last: range.last,
@@ -319,13 +320,13 @@ impl SnapshotSyncs {
             budget: CELLS_BUDGET,
         };
         self.keep(cx.now, shard, Step::Fetching { taking, ranges });
-        let question = |shard, request| Message::CellsWanted { shard, request, wanted };
+        let question = |shard, request| Message::CellsRequest { shard, request, query };
         self.ask_source(cx, shard, question);
     }
 
-    fn close_snapshot(&self, cx: &mut Context, shard: u16, session: StateSession) {
+    fn close_snapshot(&self, cx: &mut Context, shard: u16, session: SnapshotId) {
         if let Some(snapshot_sync) = self.open.get(&shard) {
-            let message = Message::StateClosed { shard: ShardId(shard), session };
+            let message = Message::SnapshotClosed { shard: ShardId(shard), session };
             cx.send(snapshot_sync.source, message);
         }
     }
@@ -458,8 +459,8 @@ const fn shard_waited_for(message: &Message) -> Option<u16> {
     match message {
         Message::Replicate { shard, .. }
         | Message::Relayed { shard, .. }
-        | Message::KeysWanted { shard, .. } => Some(shard.0),
-        Message::Wanted { shard, request, .. } if request.0 != UNAWAITED.0 => Some(shard.0),
+        | Message::KeyOpsRequest { shard, .. } => Some(shard.0),
+        Message::OpsRequest { shard, request, .. } if request.0 != UNAWAITED.0 => Some(shard.0),
         _ => None,
     }
 }

@@ -16,7 +16,7 @@ const READ_EVERY_MS: u64 = 5_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerClock {
     /// When it was asked.
-    pub(crate) asked: Instant,
+    pub(crate) sent_at: Instant,
     pub(crate) time: u64,
     pub(crate) wall: u64,
     pub(crate) trust: u32,
@@ -35,23 +35,24 @@ pub(crate) fn sync_time(cx: &mut Context) {
 }
 
 pub(crate) fn request_time(cx: &mut Context, peer: NodeId) {
-    cx.send(peer, Message::Gossip(ControlMessage::ClockWanted { asked: cx.now.0 }.encode()));
+    cx.send(peer, Message::Gossip(ControlMessage::TimeRequest { sent_at: cx.now.0 }.encode()));
 }
 
-pub(crate) fn on_clock_wanted(cx: &mut Context, from: NodeId, asked: u64) {
+pub(crate) fn on_time_request(cx: &mut Context, from: NodeId, sent_at: u64) {
     let time = cx.time().0;
     let wall = time.saturating_add_signed(cx.clock.wall_ahead_ms());
-    let control = ControlMessage::Clock { asked, time, wall, trust: cx.clock.trust() as u32 };
+    let control =
+        ControlMessage::TimeResponse { sent_at, time, wall, trust: cx.clock.trust() as u32 };
     cx.send(from, Message::Gossip(control.encode()));
 }
 
-pub(crate) fn on_clock(cx: &mut Context, from: NodeId, told: PeerClock) {
-    if told.asked > cx.now {
+pub(crate) fn on_time_response(cx: &mut Context, from: NodeId, told: PeerClock) {
+    if told.sent_at > cx.now {
         // It answers a request from before a reboot, so its round trip is unknown.
         return;
     }
     let arrived = cx.now.minus(cx.waited_ms);
-    let error_ms = arrived.since(told.asked) / 2;
+    let error_ms = arrived.since(told.sent_at) / 2;
     let trust = match told.trust {
         0 => Trust::Own,
         1 => Trust::Doubted,

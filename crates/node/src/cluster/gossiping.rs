@@ -170,7 +170,7 @@ pub(crate) fn send_control(cx: &mut Context, to: NodeId, control: &ControlMessag
     let linked: Vec<NodeId> = cx.peers.keys().copied().filter(linked).collect();
     let turn = cx.new_request().0 % linked.len().max(1) as u64;
     if let Some(by) = linked.get(usize::try_from(turn).expect("less than a length")) {
-        let passed = ControlMessage::Passed { from: cx.config.me.0, to: to.0, control };
+        let passed = ControlMessage::Relayed { from: cx.config.me.0, to: to.0, control };
         cx.send(*by, Message::Gossip(passed.encode()));
     }
 }

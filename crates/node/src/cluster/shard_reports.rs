@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use causality::NodeId;
 use placement::ViewHash;
 use replica::Replica;
-use wire::{ControlMessage, Message, ShardId, ShardReport, Standing};
+use wire::{ControlMessage, Message, ReplicaStatus, ShardId, ShardReport};
 
 use super::bootstrap::{
     drop_handed_off, finish_bootstrap, forget_old_answers, note_absences, sources,
@@ -37,13 +37,13 @@ pub(crate) fn request_reports(cx: &mut Context, questions: BTreeMap<NodeId, Vec<
     let view = cx.view_hash();
     for (node, mut shards) in questions {
         shards.truncate(SHARDS_PER_REQUEST);
-        let control = ControlMessage::ReportsWanted { view, shards };
+        let control = ControlMessage::ReportsRequest { view, shards };
         cx.send(node, Message::Gossip(control.encode()));
     }
 }
 
 /// Reports on some shards, if both nodes use the same view.
-pub(crate) fn on_reports_wanted(
+pub(crate) fn on_reports_request(
     cx: &mut Context,
     from: NodeId,
     view: ViewHash,
@@ -54,29 +54,29 @@ pub(crate) fn on_reports_wanted(
     }
     let report = |shard: &ShardId| {
         let held = cx.replicas.get(shard.0);
-        let standing = match cx.soundness(shard.0) {
-            None => Standing::Absent,
-            Some(Soundness::Sound) => Standing::Ready,
+        let status = match cx.soundness(shard.0) {
+            None => ReplicaStatus::Absent,
+            Some(Soundness::Sound) => ReplicaStatus::Ready,
             // The operations count, the rows do not.
-            Some(_) => Standing::Bootstrap,
+            Some(_) => ReplicaStatus::Bootstrap,
         };
         ShardReport {
             shard: *shard,
-            standing,
+            status,
             clock: held.map(Replica::whole_clock).unwrap_or_default(),
             element_count: held.map_or(0, |replica| replica.summary().element_count),
         }
     };
     let reports = shards.iter().take(SHARDS_PER_REQUEST).map(report).collect();
-    send_control(cx, from, &ControlMessage::Reports { view, reports });
+    send_control(cx, from, &ControlMessage::ReportsResponse { view, reports });
 }
 
 /// Handles a peer's reports on shards that this node bootstraps, hands off or has written to.
 pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardReport>) {
     for report in reports {
-        let ShardReport { shard, standing, clock, element_count } = report;
+        let ShardReport { shard, status, clock, element_count } = report;
         if !cx.is_reachable(from) {
-            if standing == Standing::Ready {
+            if status == ReplicaStatus::Ready {
                 note_held_by(cx, from, shard.0, &clock);
             }
             continue;
@@ -85,7 +85,7 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
         let incarnation = cx.incarnation_of(from);
         if let Some(bootstrapping) = cx.transfers.bootstrapping.get_mut(&shard.0) {
             bootstrapping.element_count = bootstrapping.element_count.max(element_count);
-            let clock = (standing != Standing::Absent).then_some(clock);
+            let clock = (status != ReplicaStatus::Absent).then_some(clock);
             // Keep the first report, or continuing writes would keep moving the target.
             bootstrapping.heard.entry(from).or_insert(SourceReport {
                 incarnation,
@@ -93,7 +93,7 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
                 clock,
             });
         } else if let Some(heard) = cx.transfers.leaving.get_mut(&shard.0)
-            && standing == Standing::Ready
+            && status == ReplicaStatus::Ready
         {
             heard.insert(from, clock);
         }

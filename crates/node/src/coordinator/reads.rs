@@ -138,10 +138,10 @@ impl Coordinator {
         &self,
         cx: &mut Context,
         request: wire::RequestId,
-        given: &OpsResponse,
+        response: &OpsResponse,
     ) {
         if let Some(CatchingUp { call, is_exact: false, .. }) = self.calls.catching_up(request)
-            && let OpsResponse::Groups { groups, .. } = given
+            && let OpsResponse::Groups { groups, .. } = response
         {
             cx.ledger.reads.compared(cx.time(), &call.key, groups);
         }

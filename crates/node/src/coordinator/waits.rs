@@ -154,7 +154,7 @@ impl Wait {
         for (owner, clocks) in by_owner {
             self.unanswered.insert(owner, cx.now);
             for clocks in clocks.chunks(SHARDS_PER_REQUEST) {
-                let control = ControlMessage::AppliedWanted { request, clocks: clocks.to_vec() };
+                let control = ControlMessage::AppliedRequest { request, clocks: clocks.to_vec() };
                 cx.send(owner, Message::Gossip(control.encode()));
             }
         }
@@ -202,9 +202,15 @@ impl Wait {
 }
 
 /// Answers a peer that counts for a wait.
-pub(crate) fn on_applied_wanted(cx: &mut Context, from: NodeId, request: u64, clocks: &[MintedIn]) {
+pub(crate) fn on_applied_request(
+    cx: &mut Context,
+    from: NodeId,
+    request: u64,
+    clocks: &[MintedIn],
+) {
     let LogPosition { end, synced } = cx.store.log_position();
-    let control = ControlMessage::Applied { request, shards: applied(cx, clocks), end, synced };
+    let control =
+        ControlMessage::AppliedResponse { request, shards: applied(cx, clocks), end, synced };
     cx.send(from, Message::Gossip(control.encode()));
 }
 

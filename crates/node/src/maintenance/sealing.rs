@@ -74,7 +74,7 @@ impl SealingRounds {
                 let answer = replica.handle_sealing(&mut cx.store, step).ok().flatten();
                 cx.out.is_checkpoint_due = true;
                 if let Some(answer) = answer {
-                    self.tell(cx, shard, from, answer);
+                    self.send_step(cx, shard, from, answer);
                 }
             }
             Sealing::Frozen { actor, .. } | Sealing::Complete { actor, .. } => {
@@ -119,11 +119,11 @@ impl SealingRounds {
 
     fn send_step_to_owners(&mut self, cx: &mut Context, shard: u16, step: &Sealing) {
         for owner in cx.topology.owners(shard).iter() {
-            self.tell(cx, shard, owner.node, step.clone());
+            self.send_step(cx, shard, owner.node, step.clone());
         }
     }
 
-    fn tell(&mut self, cx: &mut Context, shard: u16, to: NodeId, sealing: Sealing) {
+    fn send_step(&mut self, cx: &mut Context, shard: u16, to: NodeId, sealing: Sealing) {
         if to == cx.config.me {
             self.on_step(cx, to, shard, &sealing);
         } else {

@@ -8,15 +8,15 @@ use wire::{Batch, ControlMessage, Message, Outcome};
 
 use super::Node;
 use crate::anti_entropy::exchange::send_digest;
-use crate::cluster::clock_sync::{PeerClock, on_clock, on_clock_wanted, request_time};
+use crate::cluster::clock_sync::{PeerClock, on_time_request, on_time_response, request_time};
 use crate::cluster::gossiping::gossip_event;
-use crate::cluster::shard_reports::{on_reports, on_reports_wanted, request_reports_from};
+use crate::cluster::shard_reports::{on_reports, on_reports_request, request_reports_from};
 use crate::cluster::views::{on_roster, on_views, send_view};
-use crate::coordinator::waits::on_applied_wanted;
+use crate::coordinator::waits::on_applied_request;
 use crate::fetch::{Fetch, UNAWAITED};
 use crate::mutation::Mutation;
 use crate::replication::hints::replay::hint_delay_ms;
-use crate::startup::on_known_wanted;
+use crate::startup::on_history_request;
 
 impl Node<dyn Store> {
     /// Routes a peer's message. Stale responses are ignored.
@@ -45,8 +45,8 @@ impl Node<dyn Store> {
             Message::Relayed { shard, request, origin, ops } => {
                 replication.on_replicate(cx, primaries, origin, Batch { shard, request }, &ops);
             }
-            Message::Keep { shard, request, target, ops } => {
-                replication.on_keep(cx, from, Batch { shard, request }, target, &ops);
+            Message::Hints { shard, request, target, ops } => {
+                replication.on_hints(cx, from, Batch { shard, request }, target, &ops);
             }
             Message::Acknowledged { shard, request, outcome, .. } => {
                 self.on_acknowledged(from, Batch { shard, request }, outcome);
@@ -54,8 +54,8 @@ impl Node<dyn Store> {
             Message::Sealing { shard, sealing, .. } => {
                 maintenance.sealing.on_step(cx, from, shard.0, &sealing);
             }
-            Message::Given { shard, request, given } => {
-                self.on_given(from, Batch { shard, request }, given);
+            Message::OpsResponse { shard, request, response } => {
+                self.on_ops_response(from, Batch { shard, request }, response);
             }
             Message::Forward { request, bytes } => {
                 coordinator.on_forward(cx, from, request, &bytes);
@@ -94,14 +94,19 @@ impl Node<dyn Store> {
     }
 
     /// Applies the response to a fetch, and notifies the component that sent it.
-    fn on_given(&mut self, from: NodeId, Batch { shard, request }: Batch, given: OpsResponse) {
+    fn on_ops_response(
+        &mut self,
+        from: NodeId,
+        Batch { shard, request }: Batch,
+        response: OpsResponse,
+    ) {
         let fetch = Fetch { peer: from, shard: shard.0, request, sealed: SealedDetail::Whole };
-        self.coordinator.measure_staleness(&mut self.cx, request, &given);
-        let Some((fetched, count)) = self.anti_entropy.apply_given(
+        self.coordinator.measure_staleness(&mut self.cx, request, &response);
+        let Some((fetched, count)) = self.anti_entropy.apply_ops_response(
             &mut self.cx,
             &mut self.coordinator.primaries,
             fetch,
-            given,
+            response,
         ) else {
             return;
         };
@@ -129,47 +134,47 @@ impl Node<dyn Store> {
             }
             ControlMessage::Views { view, roster } => on_views(cx, from, view, roster),
             ControlMessage::Roster(roster) => on_roster(cx, from, &roster),
-            ControlMessage::ReportsWanted { view, shards } => {
-                on_reports_wanted(cx, from, view, &shards);
+            ControlMessage::ReportsRequest { view, shards } => {
+                on_reports_request(cx, from, view, &shards);
             }
-            ControlMessage::Reports { view, reports } if view == cx.view_hash() => {
+            ControlMessage::ReportsResponse { view, reports } if view == cx.view_hash() => {
                 anti_entropy.verification.note_standing(cx, from, &reports);
                 on_reports(cx, from, reports);
             }
-            ControlMessage::Reports { .. } => {}
-            ControlMessage::ClockWanted { asked } => on_clock_wanted(cx, from, asked),
-            ControlMessage::Clock { asked, time, wall, trust } => {
-                let told = PeerClock { asked: Instant(asked), time, wall, trust };
-                on_clock(cx, from, told);
+            ControlMessage::ReportsResponse { .. } => {}
+            ControlMessage::TimeRequest { sent_at } => on_time_request(cx, from, sent_at),
+            ControlMessage::TimeResponse { sent_at, time, wall, trust } => {
+                let told = PeerClock { sent_at: Instant(sent_at), time, wall, trust };
+                on_time_response(cx, from, told);
             }
-            ControlMessage::KnownWanted { incarnation } => {
-                on_known_wanted(cx, &replication.waiting_ops, from, Incarnation(incarnation));
+            ControlMessage::HistoryRequest { incarnation } => {
+                on_history_request(cx, &replication.waiting_ops, from, Incarnation(incarnation));
             }
-            ControlMessage::Known { incarnation, minted } => {
-                startup.on_known(cx, from, Incarnation(incarnation), &minted);
+            ControlMessage::HistoryResponse { incarnation, minted } => {
+                startup.on_history_response(cx, from, Incarnation(incarnation), &minted);
             }
-            ControlMessage::AppliedWanted { request, clocks } => {
-                on_applied_wanted(cx, from, request, &clocks);
+            ControlMessage::AppliedRequest { request, clocks } => {
+                on_applied_request(cx, from, request, &clocks);
             }
-            ControlMessage::Applied { request, shards, end, synced } => {
+            ControlMessage::AppliedResponse { request, shards, end, synced } => {
                 let (request, log) = (wire::RequestId(request), LogPosition { end, synced });
                 coordinator.waits.on_applied(cx.now, from, request, &shards, log);
             }
-            ControlMessage::Passed { from, to, control } => {
-                self.on_passed(NodeId(from), NodeId(to), control);
+            ControlMessage::Relayed { from, to, control } => {
+                self.on_relayed_control(NodeId(from), NodeId(to), control);
             }
         }
     }
 
     /// Handles a control message that another node has relayed, or relays it to its target.
-    fn on_passed(&mut self, from: NodeId, to: NodeId, control: Box<[u8]>) {
+    fn on_relayed_control(&mut self, from: NodeId, to: NodeId, control: Box<[u8]>) {
         if to != self.cx.config.me {
-            let passed = ControlMessage::Passed { from: from.0, to: to.0, control };
+            let passed = ControlMessage::Relayed { from: from.0, to: to.0, control };
             self.cx.send(to, Message::Gossip(passed.encode()));
             return;
         }
         // All other control messages are valid only on a direct link.
-        if let Ok(ControlMessage::ReportsWanted { .. } | ControlMessage::Reports { .. }) =
+        if let Ok(ControlMessage::ReportsRequest { .. } | ControlMessage::ReportsResponse { .. }) =
             ControlMessage::decode(&control)
         {
             self.on_control(from, &control);

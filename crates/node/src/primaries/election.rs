@@ -57,7 +57,7 @@ impl Primaries {
             let owned = shards.iter().copied().filter(|shard| cx.topology.is_owner(*shard, peer));
             let shards: Shards = owned.collect();
             if !shards.is_empty() {
-                send_message(cx, peer, &PrimaryMessage::VoteWanted { count, shards });
+                send_message(cx, peer, &PrimaryMessage::VoteRequest { count, shards });
             }
         }
         self.count_votes(cx, &shards);
@@ -114,7 +114,7 @@ impl Primaries {
     }
 
     /// Grants a candidate's request in the shards that have no other live primary.
-    pub(super) fn on_vote_wanted(
+    pub(super) fn on_vote_request(
         &mut self,
         cx: &mut Context,
         from: NodeId,

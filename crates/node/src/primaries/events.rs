@@ -19,8 +19,8 @@ impl Primaries {
             return;
         }
         match message {
-            PrimaryMessage::VoteWanted { count, shards } => {
-                self.on_vote_wanted(cx, from, count, shards);
+            PrimaryMessage::VoteRequest { count, shards } => {
+                self.on_vote_request(cx, from, count, shards);
             }
             PrimaryMessage::Voted { count, shards, highest } => {
                 self.on_votes(cx, from, count, &shards, highest);

@@ -18,7 +18,7 @@ pub(super) type Shards = Vec<u16>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PrimaryMessage {
     /// The sender wants to be primary of shards under a term of this count.
-    VoteWanted { count: u64, shards: Shards },
+    VoteRequest { count: u64, shards: Shards },
     /// The sender votes for that in some shards. In others it has promised another term; `highest`
     /// is the highest of their counts.
     Voted { count: u64, shards: Shards, highest: u64 },
@@ -41,7 +41,7 @@ impl PrimaryMessage {
     pub(super) fn encode(&self) -> Box<[u8]> {
         let mut out = Vec::new();
         match self {
-            Self::VoteWanted { count, shards } => {
+            Self::VoteRequest { count, shards } => {
                 out.push(0);
                 put_varint(&mut out, *count);
                 put_shards(&mut out, shards);
@@ -103,7 +103,7 @@ impl PrimaryMessage {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let message = match reader.byte()? {
-            0 => Self::VoteWanted { count: reader.varint()?, shards: read_shards(&mut reader)? },
+            0 => Self::VoteRequest { count: reader.varint()?, shards: read_shards(&mut reader)? },
             1 => {
                 let (count, shards) = (reader.varint()?, read_shards(&mut reader)?);
                 Self::Voted { count, shards, highest: reader.varint()? }
@@ -137,7 +137,7 @@ impl PrimaryMessage {
                 })?;
                 Self::Known { terms }
             }
-            _ => return Err(DecodeError::Unknown("kind of news about primaries")),
+            _ => return Err(DecodeError::Unknown("kind of primary message")),
         };
         reader.finish()?;
         Ok(message)
@@ -213,7 +213,7 @@ mod tests {
         let shards = vec![0, 1, 2, 7, 9, 10, u16::MAX];
         let term = Term { count: 900, node: NodeId(3) };
         let all = [
-            PrimaryMessage::VoteWanted { count: 3, shards: shards.clone() },
+            PrimaryMessage::VoteRequest { count: 3, shards: shards.clone() },
             PrimaryMessage::Voted { count: 3, shards: Vec::new(), highest: 700 },
             PrimaryMessage::Claimed {
                 number: 1 << 40,

@@ -50,7 +50,7 @@ impl Replication {
     }
 
     /// Applies hints that are for this node, or stores operations for `target` as a fallback node.
-    pub(crate) fn on_keep(
+    pub(crate) fn on_hints(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -69,12 +69,12 @@ impl Replication {
             cx.emit(Effect::Applied { shard: shard.0 });
             outcome
         } else {
-            self.keep_ops(cx, shard.0, target, ops)
+            self.store_hints(cx, shard.0, target, ops)
         };
         cx.emit(Effect::Acknowledge { origin: from, batch, outcome });
     }
 
-    fn keep_ops(
+    fn store_hints(
         &mut self,
         cx: &mut Context,
         shard: u16,

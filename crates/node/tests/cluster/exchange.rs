@@ -76,7 +76,7 @@ fn a_round_between_equal_nodes_is_one_small_message() {
     // One per second and direction, for three pairs.
     assert!((54..=66).contains(&rounds.len()), "{}", rounds.len());
     assert_eq!(net.sizes.get(&wire::Kind::ShardDigests), None);
-    assert_eq!(net.sizes.get(&wire::Kind::Wanted), None);
+    assert_eq!(net.sizes.get(&wire::Kind::OpsRequest), None);
 }
 
 #[test]

@@ -498,7 +498,7 @@ impl Net {
     /// Records the size of a message that compares clocks. Encoding all messages is too slow.
     fn record_size(&mut self, message: &Message) {
         let kind = message.kind();
-        let kinds = [Kind::RootDigest, Kind::ShardDigests, Kind::Wanted, Kind::KeysWanted];
+        let kinds = [Kind::RootDigest, Kind::ShardDigests, Kind::OpsRequest, Kind::KeyOpsRequest];
         if kinds.contains(&kind) {
             let mut bytes = Vec::new();
             let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
@@ -544,21 +544,21 @@ impl Net {
             }
             self.record_dots(&message);
             self.record_size(&message);
-            if matches!(message.kind(), Kind::Summary | Kind::Ask | Kind::CellsWanted) {
+            if matches!(message.kind(), Kind::Summary | Kind::TreeRequest | Kind::CellsRequest) {
                 self.verifying.push((self.now, to));
             }
-            if is_batch(&message) || matches!(message, Message::Keep { .. }) {
+            if is_batch(&message) || matches!(message, Message::Hints { .. }) {
                 *self.batches_sent_to.entry(peer).or_default() += 1;
             }
-            if matches!(message, Message::StateWanted { .. }) {
+            if matches!(message, Message::SnapshotRequest { .. }) {
                 self.snapshot_requests.insert((to, peer));
             }
             if matches!(message, Message::Forward { .. }) {
                 *self.forwards_sent_to.entry(peer).or_default() += 1;
             }
             let is_bringing = is_batch(&message)
-                || matches!(message, Message::Keep { .. } | Message::Given { .. });
-            if self.withheld == Some(to) && matches!(message, Message::Given { .. }) {
+                || matches!(message, Message::Hints { .. } | Message::OpsResponse { .. });
+            if self.withheld == Some(to) && matches!(message, Message::OpsResponse { .. }) {
                 continue;
             }
             if is_bringing && self.starved.contains(&peer) {

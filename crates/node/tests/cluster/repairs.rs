@@ -113,7 +113,7 @@ fn no_more_owners_are_asked_than_the_level_needs() {
         for _ in 0..200 {
             assert_eq!(net.ask(id(1), at(level, Operation::Get)), Outcome::Nothing);
         }
-        let asked = net.sizes[&wire::Kind::KeysWanted].len();
+        let asked = net.sizes[&wire::Kind::KeyOpsRequest].len();
         let most = 200 * needed + 200 / 20 * 4;
         assert!((200 * needed..=most).contains(&asked), "{datacenters:?} {level}: {asked}");
     }
@@ -125,7 +125,7 @@ fn a_key_fetch_request_fits_in_64_bytes() {
     net.run(2_000);
     net.sizes.clear();
     net.ask(id(1), at(Level::All, Operation::Get));
-    let sizes = &net.sizes[&wire::Kind::KeysWanted];
+    let sizes = &net.sizes[&wire::Kind::KeyOpsRequest];
     assert!(sizes.iter().all(|size| *size <= 64), "{sizes:?}");
 }
 

@@ -105,7 +105,7 @@ fn an_owner_is_not_asked_again_while_its_answer_is_outstanding() {
     (0..500).for_each(|ms| node.handle(now.plus(ms), Event::Woken, &mut out));
     let is_request = |message: &Message| match message {
         Message::Gossip(bytes) => {
-            matches!(ControlMessage::decode(bytes), Ok(ControlMessage::AppliedWanted { .. }))
+            matches!(ControlMessage::decode(bytes), Ok(ControlMessage::AppliedRequest { .. }))
         }
         _ => false,
     };

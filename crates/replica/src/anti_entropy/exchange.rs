@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use causality::{Actor, Clock, Dot, Dots, Millis, Run, Sealed};
 use cells::{Cell, CellAddress, Family, OwnedBody, OwnedCellAddress, OwnedOp};
 use storage::{EntryId, Row, Store};
-use wire::shard::{Group, Member, OpsRequest, OpsResponse, Rest, SealedPart};
+use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart};
 
 use crate::anti_entropy::clock_hash::sealed_hash;
 use crate::error::ReplicaError;
@@ -75,9 +75,9 @@ impl Replica {
     pub fn serve_groups(
         &self,
         store: &mut dyn Store,
-        wanted: &OpsRequest,
+        query: &OpsRequest,
     ) -> Result<OpsResponse, ReplicaError> {
-        self.give(store, wanted, None)
+        self.give(store, query, None)
     }
 
     /// Answers like [`Replica::serve_groups`], but leaves out the cells on which only operations
@@ -89,22 +89,22 @@ impl Replica {
     pub fn serve_settled_groups(
         &self,
         store: &mut dyn Store,
-        wanted: &OpsRequest,
+        query: &OpsRequest,
         moment: Millis,
     ) -> Result<OpsResponse, ReplicaError> {
-        self.give(store, wanted, Some(moment))
+        self.give(store, query, Some(moment))
     }
 
     fn give(
         &self,
         store: &mut dyn Store,
-        wanted: &OpsRequest,
+        query: &OpsRequest,
         moment: Option<Millis>,
     ) -> Result<OpsResponse, ReplicaError> {
         if self.condition == Condition::Fetching {
             return Err(ReplicaError::Fetching);
         }
-        let (missing_dots, sealed_here) = match self.missed(wanted) {
+        let (missing_dots, sealed_here) = match self.missed(query) {
             Missed::Unknown => return Ok(OpsResponse::SealedNeeded),
             Missed::These { dots, sealed } => (dots, sealed),
         };
@@ -112,7 +112,7 @@ impl Replica {
         let mut missing = Missing::new();
         if missing_dots.iter().any(|(actor, runs)| is_settled(Dot::new(*actor, runs[0].first))) {
             let Some(found) = self.group_by_cell(store, &missing_dots, |_| true)? else {
-                return Ok(OpsResponse::StateNeeded);
+                return Ok(OpsResponse::SnapshotNeeded);
             };
             missing = found;
             // Clears are always sent: they are the only evidence for the versions they removed.
@@ -120,21 +120,21 @@ impl Replica {
                 *order == Order::Clear || dots.iter().any(|dot| is_settled(*dot))
             });
         }
-        let (groups, rest) = self.build_groups(store, missing, wanted.budget)?;
+        let (groups, rest) = self.build_groups(store, missing, query.budget)?;
         let horizon = self.state.horizon;
         Ok(OpsResponse::Groups { groups, rest, horizon, sealed: sealed_here })
     }
 
     /// Computes the dots that a requester has not applied.
-    pub(crate) fn missed(&self, wanted: &OpsRequest) -> Missed {
-        match &wanted.sealed {
+    pub(crate) fn missed(&self, query: &OpsRequest) -> Missed {
+        match &query.sealed {
             SealedPart::Hash(hash) if *hash == sealed_hash(&self.state.sealed) => {
-                let dots = self.state.applied.difference(&wanted.applied);
+                let dots = self.state.applied.difference(&query.applied);
                 Missed::These { dots, sealed: None }
             }
             SealedPart::Hash(_) => Missed::Unknown,
             SealedPart::Whole(sealed) => {
-                let mut theirs = wanted.applied.clone();
+                let mut theirs = query.applied.clone();
                 sealed.add_to(&mut theirs);
                 let dots = self.state.whole_clock().difference(&theirs);
                 Missed::These { dots, sealed: Some(self.retired()) }
@@ -302,13 +302,13 @@ impl Replica {
         store: &mut dyn Store,
         missing: Missing,
         budget: u32,
-    ) -> Result<(Vec<Group>, Rest), ReplicaError> {
+    ) -> Result<(Vec<Group>, Remaining), ReplicaError> {
         let mut groups = Vec::new();
         let mut size = 0;
-        let mut rest = Rest::Nothing;
+        let mut rest = Remaining::Nothing;
         for ((_, cell), dots) in missing {
             if size >= budget as usize {
-                rest = Rest::More;
+                rest = Remaining::More;
                 break;
             }
             let group = self.build_group(store, cell, &dots)?;

@@ -14,7 +14,7 @@ use causality::{Actor, Clock, Counters, Dot, Run};
 use cells::{CellAddress, Family, KeyAddress};
 use merkle::Depth;
 use storage::{EntryId, Store};
-use wire::shard::{KeySum, OpsRequest, OpsResponse, Rest};
+use wire::shard::{KeySum, OpsRequest, OpsResponse, Remaining};
 
 use crate::anti_entropy::exchange::{Missed, Missing};
 use crate::error::ReplicaError;
@@ -120,7 +120,7 @@ impl Replica {
     pub fn serve_key_groups(
         &mut self,
         store: &mut dyn Store,
-        wanted: &OpsRequest,
+        query: &OpsRequest,
         keys: &[KeySum],
     ) -> Result<OpsResponse, ReplicaError> {
         if self.condition == Condition::Fetching {
@@ -130,24 +130,24 @@ impl Replica {
         let differing: Vec<KeyAddress<'_>> =
             keys.iter().filter(|key| !self.is_equal_near(key)).map(KeySum::address).collect();
         if differing.is_empty() {
-            let (groups, rest, sealed) = (Vec::new(), Rest::Nothing, None);
+            let (groups, rest, sealed) = (Vec::new(), Remaining::Nothing, None);
             return Ok(OpsResponse::Groups { groups, rest, horizon, sealed });
         }
-        let (missing, sealed) = match self.missed(wanted) {
+        let (missing, sealed) = match self.missed(query) {
             Missed::Unknown => return Ok(OpsResponse::SealedNeeded),
             Missed::These { dots, sealed } => (dots, sealed),
         };
         let Some(found) = self.group_by_key(store, &missing, &differing)? else {
-            return Ok(OpsResponse::StateNeeded);
+            return Ok(OpsResponse::SnapshotNeeded);
         };
-        let (groups, rest) = self.build_groups(store, found, wanted.budget)?;
+        let (groups, rest) = self.build_groups(store, found, query.budget)?;
         Ok(OpsResponse::Groups { groups, rest, horizon, sealed })
     }
 
     /// Returns whether the requester may have operations on the keys that are missing here.
     #[must_use]
-    pub fn is_behind(&self, wanted: &OpsRequest, keys: &[KeySum]) -> bool {
-        !self.covers(&wanted.applied) && keys.iter().any(|key| !self.is_equal_near(key))
+    pub fn is_behind(&self, query: &OpsRequest, keys: &[KeySum]) -> bool {
+        !self.covers(&query.applied) && keys.iter().any(|key| !self.is_equal_near(key))
     }
 
     /// Returns whether the requester holds the same versions of a key, and of its neighbours.

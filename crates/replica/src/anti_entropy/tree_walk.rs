@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 
 use merkle::{Walk, WalkRequest, WalkResponse, answer};
-use wire::shard::StateSession;
+use wire::shard::SnapshotId;
 
 use crate::error::ReplicaError;
 use crate::replica::Replica;
@@ -21,24 +21,28 @@ impl Replica {
     /// Returns the next request of a walk, or `None` when it is finished.
     #[must_use]
     pub fn walk_request(&self, walk: &Walk) -> Option<WalkRequest> {
-        walk.ask(&self.tree)
+        walk.next_request(&self.tree)
     }
 
     /// Processes the reply to the last request.
     ///
     /// # Errors
     /// The answer does not fit the request; the walk has not moved.
-    pub fn walk_reply(&mut self, walk: &mut Walk, tell: &WalkResponse) -> Result<(), ReplicaError> {
-        walk.take(&mut self.tree, tell).map_err(|_| ReplicaError::Unexpected("answer to a walk"))
+    pub fn walk_reply(
+        &mut self,
+        walk: &mut Walk,
+        response: &WalkResponse,
+    ) -> Result<(), ReplicaError> {
+        walk.take(&mut self.tree, response).map_err(|_| ReplicaError::Unexpected("tree response"))
     }
 
     /// Answers a walk over the current tree.
     ///
     /// # Errors
     /// The request is invalid.
-    pub fn walk_answer(&mut self, ask: &WalkRequest) -> Result<WalkResponse, ReplicaError> {
-        let reply = answer(&mut self.tree, ask, NODES_MAX);
-        reply.map_err(|_| ReplicaError::Unexpected("ask of a walk"))
+    pub fn walk_answer(&mut self, query: &WalkRequest) -> Result<WalkResponse, ReplicaError> {
+        let reply = answer(&mut self.tree, query, NODES_MAX);
+        reply.map_err(|_| ReplicaError::Unexpected("tree request"))
     }
 
     /// Answers a walk over a snapshot.
@@ -47,11 +51,11 @@ impl Replica {
     /// The snapshot is gone, or the request is invalid.
     pub fn snapshot_answer(
         &mut self,
-        session: StateSession,
-        ask: &WalkRequest,
+        session: SnapshotId,
+        query: &WalkRequest,
     ) -> Result<WalkResponse, ReplicaError> {
         let snapshot = self.snapshots.get_mut(session).ok_or(ReplicaError::SnapshotGone)?;
-        let reply = answer(&mut snapshot.tree, ask, NODES_MAX);
-        reply.map_err(|_| ReplicaError::Unexpected("ask of a walk"))
+        let reply = answer(&mut snapshot.tree, query, NODES_MAX);
+        reply.map_err(|_| ReplicaError::Unexpected("tree request"))
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use causality::{Dot, Millis};
 use cells::{CellAddress, OwnedCellAddress};
 use storage::Store;
-use wire::shard::{LostVersion, Names, StateCell, StateCellsWanted, StateVersion};
+use wire::shard::{CellsRequest, LostVersion, StateCell, StateVersion, VersionList};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
@@ -36,24 +36,24 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed, or this replica is not serving.
-    pub fn names(
+    pub fn version_list(
         &self,
         store: &mut dyn Store,
-        wanted: &StateCellsWanted,
-    ) -> Result<Names, ReplicaError> {
+        query: &CellsRequest,
+    ) -> Result<VersionList, ReplicaError> {
         self.check_serving()?;
         let nothing = Snapshot::default();
-        let (rows, cut) = RangeScan::new(&nothing, wanted).read(store, self.shard)?;
+        let (rows, cut) = RangeScan::new(&nothing, query).read(store, self.shard)?;
         let mut cells = Vec::with_capacity(rows.len());
         for (group, column, bytes) in &rows {
             let held = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
-            let versions = held.live.iter().map(|one| state_version(one, wanted.detail)).collect();
+            let versions = held.live.iter().map(|one| state_version(one, query.detail)).collect();
             let gone = causality::Dots::new();
             cells.push(StateCell { cell: address_of(group, column), versions, gone });
         }
         let last = cells.last().map(|cell| cell.cell.clone());
         let next = if cut == Cut::AtBudget { last } else { None };
-        Ok(Names { clock: self.whole_clock(), horizon: self.horizon(), next, cells })
+        Ok(VersionList { clock: self.whole_clock(), horizon: self.horizon(), next, cells })
     }
 
     /// Compares the local live versions with a peer's list for the same request.
@@ -63,12 +63,12 @@ impl Replica {
     pub fn differences(
         &self,
         store: &mut dyn Store,
-        wanted: &StateCellsWanted,
-        names: &Names,
+        query: &CellsRequest,
+        list: &VersionList,
     ) -> Result<Differences, ReplicaError> {
         self.check_serving()?;
-        let mine = self.live_until(store, wanted, names.next.as_ref())?;
-        let theirs: Live = names
+        let mine = self.live_until(store, query, list.next.as_ref())?;
+        let theirs: Live = list
             .cells
             .iter()
             .map(|cell| (cell.cell.clone(), cell.versions.iter().map(named).collect()))
@@ -76,12 +76,12 @@ impl Replica {
         let mut found = Differences::default();
         for (cell, dot) in only_in(&theirs, &mine, self.horizon()) {
             // Skip versions that an operation unknown to the peer may have removed.
-            if self.is_applied(dot) && !self.may_be_removed(store, cell.borrow(), &names.clock)? {
+            if self.is_applied(dot) && !self.may_be_removed(store, cell.borrow(), &list.clock)? {
                 found.lost_here.push(LostVersion { cell: cell.clone(), dot });
             }
         }
-        for (cell, dot) in only_in(&mine, &theirs, names.horizon) {
-            if names.clock.contains(dot) {
+        for (cell, dot) in only_in(&mine, &theirs, list.horizon) {
+            if list.clock.contains(dot) {
                 found.lost_there.push(LostVersion { cell: cell.clone(), dot });
             }
         }
@@ -91,11 +91,11 @@ impl Replica {
     fn live_until(
         &self,
         store: &mut dyn Store,
-        wanted: &StateCellsWanted,
+        query: &CellsRequest,
         last: Option<&OwnedCellAddress>,
     ) -> Result<Live, ReplicaError> {
         let nothing = Snapshot::default();
-        let unbounded = StateCellsWanted { budget: u32::MAX, ..wanted.clone() };
+        let unbounded = CellsRequest { budget: u32::MAX, ..query.clone() };
         let picker = RangeScan::new(&nothing, &unbounded).until(last);
         let (rows, _): (Vec<SnapshotRow>, Cut) = picker.read(store, self.shard)?;
         let mut live = Live::new();

@@ -180,34 +180,34 @@ impl Replica {
     pub fn reinstate(
         &mut self,
         store: &mut dyn Store,
-        given: &Reinstate,
+        offered: &Reinstate,
     ) -> Result<(), ReplicaError> {
         self.check_serving()?;
-        let dot = given.version.dot;
+        let dot = offered.version.dot;
         let refuse = |why| Err(ReplicaError::NotReinstated { dot, why });
-        let Some(payload) = given.version.payload.as_deref() else {
+        let Some(payload) = offered.version.payload.as_deref() else {
             return refuse("it came without its value");
         };
         if !self.state.is_applied(dot) {
             return refuse("it was never applied here");
         }
         if !self.is_mutated(Mutation::ReinstatedUnproven)
-            && self.may_be_removed(store, given.cell.borrow(), &given.clock)?
+            && self.may_be_removed(store, offered.cell.borrow(), &offered.clock)?
         {
             return refuse("the sender has not seen all operations on its cell");
         }
-        if given.version.expiry.is_some_and(|expiry: Millis| expiry <= self.state.horizon) {
+        if offered.version.expiry.is_some_and(|expiry: Millis| expiry <= self.state.horizon) {
             return refuse("it has expired");
         }
-        let bytes = self.read_row(store, given.cell.borrow())?;
+        let bytes = self.read_row(store, offered.cell.borrow())?;
         let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
         if old.version(dot).is_some() {
             return refuse("it is not lost here");
         }
         let mut new = old.clone();
-        let (time, expiry) = (given.version.time, given.version.expiry);
+        let (time, expiry) = (offered.version.time, offered.version.expiry);
         new.put(Version { dot, time, expiry, payload });
-        self.replace_cell(store, given.cell.borrow(), &old, &new)
+        self.replace_cell(store, offered.cell.borrow(), &old, &new)
     }
 
     /// Returns whether a version of a cell may have been removed here by an operation that is not

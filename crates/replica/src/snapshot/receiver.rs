@@ -11,7 +11,7 @@ use causality::{Clock, Dot, Millis, Run};
 use cells::{Cell, CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
 use merkle::HashRange;
 use storage::{ScanControl, Store};
-use wire::shard::{StateCell, StateCells, StateOpened};
+use wire::shard::{CellsResponse, SnapshotOpened, StateCell};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
@@ -24,7 +24,7 @@ use crate::write::pending_clears::Clear;
 /// The staged data of a snapshot sync.
 #[derive(Debug)]
 pub struct StagedSnapshot {
-    opened: StateOpened,
+    opened: SnapshotOpened,
     /// The completed ranges, disjoint: first hash to last hash.
     ranges: BTreeMap<u64, u64>,
     /// By the hash of the key first, so that a range is found at once.
@@ -40,7 +40,7 @@ impl StagedSnapshot {
     ///
     /// # Errors
     /// Cells of another snapshot, or a range that does not add up: give up and start again.
-    pub fn stage(&mut self, range: HashRange, cells: StateCells) -> Result<(), ReplicaError> {
+    pub fn stage(&mut self, range: HashRange, cells: CellsResponse) -> Result<(), ReplicaError> {
         if cells.session != self.opened.session {
             return Err(ReplicaError::Unexpected("cells of another snapshot"));
         }
@@ -59,7 +59,7 @@ impl StagedSnapshot {
 
     /// Returns the source's description of its snapshot.
     #[must_use]
-    pub const fn opened(&self) -> &StateOpened {
+    pub const fn opened(&self) -> &SnapshotOpened {
         &self.opened
     }
 
@@ -115,7 +115,7 @@ impl Replica {
         &mut self,
         store: &mut dyn Store,
         now: Millis,
-        opened: StateOpened,
+        opened: SnapshotOpened,
     ) -> Result<StagedSnapshot, ReplicaError> {
         match self.check_serving() {
             // An earlier sync was dropped without an abort; this one replaces it.
@@ -156,8 +156,8 @@ impl Replica {
         taking.opened.sealed.add_to(&mut theirs);
         for (address, mine) in self.cells_to_join(store, &taking)? {
             let old = decode_cell(&mine).map_err(|source| self.damaged("row", source))?;
-            let given = taking.staged(&address);
-            let new = self.join(address.borrow(), &old, given, |dot| theirs.contains(dot));
+            let received = taking.staged(&address);
+            let new = self.join(address.borrow(), &old, received, |dot| theirs.contains(dot));
             self.replace_cell(store, address.borrow(), &old, &new)?;
         }
         if !self.is_mutated(Mutation::FloorsNotRaised) {
@@ -177,7 +177,7 @@ impl Replica {
     }
 
     /// Finds a dot that one side has although the other sealed its actor without it.
-    fn uncounted_with(&self, opened: &StateOpened) -> Option<Dot> {
+    fn uncounted_with(&self, opened: &SnapshotOpened) -> Option<Dot> {
         let first = |actor, extra: &[Run]| extra.first().map(|run| Dot::new(actor, run.first));
         let here = opened.sealed.iter().find_map(|(actor, theirs)| {
             first(actor, &self.state.counters(actor).difference(theirs))
@@ -214,18 +214,19 @@ impl Replica {
         &self,
         address: CellAddress<'_>,
         mine: &Cell<'a>,
-        given: Option<&'a StateCell>,
+        received: Option<&'a StateCell>,
         is_known_there: impl Fn(Dot) -> bool,
     ) -> Cell<'a> {
         let mut joined = mine.clone();
-        let gone_there = |dot: Dot| given.is_some_and(|given| given.gone.contains(&dot));
-        let live_there =
-            |dot: Dot| given.is_some_and(|given| given.versions.iter().any(|v| v.dot == dot));
+        let gone_there = |dot: Dot| received.is_some_and(|received| received.gone.contains(&dot));
+        let live_there = |dot: Dot| {
+            received.is_some_and(|received| received.versions.iter().any(|v| v.dot == dot))
+        };
         joined.live.retain(|version| {
             live_there(version.dot) || !(is_known_there(version.dot) || gone_there(version.dot))
         });
         let is_clearable = address.family().is_none_or(Family::is_clearable);
-        for version in given.map(|given| &given.versions[..]).unwrap_or_default() {
+        for version in received.map(|received| &received.versions[..]).unwrap_or_default() {
             let is_known_here = self.state.is_applied(version.dot)
                 || (!self.is_mutated(Mutation::JoinIgnoresGone)
                     && mine.gone.contains(&version.dot))
@@ -239,7 +240,7 @@ impl Replica {
                 joined.put(Version { dot, time, expiry, payload });
             }
         }
-        for dot in given.map(|given| &given.gone[..]).unwrap_or_default() {
+        for dot in received.map(|received| &received.gone[..]).unwrap_or_default() {
             if !self.state.is_applied(*dot) && !self.state.sealed.is_retired(dot.actor) {
                 joined.mark_gone(*dot);
             }
@@ -258,7 +259,7 @@ impl Replica {
         }
     }
 
-    fn join_clock(&mut self, opened: &StateOpened) {
+    fn join_clock(&mut self, opened: &SnapshotOpened) {
         self.state.applied.union(&opened.applied);
         for (actor, counters) in opened.sealed.iter() {
             self.state.sealed.insert(actor, counters.clone());
@@ -274,7 +275,7 @@ impl Replica {
     fn join_clears(
         &mut self,
         store: &mut dyn Store,
-        opened: &StateOpened,
+        opened: &SnapshotOpened,
     ) -> Result<(), ReplicaError> {
         self.changes.note_any();
         for clear in &opened.clears {
@@ -301,8 +302,8 @@ mod tests {
     fn overlapping_and_adjacent_complete_ranges_are_merged() {
         for seed in 0..200 {
             let mut rng = fastrand::Rng::with_seed(seed);
-            let opened = StateOpened {
-                session: wire::shard::StateSession(1),
+            let opened = SnapshotOpened {
+                session: wire::shard::SnapshotId(1),
                 applied: Clock::default(),
                 sealed: causality::Sealed::default(),
                 horizon: Millis(0),

@@ -9,7 +9,7 @@ use cells::{CellAddress, Family, KeyAddress, Keyspace, OwnedCellAddress, Version
 use merkle::{Digest, Tree};
 use storage::{Row, ScanControl, Store};
 use wire::shard::{
-    Detail, StateCell, StateCells, StateCellsWanted, StateClear, StateOpened, StateSession,
+    CellsRequest, CellsResponse, Detail, SnapshotId, SnapshotOpened, StateCell, StateClear,
     StateVersion,
 };
 
@@ -37,7 +37,7 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         horizon: Millis,
-    ) -> Result<StateOpened, ReplicaError> {
+    ) -> Result<SnapshotOpened, ReplicaError> {
         self.check_serving()?;
         if self.state.has_losses && !self.is_mutated(Mutation::SourceUnverified) {
             return Err(ReplicaError::Quarantined);
@@ -54,7 +54,7 @@ impl Replica {
             let cell = CellAddress { key, column: &column };
             StateClear { cell: cell.into(), dot: clear.dot, covered: clear.covered.clone() }
         });
-        Ok(StateOpened {
+        Ok(SnapshotOpened {
             session,
             applied: self.state.applied.clone(),
             sealed: self.state.sealed.clone(),
@@ -80,7 +80,7 @@ impl Replica {
     }
 
     /// Releases a snapshot.
-    pub fn close_snapshot(&mut self, session: StateSession) {
+    pub fn close_snapshot(&mut self, session: SnapshotId) {
         self.snapshots.close(session);
     }
 
@@ -91,30 +91,30 @@ impl Replica {
     pub fn snapshot_cells(
         &self,
         store: &mut dyn Store,
-        wanted: &StateCellsWanted,
-    ) -> Result<StateCells, ReplicaError> {
+        query: &CellsRequest,
+    ) -> Result<CellsResponse, ReplicaError> {
         // Two replicas may sync from each other, so one that is fetching still serves its frozen
         // snapshot.
         match self.check_serving() {
             Err(ReplicaError::Fetching) => {}
             other => other?,
         }
-        let snapshot = self.snapshots.get(wanted.session).ok_or(ReplicaError::SnapshotGone)?;
-        let (rows, cut) = self.snapshot_rows(store, snapshot, wanted)?;
+        let snapshot = self.snapshots.get(query.session).ok_or(ReplicaError::SnapshotGone)?;
+        let (rows, cut) = self.snapshot_rows(store, snapshot, query)?;
         let mut cells = Vec::with_capacity(rows.len());
         for (group, column, bytes) in rows {
             let (key, _) = split_group(&group).expect("the picker keeps rows of client keys");
             let held = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
             cells.push(StateCell {
                 cell: CellAddress { key, column: &column }.into(),
-                versions: held.live.iter().map(|v| state_version(v, wanted.detail)).collect(),
+                versions: held.live.iter().map(|v| state_version(v, query.detail)).collect(),
                 gone: held.gone.clone(),
             });
         }
         let last = cells.last().map(|cell| cell.cell.clone());
         let next = if cut == Cut::AtBudget { last } else { None };
-        let digest = range_digest(&snapshot.tree, wanted.first, wanted.last);
-        Ok(StateCells { session: wanted.session, cells, next, digest })
+        let digest = range_digest(&snapshot.tree, query.first, query.last);
+        Ok(CellsResponse { session: query.session, cells, next, digest })
     }
 
     /// Collects the snapshot's rows of a range, at most about a budget of them, in store order.
@@ -122,11 +122,11 @@ impl Replica {
         &self,
         store: &mut dyn Store,
         snapshot: &Snapshot,
-        wanted: &StateCellsWanted,
+        query: &CellsRequest,
     ) -> Result<(Vec<SnapshotRow>, Cut), ReplicaError> {
         let nothing = Snapshot::default();
         let is_thawed = self.is_mutated(Mutation::SnapshotNotFrozen);
-        RangeScan::new(if is_thawed { &nothing } else { snapshot }, wanted).read(store, self.shard)
+        RangeScan::new(if is_thawed { &nothing } else { snapshot }, query).read(store, self.shard)
     }
 }
 
@@ -185,18 +185,18 @@ pub(crate) struct RangeScan<'a> {
 }
 
 impl<'a> RangeScan<'a> {
-    pub(crate) fn new(snapshot: &'a Snapshot, wanted: &StateCellsWanted) -> Self {
-        let after = wanted.after.as_ref().map(row_of);
+    pub(crate) fn new(snapshot: &'a Snapshot, query: &CellsRequest) -> Self {
+        let after = query.after.as_ref().map(row_of);
         let start = after
             .as_ref()
-            .map_or_else(|| first_group(Keyspace::OWN, wanted.first), |(group, _)| group.clone());
+            .map_or_else(|| first_group(Keyspace::OWN, query.first), |(group, _)| group.clone());
         Self {
             snapshot,
             until: None,
-            first: wanted.first,
-            last: wanted.last,
+            first: query.first,
+            last: query.last,
             after,
-            budget: wanted.budget as usize,
+            budget: query.budget as usize,
             size: 0,
             rows: Vec::new(),
             start: Some(start),

@@ -6,7 +6,7 @@ use causality::{Actor, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
 use replica::{EVERY_KEY, Replica, SealedDetail, Settings};
 use storage::MemoryStore;
-use wire::shard::{Detail, OpsResponse, Rest, StateCellsWanted};
+use wire::shard::{CellsRequest, Detail, OpsResponse, Remaining};
 use wire::{Encoder, FrameLimit, Message, ProtocolVersion, RequestId, ShardId};
 
 const NOW: Millis = Millis(1_700_000_000_000);
@@ -56,17 +56,19 @@ fn key(number: u64) -> Vec<u8> {
 fn pull(receiver: &mut Side, source: &mut Side) -> (usize, usize, usize) {
     let (mut bytes, mut applied, mut known) = (0, 0, 0);
     loop {
-        let wanted = receiver.replica.groups_request(1 << 20, SealedDetail::Hash);
+        let query = receiver.replica.groups_request(1 << 20, SealedDetail::Hash);
         let (shard, request) = (SHARD, REQUEST);
-        bytes += receiver.send(&Message::Wanted { shard, request, wanted: wanted.clone() });
-        let given = source.replica.serve_groups(&mut source.store, &wanted).unwrap();
-        bytes += source.send(&Message::Given { shard, request, given: given.clone() });
-        let OpsResponse::Groups { groups, rest, horizon, .. } = given else { panic!("{given:?}") };
+        bytes += receiver.send(&Message::OpsRequest { shard, request, query: query.clone() });
+        let response = source.replica.serve_groups(&mut source.store, &query).unwrap();
+        bytes += source.send(&Message::OpsResponse { shard, request, response: response.clone() });
+        let OpsResponse::Groups { groups, rest, horizon, .. } = response else {
+            panic!("{response:?}")
+        };
         let store = &mut receiver.store;
         let taken = receiver.replica.take_groups(store, NOW, horizon, &groups).unwrap();
         applied += taken.applied.len();
         known += taken.known_count;
-        if rest == Rest::Nothing {
+        if rest == Remaining::Nothing {
             return (bytes, applied, known);
         }
     }
@@ -118,8 +120,8 @@ fn equal_replicas_need_one_small_round_trip() {
     assert!(bytes <= 100, "{bytes} bytes");
 
     let walk = receiver.replica.start_walk();
-    let ask = receiver.replica.walk_request(&walk).unwrap();
-    let response = source.replica.walk_answer(&ask).unwrap();
+    let query = receiver.replica.walk_request(&walk).unwrap();
+    let response = source.replica.walk_answer(&query).unwrap();
     assert_eq!(
         response,
         merkle::WalkResponse::Same,
@@ -137,17 +139,18 @@ fn a_full_snapshot_sync_has_at_most_two_percent_overhead() {
 
     let opened = source.replica.open_snapshot(&mut source.store, NOW, Millis(0)).unwrap();
     let (shard, request) = (SHARD, REQUEST);
-    let mut bytes = source.send(&Message::StateOpened { shard, request, opened: opened.clone() });
+    let mut bytes =
+        source.send(&Message::SnapshotOpened { shard, request, opened: opened.clone() });
     let session = opened.session;
     let mut sync = receiver.replica.begin_snapshot_sync(&mut receiver.store, NOW, opened).unwrap();
     let mut after = None;
     loop {
         let (first, last) = (EVERY_KEY.first, EVERY_KEY.last);
         let (detail, budget) = (Detail::Values, 1 << 20);
-        let wanted = StateCellsWanted { session, first, last, after, detail, budget };
-        bytes += receiver.send(&Message::CellsWanted { shard, request, wanted: wanted.clone() });
-        let cells = source.replica.snapshot_cells(&mut source.store, &wanted).unwrap();
-        bytes += source.send(&Message::CellsGiven { shard, request, cells: cells.clone() });
+        let query = CellsRequest { session, first, last, after, detail, budget };
+        bytes += receiver.send(&Message::CellsRequest { shard, request, query: query.clone() });
+        let cells = source.replica.snapshot_cells(&mut source.store, &query).unwrap();
+        bytes += source.send(&Message::CellsResponse { shard, request, cells: cells.clone() });
         after = cells.next.clone();
         sync.stage(EVERY_KEY, cells).unwrap();
         if after.is_none() {
@@ -182,8 +185,8 @@ fn an_incremental_snapshot_sync_transfers_only_differing_leaves() {
     let mut sync = receiver.replica.begin_snapshot_sync(&mut receiver.store, NOW, opened).unwrap();
     let mut walk = receiver.replica.start_walk();
     let mut rounds = 0;
-    while let Some(ask) = receiver.replica.walk_request(&walk) {
-        let response = source.replica.snapshot_answer(session, &ask).unwrap();
+    while let Some(query) = receiver.replica.walk_request(&walk) {
+        let response = source.replica.snapshot_answer(session, &query).unwrap();
         receiver.replica.walk_reply(&mut walk, &response).unwrap();
         rounds += 1;
     }
@@ -191,8 +194,8 @@ fn an_incremental_snapshot_sync_transfers_only_differing_leaves() {
     for range in walk.take_ranges() {
         let (first, last, after) = (range.first, range.last, None);
         let (detail, budget) = (Detail::Values, 1 << 24);
-        let wanted = StateCellsWanted { session, first, last, after, detail, budget };
-        let cells = source.replica.snapshot_cells(&mut source.store, &wanted).unwrap();
+        let query = CellsRequest { session, first, last, after, detail, budget };
+        let cells = source.replica.snapshot_cells(&mut source.store, &query).unwrap();
         cell_count += cells.cells.len();
         sync.stage(range, cells).unwrap();
     }

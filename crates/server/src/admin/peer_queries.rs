@@ -93,23 +93,23 @@ impl PeerQueries {
     /// Handles a peer's request or reply.
     pub(crate) fn take(&self, from: NodeId, message: Message) {
         match message {
-            Message::Describe { bytes, .. } if bytes.first() == Some(&PEER_MESSAGE_TAG) => {
+            Message::StatusRequest { bytes, .. } if bytes.first() == Some(&PEER_MESSAGE_TAG) => {
                 if let Some(clients) = self.shared.clients.upgrade() {
                     clients.on_peer_message(from, &bytes);
                 }
             }
-            Message::Describe { request, bytes } => {
+            Message::StatusRequest { request, bytes } => {
                 let Ok(query) = serde_json::from_slice(&bytes) else { return };
                 self.shared.peers.send([self.answer(from, request, &query)]);
             }
-            Message::Described { request, bytes } if bytes.len() <= ANSWER_SIZE_MAX => {
+            Message::StatusResponse { request, bytes } if bytes.len() <= ANSWER_SIZE_MAX => {
                 let Ok(answer) = serde_json::from_slice::<Value>(&bytes) else { return };
                 let (from, answer) = match (node_of(&answer["for"]), node_of(&answer["of"])) {
                     (Some(to), Some(of)) if to == self.shared.config.me => {
                         (of, answer["answer"].clone())
                     }
                     (Some(to), Some(_)) => {
-                        self.shared.peers.send([(to, Message::Described { request, bytes })]);
+                        self.shared.peers.send([(to, Message::StatusResponse { request, bytes })]);
                         return;
                     }
                     _ => (from, answer),
@@ -130,13 +130,13 @@ impl PeerQueries {
     fn answer(&self, from: NodeId, request: RequestId, query: &Value) -> (NodeId, Message) {
         let me = self.shared.config.me;
         if let Some(to) = node_of(&query["to"]).filter(|to| *to != me) {
-            return (to, Message::Describe { request, bytes: to_bytes(query) });
+            return (to, Message::StatusRequest { request, bytes: to_bytes(query) });
         }
         let mut answer = self.shared.answer_query(query);
         if query["to"].is_number() {
             answer = json!({ "for": query["for"], "of": me.0, "answer": answer });
         }
-        (from, Message::Described { request, bytes: to_bytes(&answer) })
+        (from, Message::StatusResponse { request, bytes: to_bytes(&answer) })
     }
 
     /// Kills the running script, on whichever node it runs.
@@ -185,11 +185,11 @@ impl PeerQueries {
         let plain = to_bytes(query);
         let message = |to: &NodeId| {
             let Some(by) = by.get(to) else {
-                return (*to, Message::Describe { request, bytes: plain.clone() });
+                return (*to, Message::StatusRequest { request, bytes: plain.clone() });
             };
             let mut passed = query.clone();
             (passed["to"], passed["for"]) = (json!(to.0), json!(self.shared.config.me.0));
-            (*by, Message::Describe { request, bytes: to_bytes(&passed) })
+            (*by, Message::StatusRequest { request, bytes: to_bytes(&passed) })
         };
         let messages: Vec<_> = missing.iter().map(message).collect();
         let changed = Rc::new(Notify::new());

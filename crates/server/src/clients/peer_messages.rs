@@ -42,7 +42,7 @@ impl PeerMessage {
     /// Wraps it in a peer message.
     pub(crate) fn message(&self) -> Message {
         let bytes = self.encode().into_boxed_slice();
-        Message::Describe { request: RequestId(0), bytes }
+        Message::StatusRequest { request: RequestId(0), bytes }
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -120,7 +120,7 @@ impl Link {
 
     /// Pings the peer; false if it does not reply in time.
     pub(super) async fn ping(&self) -> bool {
-        let question = Message::Describe { request: PING, bytes: Box::from(*b"{}") };
+        let question = Message::StatusRequest { request: PING, bytes: Box::from(*b"{}") };
         let now = Instant::now();
         let is_asked = self.send(&question, now).is_ok();
         self.flush(now);
@@ -283,7 +283,7 @@ impl Receiver {
             let message = self.decoder.message(&frame)?;
             position += size;
             match message {
-                Message::Described { request: PING, .. } => self.answered.notify_waiters(),
+                Message::StatusResponse { request: PING, .. } => self.answered.notify_waiters(),
                 // The forwarding node may have abandoned the call while this process was stalled.
                 Message::Forward { .. } => {
                     inbox.push_at(stall::arrived(), Event::Received { from: self.peer, message });

@@ -75,7 +75,9 @@ impl Checker for UniqueDots {
             self.check(shard, op.dot, (header, &op.body), holders)?;
         }
         match message {
-            Message::Given { shard, given: OpsResponse::Groups { groups, .. }, .. } => {
+            Message::OpsResponse {
+                shard, response: OpsResponse::Groups { groups, .. }, ..
+            } => {
                 let mut members = groups
                     .iter()
                     .flat_map(|group| group.members.iter().map(move |one| (group, one)));

@@ -42,7 +42,7 @@ pub struct ShardReport {
     /// The shard.
     pub shard: ShardId,
     /// Whether and how it is held.
-    pub standing: Standing,
+    pub status: ReplicaStatus,
     /// What is applied durably.
     pub clock: Clock,
     /// How many live versions that makes.
@@ -61,7 +61,7 @@ pub struct MintedIn {
 numbered! {
     /// Whether and how a node holds a shard. The numbers are part of the format.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub enum Standing {
+    pub enum ReplicaStatus {
         /// Not at all, or no longer.
         Absent = 0,
         /// Not complete yet.
@@ -76,7 +76,7 @@ wide_numbers!(ViewHash, RosterHash);
 structs! {
     Contact, at least 4 { stamp, incarnation, redis, peers }
     Member, at least 6 { id, incarnation, state, datacenter, rack, weight }
-    ShardReport, at least 4 { shard, standing, clock, element_count }
+    ShardReport, at least 4 { shard, status, clock, element_count }
     MintedIn, at least 2 { shard, clock }
 }
 
@@ -131,14 +131,14 @@ impl Field for MemberState {
     }
 }
 
-impl Field for Standing {
+impl Field for ReplicaStatus {
     fn put(&self, out: &mut Vec<u8>) {
         out.push(*self as u8);
     }
 
     fn get(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let number = usize::from(reader.byte()?);
-        Self::ALL.get(number).copied().ok_or(DecodeError::Unknown("standing"))
+        Self::ALL.get(number).copied().ok_or(DecodeError::Unknown("replica status"))
     }
 }
 
@@ -209,18 +209,23 @@ mod tests {
         let mut clock = Clock::new();
         let actor = Actor::new(NodeId(1), causality::Incarnation(5));
         clock.insert_all(actor, &Counters::up_to(900));
-        let (shard, standing) = (ShardId(1023), Standing::Bootstrap);
-        let report = ShardReport { shard, standing, clock, element_count: 5 };
+        let (shard, status) = (ShardId(1023), ReplicaStatus::Bootstrap);
+        let report = ShardReport { shard, status, clock, element_count: 5 };
         check(&ControlMessage::Views { view, roster: RosterHash(1) });
         check(&ControlMessage::Roster(roster()));
-        check(&ControlMessage::ReportsWanted { view, shards: vec![ShardId(0), ShardId(1023)] });
-        check(&ControlMessage::Reports { view, reports: vec![report] });
-        check(&ControlMessage::Passed { from: 1, to: 2, control: Box::from(*b"news") });
-        check(&ControlMessage::AppliedWanted {
+        check(&ControlMessage::ReportsRequest { view, shards: vec![ShardId(0), ShardId(1023)] });
+        check(&ControlMessage::ReportsResponse { view, reports: vec![report] });
+        check(&ControlMessage::Relayed { from: 1, to: 2, control: Box::from(*b"news") });
+        check(&ControlMessage::AppliedRequest {
             request: 7,
             clocks: vec![MintedIn { shard: ShardId(3), clock: Clock::new() }],
         });
-        check(&ControlMessage::Applied { request: 7, shards: vec![ShardId(3)], end: 9, synced: 8 });
+        check(&ControlMessage::AppliedResponse {
+            request: 7,
+            shards: vec![ShardId(3)],
+            end: 9,
+            synced: 8,
+        });
     }
 
     #[test]

@@ -1,18 +1,18 @@
 //! Requests and responses of the log exchange.
 //!
 //! ```text
-//! wanted = sealed form 1 B (0 hash, 1 whole) | hash 8 B or sealed | horizon | budget | clock
-//! key    = keyspace | key length | key | depth 1 B | digest 16 B
-//! given  = form 1 B (bits 0-1: 0 groups, 1 state needed, 2 sealed needed; with groups:
-//!          bit 2 more to come, bit 3 sealed present)
-//!          | groups: horizon, [sealed], count, groups
+//! request  = sealed form 1 B (0 hash, 1 whole) | hash 8 B or sealed | horizon | budget | clock
+//! key      = keyspace | key length | key | depth 1 B | digest 16 B
+//! response = form 1 B (bits 0-1: 0 groups, 1 snapshot needed, 2 sealed needed; with groups:
+//!            bit 2 more to come, bit 3 sealed present)
+//!            | groups: horizon, [sealed], count, groups
 //! ```
 
 use cells::Keyspace;
 use codec::DecodeError;
 
 use super::{BodyReader, BodyWriter, Layout, fields};
-use crate::shard::{KeySum, OpsRequest, OpsResponse, Rest, SealedPart};
+use crate::shard::{KeySum, OpsRequest, OpsResponse, Remaining, SealedPart};
 
 const SEALED_HASH: u8 = 0;
 const SEALED_WHOLE: u8 = 1;
@@ -73,14 +73,14 @@ impl Layout for OpsResponse {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         match self {
             Self::Groups { groups, rest, horizon, sealed } => {
-                let more = if *rest == Rest::More { HAS_MORE } else { 0 };
+                let more = if *rest == Remaining::More { HAS_MORE } else { 0 };
                 let has_sealed = if sealed.is_some() { HAS_SEALED } else { 0 };
                 writer.byte(GROUPS | more | has_sealed);
                 horizon.write(writer);
                 writer.items(sealed.as_slice());
                 writer.list(groups);
             }
-            Self::StateNeeded => writer.byte(STATE_NEEDED),
+            Self::SnapshotNeeded => writer.byte(STATE_NEEDED),
             Self::SealedNeeded => writer.byte(SEALED_NEEDED),
         }
     }
@@ -88,16 +88,16 @@ impl Layout for OpsResponse {
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
         let form = reader.bytes.byte()?;
         match form {
-            STATE_NEEDED => return Ok(Self::StateNeeded),
+            STATE_NEEDED => return Ok(Self::SnapshotNeeded),
             SEALED_NEEDED => return Ok(Self::SealedNeeded),
             _ if form & !(HAS_MORE | HAS_SEALED) == GROUPS => {}
-            _ => return Err(DecodeError::Unknown("form of an answer")),
+            _ => return Err(DecodeError::Unknown("form of an ops response")),
         }
         let horizon = Layout::read(reader)?;
         let has_sealed = form & HAS_SEALED != 0;
         let sealed = has_sealed.then(|| Layout::read(reader)).transpose()?;
         let groups = Layout::read(reader)?;
-        let rest = if form & HAS_MORE == 0 { Rest::Nothing } else { Rest::More };
+        let rest = if form & HAS_MORE == 0 { Remaining::Nothing } else { Remaining::More };
         Ok(Self::Groups { groups, rest, horizon, sealed })
     }
 }

@@ -49,25 +49,25 @@ bodies! {
     Acknowledged { shard, request, outcome, clock }
     RootDigest { now, handed_over, root }
     ShardDigests { now, shards }
-    Wanted { shard, request, wanted }
-    Given { shard, request, given }
-    StateWanted { shard, request, horizon }
-    StateOpened { shard, request, opened }
-    CellsWanted { shard, request, wanted }
-    CellsGiven { shard, request, cells }
-    StateClosed { shard, session }
-    Ask { shard, request, session, ask }
-    Tell { shard, request, session, tell }
+    OpsRequest { shard, request, query }
+    OpsResponse { shard, request, response }
+    SnapshotRequest { shard, request, horizon }
+    SnapshotOpened { shard, request, opened }
+    CellsRequest { shard, request, query }
+    CellsResponse { shard, request, cells }
+    SnapshotClosed { shard, session }
+    TreeRequest { shard, request, session, query }
+    TreeResponse { shard, request, session, response }
     Summary { shard, request, summary }
     Reinstate { shard, request, reinstate }
     Sealing { shard, request, sealing }
-    Keep { shard, request, target, ops }
-    Describe { request, bytes }
-    Described { request, bytes }
-    Compared { shard, request, comparison }
-    Names { shard, request, names }
-    Lost { shard, request, versions }
-    KeysWanted { shard, request, repair, timeout_ms, keys, wanted }
+    Hints { shard, request, target, ops }
+    StatusRequest { request, bytes }
+    StatusResponse { request, bytes }
+    SummaryResponse { shard, request, comparison }
+    VersionList { shard, request, list }
+    ReinstateRequest { shard, request, versions }
+    KeyOpsRequest { shard, request, repair, timeout_ms, keys, query }
     Relay { shard, request, targets, ops }
     Relayed { shard, request, origin, ops }
     Transaction { parts }

@@ -8,7 +8,7 @@ use super::{BodyReader, BodyWriter, Layout};
 use crate::ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 use crate::message::{Hello, Outcome, Reason, ShardHash, TEXT_SIZE_MAX};
 use crate::ops::Ops;
-use crate::shard::{Repair, StateSession};
+use crate::shard::{Repair, SnapshotId};
 use crate::version::{ProtocolRange, ProtocolVersion};
 
 const LOGICAL_MAX: u64 = (1 << 16) - 1;
@@ -199,7 +199,7 @@ impl Layout for RequestId {
 }
 
 /// A varint.
-impl Layout for StateSession {
+impl Layout for SnapshotId {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         self.0.write(writer);
     }

@@ -3,8 +3,8 @@
 //! ```text
 //! cell    = address (extra: the count of versions * 2 + (any gone)) | versions, ascending by dot
 //!         | [gone count | gone dots, ascending]
-//! names   = horizon | clock | 0, or 1 and the cell to continue after | cells without values
-//! compared = 0 equal, 1 equal with losses, 2 apart | horizon, 3 different, 4 unable
+//! list    = horizon | clock | 0, or 1 and the cell to continue after | cells without values
+//! comparison = 0 equal, 1 equal with losses, 2 clocks differ | horizon, 3 different, 4 unable
 //! version = head 1 B (bit 0 payload, bit 2 expiry, bits 5-7 stamp) | stamp | [expiry] | [payload]
 //! ```
 
@@ -15,23 +15,23 @@ use codec::DecodeError;
 use super::writer::{Stamp, stamp_bits};
 use super::{BodyReader, BodyWriter, Layout, fields};
 use crate::shard::{
-    Comparison, Detail, LostVersion, Names, Reinstate, StateCell, StateCells, StateCellsWanted,
-    StateClear, StateOpened, StateVersion, Summary,
+    CellsRequest, CellsResponse, Comparison, Detail, LostVersion, Reinstate, SnapshotOpened,
+    StateCell, StateClear, StateVersion, Summary, VersionList,
 };
 
 const HAS_PAYLOAD: u8 = 1;
 const HAS_EXPIRY: u8 = 1 << 2;
 
-fields!(StateOpened { session, horizon, digest, element_count, applied, sealed, clears });
+fields!(SnapshotOpened { session, horizon, digest, element_count, applied, sealed, clears });
 fields!(
     StateClear { cell, dot, covered }
     at least OwnedCellAddress::SIZE_MIN + Dot::SIZE_MIN + Clock::SIZE_MIN
 );
-fields!(StateCellsWanted { session, first, last, detail, budget, after });
-fields!(StateCells { session, digest, next, cells });
+fields!(CellsRequest { session, first, last, detail, budget, after });
+fields!(CellsResponse { session, digest, next, cells });
 fields!(Summary { horizon, digest, element_count, clock });
 fields!(Reinstate { clock, cell, version });
-fields!(Names { horizon, clock, next, cells });
+fields!(VersionList { horizon, clock, next, cells });
 fields!(LostVersion { cell, dot } at least OwnedCellAddress::SIZE_MIN + Dot::SIZE_MIN);
 
 impl Layout for Comparison {
@@ -39,7 +39,7 @@ impl Layout for Comparison {
         match self {
             Self::Equal => writer.byte(0),
             Self::EqualWithLosses => writer.byte(1),
-            Self::Apart { horizon } => {
+            Self::ClocksDiffer { horizon } => {
                 writer.byte(2);
                 horizon.write(writer);
             }
@@ -52,7 +52,7 @@ impl Layout for Comparison {
         match reader.bytes.byte()? {
             0 => Ok(Self::Equal),
             1 => Ok(Self::EqualWithLosses),
-            2 => Ok(Self::Apart { horizon: Layout::read(reader)? }),
+            2 => Ok(Self::ClocksDiffer { horizon: Layout::read(reader)? }),
             3 => Ok(Self::Different),
             4 => Ok(Self::Unable),
             _ => Err(DecodeError::Unknown("comparison")),
@@ -63,14 +63,14 @@ impl Layout for Comparison {
 impl Layout for Detail {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         writer.byte(match self {
-            Self::Names => 0,
+            Self::Metadata => 0,
             Self::Values => 1,
         });
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
         match reader.bytes.byte()? {
-            0 => Ok(Self::Names),
+            0 => Ok(Self::Metadata),
             1 => Ok(Self::Values),
             _ => Err(DecodeError::Unknown("detail")),
         }

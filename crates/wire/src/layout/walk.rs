@@ -1,8 +1,8 @@
 //! The requests and replies of a walk over two hash trees.
 //!
 //! ```text
-//! ask  = 0 | root 16 B | count             tell = 0                        same
-//!      | 1 | count | nodes, 4 B each            | 1 | depth 1 B | count | sums, 16 x 8 B each
+//! request = 0 | root 16 B | count      response = 0                        same
+//!         | 1 | count | nodes, 4 B each         | 1 | depth 1 B | count | sums, 16 x 8 B each
 //!                                               | 2 | depth 1 B            shallow
 //! ```
 
@@ -40,7 +40,7 @@ impl Layout for WalkRequest {
                 Ok(Self::Open { root, count: reader.bytes.varint()? })
             }
             NODES => Layout::read(reader).map(Self::Nodes),
-            _ => Err(DecodeError::Unknown("question")),
+            _ => Err(DecodeError::Unknown("tree request")),
         }
     }
 }
@@ -69,7 +69,7 @@ impl Layout for WalkResponse {
                 Ok(Self::Children { depth, sums: Layout::read(reader)? })
             }
             SHALLOW => Ok(Self::Shallow { depth: read_depth(reader)? }),
-            _ => Err(DecodeError::Unknown("answer")),
+            _ => Err(DecodeError::Unknown("tree response")),
         }
     }
 }

@@ -6,9 +6,9 @@ use causality::{
 use cells::{Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use merkle::{Depth, Digest, FANOUT, Fingerprint, NodeRef, WalkRequest, WalkResponse};
 use wire::shard::{
-    Comparison, Detail, Group, KeySum, LostVersion, Member, Names, OpsRequest, OpsResponse,
-    Reinstate, Rest, SealedPart, Sealing, StateCell, StateCells, StateCellsWanted, StateClear,
-    StateOpened, StateSession, StateVersion, Summary,
+    CellsRequest, CellsResponse, Comparison, Detail, Group, KeySum, LostVersion, Member,
+    OpsRequest, OpsResponse, Reinstate, Remaining, SealedPart, Sealing, SnapshotId, SnapshotOpened,
+    StateCell, StateClear, StateVersion, Summary, VersionList,
 };
 use wire::{
     Challenge, ClockHash, ClusterId, Hello, Kind, Message, Outcome, Proof, ProtocolRange,
@@ -53,8 +53,8 @@ impl Generator {
             Kind::Primaries => Message::Primaries(self.bytes(300)),
             Kind::Forward => Message::Forward { request, bytes: self.bytes(300) },
             Kind::Forwarded => Message::Forwarded { request, bytes: self.bytes(300) },
-            Kind::Describe => Message::Describe { request, bytes: self.bytes(300) },
-            Kind::Described => Message::Described { request, bytes: self.bytes(300) },
+            Kind::StatusRequest => Message::StatusRequest { request, bytes: self.bytes(300) },
+            Kind::StatusResponse => Message::StatusResponse { request, bytes: self.bytes(300) },
             Kind::Transaction => {
                 let ops: wire::Ops = (0..self.small()).map(|_| self.op()).collect();
                 Message::Transaction { parts: vec![wire::ShardOps { shard, request, ops }; 2] }
@@ -75,37 +75,46 @@ impl Generator {
             Kind::ShardDigests => {
                 Message::ShardDigests { now: self.time(), shards: self.shard_hashes() }
             }
-            Kind::Wanted => Message::Wanted { shard, request, wanted: self.groups_wanted() },
-            Kind::KeysWanted => {
+            Kind::OpsRequest => Message::OpsRequest { shard, request, query: self.ops_request() },
+            Kind::KeyOpsRequest => {
                 let keys = (0..self.small()).map(|_| self.key_sum()).collect();
                 let repair = Repair::ALL[self.rng.usize(..Repair::ALL.len())];
-                let (timeout_ms, wanted) = (self.number(), self.groups_wanted());
-                Message::KeysWanted { shard, request, repair, timeout_ms, keys, wanted }
+                let (timeout_ms, query) = (self.number(), self.ops_request());
+                Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query }
             }
-            Kind::Given => Message::Given { shard, request, given: self.groups_given() },
-            Kind::StateWanted => Message::StateWanted { shard, request, horizon: self.millis() },
-            Kind::StateOpened => {
-                Message::StateOpened { shard, request, opened: self.state_opened() }
+            Kind::OpsResponse => {
+                Message::OpsResponse { shard, request, response: self.ops_response() }
             }
-            Kind::CellsWanted => {
-                Message::CellsWanted { shard, request, wanted: self.cells_wanted() }
+            Kind::SnapshotRequest => {
+                Message::SnapshotRequest { shard, request, horizon: self.millis() }
             }
-            Kind::CellsGiven => Message::CellsGiven { shard, request, cells: self.state_cells() },
-            Kind::StateClosed => Message::StateClosed { shard, session: self.session() },
-            Kind::Ask => {
-                Message::Ask { shard, request, session: self.session(), ask: self.walk_request() }
+            Kind::SnapshotOpened => {
+                Message::SnapshotOpened { shard, request, opened: self.state_opened() }
             }
-            Kind::Tell => Message::Tell {
+            Kind::CellsRequest => {
+                Message::CellsRequest { shard, request, query: self.cells_request() }
+            }
+            Kind::CellsResponse => {
+                Message::CellsResponse { shard, request, cells: self.state_cells() }
+            }
+            Kind::SnapshotClosed => Message::SnapshotClosed { shard, session: self.session() },
+            Kind::TreeRequest => Message::TreeRequest {
                 shard,
                 request,
                 session: self.session(),
-                tell: self.walk_response(),
+                query: self.walk_request(),
+            },
+            Kind::TreeResponse => Message::TreeResponse {
+                shard,
+                request,
+                session: self.session(),
+                response: self.walk_response(),
             },
             Kind::Summary => Message::Summary { shard, request, summary: self.summary() },
             Kind::Reinstate => Message::Reinstate { shard, request, reinstate: self.reinstate() },
-            Kind::Keep => {
+            Kind::Hints => {
                 let ops = (0..self.small()).map(|_| self.op()).collect();
-                Message::Keep { shard, request, target: NodeId(self.rng.u32(..)), ops }
+                Message::Hints { shard, request, target: NodeId(self.rng.u32(..)), ops }
             }
             Kind::Relay => {
                 let ops = (0..self.small()).map(|_| self.op()).collect();
@@ -117,11 +126,13 @@ impl Generator {
                 Message::Relayed { shard, request, origin: NodeId(self.rng.u32(..)), ops }
             }
             Kind::Sealing => Message::Sealing { shard, request, sealing: self.sealing() },
-            Kind::Compared => Message::Compared { shard, request, comparison: self.comparison() },
-            Kind::Names => Message::Names { shard, request, names: self.names() },
-            Kind::Lost => {
+            Kind::SummaryResponse => {
+                Message::SummaryResponse { shard, request, comparison: self.comparison() }
+            }
+            Kind::VersionList => Message::VersionList { shard, request, list: self.version_list() },
+            Kind::ReinstateRequest => {
                 let versions = (0..self.small()).map(|_| self.lost()).collect();
-                Message::Lost { shard, request, versions }
+                Message::ReinstateRequest { shard, request, versions }
             }
         }
     }
@@ -171,7 +182,7 @@ impl Generator {
         shards.into_iter().map(hash).collect()
     }
 
-    fn groups_wanted(&mut self) -> OpsRequest {
+    fn ops_request(&mut self) -> OpsRequest {
         let sealed = if self.rng.bool() {
             SealedPart::Hash(self.rng.u64(..))
         } else {
@@ -181,13 +192,13 @@ impl Generator {
         OpsRequest { applied, sealed, horizon, budget: self.rng.u32(..) }
     }
 
-    fn groups_given(&mut self) -> OpsResponse {
+    fn ops_response(&mut self) -> OpsResponse {
         match self.rng.u8(..8) {
-            0 => OpsResponse::StateNeeded,
+            0 => OpsResponse::SnapshotNeeded,
             1 => OpsResponse::SealedNeeded,
             _ => OpsResponse::Groups {
                 groups: (0..self.small()).map(|_| self.group()).collect(),
-                rest: if self.rng.bool() { Rest::Nothing } else { Rest::More },
+                rest: if self.rng.bool() { Remaining::Nothing } else { Remaining::More },
                 horizon: self.millis(),
                 sealed: self.rng.bool().then(|| self.sealed()),
             },
@@ -207,11 +218,11 @@ impl Generator {
         Group { cell, members: members.collect() }
     }
 
-    fn state_opened(&mut self) -> StateOpened {
+    fn state_opened(&mut self) -> SnapshotOpened {
         let clears = (0..self.small())
             .map(|_| StateClear { cell: self.clear_cell(), dot: self.dot(), covered: self.clock() })
             .collect();
-        StateOpened {
+        SnapshotOpened {
             session: self.session(),
             applied: self.clock(),
             sealed: self.sealed(),
@@ -222,19 +233,19 @@ impl Generator {
         }
     }
 
-    fn cells_wanted(&mut self) -> StateCellsWanted {
-        StateCellsWanted {
+    fn cells_request(&mut self) -> CellsRequest {
+        CellsRequest {
             session: self.session(),
             first: self.number(),
             last: self.number(),
             after: self.rng.bool().then(|| self.cell()),
-            detail: if self.rng.bool() { Detail::Names } else { Detail::Values },
+            detail: if self.rng.bool() { Detail::Metadata } else { Detail::Values },
             budget: self.rng.u32(..),
         }
     }
 
-    fn state_cells(&mut self) -> StateCells {
-        StateCells {
+    fn state_cells(&mut self) -> CellsResponse {
+        CellsResponse {
             session: self.session(),
             cells: (0..self.small()).map(|_| self.state_cell()).collect(),
             next: self.rng.bool().then(|| self.cell()),
@@ -299,15 +310,15 @@ impl Generator {
         match self.rng.u8(..5) {
             0 => Comparison::Equal,
             1 => Comparison::EqualWithLosses,
-            2 => Comparison::Apart { horizon: self.millis() },
+            2 => Comparison::ClocksDiffer { horizon: self.millis() },
             3 => Comparison::Different,
             _ => Comparison::Unable,
         }
     }
 
-    fn names(&mut self) -> Names {
-        let StateCells { next, cells, .. } = self.state_cells();
-        Names { clock: self.clock(), horizon: self.millis(), next, cells }
+    fn version_list(&mut self) -> VersionList {
+        let CellsResponse { next, cells, .. } = self.state_cells();
+        VersionList { clock: self.clock(), horizon: self.millis(), next, cells }
     }
 
     fn lost(&mut self) -> LostVersion {
@@ -452,8 +463,8 @@ impl Generator {
         if self.rng.bool() { near } else { Millis(self.number()) }
     }
 
-    fn session(&mut self) -> StateSession {
-        StateSession(self.number())
+    fn session(&mut self) -> SnapshotId {
+        SnapshotId(self.number())
     }
 
     /// Any width of number is as likely as any other.

@@ -11,9 +11,9 @@ use causality::{
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use merkle::{Depth, Digest, FANOUT, Fingerprint, NodeRef, WalkRequest, WalkResponse};
 use wire::shard::{
-    Comparison, Detail, Group, KeySum, LostVersion, Member, Names, OpsRequest, OpsResponse,
-    Reinstate, Rest, SealedPart, Sealing, StateCell, StateCells, StateCellsWanted, StateClear,
-    StateOpened, StateSession, StateVersion, Summary,
+    CellsRequest, CellsResponse, Comparison, Detail, Group, KeySum, LostVersion, Member,
+    OpsRequest, OpsResponse, Reinstate, Remaining, SealedPart, Sealing, SnapshotId, SnapshotOpened,
+    StateCell, StateClear, StateVersion, Summary, VersionList,
 };
 use wire::{
     Challenge, ClockHash, ClusterId, Decoder, Hello, Kind, Message, Outcome, Proof, ProtocolRange,
@@ -27,7 +27,7 @@ const NOW: Millis = Millis(1_760_000_000_000);
 const LATER: Millis = Millis(1_760_000_060_000);
 const SHARD: ShardId = ShardId(513);
 const REQUEST: RequestId = RequestId(7);
-const SESSION: StateSession = StateSession(3);
+const SESSION: SnapshotId = SnapshotId(3);
 const DIGEST: u128 = 0x0f0e_0d0c_0b0a_0908_0706_0504_0302_0100;
 
 fn actor(node: u32) -> Actor {
@@ -115,8 +115,8 @@ fn sample(kind: Kind) -> Message {
         Kind::Primaries => Message::Primaries(Box::from(*b"mine")),
         Kind::Forward => Message::Forward { request, bytes: Box::from(*b"GET") },
         Kind::Forwarded => Message::Forwarded { request, bytes: Box::from(*b"nil") },
-        Kind::Describe => Message::Describe { request, bytes: Box::from(*b"you?") },
-        Kind::Described => Message::Described { request, bytes: Box::from(*b"{}") },
+        Kind::StatusRequest => Message::StatusRequest { request, bytes: Box::from(*b"you?") },
+        Kind::StatusResponse => Message::StatusResponse { request, bytes: Box::from(*b"{}") },
         Kind::Transaction => Message::Transaction {
             parts: vec![wire::ShardOps { shard, request, ops: ops().into() }],
         },
@@ -133,41 +133,41 @@ fn sample(kind: Kind) -> Message {
             let shards = [0, 1, 513].map(hash).to_vec();
             Message::ShardDigests { now: HybridTime::at(NOW), shards }
         }
-        Kind::Wanted => {
+        Kind::OpsRequest => {
             let sealed = SealedPart::Hash(0x0102_0304_0506_0708);
-            let wanted = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
-            Message::Wanted { shard, request, wanted }
+            let query = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
+            Message::OpsRequest { shard, request, query }
         }
-        Kind::KeysWanted => {
+        Kind::KeyOpsRequest => {
             let sealed = SealedPart::Hash(0x0102_0304_0506_0708);
-            let wanted = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
+            let query = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
             let (keyspace, key) = (Keyspace(1), b"key".as_slice().into());
             let keys = vec![KeySum { keyspace, key, depth: 2, digest }];
             let (repair, timeout_ms) = (Repair::First, 2_000);
-            Message::KeysWanted { shard, request, repair, timeout_ms, keys, wanted }
+            Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query }
         }
-        Kind::Given => {
-            let (groups, rest, sealed) = (groups(), Rest::More, Some(sealed()));
-            let given = OpsResponse::Groups { groups, rest, horizon, sealed };
-            Message::Given { shard, request, given }
+        Kind::OpsResponse => {
+            let (groups, rest, sealed) = (groups(), Remaining::More, Some(sealed()));
+            let response = OpsResponse::Groups { groups, rest, horizon, sealed };
+            Message::OpsResponse { shard, request, response }
         }
-        Kind::StateWanted => Message::StateWanted { shard, request, horizon },
-        Kind::StateOpened => {
+        Kind::SnapshotRequest => Message::SnapshotRequest { shard, request, horizon },
+        Kind::SnapshotOpened => {
             let (cell, dot) = (cell(b"", &Family::Clear.column(&[])), Dot::new(actor(2), 77));
             let clears = vec![StateClear { cell, dot, covered: clock() }];
             let (applied, sealed) = (clock(), sealed());
             let opened =
-                StateOpened { session, applied, sealed, horizon, clears, digest, element_count };
-            Message::StateOpened { shard, request, opened }
+                SnapshotOpened { session, applied, sealed, horizon, clears, digest, element_count };
+            Message::SnapshotOpened { shard, request, opened }
         }
-        Kind::CellsWanted => {
+        Kind::CellsRequest => {
             let after = Some(register(b"key"));
             let (detail, budget) = (Detail::Values, 65_536);
             let (first, last) = (1 << 60, (1 << 61) - 1);
-            let wanted = StateCellsWanted { session, first, last, after, detail, budget };
-            Message::CellsWanted { shard, request, wanted }
+            let query = CellsRequest { session, first, last, after, detail, budget };
+            Message::CellsRequest { shard, request, query }
         }
-        Kind::CellsGiven => {
+        Kind::CellsResponse => {
             let versions = vec![version(Some(b"value"), Some(LATER))];
             let cell = |versions, gone: &[Dot]| StateCell {
                 cell: register(b"key"),
@@ -175,19 +175,19 @@ fn sample(kind: Kind) -> Message {
                 gone: Dots::from_slice(gone),
             };
             let cells = vec![cell(versions, &[]), cell(Vec::new(), &[Dot::new(actor(2), 600)])];
-            let cells = StateCells { session, cells, next: Some(register(b"key")), digest };
-            Message::CellsGiven { shard, request, cells }
+            let cells = CellsResponse { session, cells, next: Some(register(b"key")), digest };
+            Message::CellsResponse { shard, request, cells }
         }
-        Kind::StateClosed => Message::StateClosed { shard, session },
-        Kind::Ask => {
-            let ask =
+        Kind::SnapshotClosed => Message::SnapshotClosed { shard, session },
+        Kind::TreeRequest => {
+            let query =
                 WalkRequest::Nodes(vec![NodeRef::ROOT, NodeRef::from_bits(0x0200_00ff).unwrap()]);
-            Message::Ask { shard, request, session, ask }
+            Message::TreeRequest { shard, request, session, query }
         }
-        Kind::Tell => {
+        Kind::TreeResponse => {
             let sums = vec![[Fingerprint(0x0a0b); FANOUT]];
-            let tell = WalkResponse::Children { depth: Depth::new(2).unwrap(), sums };
-            Message::Tell { shard, request, session, tell }
+            let response = WalkResponse::Children { depth: Depth::new(2).unwrap(), sums };
+            Message::TreeResponse { shard, request, session, response }
         }
         Kind::Summary => {
             let summary = Summary { clock: clock(), horizon, digest, element_count };
@@ -198,30 +198,34 @@ fn sample(kind: Kind) -> Message {
             let reinstate = Reinstate { clock: clock(), cell: register(b"key"), version };
             Message::Reinstate { shard, request, reinstate }
         }
-        Kind::Compared => {
-            let comparison = Comparison::Apart { horizon };
-            Message::Compared { shard, request, comparison }
+        Kind::SummaryResponse => {
+            let comparison = Comparison::ClocksDiffer { horizon };
+            Message::SummaryResponse { shard, request, comparison }
         }
-        Kind::Names => {
+        Kind::VersionList => {
             let held = StateCell {
                 cell: register(b"key"),
                 versions: vec![version(None, Some(LATER))],
                 gone: Dots::new(),
             };
             let (next, cells) = (Some(register(b"key")), vec![held]);
-            Message::Names { shard, request, names: Names { clock: clock(), horizon, next, cells } }
+            Message::VersionList {
+                shard,
+                request,
+                list: VersionList { clock: clock(), horizon, next, cells },
+            }
         }
-        Kind::Lost => {
+        Kind::ReinstateRequest => {
             let versions =
                 vec![LostVersion { cell: register(b"key"), dot: Dot::new(actor(1), 44) }];
-            Message::Lost { shard, request, versions }
+            Message::ReinstateRequest { shard, request, versions }
         }
         Kind::Relay => {
             let targets = vec![NodeId(5), NodeId(300)];
             Message::Relay { shard, request, targets, ops: ops().into() }
         }
         Kind::Relayed => Message::Relayed { shard, request, origin: NodeId(5), ops: ops().into() },
-        Kind::Keep => Message::Keep { shard, request, target: NodeId(6), ops: ops().into() },
+        Kind::Hints => Message::Hints { shard, request, target: NodeId(6), ops: ops().into() },
         Kind::Sealing => {
             let sealing = Sealing::Allow { actor: actor(9), ballot: 12, counters: counters() };
             Message::Sealing { shard, request, sealing }
@@ -253,16 +257,19 @@ fn rare_variants_match_their_golden_bytes() {
         let body: String = bytes[6..].iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(body, expected, "{message:?}");
     };
-    let (shard, request, session) = (ShardId(1), RequestId(2), StateSession(3));
-    let given = |given| Message::Given { shard, request, given };
-    check(given(OpsResponse::StateNeeded), "010201");
-    check(given(OpsResponse::SealedNeeded), "010202");
-    let ask = WalkRequest::Open { root: Digest(DIGEST), count: 300 };
+    let (shard, request, session) = (ShardId(1), RequestId(2), SnapshotId(3));
+    let response = |response| Message::OpsResponse { shard, request, response };
+    check(response(OpsResponse::SnapshotNeeded), "010201");
+    check(response(OpsResponse::SealedNeeded), "010202");
+    let query = WalkRequest::Open { root: Digest(DIGEST), count: 300 };
     let digest = "000102030405060708090a0b0c0d0e0f";
-    check(Message::Ask { shard, request, session, ask }, &format!("01020300{digest}ac02"));
-    let tell = |tell| Message::Tell { shard, request, session, tell };
-    check(tell(WalkResponse::Same), "01020300");
-    check(tell(WalkResponse::Shallow { depth: Depth::MIN }), "0102030201");
+    check(
+        Message::TreeRequest { shard, request, session, query },
+        &format!("01020300{digest}ac02"),
+    );
+    let response = |response| Message::TreeResponse { shard, request, session, response };
+    check(response(WalkResponse::Same), "01020300");
+    check(response(WalkResponse::Shallow { depth: Depth::MIN }), "0102030201");
     let sealing = |sealing| Message::Sealing { shard, request, sealing };
     let (actor, ballot, counters) = (Actor::from_bits(0x0102_0304), 5, Counters::up_to(6));
     let full_actor = "00000403020100000000";
@@ -271,14 +278,14 @@ fn rare_variants_match_their_golden_bytes() {
     check(sealing(frozen), &format!("010201{full_actor}0518"));
     check(sealing(Sealing::Complete { actor, ballot }), &format!("010203{full_actor}05"));
     check(sealing(Sealing::Seal { actor, counters }), &format!("010204{full_actor}18"));
-    let wanted = OpsRequest {
+    let query = OpsRequest {
         applied: Clock::new(),
         sealed: SealedPart::Whole(Sealed::default()),
         horizon: Millis(300),
         budget: 9,
     };
-    check(Message::Wanted { shard, request, wanted }, "01020100ac020900");
-    let compared = |comparison| Message::Compared { shard, request, comparison };
+    check(Message::OpsRequest { shard, request, query }, "01020100ac020900");
+    let compared = |comparison| Message::SummaryResponse { shard, request, comparison };
     check(compared(Comparison::Equal), "010200");
     check(compared(Comparison::EqualWithLosses), "010201");
     check(compared(Comparison::Different), "010203");

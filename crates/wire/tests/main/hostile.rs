@@ -36,7 +36,7 @@ fn assert_round_trips(message: &Message, note: &str) {
 }
 
 fn is_opaque(kind: Kind) -> bool {
-    let of_surfaces = [Kind::Forward, Kind::Forwarded, Kind::Describe, Kind::Described];
+    let of_surfaces = [Kind::Forward, Kind::Forwarded, Kind::StatusRequest, Kind::StatusResponse];
     matches!(kind, Kind::Gossip | Kind::Primaries) || of_surfaces.contains(&kind)
 }
 
@@ -203,19 +203,19 @@ fn broken_lists_are_refused() {
     // Two members, or versions, with one dot.
     let twice = join(&[&[0], &full_actor, &[10, 0], &[1 << 6, 0, 0]]);
     let given = |cell: &[u8], members: &[u8]| join(&[&[0, 0, 0, 0, 1], cell, members]);
-    check(Kind::Given, &given(&[2 << 2 | 2, 1, b'k', 1, 3], &twice), Inconsistent("group"));
-    check(Kind::Given, &given(&[2, 1, b'k', 1, 3], &[]), Inconsistent("group"));
+    check(Kind::OpsResponse, &given(&[2 << 2 | 2, 1, b'k', 1, 3], &twice), Inconsistent("group"));
+    check(Kind::OpsResponse, &given(&[2, 1, b'k', 1, 3], &[]), Inconsistent("group"));
     let cells = |cell: &[u8], rest: &[u8]| join(&[&[0; 20], &[1], cell, rest]);
     let versions = cells(&[2 << 3 | 2, 1, b'k', 1, 3], &twice);
-    check(Kind::CellsGiven, &versions, Inconsistent("versions"));
+    check(Kind::CellsResponse, &versions, Inconsistent("versions"));
     let gone = cells(&[1 << 2 | 2, 1, b'k', 1, 3], &[0]);
-    check(Kind::CellsGiven, &gone, Inconsistent("gone dots"));
+    check(Kind::CellsResponse, &gone, Inconsistent("gone dots"));
     let beyond_the_last_shard = [0, 1, 0x80, 0x80, 4, 0, 0, 0, 0, 0, 0];
     check(Kind::ShardDigests, &beyond_the_last_shard, Number);
     // Counts that the rest of a body cannot hold.
-    check(Kind::Ask, &[0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0x0f], Truncated);
+    check(Kind::TreeRequest, &[0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0x0f], Truncated);
     check(
-        Kind::Given,
+        Kind::OpsResponse,
         &[0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
         Truncated,
     );
@@ -228,16 +228,16 @@ fn unknown_forms_are_refused() {
     check(Kind::Refused, &[0, 10, 0], Unknown("reason"));
     check(Kind::Refused, &[0, 0, 1, 0xff], Inconsistent("text"));
     check(Kind::Refused, &[0, 0, 0x81, 8], Limit("text"));
-    check(Kind::Tell, &[0, 0, 0, 2, 7], Inconsistent("depth"));
-    check(Kind::Tell, &[0, 0, 0, 3], Unknown("answer"));
-    check(Kind::Ask, &[0, 0, 0, 1, 1, 1, 0, 0, 0], Inconsistent("node"));
-    check(Kind::Ask, &[0, 0, 0, 2], Unknown("question"));
-    check(Kind::Wanted, &[0, 0, 2], Unknown("form of a sealed clock"));
-    check(Kind::Given, &[0, 0, 5], Unknown("form of an answer"));
+    check(Kind::TreeResponse, &[0, 0, 0, 2, 7], Inconsistent("depth"));
+    check(Kind::TreeResponse, &[0, 0, 0, 3], Unknown("tree response"));
+    check(Kind::TreeRequest, &[0, 0, 0, 1, 1, 1, 0, 0, 0], Inconsistent("node"));
+    check(Kind::TreeRequest, &[0, 0, 0, 2], Unknown("tree request"));
+    check(Kind::OpsRequest, &[0, 0, 2], Unknown("form of a sealed clock"));
+    check(Kind::OpsResponse, &[0, 0, 5], Unknown("form of an ops response"));
     check(Kind::Sealing, &[0, 0, 5, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0], Unknown("step of sealing"));
-    check(Kind::CellsWanted, &[[0; 5].as_slice(), &[2]].concat(), Unknown("detail"));
-    check(Kind::StateClosed, &[0, 0, 0], Trailing);
-    check(Kind::StateClosed, &[0x80, 0x80, 4, 0], Number);
+    check(Kind::CellsRequest, &[[0; 5].as_slice(), &[2]].concat(), Unknown("detail"));
+    check(Kind::SnapshotClosed, &[0, 0, 0], Trailing);
+    check(Kind::SnapshotClosed, &[0x80, 0x80, 4, 0], Number);
 }
 
 fn decode(kind: Kind, body: &[u8]) -> Result<Message, WireError> {

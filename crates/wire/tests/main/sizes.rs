@@ -5,7 +5,7 @@
 
 use causality::{Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Run};
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedOp};
-use wire::shard::{Group, Member, OpsRequest, OpsResponse, Rest, SealedPart};
+use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart};
 use wire::{Batch, ClockHash, Encoder, Message, Outcome, RequestId, RootHash, ShardHash, ShardId};
 
 use crate::links::{encoded, encoder};
@@ -228,20 +228,20 @@ fn missing_groups(rng: &mut fastrand::Rng, count: usize, budget: usize) -> Vec<V
     groups.chunks(per_answer).map(<[Group]>::to_vec).collect()
 }
 
-fn wanted(budget: u32) -> Message {
+fn query(budget: u32) -> Message {
     let mut applied = Clock::new();
     for (index, base) in [1 << 29, 1 << 30, 1 << 31].into_iter().enumerate() {
         applied.insert_all(actor(index), &Counters::up_to(base));
     }
     let (sealed, horizon) = (SealedPart::Hash(u64::MAX), Millis(NOW));
-    let wanted = OpsRequest { applied, sealed, horizon, budget };
-    Message::Wanted { shard: SHARD, request: REQUEST, wanted }
+    let query = OpsRequest { applied, sealed, horizon, budget };
+    Message::OpsRequest { shard: SHARD, request: REQUEST, query }
 }
 
-fn given(groups: Vec<Group>) -> Message {
-    let (rest, horizon) = (Rest::More, Millis(NOW));
-    let given = OpsResponse::Groups { groups, rest, horizon, sealed: None };
-    Message::Given { shard: SHARD, request: REQUEST, given }
+fn response(groups: Vec<Group>) -> Message {
+    let (rest, horizon) = (Remaining::More, Millis(NOW));
+    let response = OpsResponse::Groups { groups, rest, horizon, sealed: None };
+    Message::OpsResponse { shard: SHARD, request: REQUEST, response }
 }
 
 #[test]
@@ -255,8 +255,8 @@ fn b5_a_log_exchange_costs_its_data_and_24_bytes_a_write() {
         let mut costs = [(warm_encoder(3), warm_encoder(3)), (encoder(), encoder())].map(
             |(mut asking, mut answering)| {
                 let sizes = answers.iter().map(|groups| {
-                    let request = encoded(&mut asking, &wanted(u32::try_from(budget).unwrap()));
-                    request.len() + encoded(&mut answering, &given(groups.clone())).len()
+                    let request = encoded(&mut asking, &query(u32::try_from(budget).unwrap()));
+                    request.len() + encoded(&mut answering, &response(groups.clone())).len()
                 });
                 sizes.sum::<usize>() - count * data_size
             },
@@ -282,8 +282,8 @@ fn b5_a_group_of_one_write_costs_at_most_24_bytes() {
         // Alone in its frame, so that nothing before it makes it shorter.
         let mut encoder = warm.clone();
         let groups = missing_groups(&mut rng, 1, 1).remove(0);
-        let empty = encoded(&mut encoder, &given(Vec::new())).len();
-        worst = worst.max(encoded(&mut encoder, &given(groups)).len() - empty - 116);
+        let empty = encoded(&mut encoder, &response(Vec::new())).len();
+        worst = worst.max(encoded(&mut encoder, &response(groups)).len() - empty - 116);
     }
     println!("B5: a group alone in its frame costs {worst} bytes beside its data, 24 allowed");
     assert!(worst <= 24);
@@ -300,7 +300,7 @@ fn keys_of_a_collection_are_sent_once() {
         group.cell = CellAddress::new(Keyspace(1), &key, &column).into();
         group.members[0].body = OwnedBody::Insert { payload: Box::default(), expiry: None };
     }
-    let size = encoded(&mut warm_encoder(3), &given(groups)).len();
+    let size = encoded(&mut warm_encoder(3), &response(groups)).len();
     println!("1000 members of one set: {:.2} bytes each, 4 of them data", size as f64 / 1000.0);
     assert!(size < 1000 * (4 + 24), "the 40-byte key must not be repeated");
 }

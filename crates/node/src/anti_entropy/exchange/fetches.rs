@@ -43,10 +43,10 @@ struct OpenFetch {
 impl OpenFetches {
     /// Notes that a peer's shard differs; returns whether it is asked now.
     pub(crate) fn begin(&mut self, shard: u16, peer: NodeId, moment: Moment) -> bool {
-        self.open.retain(|_, ask| !ask.is_silent(moment));
-        if let Some(ask) = self.open.get_mut(&shard) {
-            if ask.peer != peer {
-                ask.next = Some(peer);
+        self.open.retain(|_, fetch| !fetch.is_silent(moment));
+        if let Some(fetch) = self.open.get_mut(&shard) {
+            if fetch.peer != peer {
+                fetch.next = Some(peer);
             }
             return false;
         }
@@ -67,8 +67,8 @@ impl OpenFetches {
 
     /// Extends the deadline, because the peer has more to send.
     pub(crate) fn go_on(&mut self, shard: u16, peer: NodeId, now: Instant) {
-        if let Some(ask) = self.open.get_mut(&shard).filter(|ask| ask.peer == peer) {
-            ask.deadline = now.plus(TIMEOUT_MS);
+        if let Some(fetch) = self.open.get_mut(&shard).filter(|fetch| fetch.peer == peer) {
+            fetch.deadline = now.plus(TIMEOUT_MS);
         }
     }
 
@@ -79,7 +79,7 @@ impl OpenFetches {
         peer: NodeId,
         moment: Moment,
     ) -> Option<(u16, NodeId)> {
-        let next = self.open.get(&shard).filter(|ask| ask.peer == peer)?.next;
+        let next = self.open.get(&shard).filter(|fetch| fetch.peer == peer)?.next;
         self.open.remove(&shard);
         let same = next.map(|next| (shard, next));
         let (shard, peer) = same.or_else(|| self.waiting.pop_first())?;
@@ -94,7 +94,7 @@ impl OpenFetches {
 
     /// Forgets a peer whose link is gone.
     pub(crate) fn forget(&mut self, peer: NodeId) {
-        self.open.retain(|_, ask| ask.peer != peer);
+        self.open.retain(|_, fetch| fetch.peer != peer);
         self.waiting.retain(|_, next| *next != peer);
     }
 }

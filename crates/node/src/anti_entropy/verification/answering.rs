@@ -2,18 +2,18 @@
 
 use causality::NodeId;
 use merkle::WalkRequest;
-use wire::shard::{Comparison, LostVersion, StateCellsWanted, StateSession, Summary};
+use wire::shard::{CellsRequest, Comparison, LostVersion, SnapshotId, Summary};
 use wire::{Message, RequestId, ShardId};
 
 use super::Verification;
-use super::reinstating::size_of_names;
+use super::reinstating::size_of_list;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::cluster::incarnations::detect_rollback;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
 /// The most bytes of version listings in one response.
-const NAMES_BUDGET_MAX: u32 = 1 << 20;
+const LIST_BUDGET_MAX: u32 = 1 << 20;
 
 /// The most versions sent for one request; the next comparison finds the rest.
 const GIVEN_COUNT_MAX: usize = 1_024;
@@ -37,28 +37,28 @@ impl Verification {
             let due = cx.now.plus(cx.config.verification.period_ms);
             self.schedule.verified((shard.0, from), cx.now, due);
         }
-        cx.send(from, Message::Compared { shard, request, comparison });
+        cx.send(from, Message::SummaryResponse { shard, request, comparison });
     }
 
     /// Lists the live versions in a range.
-    pub(crate) fn on_names_wanted(
+    pub(crate) fn on_version_list_request(
         &mut self,
         cx: &mut Context,
         from: NodeId,
         shard: ShardId,
         request: RequestId,
-        mut wanted: StateCellsWanted,
+        mut query: CellsRequest,
     ) {
-        wanted.budget = wanted.budget.min(NAMES_BUDGET_MAX);
+        query.budget = query.budget.min(LIST_BUDGET_MAX);
         let Some(replica) = cx.replicas.get(shard.0) else { return };
-        if let Ok(names) = replica.names(&mut cx.store, &wanted) {
-            self.charge(size_of_names(&names));
-            cx.send(from, Message::Names { shard, request, names });
+        if let Ok(list) = replica.version_list(&mut cx.store, &query) {
+            self.charge(size_of_list(&list));
+            cx.send(from, Message::VersionList { shard, request, list });
         }
     }
 
     /// Sends the versions that a peer has lost.
-    pub(crate) fn on_lost(
+    pub(crate) fn on_reinstate_request(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -94,7 +94,7 @@ fn compare(
     let mine = replica.summary();
     let is_apart = (&mine.clock, mine.horizon) != (&theirs.clock, theirs.horizon);
     if is_apart && !is_unsettled {
-        return Comparison::Apart { horizon: mine.horizon };
+        return Comparison::ClocksDiffer { horizon: mine.horizon };
     }
     let is_equal = (mine.digest, mine.element_count) == (theirs.digest, theirs.element_count);
     match (is_equal || is_blind, replica.has_losses()) {
@@ -110,11 +110,11 @@ pub(crate) fn on_tree_request(
     from: NodeId,
     shard: ShardId,
     request: RequestId,
-    ask: &WalkRequest,
+    query: &WalkRequest,
 ) {
     let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-    if let Ok(tell) = replica.walk_answer(ask) {
-        let session = StateSession::PRESENT;
-        cx.send(from, Message::Tell { shard, request, session, tell });
+    if let Ok(response) = replica.walk_answer(query) {
+        let session = SnapshotId::LIVE;
+        cx.send(from, Message::TreeResponse { shard, request, session, response });
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use causality::{Instant, Millis, NodeId};
 use merkle::WalkResponse;
 use replica::Condition;
-use wire::shard::{Comparison, Detail, StateCellsWanted, StateSession};
+use wire::shard::{CellsRequest, Comparison, Detail, SnapshotId};
 use wire::{Message, RequestId, ShardId};
 
 use super::schedule::Pair;
@@ -37,7 +37,7 @@ const RETRY_MS: u64 = 10_000;
 const FOLLOW_MS: u64 = 5_000;
 
 /// How many bytes of rows are listed per request.
-const NAMES_BUDGET: u32 = 64 * 1024;
+const LIST_BUDGET: u32 = 64 * 1024;
 
 /// The approximate overhead of a message.
 const ENVELOPE_SIZE: usize = 64;
@@ -214,29 +214,29 @@ impl Verification {
                 Message::Summary { shard: at, request, summary }
             }
             Step::Walk(walk) => {
-                let ask = replica.walk_request(walk)?;
+                let query = replica.walk_request(walk)?;
                 self.charge(ENVELOPE_SIZE);
-                Message::Ask { shard: at, request, session: StateSession::PRESENT, ask }
+                Message::TreeRequest { shard: at, request, session: SnapshotId::LIVE, query }
             }
             Step::List { ranges, after } => {
                 let range = ranges.last()?;
-                let wanted = StateCellsWanted {
-                    session: StateSession::PRESENT,
+                let query = CellsRequest {
+                    session: SnapshotId::LIVE,
                     first: range.first,
                     last: range.last,
                     after: after.clone(),
-                    detail: Detail::Names,
-                    budget: NAMES_BUDGET,
+                    detail: Detail::Metadata,
+                    budget: LIST_BUDGET,
                 };
                 self.charge(ENVELOPE_SIZE);
-                Message::CellsWanted { shard: at, request, wanted }
+                Message::CellsRequest { shard: at, request, query }
             }
         };
         Some(message)
     }
 
     /// Handles the result of a peer's comparison of summaries.
-    pub(crate) fn on_compared(
+    pub(crate) fn on_summary_response(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -258,7 +258,7 @@ impl Verification {
                 }
                 self.end_check(cx, shard, Verdict::Verified);
             }
-            Comparison::Apart { horizon } => {
+            Comparison::ClocksDiffer { horizon } => {
                 check.apart_count += 1;
                 let apart_count = check.apart_count;
                 check.at = At::Due(cx.now.plus(APART_PAUSE_MS * u64::from(apart_count)));
@@ -310,15 +310,15 @@ impl Verification {
     }
 
     /// Takes a step of a walk.
-    pub(crate) fn on_tree_answer(
+    pub(crate) fn on_tree_response(
         &mut self,
         cx: &mut Context,
         from: NodeId,
         shard: u16,
         request: RequestId,
-        tell: &WalkResponse,
+        response: &WalkResponse,
     ) {
-        let size = match tell {
+        let size = match response {
             WalkResponse::Children { sums, .. } => sums.len() * size_of::<merkle::ChildSums>(),
             WalkResponse::Same | WalkResponse::Shallow { .. } => 0,
         };
@@ -327,7 +327,7 @@ impl Verification {
         let Step::Walk(walk) = &mut check.step else { return };
         check.at = At::Due(cx.now);
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        if replica.walk_reply(walk, tell).is_err() {
+        if replica.walk_reply(walk, response).is_err() {
             self.end_check(cx, shard, Verdict::Unknown);
             return;
         }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use causality::{Clock, Instant, NodeId};
 use replica::{Condition, Scrubbed};
 use thiserror::Error;
-use wire::{ShardId, ShardReport, Standing};
+use wire::{ReplicaStatus, ShardId, ShardReport};
 
 use super::Verification;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
@@ -47,7 +47,7 @@ pub enum AcceptError {
 /// The damaged local shards, and the other owners' reports on them.
 #[derive(Debug, Default)]
 pub(super) struct Rebuilding {
-    heard: BTreeMap<u16, BTreeMap<NodeId, (Standing, Clock)>>,
+    heard: BTreeMap<u16, BTreeMap<NodeId, (ReplicaStatus, Clock)>>,
     /// Shards with a row that could not be read or decoded.
     suspects: BTreeSet<u16>,
     /// When each suspect shard was last scrubbed.
@@ -55,7 +55,7 @@ pub(super) struct Rebuilding {
 }
 
 impl Verification {
-    pub(super) fn tell(&mut self, notice: Notice) {
+    pub(super) fn notify(&mut self, notice: Notice) {
         // Bounded, in case they are never collected.
         if self.notices.len() < 1_024 {
             self.notices.push(notice);
@@ -106,9 +106,9 @@ impl Verification {
         if !cx.is_reachable(from) {
             return;
         }
-        for ShardReport { shard, standing, clock, .. } in reports {
+        for ShardReport { shard, status, clock, .. } in reports {
             if let Some(heard) = self.rebuilding.heard.get_mut(&shard.0) {
-                heard.insert(from, (*standing, clock.clone()));
+                heard.insert(from, (*status, clock.clone()));
             }
         }
     }
@@ -132,8 +132,8 @@ impl Verification {
     fn may_rebuild(&self, cx: &Context, shard: u16) -> bool {
         let Some(replica) = cx.replicas.get(shard) else { return false };
         let here = replica.whole_clock();
-        let has_all = |(standing, clock): &(Standing, Clock)| {
-            *standing == Standing::Ready
+        let has_all = |(status, clock): &(ReplicaStatus, Clock)| {
+            *status == ReplicaStatus::Ready
                 && (clock.covers(&here) || cx.is_mutated(Mutation::EmptiedUnasked))
         };
         let heard = self.rebuilding.heard.get(&shard);
@@ -153,7 +153,7 @@ impl Verification {
         }
         self.rebuilding.heard.remove(&shard);
         self.counts.rebuilt += 1;
-        self.tell(Notice::Emptied { shard });
+        self.notify(Notice::Emptied { shard });
         snapshot_syncs.forget(shard);
         begin_bootstrap(cx, [shard]);
         cx.unstable.insert(shard);
@@ -180,6 +180,6 @@ impl Verification {
             Ok(Scrubbed::Untrusted) | Err(_) => false,
         };
         self.counts.damaged += 1;
-        self.tell(Notice::Damaged { shard, is_usable });
+        self.notify(Notice::Damaged { shard, is_usable });
     }
 }

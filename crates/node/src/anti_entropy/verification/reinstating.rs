@@ -2,7 +2,7 @@
 
 use causality::NodeId;
 use replica::ReplicaError;
-use wire::shard::{Detail, LostVersion, Names, Reinstate, StateCellsWanted, StateSession};
+use wire::shard::{CellsRequest, Detail, LostVersion, Reinstate, SnapshotId, VersionList};
 use wire::{Message, RequestId, ShardId};
 
 use super::checking::clock_size;
@@ -17,34 +17,34 @@ const LOST_COUNT_MAX: usize = 1_024;
 impl Verification {
     /// Handles a peer's listing of a range: requests the versions lost here, and sends those that
     /// the peer has lost.
-    pub(crate) fn on_names(
+    pub(crate) fn on_version_list(
         &mut self,
         cx: &mut Context,
         from: NodeId,
         shard: ShardId,
         request: RequestId,
-        names: &Names,
+        list: &VersionList,
     ) {
-        self.charge(size_of_names(names));
+        self.charge(size_of_list(list));
         let Some(check) = self.asked(cx.now, from, shard.0, request) else { return };
         let Step::List { ranges, after } = &mut check.step else { return };
         let Some(range) = ranges.last().copied() else { return };
         check.at = At::Due(cx.now);
-        let wanted = StateCellsWanted {
-            session: StateSession::PRESENT,
+        let query = CellsRequest {
+            session: SnapshotId::LIVE,
             first: range.first,
             last: range.last,
             after: after.take(),
-            detail: Detail::Names,
+            detail: Detail::Metadata,
             budget: 0,
         };
-        after.clone_from(&names.next);
-        if names.next.is_none() {
+        after.clone_from(&list.next);
+        if list.next.is_none() {
             ranges.pop();
         }
         let is_last = ranges.is_empty();
         let Some(replica) = cx.replicas.get(shard.0) else { return };
-        let Ok(found) = replica.differences(&mut cx.store, &wanted, names) else {
+        let Ok(found) = replica.differences(&mut cx.store, &query, list) else {
             self.end_check(cx, shard.0, Verdict::Unknown);
             return;
         };
@@ -61,7 +61,7 @@ impl Verification {
         }
         for versions in found.lost_here.chunks(LOST_COUNT_MAX) {
             let versions = versions.to_vec();
-            cx.send(from, Message::Lost { shard, request, versions });
+            cx.send(from, Message::ReinstateRequest { shard, request, versions });
         }
         if is_last {
             self.compare_again(cx, shard.0);
@@ -96,7 +96,7 @@ impl Verification {
         cx: &mut Context,
         from: NodeId,
         shard: u16,
-        given: &Reinstate,
+        offered: &Reinstate,
     ) {
         let is_uncounted = cx.is_mutated(Mutation::RepairedUncounted);
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
@@ -104,7 +104,7 @@ impl Verification {
             #[cfg(feature = "mutation")]
             replica.mutate(Some(replica::Mutation::ReinstatedUnproven));
         }
-        match replica.reinstate(&mut cx.store, given) {
+        match replica.reinstate(&mut cx.store, offered) {
             Ok(()) if is_uncounted => {}
             Ok(()) => {
                 self.counts.mended += 1;
@@ -127,9 +127,9 @@ impl Verification {
 }
 
 /// The approximate size of a listing, in bytes.
-pub(super) fn size_of_names(names: &Names) -> usize {
-    let cells = names.cells.iter().map(|one| size_of_cell(&one.cell) + 16 * one.versions.len());
-    clock_size(&names.clock) + cells.sum::<usize>()
+pub(super) fn size_of_list(list: &VersionList) -> usize {
+    let cells = list.cells.iter().map(|one| size_of_cell(&one.cell) + 16 * one.versions.len());
+    clock_size(&list.clock) + cells.sum::<usize>()
 }
 
 fn size_of_cell(cell: &cells::OwnedCellAddress) -> usize {

@@ -131,7 +131,7 @@ impl Hints {
             let request = cx.new_request();
             requests.insert(request);
             let (shard, target, ops) = (ShardId(shard), owner, ops.into());
-            cx.send(owner, Message::Keep { shard, request, target, ops });
+            cx.send(owner, Message::Hints { shard, request, target, ops });
         }
         let rate = cx.config.coordination.hint_bytes_per_second.max(1);
         let deadline = cx.now.plus(2 * cx.config.request_timeout_ms);

@@ -3,7 +3,7 @@
 use causality::{Clock, Dot};
 use cells::KeyAddress;
 use replica::{Condition, ReplicaError, SealedDetail};
-use wire::shard::{OpsResponse, Rest};
+use wire::shard::{OpsResponse, Remaining};
 
 use super::{CheckResult, Sim};
 use crate::checks::{Live, live_by_history, touches};
@@ -29,7 +29,7 @@ impl Sim {
         self.take_groups(receiver, source, horizon, &groups, true)?;
         let now = self.nodes[receiver].replica.whole_clock();
         let is_taken = groups.iter().flat_map(|g| &g.members).all(|m| now.contains(m.dot));
-        let is_whole = rest == Rest::Nothing && is_taken;
+        let is_whole = rest == Remaining::Nothing && is_taken;
         if self.profile.lossy || !is_whole || !self.is_serving(receiver) {
             return Ok(());
         }

@@ -4,7 +4,7 @@ use causality::{Actor, Clock, Dot, Dots, Millis, Sealed};
 use cells::{Change, KeyAddress, OwnedBody};
 use merkle::HashRange;
 use replica::{Condition, EVERY_KEY, Mutation, ReplicaError, Scrubbed, SealedDetail};
-use wire::shard::{Detail, Group, OpsResponse, StateCellsWanted, StateSession};
+use wire::shard::{CellsRequest, Detail, Group, OpsResponse, SnapshotId};
 
 use super::{CheckResult, Sim, SnapshotSync, Step};
 
@@ -326,7 +326,7 @@ impl Sim {
     fn walk(
         &mut self,
         (receiver, source): (usize, usize),
-        session: StateSession,
+        session: SnapshotId,
     ) -> Result<Vec<HashRange>, String> {
         let mut walk = self.nodes[receiver].replica.start_walk();
         while let Some(ask) = self.nodes[receiver].replica.walk_request(&walk) {
@@ -341,7 +341,7 @@ impl Sim {
     pub fn continue_sync(&mut self, at: usize, budget: u32) -> CheckResult {
         let sync = &mut self.syncs[at];
         let range = *sync.ranges.last().expect("an open sync has a range left");
-        let wanted = StateCellsWanted {
+        let wanted = CellsRequest {
             session: sync.staged.opened().session,
             first: range.first,
             last: range.last,

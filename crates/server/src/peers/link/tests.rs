@@ -67,7 +67,9 @@ impl End {
                 Some(Event::Received { from: PEER, message: Message::Gossip(bytes) }) => {
                     String::from_utf8(bytes.into_vec()).unwrap()
                 }
-                Some(Event::Received { message: Message::Describe { request, .. }, .. }) => {
+                Some(Event::Received {
+                    message: Message::StatusRequest { request, .. }, ..
+                }) => {
                     assert_eq!(request, PING);
                     "is anybody there?".to_owned()
                 }
@@ -130,7 +132,7 @@ fn a_link_tracks_peer_liveness() {
         assert_eq!(b.heard().await, "is anybody there?");
         let answer = async {
             assert_eq!(b.heard().await, "is anybody there?");
-            let answer = Message::Described { request: PING, bytes: Box::default() };
+            let answer = Message::StatusResponse { request: PING, bytes: Box::default() };
             b.link.send(&answer, Instant::now()).unwrap();
             b.link.flush(Instant::now());
         };
