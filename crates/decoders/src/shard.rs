@@ -62,7 +62,7 @@ fn take(
             if let Some(sealed) = sealed {
                 replica.learn_sealed(store, &sealed)?;
             }
-            drop(replica.take_groups(store, NOW, horizon, &groups)?);
+            drop(replica.apply_groups(store, NOW, horizon, &groups)?);
         }
         Message::SnapshotRequest { horizon, .. } => {
             drop(replica.open_snapshot(store, NOW, horizon)?);
@@ -79,7 +79,7 @@ fn take(
         }
         Message::ReinstateRequest { versions, .. } => {
             for lost in versions {
-                drop(replica.give_back(store, &lost.cell, lost.dot));
+                drop(replica.offer_version(store, &lost.cell, lost.dot));
             }
         }
         Message::CellsResponse { cells, .. } => {

@@ -56,12 +56,12 @@ pub enum WalkResponseError {
     #[error("a response of the wrong kind for the request")]
     WrongKind,
     /// The answer is about more or fewer nodes than the request.
-    #[error("the response covers {told} nodes, the request {asked}")]
+    #[error("the response covers {received} nodes, the request {asked}")]
     Incomplete {
         /// How many nodes the request named.
         asked: usize,
         /// How many nodes the answer is about.
-        told: usize,
+        received: usize,
     },
     /// The reply's depth contradicts its content.
     #[error("an answer that contradicts its depth of {}", .0.get())]
@@ -161,7 +161,7 @@ impl Walk {
     ) -> Result<(), WalkResponseError> {
         let asked = self.asked();
         if sums.len() != asked {
-            return Err(WalkResponseError::Incomplete { asked, told: sums.len() });
+            return Err(WalkResponseError::Incomplete { asked, received: sums.len() });
         }
         tree.settle();
         self.stage = Stage::Descending;

@@ -128,24 +128,25 @@ impl AntiEntropy {
         }
         primaries.others_have_written(cx, shard, dots);
         let time = cx.time();
-        let taken = cx.replicas.get_mut(shard)?.take_groups(&mut cx.store, time, horizon, &groups);
+        let result =
+            cx.replicas.get_mut(shard)?.apply_groups(&mut cx.store, time, horizon, &groups);
         // A read must not count this peer if some of its operations were refused.
         let is_mutated = cx.is_mutated(Mutation::RefusalForgotten);
-        let is_taken = taken.as_ref().is_ok_and(|taken| !taken.is_refused || is_mutated);
-        let taken = taken.unwrap_or_default();
-        let count = taken.applied.len() as u64;
+        let is_applied = result.as_ref().is_ok_and(|result| !result.is_refused || is_mutated);
+        let result = result.unwrap_or_default();
+        let count = result.applied.len() as u64;
         cx.counts.delivered.by_exchange += count;
-        self.exchange.counts.taken += count;
-        self.exchange.counts.known += taken.known_count as u64;
+        self.exchange.counts.applied += count;
+        self.exchange.counts.duplicates += result.known_count as u64;
         cx.unstable.insert(shard);
         cx.emit(Effect::Applied { shard });
         // Operations that were known are progress too: another peer may have sent them meanwhile.
-        let has_moved = count > 0 || taken.known_count > 0;
-        let is_more = rest == Remaining::More && !cx.is_mutated(Mutation::RestForgotten);
+        let has_moved = count > 0 || result.known_count > 0;
+        let is_more = rest == Remaining::More && !cx.is_mutated(Mutation::TruncationIgnored);
         let fetched = if is_more && has_moved {
-            self.exchange.fetches.go_on(shard, peer, cx.now);
+            self.exchange.fetches.extend_deadline(shard, peer, cx.now);
             Fetched::Partly
-        } else if is_taken && !is_more {
+        } else if is_applied && !is_more {
             Fetched::Completely { was_empty: groups.is_empty() }
         } else {
             Fetched::Failed

@@ -30,7 +30,7 @@ mod writes;
 use api::{Call, CallError, CallOrder};
 use causality::Instant;
 
-use crate::cluster::levels::Counting;
+use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::primaries::Primaries;
@@ -120,10 +120,10 @@ impl Coordinator {
 }
 
 /// Whose acknowledgements count for a write that no primary runs.
-fn counting_near(cx: &Context, call: &Call) -> Counting {
+fn local_ack_policy(cx: &Context, call: &Call) -> AckPolicy {
     match call.order {
-        _ if cx.is_mutated(Mutation::PrimaryBypassed) => Counting::All,
-        CallOrder::Primary if cx.has_primaries() => Counting::Unled,
-        _ => Counting::All,
+        _ if cx.is_mutated(Mutation::PrimaryBypassed) => AckPolicy::All,
+        CallOrder::Primary if cx.has_primaries() => AckPolicy::NoPrimary,
+        _ => AckPolicy::All,
     }
 }

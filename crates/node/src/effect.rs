@@ -57,7 +57,7 @@ pub(crate) enum Effect {
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) batch: Batch,
-    pub(crate) place: ReplicaKind,
+    pub(crate) kind: ReplicaKind,
     pub(crate) ops: Ops,
     pub(crate) fallback_nodes: Vec<FallbackNode>,
     /// Operations that are unacknowledged by then become hints.

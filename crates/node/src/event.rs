@@ -5,7 +5,7 @@ use causality::{Incarnation, Instant, NodeId};
 use cells::Keyspace;
 use wire::Message;
 
-use crate::cluster::levels::Counting;
+use crate::cluster::levels::AckPolicy;
 use crate::notice::Notice;
 use crate::time::cluster_clock::SavedTime;
 
@@ -74,7 +74,7 @@ pub struct Outbox {
     /// The store must make a checkpoint before the messages of this turn leave.
     pub is_checkpoint_due: bool,
     /// The driver must keep this for the next process, with the state of the monotonic clock.
-    pub kept_time: Option<SavedTime>,
+    pub saved_time: Option<SavedTime>,
 }
 
 impl Outbox {
@@ -90,7 +90,7 @@ impl Outbox {
             notices,
             incarnation,
             is_checkpoint_due,
-            kept_time,
+            saved_time,
         } = self;
         commands.clear();
         sends.clear();
@@ -101,7 +101,7 @@ impl Outbox {
         waits.clear();
         answered.clear();
         notices.clear();
-        (*incarnation, *is_checkpoint_due, *kept_time) = (None, false, None);
+        (*incarnation, *is_checkpoint_due, *saved_time) = (None, false, None);
     }
 }
 
@@ -138,7 +138,7 @@ pub(crate) struct ReplyTo {
     pub(crate) deadline: Instant,
     /// A fallback node has taken part, or the read phase reached too few owners.
     pub(crate) is_sloppy: bool,
-    pub(crate) counting: Counting,
+    pub(crate) ack_policy: AckPolicy,
 }
 
 /// A key of a keyspace.

@@ -25,7 +25,7 @@ use cells::{KeyAddress, ReadCells};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::ReplicaKind;
-use crate::mutation::calls::{call_time, carried_out, is_pretended};
+use crate::mutation::calls::{call_time, is_pretended, mutated_call};
 use crate::primaries::Primaries;
 use batches::{execute_batch, version};
 use contexts::Contexts;
@@ -38,25 +38,25 @@ use streams::stream_replication;
 pub(crate) fn execute(
     cx: &mut Context,
     primaries: &Primaries,
-    (shard, place): (u16, ReplicaKind),
+    (shard, kind): (u16, ReplicaKind),
     call: &Call,
 ) -> Result<Executed, CallError> {
     let done = match &call.operation {
         // A fallback replica has too little of the shard for these.
-        Operation::OnShard { .. } | Operation::Atomic { .. } if place == ReplicaKind::Fallback => {
+        Operation::OnShard { .. } | Operation::Atomic { .. } if kind == ReplicaKind::Fallback => {
             Err(CallError::NoOwner)
         }
         Operation::OnShard { operation, .. } => {
             execute_on_shard(cx, shard, call.keyspace, operation)
         }
         Operation::Batch(batch) => match &batch.idempotency_key {
-            Some(name) => execute_once(cx, primaries, (shard, place), call, batch, name),
-            None => execute_batch(cx, primaries, (shard, place), call, batch),
+            Some(name) => execute_once(cx, primaries, (shard, kind), call, batch, name),
+            None => execute_batch(cx, primaries, (shard, kind), call, batch),
         },
-        Operation::Version | Operation::Watch => read_version(cx, shard, place, call),
-        _ => execute_on_key(cx, primaries, shard, place, call),
+        Operation::Version | Operation::Watch => read_version(cx, shard, kind, call),
+        _ => execute_on_key(cx, primaries, shard, kind, call),
     };
-    if matches!(done, Err(CallError::Storage(_))) && place == ReplicaKind::Owned {
+    if matches!(done, Err(CallError::Storage(_))) && kind == ReplicaKind::Owned {
         cx.emit(Effect::DamageSuspected { shard });
     }
     done
@@ -65,11 +65,11 @@ pub(crate) fn execute(
 fn read_version(
     cx: &mut Context,
     shard: u16,
-    place: ReplicaKind,
+    kind: ReplicaKind,
     call: &Call,
 ) -> Result<Executed, CallError> {
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
-    let version = match (version(cx, shard, place, key)?, cx.replicas.get_mut(shard)) {
+    let version = match (version(cx, shard, kind, key)?, cx.replicas.get_mut(shard)) {
         (0, Some(replica)) if call.operation == Operation::Watch => replica.watch_absent(key),
         (version, _) => version,
     };
@@ -81,10 +81,10 @@ fn execute_on_key(
     cx: &mut Context,
     primaries: &Primaries,
     shard: u16,
-    place: ReplicaKind,
+    kind: ReplicaKind,
     call: &Call,
 ) -> Result<Executed, CallError> {
-    let call = &*carried_out(cx, call);
+    let call = &*mutated_call(cx, call);
     let is_pretended = is_pretended(cx, &call.operation);
     let (time, read_time) = (cx.time(), call_time(cx));
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
@@ -95,7 +95,7 @@ fn execute_on_key(
     let may_trim = on_stream.is_some();
     let (secret, cluster) = (&cx.config.secret, cx.config.cluster);
     let contexts = Contexts { secret, cluster, shard, key };
-    let replica = match place {
+    let replica = match kind {
         ReplicaKind::Owned => cx.replicas.get_mut(shard),
         ReplicaKind::Fallback => cx.fallbacks.replica_mut(shard),
     };

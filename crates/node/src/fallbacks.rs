@@ -192,7 +192,7 @@ impl Fallbacks {
                 let new = owners.iter().copied().filter(|owner| !owed.to.contains(owner));
                 let new: Vec<NodeId> = new.collect();
                 let (shard, dot, size) = (*shard, *dot, owed.size);
-                let op_ref = OpRef { shard, dot, place: ReplicaKind::Fallback, size };
+                let op_ref = OpRef { shard, dot, kind: ReplicaKind::Fallback, size };
                 hints.extend(new.iter().map(|owner| (*owner, op_ref)));
                 owed.to.extend(new);
             }
@@ -309,14 +309,14 @@ pub(crate) enum ReplicaKind {
 pub(crate) struct OpRef {
     pub(crate) shard: u16,
     pub(crate) dot: Dot,
-    pub(crate) place: ReplicaKind,
+    pub(crate) kind: ReplicaKind,
     pub(crate) size: u32,
 }
 
 impl OpRef {
-    pub(crate) fn of(op: &OwnedOp, shard: u16, place: ReplicaKind) -> Self {
+    pub(crate) fn of(op: &OwnedOp, shard: u16, kind: ReplicaKind) -> Self {
         let size = op.payload_size() + op.cell.key.len() + op.cell.column.len();
         let size = u32::try_from(size).unwrap_or(u32::MAX).saturating_add(HINT_SIZE);
-        Self { shard, dot: op.dot, place, size }
+        Self { shard, dot: op.dot, kind, size }
     }
 }

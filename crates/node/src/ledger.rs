@@ -139,14 +139,14 @@ impl Ledger {
 
     /// Follows a change of owners: former owners are no longer awaited, and new ones must get every
     /// open write.
-    pub(crate) fn restate(&mut self, now: Micros, shard: u16, owners: &[NodeId]) {
+    pub(crate) fn change_owners(&mut self, now: Micros, shard: u16, owners: &[NodeId]) {
         for at in self.open.of_shard(shard) {
             let Some(open) = self.open.get_mut(at) else { continue };
             if open.owners() == owners || owners.len() > OWNERS_MAX {
                 continue;
             }
             let behind_before = open.counts_behind();
-            let converged = open.restate(owners);
+            let converged = open.change_owners(owners);
             for (owner, count) in open.counts_behind() {
                 self.peers.entry(owner).or_default().behind += count;
             }

@@ -46,7 +46,7 @@ pub use config::{
     Config, CoordinationConfig, GossipConfig, MemberConfig, Origin, QuorumMode, ReadRepair,
     VerificationConfig,
 };
-pub use context::shard_state::Soundness;
+pub use context::shard_state::ReplicaHealth;
 pub use context::{Delivered, LeftoverCounts};
 pub use coordinator::forwards::HedgeCounts;
 pub use coordinator::open_transactions::RunTime;
@@ -54,14 +54,14 @@ pub use error::OpenError;
 pub use event::WaitProgress;
 pub use event::{AtomicCommand, Event, KeyOf, Outbox, RequestId};
 pub use fallbacks::actor::is_fallback_actor;
-pub use fallbacks::late::is_late_name;
+pub use fallbacks::late::is_late_actor;
 pub use ledger::histogram::{Histogram, Micros};
 pub use ledger::report::{Arrivals, LedgerReport, PeerLag, Reads};
 pub use maintenance::tasks::{BackgroundTask, TaskKind};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
 pub use node::Node;
-pub use node::eviction::Holding;
+pub use node::eviction::DataSize;
 pub use notice::Notice;
 pub use primaries::PrimaryCounts;
 pub use replication::hints::HintCounts;
@@ -70,7 +70,7 @@ pub use report::coverage::Coverage;
 pub use report::introspection::Introspection;
 pub use report::members::MemberStatus;
 pub use report::readiness::NotReady;
-pub use report::status::{Kept, PeerStatus, Status};
+pub use report::status::{HandoffStatus, PeerStatus, Status};
 pub use report::trace::{Trace, TracedVersion};
 pub use time::Clocks;
 pub use time::cluster_clock::{ClockAgreement, ClockStatus, SavedTime};

@@ -16,23 +16,23 @@ pub enum Mutation {
     /// A new owner counts as bootstrapped before it has fetched anything.
     ServedBeforeReady,
     /// A view counts as settled before the other members have it.
-    ActedUnsettled,
+    ViewSettledEarly,
     /// A node that is cut off while members change is forgotten as an owner at once.
-    UnheardForgotten,
+    UnreachableOwnerDropped,
     /// The id of a node that was removed is given again.
     IdReused,
     /// A member that seems to be down is removed.
     DetectorRemoves,
     /// A node that was away while a member came and went skips the bootstrap of its shards.
-    ReturnIgnored,
+    RejoinSkipsBootstrap,
     /// A bootstrapping replica accepts a snapshot from any node.
-    BegunWithAnything,
+    BootstrapFromAnyNode,
     /// A write is answered before any other owner has it.
     WriteAnsweredEarly,
     /// A read is answered without asking any other owner.
     ReadAnsweredEarly,
     /// A read that asked other owners is answered without what they gave.
-    GivenIgnored,
+    ReadResponsesIgnored,
     /// Owners that were too busy to apply a write count for its level.
     BusyCounts,
     /// An owner acknowledges operations that it dropped.
@@ -40,7 +40,7 @@ pub enum Mutation {
     /// An acknowledgement counts for whichever call waits longest.
     AcknowledgementOfAnyCall,
     /// A write that too few owners have in time is answered with success.
-    LateIsDone,
+    TimeoutIsSuccess,
     /// Level `Two` is treated as `One`.
     TwoIsOne,
     /// Level `Three` is treated as `Two`.
@@ -80,7 +80,7 @@ pub enum Mutation {
     /// Removals are not sent to other owners; the next exchange brings them.
     RemovalNotSent,
     /// Removals that an exchange brings are left out.
-    RemovalNotTaken,
+    FetchedRemovalDropped,
     /// Strings are written without their expiry.
     ExpiryForgotten,
     /// Calls run as if no time passed.
@@ -90,7 +90,7 @@ pub enum Mutation {
     /// A snapshot sync is published before any cell has come.
     SnapshotSyncEarly,
     /// Any response from a snapshot sync's source is matched to the current request.
-    AnswerMistaken,
+    SnapshotResponseMismatched,
     /// A snapshot sync's clock is sent before a checkpoint holds it.
     SnapshotSyncUnsaved,
     /// A hint for an owner counts as if the owner had applied the operation.
@@ -106,9 +106,9 @@ pub enum Mutation {
     /// A fallback replica ends without its actor being sealed.
     FallbackNotSealed,
     /// Every fallback replica mints as the same actor.
-    FallbackNameReused,
+    FallbackActorReused,
     /// Hints expire although no owner is known to have their operation.
-    UnheldExpires,
+    LastCopyHintExpires,
     /// An owner that seems to be up counts as having what it took, though it may be dead by now.
     HolderPresumed,
     /// A read counts a peer although some of its operations were refused.
@@ -118,7 +118,7 @@ pub enum Mutation {
     /// What is not acknowledged in time is not hinted.
     TimeoutNotHinted,
     /// A forwarded write is retried at another owner when the first is lost.
-    LostWriteHandedOn,
+    LostWriteRetried,
     /// A write supersedes also what its context does not name.
     ContextIgnored,
     /// Local levels are met in any datacenter.
@@ -130,9 +130,9 @@ pub enum Mutation {
     /// Actors are retired while they still mint.
     RetiredTooEarly,
     /// An owner that reported equal versions is not asked again when the key changes locally.
-    EqualForEver,
+    ChangedKeyNotReread,
     /// Actors are retired while fallback nodes hold what they minted.
-    KeptUnasked,
+    RetiredDespiteHints,
     /// What has expired by this node's clock is removed, whatever others may have done meanwhile.
     ReapedByClock,
     /// Floors of counters go with their entries, also where a copy of the entry may still come.
@@ -150,17 +150,17 @@ pub enum Mutation {
     /// A shard whose rows are untrusted is read and written all the same.
     DamagedServed,
     /// A damaged shard is emptied before another owner has what is here.
-    EmptiedUnasked,
+    EmptiedWithoutCopy,
     /// Verification ignores its rate limit.
     VerificationUnpaced,
     /// A shard is compared with one other owner only.
     OneOwnerVerified,
     /// A call fetches only its keys, even if its session has seen more of the shard.
-    SessionsTakeKeys,
+    SessionFetchesKeysOnly,
     /// A truncated answer is treated as complete.
-    RestForgotten,
+    TruncationIgnored,
     /// An operation is applied before what it supersedes has come.
-    EarlyApplied,
+    DependenciesIgnored,
     /// The acknowledgement of a relay counts for all its targets.
     RelayCountsForAll,
     /// The ledger tracks no writes; this also measures the cost of tracking.
@@ -178,15 +178,15 @@ pub enum Mutation {
     /// A stale owner answers a read before it has repaired itself.
     RepairedLater,
     /// An owner that does not answer is waited for, and no other one is asked.
-    RestNeverAsked,
+    ReadNeverHedged,
     /// A peer's request is handled even after its timeout.
     DeadlineIgnored,
     /// A founder that has lost its disk takes itself for new.
-    LossIgnored,
+    DiskLossIgnored,
     /// Operations that a seal excludes keep their old dots.
-    UncountedKept,
+    RemintSkipped,
     /// A node goes on minting as an actor of which its peers know more than it does.
-    PastIgnored,
+    RollbackIgnored,
     /// Data is timed by the local wall clock instead of cluster time.
     WallClockFollowed,
     /// Expired data is removed even while cluster time is uncertain.
@@ -208,11 +208,11 @@ impl Mutation {
     pub const OF_CALLS: [Self; 23] = [
         Self::WriteAnsweredEarly,
         Self::ReadAnsweredEarly,
-        Self::GivenIgnored,
+        Self::ReadResponsesIgnored,
         Self::BusyCounts,
         Self::AcknowledgedUnapplied,
         Self::AcknowledgementOfAnyCall,
-        Self::LateIsDone,
+        Self::TimeoutIsSuccess,
         Self::TwoIsOne,
         Self::ThreeIsTwo,
         Self::QuorumIsOne,
@@ -224,7 +224,7 @@ impl Mutation {
         Self::SessionForgotten,
         Self::RemovalNotMade,
         Self::RemovalNotSent,
-        Self::RemovalNotTaken,
+        Self::FetchedRemovalDropped,
         Self::ExpiryForgotten,
         Self::TimeStandsStill,
         Self::ExpiredEarly,
@@ -232,7 +232,7 @@ impl Mutation {
     ];
 
     /// A wrong rule of snapshot syncs that shows where messages arrive twice.
-    pub const OF_ECHOES: [Self; 1] = [Self::AnswerMistaken];
+    pub const OF_ECHOES: [Self; 1] = [Self::SnapshotResponseMismatched];
 
     /// Wrong rules of snapshot syncs that show where there are many.
     pub const OF_SNAPSHOT_SYNCS: [Self; 1] = [Self::SnapshotSyncUnsaved];
@@ -242,13 +242,13 @@ impl Mutation {
 
     /// The wrong rules of what deleted and expired keys leave behind.
     pub const OF_LEFTOVERS: [Self; 3] =
-        [Self::ReapedByClock, Self::FloorsForgotten, Self::KeptUnasked];
+        [Self::ReapedByClock, Self::FloorsForgotten, Self::RetiredDespiteHints];
 
     /// The wrong rules of time that the simulator catches.
     pub const OF_TIME: [Self; 1] = [Self::WallClockFollowed];
 
     /// The wrong rules of incarnations.
-    pub const OF_INCARNATIONS: [Self; 1] = [Self::PastIgnored];
+    pub const OF_INCARNATIONS: [Self; 1] = [Self::RollbackIgnored];
 
     /// The wrong rules of verification.
     pub const OF_VERIFICATION: [Self; 7] = [
@@ -262,7 +262,7 @@ impl Mutation {
     ];
 
     /// The wrong rules of damaged shards.
-    pub const OF_DAMAGE: [Self; 2] = [Self::DamagedServed, Self::EmptiedUnasked];
+    pub const OF_DAMAGE: [Self; 2] = [Self::DamagedServed, Self::EmptiedWithoutCopy];
 
     /// The wrong rules of coordination.
     pub const COORDINATION: [Self; 25] = [
@@ -273,15 +273,15 @@ impl Mutation {
         Self::OneFallbackForAll,
         Self::FallbacksForgotten,
         Self::FallbackNotSealed,
-        Self::FallbackNameReused,
-        Self::UnheldExpires,
+        Self::FallbackActorReused,
+        Self::LastCopyHintExpires,
         Self::HintDroppedWhenSent,
         Self::TimeoutNotHinted,
-        Self::LostWriteHandedOn,
+        Self::LostWriteRetried,
         Self::LocalMetElsewhere,
         Self::RemovalReadsLocalOnly,
-        Self::SessionsTakeKeys,
-        Self::RestForgotten,
+        Self::SessionFetchesKeysOnly,
+        Self::TruncationIgnored,
         Self::RelayCountsForAll,
         Self::RelayDoesNotForward,
         Self::LostRelayNotReplaced,
@@ -289,7 +289,7 @@ impl Mutation {
         Self::PipelineUnordered,
         Self::SequenceContinued,
         Self::RepairedLater,
-        Self::RestNeverAsked,
+        Self::ReadNeverHedged,
         Self::DeadlineIgnored,
     ];
 }

@@ -11,7 +11,7 @@ use crate::time::notice::ClockNotice;
 #[non_exhaustive]
 pub enum Notice {
     /// Two owners have equal clocks and different rows: one has lost some.
-    Different {
+    Diverged {
         /// The shard.
         shard: u16,
         /// The other owner.
@@ -48,13 +48,13 @@ pub enum Notice {
     },
     /// A replica may lack, or is about to forget, this node's own dots. The node begins a new
     /// incarnation, so that it does not mint them again.
-    Renewed {
+    IncarnationRenewed {
         /// The shard.
         shard: u16,
     },
     /// A peer has operations of this node's own that are not here: the store was rolled back. The
     /// node begins a new incarnation.
-    BehindItself {
+    RolledBack {
         /// The shard.
         shard: u16,
         /// The peer that has them.
@@ -64,7 +64,7 @@ pub enum Notice {
     },
     /// Operations were here of an incarnation that the others have retired without them, as after
     /// restoring a backup. They were minted again, so that every owner accepts them.
-    Uncounted {
+    Reminted {
         /// The shard.
         shard: u16,
         /// The peer that sent the seals.
@@ -73,19 +73,19 @@ pub enum Notice {
         count: u64,
     },
     /// A peer has retired this node's current incarnation. The node begins a new one.
-    Outlived {
+    IncarnationRetired {
         /// The shard.
         shard: u16,
         /// The peer.
         peer: NodeId,
     },
     /// The members know of a later incarnation of this node than it does. It begins a new one.
-    Forgotten {
+    IncarnationOutdated {
         /// The later incarnation.
-        told: Incarnation,
+        reported: Incarnation,
     },
     /// This node started alone, but peers know it as a member of their cluster: its disk was lost.
-    Missed {
+    MembershipLost {
         /// How many others there are or were.
         count: usize,
     },
@@ -98,7 +98,7 @@ pub enum Notice {
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Different { shard, peer } => write!(
+            Self::Diverged { shard, peer } => write!(
                 f,
                 "shard {shard} differs from node {} despite equal clocks: rows were lost",
                 peer.0
@@ -118,7 +118,7 @@ impl fmt::Display for Notice {
                 "shard {shard} is damaged: it is quarantined, and will be fetched again from an \
                  owner with a complete copy"
             ),
-            Self::Renewed { shard } => write!(
+            Self::IncarnationRenewed { shard } => write!(
                 f,
                 "a new incarnation begins, because this node's own writes to shard {shard} are \
                  fetched from others"
@@ -126,34 +126,34 @@ impl fmt::Display for Notice {
             Self::Emptied { shard } => {
                 write!(f, "shard {shard} was emptied and is fetched again from the other owners")
             }
-            Self::BehindItself { shard, peer, unknown } => write!(
+            Self::RolledBack { shard, peer, unknown } => write!(
                 f,
                 "node {} has up to {unknown} writes of this node to shard {shard} that are not \
                  here: its data is an old copy, or its log was truncated. A new incarnation \
                  begins, and every shard is fetched before it is read here",
                 peer.0
             ),
-            Self::Uncounted { shard, peer, count } => write!(
+            Self::Reminted { shard, peer, count } => write!(
                 f,
                 "{count} writes to shard {shard} are only here, and node {} no longer accepts \
                  their incarnation: the data here is an old copy. They are written again",
                 peer.0
             ),
-            Self::Outlived { shard, peer } => write!(
+            Self::IncarnationRetired { shard, peer } => write!(
                 f,
                 "node {} has retired this node's incarnation in shard {shard}: the data here is \
                  an old copy. A new incarnation begins, and every shard is fetched before it is \
                  read here",
                 peer.0
             ),
-            Self::Forgotten { told } => write!(
+            Self::IncarnationOutdated { reported } => write!(
                 f,
                 "the members know incarnation {} of this node, which it does not: the data here \
                  is an old copy. A new incarnation begins, and every shard is fetched before it \
                  is read here",
-                told.0
+                reported.0
             ),
-            Self::Missed { count } => write!(
+            Self::MembershipLost { count } => write!(
                 f,
                 "this node belongs to a cluster with {count} others, which know an \
                  earlier incarnation of it: its disk was lost. Every shard is fetched before it \

@@ -81,18 +81,18 @@ impl Prediction {
 /// asked to answer than there are, or the reader's datacenter has no owner.
 #[must_use]
 pub fn predict(
-    question: Scenario<'_>,
+    scenario: Scenario<'_>,
     draws: usize,
     rng: &mut fastrand::Rng,
 ) -> Option<Prediction> {
-    let owners = Owners::new(question.peers)?;
+    let owners = Owners::new(scenario.peers)?;
     let is_possible =
         |quorum: Quorum| (1..=owners.counted(quorum).count()).contains(&quorum.answers);
-    let readers: Vec<usize> = owners.within(question.reader).collect();
+    let readers: Vec<usize> = owners.within(scenario.reader).collect();
     if draws == 0 || readers.is_empty() {
         return None;
     }
-    if !is_possible(question.read) || !is_possible(question.write) {
+    if !is_possible(scenario.read) || !is_possible(scenario.write) {
         return None;
     }
     let mut prediction = Prediction {
@@ -103,8 +103,8 @@ pub fn predict(
     };
     for _ in 0..draws {
         let reader = readers[rng.usize(..readers.len())];
-        let (arrivals, answered) = owners.write(question.write, rng);
-        let reads = owners.read(reader, question.read, rng);
+        let (arrivals, answered) = owners.write(scenario.write, rng);
+        let reads = owners.read(reader, scenario.read, rng);
         // The read sees the write if a responding owner had the write when asked.
         let waits = reads.iter().map(|(_, there, owner)| {
             arrivals[*owner].saturating_sub(answered).saturating_sub(*there)

@@ -122,7 +122,7 @@ enum Purpose {
 
 /// The clock that this replica must cover before it counts for its primary's writes.
 #[derive(Debug)]
-struct Covering {
+struct CatchUpTarget {
     primary: NodeId,
     number: u64,
     clock: Clock,
@@ -160,7 +160,7 @@ pub(crate) struct Primaries {
     next_tick: Instant,
     reconciling_until: Instant,
     fetches: BTreeMap<RequestId, (u16, Purpose)>,
-    covering: BTreeMap<u16, Covering>,
+    covering: BTreeMap<u16, CatchUpTarget>,
     /// Whether this node is about to stop.
     is_leaving: bool,
     /// Changes whenever a shard has another primary.
@@ -261,7 +261,7 @@ impl Primaries {
     }
 
     /// Makes the periodic work due at once.
-    pub(crate) const fn hurry(&mut self) {
+    pub(crate) const fn schedule_now(&mut self) {
         self.next_tick = Instant(0);
     }
 

@@ -44,7 +44,7 @@ impl Replication {
     pub(crate) fn send_write(&mut self, cx: &mut Context, write: &Write) {
         let Batch { shard, request } = write.batch;
         let op_ref: OpRefs =
-            write.ops.iter().map(|op| OpRef::of(op, shard.0, write.place)).collect();
+            write.ops.iter().map(|op| OpRef::of(op, shard.0, write.kind)).collect();
         let mut sent: SmallVec<[Owner; 6]> = SmallVec::new();
         for owner in cx.topology.others(shard.0).iter() {
             if cx.is_reachable(owner.node) {

@@ -34,12 +34,12 @@ impl<T> ByRequest<T> {
     }
 
     pub(crate) fn get(&self, request: RequestId) -> Option<&T> {
-        self.places.get(self.place(request)?)?.as_deref()
+        self.places.get(self.index(request)?)?.as_deref()
     }
 
     pub(crate) fn get_mut(&mut self, request: RequestId) -> Option<&mut T> {
-        let place = self.place(request)?;
-        self.places.get_mut(place)?.as_deref_mut()
+        let index = self.index(request)?;
+        self.places.get_mut(index)?.as_deref_mut()
     }
 
     /// Adds a value; its id must not be in use.
@@ -51,20 +51,20 @@ impl<T> ByRequest<T> {
             self.places.push_front(None);
             self.first -= 1;
         }
-        let place = self.place(request).expect("it is not before the first");
-        if self.places.len() <= place {
-            self.places.resize_with(place + 1, || None);
+        let index = self.index(request).expect("it is not before the first");
+        if self.places.len() <= index {
+            self.places.resize_with(index + 1, || None);
         }
-        let before = self.places[place].replace(thing);
+        let before = self.places[index].replace(thing);
         assert!(before.is_none(), "a number is given out once");
         self.count += 1;
     }
 
     pub(crate) fn remove(&mut self, request: RequestId) -> Option<Box<T>> {
-        let place = self.place(request)?;
-        let thing = self.places.get_mut(place)?.take()?;
+        let index = self.index(request)?;
+        let thing = self.places.get_mut(index)?.take()?;
         self.count -= 1;
-        while self.places.pop_front_if(|place| place.is_none()).is_some() {
+        while self.places.pop_front_if(|index| index.is_none()).is_some() {
             self.first += 1;
         }
         Some(thing)
@@ -73,10 +73,10 @@ impl<T> ByRequest<T> {
     /// All of them, the oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (RequestId, &T)> {
         let places = (self.first..).zip(&self.places);
-        places.filter_map(|(number, place)| Some((RequestId(number), place.as_deref()?)))
+        places.filter_map(|(number, index)| Some((RequestId(number), index.as_deref()?)))
     }
 
-    fn place(&self, request: RequestId) -> Option<usize> {
+    fn index(&self, request: RequestId) -> Option<usize> {
         usize::try_from(request.0.checked_sub(self.first)?).ok()
     }
 }
@@ -103,19 +103,19 @@ impl Deadlines {
             self.due.push_back(due);
             return;
         }
-        let place = self.due.partition_point(|held| held.at < at);
-        match self.due.get_mut(place).filter(|held| held.at == at) {
+        let index = self.due.partition_point(|held| held.at < at);
+        match self.due.get_mut(index).filter(|held| held.at == at) {
             Some(held) => {
                 self.empty_count -= usize::from(held.is_empty);
                 *held = due;
             }
-            None => self.due.insert(place, due),
+            None => self.due.insert(index, due),
         }
     }
 
     pub(crate) fn remove(&mut self, at: Instant, request: RequestId) {
-        let Ok(place) = self.due.binary_search_by_key(&(at, request), |due| due.at) else { return };
-        let due = &mut self.due[place];
+        let Ok(index) = self.due.binary_search_by_key(&(at, request), |due| due.at) else { return };
+        let due = &mut self.due[index];
         if !std::mem::replace(&mut due.is_empty, true) {
             self.empty_count += 1;
         }

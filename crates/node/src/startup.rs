@@ -100,11 +100,11 @@ impl Startup {
         let incarnations = minted.iter().filter_map(|one| last_incarnation_in(cx, &one.clock));
         let last_incarnation = incarnations.chain([incarnation]).max().unwrap_or_default();
         let evidence = if last_incarnation > cx.config.incarnation {
-            Some(Notice::Forgotten { told: last_incarnation })
+            Some(Notice::IncarnationOutdated { reported: last_incarnation })
         } else {
             minted.iter().find_map(|one| unknown_in(cx, from, one))
         };
-        let is_mutated = cx.is_mutated(Mutation::PastIgnored);
+        let is_mutated = cx.is_mutated(Mutation::RollbackIgnored);
         self.heard.insert(from);
         self.last_incarnation = self.last_incarnation.max(last_incarnation);
         self.evidence = self.evidence.take().or(evidence).filter(|_| !is_mutated);
@@ -165,7 +165,7 @@ pub(crate) fn on_history_request(
 fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) -> Option<Notice> {
     let shard = shard.0;
     if let Some(used) = clock.get(fallback_actor(cx.config.me, cx.config.incarnation)) {
-        return Some(Notice::BehindItself { shard, peer, unknown: used.highest() });
+        return Some(Notice::RolledBack { shard, peer, unknown: used.highest() });
     }
     let replica = cx.replicas.get(shard)?;
     // A bootstrapping or damaged replica is expected to lack its own operations.
@@ -173,7 +173,7 @@ fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) 
         return None;
     }
     let unknown = clock.count_beyond(&replica.whole_clock());
-    Some(Notice::BehindItself { shard, peer, unknown })
+    Some(Notice::RolledBack { shard, peer, unknown })
 }
 
 /// Whether this node seems to found a cluster alone. It may have lost its disk instead, and then

@@ -25,18 +25,18 @@ mod write;
 
 pub use anti_entropy::clock_cutoff::CUT_GRID_MS;
 pub use anti_entropy::clock_hash::clock_hash;
-pub use anti_entropy::exchange::{SealedDetail, Taken};
+pub use anti_entropy::exchange::{AppliedGroups, SealedDetail};
 pub use error::ReplicaError;
 #[cfg(feature = "mutation")]
 pub use mutation::{Mutation, garble, lose_version};
 pub use point_operations::Overwritten;
 pub use read::key_scan::{Leftover, Leftovers};
-pub use read::prefetch::{Ahead, PREFETCH_ENTRIES, prefetch, prefetch_entries};
+pub use read::prefetch::{PREFETCH_ENTRIES, Prefetch, prefetch, prefetch_entries};
 pub use read::reader::{LastGroup, Reader};
 pub use repair::diff::Differences;
 pub use repair::scrub::Scrubbed;
 pub use replica::{Condition, Replica, Settings};
-pub use sealing::remint::Renamed;
+pub use sealing::remint::Reminted;
 pub use sealing::{Ballot, Freeze, RoundStep, SealingRound};
 pub use snapshot::receiver::{EVERY_KEY, StagedSnapshot};
 pub use tracking::conflicts::{Conflict, Conflicts};

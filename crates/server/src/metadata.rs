@@ -96,13 +96,13 @@ impl Metadata {
     }
 
     /// Runs a request about users or keyspace settings.
-    pub(crate) async fn answer(&self, question: Query) -> Answer {
-        match question {
+    pub(crate) async fn answer(&self, query: Query) -> Answer {
+        match query {
             Query::ChangeConsistency { keyspace, changes } => {
                 let done = self.keyspaces.change(keyspace, &changes).await;
                 done.map_or_else(Answer::Refused, |()| Answer::Done)
             }
-            question => self.accounts.answer(question).await,
+            query => self.accounts.answer(query).await,
         }
     }
 

@@ -283,7 +283,7 @@ impl Turns {
             self.identity.borrow_mut().set_incarnation(incarnation)?;
             self.peers.set_incarnation(incarnation);
         }
-        if let Some(kept) = out.kept_time
+        if let Some(kept) = out.saved_time
             && let Err(error) = saved_time::write(&self.config.data, kept)
         {
             self.log.debug(format_args!("cluster time was not saved for the next start: {error}"));
@@ -476,6 +476,6 @@ fn run(flush: PendingFlush, pause: Duration) -> Flushed {
 pub(crate) fn checkpoint(node: &mut Node<Store>) -> Result<(), ServeError> {
     node.save_states()?;
     node.store_mut().checkpoint()?;
-    node.note_kept();
+    node.note_checkpoint();
     Ok(())
 }

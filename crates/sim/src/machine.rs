@@ -48,7 +48,7 @@ pub(crate) struct Machine {
     pub(crate) process: Option<Node<SimStore>>,
     pub(crate) clock: Clock,
     /// The cluster time saved by the last process; invalid after a reboot.
-    kept_time: Option<SavedTime>,
+    saved_time: Option<SavedTime>,
     /// It is lost for good.
     pub(crate) is_lost: bool,
     /// How many faults keep it down.
@@ -77,7 +77,7 @@ pub(crate) struct Backup {
     identity: SimDisk,
     incarnation: u32,
     /// With the boot time that it is relative to.
-    kept_time: Option<(Millis, SavedTime)>,
+    saved_time: Option<(Millis, SavedTime)>,
     is_rotten: bool,
 }
 
@@ -93,7 +93,7 @@ impl Machine {
             id,
             process: None,
             clock,
-            kept_time: None,
+            saved_time: None,
             is_lost: false,
             held: 0,
             paused: 0,
@@ -161,7 +161,7 @@ impl Machine {
     }
 
     fn clocks(&self, now: Millis) -> Clocks {
-        let (kept, wall) = (self.kept_time, self.clock.wall(now));
+        let (kept, wall) = (self.saved_time, self.clock.wall(now));
         Clocks { now: self.clock.monotonic(now), wall, kept }
     }
 
@@ -205,7 +205,7 @@ impl Machine {
     /// Reboots the machine, which resets its monotonic clock.
     pub(crate) fn boot(&mut self, now: Millis) {
         self.clock.boot(now);
-        self.kept_time = None;
+        self.saved_time = None;
     }
 
     /// Lets the process die in the middle of a coming write.
@@ -222,7 +222,7 @@ impl Machine {
         self.identity = SimDisk::new(!seed);
         self.disk_faults =
             DiskFaults { refuses: self.disk_faults.refuses, ..DiskFaults::default() };
-        self.kept_time = None;
+        self.saved_time = None;
     }
 
     /// Copies the directory; `None` while the process is down.
@@ -239,7 +239,7 @@ impl Machine {
             data,
             identity,
             incarnation: self.incarnation,
-            kept_time: self.kept_time.map(|kept| (self.clock.booted(), kept)),
+            saved_time: self.saved_time.map(|kept| (self.clock.booted(), kept)),
             is_rotten: self.disk_faults.is_rotten,
         })
     }
@@ -251,7 +251,7 @@ impl Machine {
         self.identity = backup.identity;
         self.incarnation = backup.incarnation;
         let booted = self.clock.booted();
-        self.kept_time = backup.kept_time.filter(|(of, _)| *of == booted).map(|(_, kept)| kept);
+        self.saved_time = backup.saved_time.filter(|(of, _)| *of == booted).map(|(_, kept)| kept);
         self.disk_faults.is_rotten |= backup.is_rotten;
     }
 
@@ -352,7 +352,7 @@ impl Machine {
         if let Some(incarnation) = out.incarnation {
             self.incarnation = incarnation.0;
         }
-        self.kept_time = out.kept_time.or(self.kept_time);
+        self.saved_time = out.saved_time.or(self.saved_time);
         match end_turn(process, clock, out.is_checkpoint_due, setup) {
             Ok(()) => Some(out),
             Err(_) => {
@@ -446,7 +446,7 @@ fn end_turn(
     if is_due {
         process.save_states().map_err(|error| error.to_string())?;
         process.store_mut().checkpoint().map_err(text)?;
-        process.note_kept();
+        process.note_checkpoint();
     }
     // The mutation still commits occasionally, so that flushes are late and not absent.
     if !setup.is_broken(Mutation::FlushLate) || now.0.is_multiple_of(8) {

@@ -33,7 +33,7 @@ impl Mutation {
         match self {
             Self::Node(mutation) => Some(mutation),
             // Rollback detection would repair the stale clocks and hide the bug, so disable it.
-            Self::CheckpointWithoutClocks => Some(node::Mutation::PastIgnored),
+            Self::CheckpointWithoutClocks => Some(node::Mutation::RollbackIgnored),
             _ => None,
         }
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use causality::{Clock as Known, Incarnation, NodeId};
 use fastrand::Rng;
-use node::{Admission, Loss, MemberChange, Soundness};
+use node::{Admission, Loss, MemberChange, ReplicaHealth};
 use placement::MemberState;
 use storage::Crash;
 use wire::Roster;
@@ -123,16 +123,17 @@ impl World<'_> {
                 let process = machine.process.as_ref()?;
                 let mut held = process.shard_summaries().into_iter();
                 let (_, summary) = held.find(|(number, _)| *number == shard)?;
-                Some((process.soundness(shard)?, summary.clock))
+                Some((process.health(shard)?, summary.clock))
             };
             let held: Vec<_> = self.machines.iter().map(holding).collect();
             let in_doubt = held.iter().enumerate().find_map(|(at, one)| match one {
-                Some((Soundness::Damaged | Soundness::Mending, clock)) => Some((at, clock)),
+                Some((ReplicaHealth::Damaged | ReplicaHealth::Mending, clock)) => Some((at, clock)),
                 _ => None,
             });
             let Some((at, known)) = in_doubt else { continue };
-            let has_all =
-                |one: &&(Soundness, Known)| one.0 == Soundness::Sound && one.1.covers(known);
+            let has_all = |one: &&(ReplicaHealth, Known)| {
+                one.0 == ReplicaHealth::Healthy && one.1.covers(known)
+            };
             if held.iter().flatten().any(|one| has_all(&one)) {
                 continue;
             }

@@ -24,8 +24,8 @@ pub(super) fn predicted(setup: &Setup, nodes: &[Introspection], seed: u64) -> Op
         .collect();
     // Convergence time does not depend on the write or read level.
     let any = Quorum { within: None, answers: 1 };
-    let question = Scenario { peers: &peers, write: any, reader: Datacenter(0), read: any };
-    predict(question, DRAWS, &mut fastrand::Rng::with_seed(seed))
+    let scenario = Scenario { peers: &peers, write: any, reader: Datacenter(0), read: any };
+    predict(scenario, DRAWS, &mut fastrand::Rng::with_seed(seed))
 }
 
 /// Merges the round trips of the selected (node, datacenter) pairs.

@@ -86,7 +86,7 @@ impl Pair {
             };
             let Side { replica, store, .. } = &mut self.receiver;
             let taken =
-                replica.take_groups(store, NOW, horizon, &groups).expect("the data is valid");
+                replica.apply_groups(store, NOW, horizon, &groups).expect("the data is valid");
             assert_eq!(taken.known_count, 0, "no duplicates are sent");
             applied += taken.applied.len() as u64;
             if rest == Remaining::Nothing {

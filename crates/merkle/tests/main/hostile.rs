@@ -135,11 +135,15 @@ fn each_invalid_response_has_its_own_error() {
 
     // Given a walk that has just opened.
     check(&mut walk, shallow(1), Err(WalkResponseError::WrongKind));
-    check(&mut walk, children(3, &[]), Err(WalkResponseError::Incomplete { asked: 1, told: 0 }));
+    check(
+        &mut walk,
+        children(3, &[]),
+        Err(WalkResponseError::Incomplete { asked: 1, received: 0 }),
+    );
     check(
         &mut walk,
         children(3, &[other; 2]),
-        Err(WalkResponseError::Incomplete { asked: 1, told: 2 }),
+        Err(WalkResponseError::Incomplete { asked: 1, received: 2 }),
     );
     check(&mut walk, children(3, &[other]), Ok(()));
 
@@ -150,7 +154,7 @@ fn each_invalid_response_has_its_own_error() {
     check(
         &mut walk,
         children(3, &[other]),
-        Err(WalkResponseError::Incomplete { asked: 16, told: 1 }),
+        Err(WalkResponseError::Incomplete { asked: 16, received: 1 }),
     );
     check(&mut walk, shallow(1), Ok(()));
 

@@ -40,9 +40,9 @@ const BYTES_MAX: u64 = 16 << 20;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExchangeCounts {
     /// Operations that were missing.
-    pub taken: u64,
+    pub applied: u64,
     /// Operations that came although they were here already.
-    pub known: u64,
+    pub duplicates: u64,
     /// Rounds after which the shards were compared one by one.
     pub rounds_differing: u64,
 }

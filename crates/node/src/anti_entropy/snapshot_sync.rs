@@ -166,7 +166,7 @@ impl SnapshotSyncs {
                 self.begin_walk(cx, from, shard.0, request, opened);
             }
             Message::TreeResponse { shard, request, response, .. } => {
-                self.walk_on(cx, from, shard.0, request, &response);
+                self.continue_walk(cx, from, shard.0, request, &response);
             }
             Message::CellsResponse { shard, request, cells } => {
                 self.stage(cx, from, shard.0, request, cells);
@@ -214,7 +214,7 @@ impl SnapshotSyncs {
         self.step(cx, shard, step);
     }
 
-    fn walk_on(
+    fn continue_walk(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -284,9 +284,9 @@ impl SnapshotSyncs {
                 let session = taking.opened().session;
                 self.keep(cx.now, shard, Step::Walking { taking, walk });
                 if let Some(query) = query {
-                    let question =
+                    let build_request =
                         |shard, request| Message::TreeRequest { shard, request, session, query };
-                    self.ask_source(cx, shard, question);
+                    self.ask_source(cx, shard, build_request);
                 }
             }
             Step::Asked | Step::Complete { .. } => {}
@@ -320,8 +320,8 @@ impl SnapshotSyncs {
             budget: CELLS_BUDGET,
         };
         self.keep(cx.now, shard, Step::Fetching { taking, ranges });
-        let question = |shard, request| Message::CellsRequest { shard, request, query };
-        self.ask_source(cx, shard, question);
+        let build_request = |shard, request| Message::CellsRequest { shard, request, query };
+        self.ask_source(cx, shard, build_request);
     }
 
     fn close_snapshot(&self, cx: &mut Context, shard: u16, session: SnapshotId) {
@@ -359,11 +359,11 @@ impl SnapshotSyncs {
         &mut self,
         cx: &mut Context,
         shard: u16,
-        question: impl FnOnce(ShardId, RequestId) -> Message,
+        build_request: impl FnOnce(ShardId, RequestId) -> Message,
     ) {
         let request = cx.new_request();
         let Some(snapshot_sync) = self.open.get_mut(&shard) else { return };
-        let message = question(ShardId(shard), request);
+        let message = build_request(ShardId(shard), request);
         snapshot_sync.request = request;
         snapshot_sync.asked = Some((message.clone(), cx.now.plus(AGAIN_MS)));
         let source = snapshot_sync.source;
@@ -378,7 +378,7 @@ impl SnapshotSyncs {
         shard: u16,
         request: RequestId,
     ) -> Option<&mut SnapshotSync> {
-        let takes_any = cx.is_mutated(Mutation::AnswerMistaken);
+        let takes_any = cx.is_mutated(Mutation::SnapshotResponseMismatched);
         let snapshot_sync = self.open.get_mut(&shard)?;
         let is_answer =
             snapshot_sync.source == from && (snapshot_sync.request == request || takes_any);
@@ -438,7 +438,7 @@ impl SnapshotSyncs {
 fn may_be_source(cx: &Context, shard: u16, source: NodeId) -> bool {
     !cx.transfers.is_bootstrapping(shard)
         || sources(cx, shard).contains(&source)
-        || cx.is_mutated(Mutation::BegunWithAnything)
+        || cx.is_mutated(Mutation::BootstrapFromAnyNode)
 }
 
 fn publish(cx: &mut Context, shard: u16, taking: StagedSnapshot) {

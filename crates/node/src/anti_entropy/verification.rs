@@ -61,7 +61,7 @@ struct Check {
     step: Step,
     at: At,
     /// How often the clocks differed.
-    apart_count: u32,
+    clock_mismatch_count: u32,
     /// How often the trees were walked because of rows that differ.
     rounds: u32,
     /// The clocks were never seen equal: versions are compared while operations are in flight.
@@ -106,7 +106,7 @@ impl Check {
             request: wire::RequestId(0),
             step: Step::Compare,
             at: At::Due(now),
-            apart_count: 0,
+            clock_mismatch_count: 0,
             rounds: 0,
             is_moving: false,
         }

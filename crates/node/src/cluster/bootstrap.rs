@@ -159,35 +159,35 @@ fn is_bootstrapped(cx: &Context, shard: u16) -> bool {
     };
     let mut sources = sources(cx, shard);
     let me = cx.config.me;
-    let told = bootstrapping.heard.values().filter_map(|heard| heard.clock.as_ref());
-    let is_new = replica.clock().is_empty() && told.clone().all(Clock::is_empty);
+    let reported = bootstrapping.heard.values().filter_map(|heard| heard.clock.as_ref());
+    let is_new = replica.clock().is_empty() && reported.clone().all(Clock::is_empty);
     // In a new cluster all replicas are empty, so this node is as good a source as any.
     if (bootstrapping.was_complete || is_new) && cx.topology.earlier_owners(shard).contains(&me) {
         sources.push(me);
     }
-    let is_heard = |node: &NodeId| *node == me || bootstrapping.heard.contains_key(node);
-    let heard: Vec<NodeId> = sources.iter().copied().filter(is_heard).collect();
-    let mut missing = sources.iter().filter(|node| !is_heard(node));
+    let is_responsive = |node: &NodeId| *node == me || bootstrapping.heard.contains_key(node);
+    let heard: Vec<NodeId> = sources.iter().copied().filter(is_responsive).collect();
+    let mut missing = sources.iter().filter(|node| !is_responsive(node));
     let are_enough = missing.clone().next().is_none()
-        || (missing.all(|node| is_long_absent(cx, *node)) && are_most(cx, &heard, &sources));
+        || (missing.all(|node| is_long_absent(cx, *node)) && is_majority(cx, &heard, &sources));
     let is_awaited = |(dot, since): &(Dot, Instant)| {
         cx.now.since(*since) < cx.rounds_ms(DEPENDENCY_ROUNDS)
             && (replica.may_arrive(*dot) || replica.has_gap_before(*dot))
     };
     are_enough
         && !bootstrapping.dependencies.values().any(is_awaited)
-        && told.clone().all(|clock| replica.covers_except_retired(clock))
+        && reported.clone().all(|clock| replica.covers_except_retired(clock))
 }
 
 fn trusts_an_empty_store(cx: &Context) -> bool {
-    cx.is_mutated(Mutation::LossIgnored)
+    cx.is_mutated(Mutation::DiskLossIgnored)
         && cx.membership.is_new
         && matches!(cx.config.gossip.origin, Origin::Founder)
 }
 
 /// Whether `heard` is a majority of all sources and of those in this datacenter, so that it
 /// overlaps every earlier quorum.
-fn are_most(cx: &Context, heard: &[NodeId], sources: &[NodeId]) -> bool {
+fn is_majority(cx: &Context, heard: &[NodeId], sources: &[NodeId]) -> bool {
     let is_local = |node: &&NodeId| is_in_my_datacenter(cx, **node);
     let local = (heard.iter().filter(is_local).count(), sources.iter().filter(is_local).count());
     heard.len() * 2 > sources.len() && (local.0 * 2 > local.1 || local.1 == 0)
@@ -203,7 +203,7 @@ pub(crate) fn sources(cx: &Context, shard: u16) -> Vec<NodeId> {
 
 /// Notes that a checkpoint of the current states is durable, so that a later incarnation knows
 /// which shards are being dropped.
-pub(crate) fn note_kept(cx: &mut Context) {
+pub(crate) fn note_checkpoint(cx: &mut Context) {
     for is_kept in cx.transfers.given_up.values_mut().filter(|is_kept| !**is_kept) {
         (*is_kept, cx.transfers.may_go) = (true, true);
     }

@@ -83,13 +83,13 @@ pub enum ChangeError {
         "node {} owned shards before the last change and has not acknowledged it: bring it back, \
          or remove it with `starling node remove {} --yes --force`", .0.0, .0.0
     )]
-    Unheard(NodeId),
+    Unconfirmed(NodeId),
     /// The node is up: it must leave instead of being removed.
     #[error("node {} is up: use `starling node leave`, which loses nothing", .0.0)]
     Alive(NodeId),
     /// The node to replace is still up.
     #[error("node {} is up: stop it before another node takes its place", .0.0)]
-    InPlace(NodeId),
+    ReplacedNodeUp(NodeId),
     /// Too few owners are left to be sure that nothing is lost.
     #[error(
         "{0} shard(s) would keep too few of their owners to be sure that nothing is lost: bring \
@@ -98,7 +98,7 @@ pub enum ChangeError {
     Endangered(usize),
     /// No owner would be left.
     #[error("no node would be left to own the shards")]
-    Nobody,
+    NoOwnerLeft,
     /// This node cannot compute what the change would mean.
     #[error("{0}")]
     Placement(String),
@@ -179,7 +179,7 @@ fn roster_after(cx: &Context, now: Instant, change: &MemberChange) -> Result<Ros
             }
             let is_up = |node: &NodeId| cx.liveness(*node) == Liveness::Up;
             if let Some(node) = admission.replaces.filter(is_up) {
-                return Err(ChangeError::InPlace(node));
+                return Err(ChangeError::ReplacedNodeUp(node));
             }
             check_may_begin(cx, now, admission.replaces)?;
             admit(cx, &mut roster, admission)?;
@@ -195,7 +195,7 @@ fn roster_after(cx: &Context, now: Instant, change: &MemberChange) -> Result<Ros
     }
     match roster.view.has_future_owners() {
         true => Ok(roster),
-        false => Err(ChangeError::Nobody),
+        false => Err(ChangeError::NoOwnerLeft),
     }
 }
 
@@ -275,7 +275,7 @@ fn check_may_begin(cx: &Context, now: Instant, out: Option<NodeId>) -> Result<()
         return Err(ChangeError::Unsettled);
     }
     match cx.topology.unheard().find(|node| !has_view(cx, *node)) {
-        Some(node) if !is_for_the_dead => Err(ChangeError::Unheard(node)),
+        Some(node) if !is_for_the_dead => Err(ChangeError::Unconfirmed(node)),
         _ => Ok(()),
     }
 }

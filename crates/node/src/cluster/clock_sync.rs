@@ -46,14 +46,14 @@ pub(crate) fn on_time_request(cx: &mut Context, from: NodeId, sent_at: u64) {
     cx.send(from, Message::Gossip(control.encode()));
 }
 
-pub(crate) fn on_time_response(cx: &mut Context, from: NodeId, told: PeerClock) {
-    if told.sent_at > cx.now {
+pub(crate) fn on_time_response(cx: &mut Context, from: NodeId, reported: PeerClock) {
+    if reported.sent_at > cx.now {
         // It answers a request from before a reboot, so its round trip is unknown.
         return;
     }
     let arrived = cx.now.minus(cx.waited_ms);
-    let error_ms = arrived.since(told.sent_at) / 2;
-    let trust = match told.trust {
+    let error_ms = arrived.since(reported.sent_at) / 2;
+    let trust = match reported.trust {
         0 => Trust::Own,
         1 => Trust::Doubted,
         _ => Trust::Agreed,
@@ -63,7 +63,7 @@ pub(crate) fn on_time_response(cx: &mut Context, from: NodeId, told: PeerClock) 
         let [time, read] = [time, read.0].map(|one| i64::try_from(one).unwrap_or(i64::MAX));
         time.saturating_sub(read)
     };
-    let (time, wall) = (distance(told.time), distance(told.wall));
+    let (time, wall) = (distance(reported.time), distance(reported.wall));
     cx.clock.read(from, Reading { at: arrived, error_ms, time, wall, trust });
     if !cx.clock.is_certain() {
         agree_on_time(cx);
@@ -76,14 +76,15 @@ fn agree_on_time(cx: &mut Context) {
     if let Some(by_ms) = cx.clock.agree(cx.now, &members) {
         cx.out.notices.push(Notice::Clock(ClockNotice::Moved { by_ms }));
     }
-    cx.out.kept_time = cx.clock.keep_anew().or(cx.out.kept_time);
+    cx.out.saved_time = cx.clock.take_unsaved().or(cx.out.saved_time);
     check_write_times(cx);
     check_horizons(cx);
-    let standing = cx.clock.status().standing;
-    let is_news = std::mem::discriminant(&standing) != std::mem::discriminant(&cx.clock.told);
+    let agreement = cx.clock.status().agreement;
+    let has_changed =
+        std::mem::discriminant(&agreement) != std::mem::discriminant(&cx.clock.reported);
     // `Unknown` means that too few peers are reachable, which is reported elsewhere.
-    if is_news && standing != ClockAgreement::Unknown {
-        cx.clock.told = standing;
-        cx.out.notices.push(Notice::Clock(ClockNotice::AgreementChanged(standing)));
+    if has_changed && agreement != ClockAgreement::Unknown {
+        cx.clock.reported = agreement;
+        cx.out.notices.push(Notice::Clock(ClockNotice::AgreementChanged(agreement)));
     }
 }

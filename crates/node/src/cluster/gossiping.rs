@@ -9,7 +9,7 @@ use placement::ViewHash;
 use wire::{ControlMessage, Message, RosterHash};
 
 use super::membership::{LOAD_KEY, identity, peers_of, start};
-use super::roster::Known;
+use super::roster::SavedMembership;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
@@ -32,12 +32,12 @@ pub(super) struct Published {
     /// Whether it holds operations of past incarnations for other owners.
     keeps_retired_ops: bool,
     /// Whether it knows that no node serves reads under an earlier view.
-    pub(super) rests: bool,
+    pub(super) is_stable: bool,
 }
 
 /// The membership state to save for the next incarnation.
-pub(crate) fn known(cx: &Context) -> Known {
-    Known {
+pub(crate) fn known(cx: &Context) -> SavedMembership {
+    SavedMembership {
         roster: cx.membership.roster.clone(),
         base: cx.membership.base.clone(),
         bootstrapping: cx.transfers.lacking(),
@@ -70,7 +70,7 @@ pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
                 let control = ControlMessage::Rumours(message).encode();
                 cx.send(NodeId(to.0), Message::Gossip(control));
             }
-            Output::IdentityTaken { seen } => outlive(cx, seen),
+            Output::IdentityTaken { seen } => restart_above(cx, seen),
             Output::Met(_)
             | Output::LivenessChanged { .. }
             | Output::ValueChanged { .. }
@@ -81,7 +81,7 @@ pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
 
 /// Restarts gossip with a generation above the one that peers have seen. If the clock was earlier
 /// at this start than at a previous one, they mistake this process for an old one.
-fn outlive(cx: &mut Context, seen: Identity) {
+fn restart_above(cx: &mut Context, seen: Identity) {
     let peers = peers_of(&cx.membership.roster, cx.config.me);
     let generation = cx.time().0.max(seen.generation.0.saturating_add(1));
     let me = identity(cx.config.me, generation);
@@ -94,7 +94,7 @@ fn publish_view(cx: &mut Context) {
     value.extend_from_slice(&cx.membership.roster_hash.0.to_le_bytes());
     value.push(u8::from(cx.transfers.is_whole()));
     value.push(u8::from(keeps_retired_ops(cx)));
-    value.push(u8::from(rests(cx)));
+    value.push(u8::from(is_stable(cx)));
     publish_value(cx, VIEW_KEY, &value);
 }
 
@@ -109,7 +109,7 @@ pub(super) fn published(cx: &Context, node: NodeId) -> Option<Published> {
         roster: RosterHash(roster),
         is_whole: rest.first() == Some(&1),
         keeps_retired_ops: rest.get(1) != Some(&0),
-        rests: rest.get(2) == Some(&1),
+        is_stable: rest.get(2) == Some(&1),
     })
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn has_view(cx: &Context, node: NodeId) -> bool {
 }
 
 /// Whether every owner has bootstrapped under the current view, and no earlier view serves reads.
-fn rests(cx: &Context) -> bool {
+fn is_stable(cx: &Context) -> bool {
     let view = &cx.membership.roster.view;
     cx.topology.is_settled() && cx.membership.base == *view && view.is_at_rest()
 }
@@ -144,7 +144,7 @@ fn rests(cx: &Context) -> bool {
 /// Whether every reachable member has adopted this node's view, or the wait has timed out.
 pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
     let age = now.minus(cx.membership.since.0).0;
-    if age >= cx.rounds_ms(SETTLE_ROUNDS) || cx.is_mutated(Mutation::ActedUnsettled) {
+    if age >= cx.rounds_ms(SETTLE_ROUNDS) || cx.is_mutated(Mutation::ViewSettledEarly) {
         return true;
     }
     let grace = cx.rounds_ms(GRACE_ROUNDS);

@@ -44,36 +44,36 @@ pub(crate) fn detect_rollback(cx: &mut Context, peer: NodeId, shard: u16, clock:
     let Some(replica) = cx.replicas.get(shard) else { return };
     let Some(shown) = clock.get(replica.actor()) else { return };
     let here = replica.clock().get(replica.actor());
-    if here.is_some_and(|here| here.covers(shown)) || cx.is_mutated(Mutation::PastIgnored) {
+    if here.is_some_and(|here| here.covers(shown)) || cx.is_mutated(Mutation::RollbackIgnored) {
         return;
     }
     // Of the incarnations that the clock names, none may be used again.
     let above = last_incarnation_in(cx, clock).unwrap_or_default();
     let unknown = shown.highest().saturating_sub(here.map_or(0, Counters::highest));
-    cx.out.notices.push(Notice::BehindItself { shard, peer, unknown });
+    cx.out.notices.push(Notice::RolledBack { shard, peer, unknown });
     begin_incarnation(cx, above);
 }
 
 /// Begins a new incarnation if a peer has retired this node's current actor.
 pub(super) fn detect_own_retirement(cx: &mut Context, peer: NodeId, shard: u16, sealed: &Sealed) {
     let Some(replica) = cx.replicas.get(shard) else { return };
-    if sealed.is_retired(replica.actor()) && !cx.is_mutated(Mutation::PastIgnored) {
-        cx.out.notices.push(Notice::Outlived { shard, peer });
+    if sealed.is_retired(replica.actor()) && !cx.is_mutated(Mutation::RollbackIgnored) {
+        cx.out.notices.push(Notice::IncarnationRetired { shard, peer });
         begin_incarnation(cx, Incarnation::default());
     }
 }
 
 /// Begins a new incarnation if the roster has a later one of this node than the current one.
-pub(super) fn detect_newer_incarnation(cx: &mut Context, told: Incarnation) {
-    if told > cx.config.incarnation && !cx.is_mutated(Mutation::PastIgnored) {
-        cx.out.notices.push(Notice::Forgotten { told });
-        renew_incarnation(cx, told);
+pub(super) fn detect_newer_incarnation(cx: &mut Context, reported: Incarnation) {
+    if reported > cx.config.incarnation && !cx.is_mutated(Mutation::RollbackIgnored) {
+        cx.out.notices.push(Notice::IncarnationOutdated { reported });
+        renew_incarnation(cx, reported);
     }
 }
 
 /// Begins a new incarnation because one replica may lack, or is about to forget, its own dots.
 pub(crate) fn begin_incarnation_for(cx: &mut Context, shard: u16) {
-    cx.out.notices.push(Notice::Renewed { shard });
+    cx.out.notices.push(Notice::IncarnationRenewed { shard });
     advance_incarnation(cx);
 }
 
@@ -104,7 +104,7 @@ pub(super) fn check_horizons(cx: &mut Context) {
 
 /// Begins a new incarnation without doubting the local data.
 pub(crate) fn advance_incarnation(cx: &mut Context) {
-    rename(cx, Incarnation::default());
+    switch_incarnation(cx, Incarnation::default());
     announce_incarnation(cx);
 }
 
@@ -122,12 +122,12 @@ fn announce_incarnation(cx: &mut Context) {
 
 fn renew_incarnation(cx: &mut Context, above: Incarnation) {
     cx.counts.incarnations_begun += 1;
-    rename(cx, above);
+    switch_incarnation(cx, above);
     // The local data is stale: it is not served until it has caught up, even after a restart.
     refill(cx);
 }
 
-fn rename(cx: &mut Context, above: Incarnation) {
+fn switch_incarnation(cx: &mut Context, above: Incarnation) {
     let next = next_incarnation(cx, above);
     cx.config.incarnation = next;
     let (me, time) = (Actor::new(cx.config.me, next), cx.time());

@@ -13,28 +13,28 @@ pub(crate) struct Owner {
     pub(crate) node: NodeId,
     pub(crate) datacenter: usize,
     pub(crate) is_local: bool,
-    pub(crate) standing: Standing,
+    pub(crate) status: OwnerStatus,
 }
 
 /// Whether an owner can take part in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum OwnerStatus {
     /// It is an owner in the current view, or may be: it counts when it answers.
-    Present,
+    Current,
     /// It was an owner in an earlier view and has adopted a later one. It serves no more reads
     /// under the earlier view, so it counts as having acknowledged a write.
-    MovedOn,
+    Former,
     /// It may still use an earlier view: its answers do not count.
-    Unheard,
+    Unconfirmed,
 }
 
 impl Owner {
-    /// Whether it counts towards a level; `has_part` decides for current owners.
-    fn has_part(&self, has_part: impl Fn(&Self) -> bool) -> bool {
-        match self.standing {
-            Standing::Present => has_part(self),
-            Standing::MovedOn => true,
-            Standing::Unheard => false,
+    /// Whether it counts towards a level; `participates` decides for current owners.
+    fn participates(&self, participates: impl Fn(&Self) -> bool) -> bool {
+        match self.status {
+            OwnerStatus::Current => participates(self),
+            OwnerStatus::Former => true,
+            OwnerStatus::Unconfirmed => false,
         }
     }
 }
@@ -134,21 +134,23 @@ impl Requirement {
     }
 
     /// Returns the error for a missed level, with the counts of the first set that falls short.
-    pub(crate) fn missed(&self, has_part: impl Fn(NodeId) -> bool) -> CallError {
-        let has_part = |owner: &Owner| has_part(owner.node);
-        let set = self.lacking(has_part);
+    pub(crate) fn missed(&self, participates: impl Fn(NodeId) -> bool) -> CallError {
+        let participates = |owner: &Owner| participates(owner.node);
+        let set = self.lacking(participates);
         let owners = counted(self.level, set).count();
         CallError::NotEnoughReplicas {
             level: self.level,
             needed: needed(self.level, owners),
             owners,
-            answered: counted(self.level, set).filter(|owner| owner.has_part(has_part)).count(),
+            answered: counted(self.level, set)
+                .filter(|owner| owner.participates(participates))
+                .count(),
         }
     }
 
     /// The first set in which the level is not met, or the first: what an error is about.
-    fn lacking(&self, has_part: impl Fn(&Owner) -> bool) -> &[Owner] {
-        let unmet = self.sets.iter().find(|set| !is_met_in(self.level, set, &has_part));
+    fn lacking(&self, participates: impl Fn(&Owner) -> bool) -> &[Owner] {
+        let unmet = self.sets.iter().find(|set| !is_met_in(self.level, set, &participates));
         unmet.or(self.sets.first()).map_or(&[], |set| set)
     }
 
@@ -164,18 +166,18 @@ pub(crate) fn meet_level(level: Level, sets: &[Owners], counts: impl Fn(NodeId) 
     sets.iter().all(|set| is_met_in(level, set, |owner| counts(owner.node)))
 }
 
-fn is_met_in(level: Level, set: &[Owner], has_part: impl Fn(&Owner) -> bool) -> bool {
-    let has_part = |owner: &Owner| owner.has_part(&has_part);
+fn is_met_in(level: Level, set: &[Owner], participates: impl Fn(&Owner) -> bool) -> bool {
+    let participates = |owner: &Owner| owner.participates(&participates);
     if level == Level::EachQuorum {
         let mut by_datacenter: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
         for owner in set {
             let (parts, owners) = by_datacenter.entry(owner.datacenter).or_default();
             *owners += 1;
-            *parts += usize::from(has_part(owner));
+            *parts += usize::from(participates(owner));
         }
         return by_datacenter.values().all(|(parts, owners)| *parts > owners / 2);
     }
-    let parts = counted(level, set).filter(|owner| has_part(owner)).count();
+    let parts = counted(level, set).filter(|owner| participates(owner)).count();
     parts >= needed(level, counted(level, set).count())
 }
 
@@ -208,14 +210,14 @@ const fn needed(level: Level, owners: usize) -> usize {
 
 /// Whose acknowledgements count for a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Counting {
+pub(crate) enum AckPolicy {
     /// Those of every owner that has applied it.
     All,
     /// In this datacenter, those of owners that follow no primary: the write has none.
-    Unled,
+    NoPrimary,
     /// In this datacenter, those of owners that follow this node as primary, and have all that it
     /// had before.
-    Led,
+    WithPrimary,
 }
 
 /// A node that stores writes in the place of an owner that is down.
@@ -235,7 +237,7 @@ mod tests {
             node: NodeId(id),
             datacenter: usize::from(id > 3),
             is_local: id <= 3,
-            standing: Standing::Present,
+            status: OwnerStatus::Current,
         };
         (1..=6).map(owner).collect()
     }

@@ -23,7 +23,7 @@ pub(crate) struct Membership {
     /// When this node adopted the current view.
     pub(super) since: Instant,
     /// How many peers were sent addresses since the last round.
-    pub(super) told_count: u32,
+    pub(super) rosters_sent: u32,
     /// Whether the store had no saved membership, so that this may be the first start.
     pub(crate) is_new: bool,
     /// Whether there is progress that a restart would lose without a checkpoint.
@@ -45,8 +45,8 @@ impl Membership {
         let (mut roster, base) = match kept {
             Some(mut kept) => {
                 // Peers' addresses may have changed while this node was down.
-                if let Origin::Admitted(told) = &config.gossip.origin {
-                    let others = told.contacts.iter().filter(|(id, _)| id.0 != config.me.0);
+                if let Origin::Admitted(admitted) = &config.gossip.origin {
+                    let others = admitted.contacts.iter().filter(|(id, _)| id.0 != config.me.0);
                     others.for_each(|(id, contact)| {
                         let _ = roster::put_contact(&mut kept.0, *id, contact.clone());
                     });
@@ -74,7 +74,7 @@ impl Membership {
             roster,
             base,
             since: now,
-            told_count: 0,
+            rosters_sent: 0,
             is_new,
             is_unsaved: is_new,
             ordered: None,
@@ -86,8 +86,8 @@ impl Membership {
     pub(crate) fn topology(&self, config: &Config) -> Result<Topology, String> {
         let mut topology = Topology::new(config, &self.roster.view)?;
         if self.base != self.roster.view {
-            topology.rest_on(&self.base)?;
-            topology.also(&self.base, &self.roster.view)?;
+            topology.set_base(&self.base)?;
+            topology.add_earlier_view(&self.base, &self.roster.view)?;
         }
         Ok(topology)
     }

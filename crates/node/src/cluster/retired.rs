@@ -1,11 +1,11 @@
 //! Learning from a peer which actors are retired.
 
 use causality::{NodeId, Sealed};
-use replica::{Condition, Renamed};
+use replica::{Condition, Reminted};
 
 use super::incarnations::{begin_incarnation_for, detect_own_retirement};
 use crate::context::Context;
-use crate::fallbacks::late::late_name;
+use crate::fallbacks::late::late_dot;
 use crate::fetch::UNAWAITED;
 use crate::ledger::tracking::{note_covered, track};
 use crate::mutation::Mutation;
@@ -15,20 +15,20 @@ use crate::notice::Notice;
 /// after restoring a backup, are minted again: no owner accepts their old dots.
 pub(crate) fn learn_sealed(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed) {
     detect_own_retirement(cx, from, shard, sealed);
-    rename_uncounted(cx, from, shard, sealed);
+    remint_uncounted(cx, from, shard, sealed);
     if let Some(replica) = cx.replicas.get_mut(shard) {
         // Refused during a snapshot sync; learnt again with the next exchange.
         let _ = replica.learn_sealed(&mut cx.store, sealed);
     }
 }
 
-fn rename_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed) {
+fn remint_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed) {
     let Some(replica) = cx.replicas.get(shard) else { return };
     if replica.condition() != Condition::Serving {
         return;
     }
     let uncounted = replica.uncounted(sealed);
-    if uncounted.dot_count() == 0 || cx.is_mutated(Mutation::UncountedKept) {
+    if uncounted.dot_count() == 0 || cx.is_mutated(Mutation::RemintSkipped) {
         return;
     }
     if cx.transfers.is_bootstrapping(shard) {
@@ -39,9 +39,9 @@ fn rename_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed)
     let Some(replica) = cx.replicas.get_mut(shard) else { return };
     cx.out.is_checkpoint_due = true;
     cx.unstable.insert(shard);
-    let renamed = replica.rename(&mut cx.store, time, &uncounted, late_name);
-    let Ok(Renamed { count, minted }) = renamed else { return };
-    cx.out.notices.push(Notice::Uncounted { shard, peer: from, count });
+    let reminted = replica.remint_uncounted(&mut cx.store, time, &uncounted, late_dot);
+    let Ok(Reminted { count, minted }) = reminted else { return };
+    cx.out.notices.push(Notice::Reminted { shard, peer: from, count });
     // Stop waiting for the old dots; every owner has all other operations of their actors.
     let mut over = uncounted.clone();
     for (actor, counters) in sealed.iter().filter(|(actor, _)| uncounted.get(*actor).is_some()) {

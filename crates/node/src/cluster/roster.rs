@@ -21,7 +21,7 @@ const fn place(shards: u16) -> u16 {
 
 /// The membership state that a node saves.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Known {
+pub(crate) struct SavedMembership {
     pub(crate) roster: Roster,
     /// The last view under which every owner had bootstrapped its shards.
     pub(crate) base: View,
@@ -29,7 +29,7 @@ pub(crate) struct Known {
     pub(crate) bootstrapping: Vec<u16>,
 }
 
-impl Known {
+impl SavedMembership {
     /// Reads the saved state, if any.
     pub(crate) fn read(store: &mut dyn Store, shards: u16) -> Result<Option<Self>, String> {
         let bytes = store.state(place(shards)).map_err(|error| error.to_string())?;
@@ -209,13 +209,13 @@ mod tests {
     fn a_stored_roster_round_trips_and_truncation_is_an_error() {
         let mut rng = fastrand::Rng::with_seed(3);
         let (roster, base) = (random_roster(&mut rng), random_roster(&mut rng).view);
-        let kept = Known { roster, base, bootstrapping: vec![0, 7, 1023] };
+        let kept = SavedMembership { roster, base, bootstrapping: vec![0, 7, 1023] };
         let mut store = MemoryStore::new();
-        assert_eq!(Known::read(&mut store, 1024), Ok(None));
+        assert_eq!(SavedMembership::read(&mut store, 1024), Ok(None));
         kept.write(&mut store, 1024).unwrap();
-        assert_eq!(Known::read(&mut store, 1024), Ok(Some(kept.clone())));
+        assert_eq!(SavedMembership::read(&mut store, 1024), Ok(Some(kept.clone())));
         let bytes = kept.encode();
         store.set_state(place(1024), &bytes[..bytes.len() - 1]).unwrap();
-        assert!(Known::read(&mut store, 1024).is_err());
+        assert!(SavedMembership::read(&mut store, 1024).is_err());
     }
 }

@@ -13,7 +13,7 @@ use super::bootstrap::{
 use super::gossiping::{is_view_settled, send_control};
 use super::transfers::SourceReport;
 use crate::context::Context;
-use crate::context::shard_state::Soundness;
+use crate::context::shard_state::ReplicaHealth;
 use crate::ledger::tracking::note_held_by;
 use crate::mutation::Mutation;
 
@@ -54,9 +54,9 @@ pub(crate) fn on_reports_request(
     }
     let report = |shard: &ShardId| {
         let held = cx.replicas.get(shard.0);
-        let status = match cx.soundness(shard.0) {
+        let status = match cx.health(shard.0) {
             None => ReplicaStatus::Absent,
-            Some(Soundness::Sound) => ReplicaStatus::Ready,
+            Some(ReplicaHealth::Healthy) => ReplicaStatus::Ready,
             // The operations count, the rows do not.
             Some(_) => ReplicaStatus::Bootstrap,
         };

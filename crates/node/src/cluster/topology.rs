@@ -13,9 +13,9 @@ use causality::NodeId;
 use cells::types::History;
 use placement::{Change, MemberId, Placement, Replication, ShardCount, ShardId, Transition, View};
 
-use super::levels::{Owner, Owners, Standing};
+use super::levels::{Owner, OwnerStatus, Owners};
 use crate::config::Config;
-use earlier::{Earlier, Heard, is_over};
+use earlier::{Earlier, ViewAcks, is_over};
 
 /// The most earlier views kept, more than should ever be unsettled; beyond it the oldest stay.
 const BEFORE_COUNT_MAX: usize = 16;
@@ -30,7 +30,7 @@ pub(crate) struct Topology {
     /// Earlier views that other nodes may still use.
     before: Vec<Earlier>,
     /// Long-absent nodes, which writes wait for only if they could form a quorum.
-    passed_over: BTreeSet<NodeId>,
+    long_absent: BTreeSet<NodeId>,
     /// The placement under which every owner was last bootstrapped.
     base: Arc<Placement>,
     gainers: BTreeSet<NodeId>,
@@ -76,7 +76,7 @@ impl Topology {
             replication,
             present,
             before: Vec::new(),
-            passed_over: BTreeSet::new(),
+            long_absent: BTreeSet::new(),
             gainers: BTreeSet::new(),
             datacenters: BTreeMap::new(),
             history: History::Shared,
@@ -90,7 +90,7 @@ impl Topology {
     }
 
     /// Adopts another view. The previous one counts until its owners have adopted a later one.
-    pub(crate) fn move_on(&mut self, view: &View) -> Result<(), String> {
+    pub(crate) fn adopt_view(&mut self, view: &View) -> Result<(), String> {
         let next = compute(view, &self.replication, self.shards)?;
         let last = std::mem::replace(&mut self.present, next);
         self.keep_before(last, view);
@@ -98,7 +98,7 @@ impl Topology {
     }
 
     /// Also counts the owners in an earlier view, which some nodes may still use.
-    pub(crate) fn also(&mut self, earlier: &View, view: &View) -> Result<(), String> {
+    pub(crate) fn add_earlier_view(&mut self, earlier: &View, view: &View) -> Result<(), String> {
         let earlier = compute(earlier, &self.replication, self.shards)?;
         self.keep_before(earlier, view);
         Ok(())
@@ -107,14 +107,14 @@ impl Topology {
     /// Notes that every reachable member has adopted the current view, so that only its owners
     /// remain; returns whether that changed anything. Earlier views count for write levels as long
     /// as they may still serve reads.
-    pub(crate) fn settle(&mut self, view: &View, heard: Heard) -> Change {
+    pub(crate) fn settle(&mut self, view: &View, heard: ViewAcks) -> Change {
         let change = self.change_when_settled();
-        let mut is_news = !self.before.is_empty() && self.passed_over != heard.passed_over;
+        let mut has_changed = !self.before.is_empty() && self.long_absent != heard.long_absent;
         for earlier in &mut self.before {
-            is_news |= earlier.note(&heard.moved_on);
+            has_changed |= earlier.note(&heard.adopted);
         }
-        self.passed_over = heard.passed_over;
-        if is_news {
+        self.long_absent = heard.long_absent;
+        if has_changed {
             self.fill(view);
         }
         change
@@ -141,7 +141,7 @@ impl Topology {
     /// Owners that may still serve reads under earlier views, since too few have moved on.
     pub(crate) fn unheard(&self) -> impl Iterator<Item = NodeId> {
         let owners = self.rows.iter().flat_map(|row| &row.sets).flat_map(|set| set.iter());
-        owners.filter(|owner| owner.standing == Standing::Unheard).map(|owner| owner.node)
+        owners.filter(|owner| owner.status == OwnerStatus::Unconfirmed).map(|owner| owner.node)
     }
 
     /// Whether no earlier view can serve reads any more.
@@ -208,7 +208,7 @@ impl Topology {
     }
 
     /// Whether this node is a shard's only owner, old or new.
-    pub(crate) fn is_mine_alone(&self, shard: u16) -> bool {
+    pub(crate) fn is_sole_owner(&self, shard: u16) -> bool {
         let row = self.row(shard);
         row.sets.len() == 1 && row.others.is_empty()
     }
@@ -262,7 +262,7 @@ impl Topology {
     }
 
     /// Sets the base view: the last under which every owner was bootstrapped.
-    pub(crate) fn rest_on(&mut self, base: &View) -> Result<(), String> {
+    pub(crate) fn set_base(&mut self, base: &View) -> Result<(), String> {
         self.base = Arc::clone(compute(base, &self.replication, self.shards)?.old_table());
         Ok(())
     }
@@ -308,7 +308,7 @@ impl Topology {
                 node,
                 datacenter: datacenter.unwrap_or(usize::MAX),
                 is_local: datacenter.is_some() && datacenter == mine,
-                standing: Standing::Present,
+                status: OwnerStatus::Current,
             }
         };
         let mut are_of_use = vec![false; self.before.len()];
@@ -363,9 +363,9 @@ impl Topology {
                     continue;
                 }
                 for owner in &mut owners {
-                    owner.standing = earlier.standing(owner.node);
+                    owner.status = earlier.status(owner.node);
                 }
-                *is_of_use |= !is_over(&owners, &now, &self.passed_over) && add(&mut sets, owners);
+                *is_of_use |= !is_over(&owners, &now, &self.long_absent) && add(&mut sets, owners);
             }
         }
         everyone.sort_unstable();

@@ -18,7 +18,7 @@ use super::gossiping::{SETTLE_ROUNDS, gossip_event, has_view, is_view_settled, p
 use super::incarnations::detect_newer_incarnation;
 use super::roster;
 use super::topology::Topology;
-use super::topology::earlier::Heard;
+use super::topology::earlier::ViewAcks;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
@@ -32,7 +32,7 @@ const MEMBERS_MAX: usize = 16_384;
 const FEW_PEERS: usize = 15;
 
 /// In a large cluster, the most peers that are sent addresses per round.
-const TOLD_MAX: u32 = 8;
+const ROSTERS_SENT_MAX: u32 = 8;
 
 /// Announces this node's view to a peer. It must precede every message under that view.
 pub(crate) fn send_view(cx: &mut Context, peer: NodeId) {
@@ -106,7 +106,7 @@ fn rejoin(cx: &mut Context, roster: &Roster) {
     let topology = Topology::new(&cx.config, &roster.view);
     cx.topology = topology.expect("the view was found to be usable");
     cx.membership.base = roster.view.clone();
-    cx.out.notices.push(Notice::Missed { count: roster.view.members().len() - 1 });
+    cx.out.notices.push(Notice::MembershipLost { count: roster.view.members().len() - 1 });
 }
 
 fn has_few_peers(cx: &Context) -> bool {
@@ -116,10 +116,10 @@ fn has_few_peers(cx: &Context) -> bool {
 /// Sends the roster to a peer. The limit per round does not apply to peers with another view.
 fn send_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
     if view == cx.membership.view_hash && !has_few_peers(cx) {
-        if cx.membership.told_count == TOLD_MAX {
+        if cx.membership.rosters_sent == ROSTERS_SENT_MAX {
             return;
         }
-        cx.membership.told_count += 1;
+        cx.membership.rosters_sent += 1;
     }
     let control = ControlMessage::Roster(cx.membership.roster.clone());
     cx.send(peer, Message::Gossip(control.encode()));
@@ -164,7 +164,7 @@ fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
     let gone = next.members().filter(|member| !member.state.owns_in_future());
     let mut owned = cx.topology.shards_of(me);
     match gone.map(known).min() {
-        _ if cx.is_mutated(Mutation::ReturnIgnored) => owned.clear(),
+        _ if cx.is_mutated(Mutation::RejoinSkipsBootstrap) => owned.clear(),
         Some(None) => {}
         Some(Some(MemberState::Joining)) => {
             owned.retain(|shard| !cx.topology.final_owners(*shard).contains(&me));
@@ -176,7 +176,7 @@ fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
 
 fn apply_view(cx: &mut Context) {
     let view = cx.membership.roster.view.clone();
-    cx.topology.move_on(&view).expect("a view is only taken over when it can be computed");
+    cx.topology.adopt_view(&view).expect("a view is only taken over when it can be computed");
     let me = cx.config.me.0;
     for member in view.members().filter(|member| member.id.0 != me) {
         cx.peers.entry(NodeId(member.id.0)).or_default();
@@ -189,7 +189,7 @@ fn apply_view(cx: &mut Context) {
     }
     let gone = view.members().filter(|member| member.state.is_out());
     gone.for_each(|member| cx.emit(Effect::MemberRemoved(NodeId(member.id.0))));
-    if cx.is_mutated(Mutation::ActedUnsettled) {
+    if cx.is_mutated(Mutation::ViewSettledEarly) {
         let _ = cx.topology.forget_earlier(&view);
     }
     shards_changed(cx);
@@ -201,7 +201,7 @@ fn apply_view(cx: &mut Context) {
 
 /// Resumes the current change of members, if that is possible.
 pub(crate) fn advance_view(cx: &mut Context) {
-    cx.membership.told_count = 0;
+    cx.membership.rosters_sent = 0;
     remove_by_detector(cx);
     if !is_view_settled(cx, cx.now) {
         return;
@@ -210,14 +210,14 @@ pub(crate) fn advance_view(cx: &mut Context) {
     if settle_owners(cx, &view) == Change::Changed {
         shards_changed(cx);
     }
-    if !gainers_are_complete(cx) || is_unheard_of(cx) || !view.has_future_owners() {
+    if !gainers_are_complete(cx) || is_join_unannounced(cx) || !view.has_future_owners() {
         return;
     }
     if !view.is_at_rest() {
         let roster = Roster { view: view.settled(), ..cx.membership.roster.clone() };
         adopt_roster(cx, roster);
     } else if view != cx.membership.base && cx.topology.is_settled() {
-        cx.topology.rest_on(&view).expect("it is the view by which this node acts");
+        cx.topology.set_base(&view).expect("it is the view by which this node acts");
         cx.membership.base = view;
     }
 }
@@ -230,19 +230,19 @@ fn settle_owners(cx: &mut Context, view: &View) -> Change {
     }
     let mine = cx.membership.view_hash;
     let knows_all = |node: &NodeId| {
-        published(cx, *node).is_some_and(|published| published.rests && published.view == mine)
+        published(cx, *node).is_some_and(|published| published.is_stable && published.view == mine)
     };
-    if cx.peers.keys().any(knows_all) || cx.is_mutated(Mutation::UnheardForgotten) {
+    if cx.peers.keys().any(knows_all) || cx.is_mutated(Mutation::UnreachableOwnerDropped) {
         return cx.topology.forget_earlier(view);
     }
     let is_late = cx.now.minus(cx.membership.since.0).0 >= cx.rounds_ms(SETTLE_ROUNDS);
-    let mut heard = Heard::default();
+    let mut heard = ViewAcks::default();
     for member in view.members() {
         let node = NodeId(member.id.0);
         if has_view(cx, node) || member.state == MemberState::GivenUp {
-            heard.moved_on.insert(node);
+            heard.adopted.insert(node);
         } else if is_late || is_long_absent(cx, node) {
-            heard.passed_over.insert(node);
+            heard.long_absent.insert(node);
         }
     }
     cx.topology.settle(view, heard)
@@ -250,7 +250,7 @@ fn settle_owners(cx: &mut Context, view: &View) -> Change {
 
 /// Whether this node is joining and no peer is known to have its view: the member that admitted it
 /// may have crashed before spreading it.
-fn is_unheard_of(cx: &Context) -> bool {
+fn is_join_unannounced(cx: &Context) -> bool {
     cx.own_state() == MemberState::Joining && !cx.peers.keys().any(|peer| has_view(cx, *peer))
 }
 

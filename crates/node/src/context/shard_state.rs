@@ -28,9 +28,9 @@ pub(crate) enum ShardState {
 
 /// Whether a replica's data can be relied on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Soundness {
+pub enum ReplicaHealth {
     /// It is complete, as far as is known.
-    Sound,
+    Healthy,
     /// It is being fetched.
     Bootstrap,
     /// Some versions were lost, and are not known to be all back.
@@ -83,16 +83,16 @@ impl Context {
     }
 
     /// Returns the worst condition that applies to a shard's replica; `None` without a replica.
-    pub(crate) fn soundness(&self, shard: u16) -> Option<Soundness> {
+    pub(crate) fn health(&self, shard: u16) -> Option<ReplicaHealth> {
         let replica = self.replicas.get(shard)?;
         Some(if self.is_damaged(shard) {
-            Soundness::Damaged
+            ReplicaHealth::Damaged
         } else if replica.has_losses() {
-            Soundness::Mending
+            ReplicaHealth::Mending
         } else if self.transfers.is_bootstrapping(shard) {
-            Soundness::Bootstrap
+            ReplicaHealth::Bootstrap
         } else {
-            Soundness::Sound
+            ReplicaHealth::Healthy
         })
     }
 

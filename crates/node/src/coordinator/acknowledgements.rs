@@ -86,7 +86,7 @@ impl Coordinator {
             let late = self.calls.remove(request).expect("its deadline is noted");
             let error = late.refusal(|node| late.requirement.is_answered_by(node));
             let outcome = match late.phase {
-                Phase::Replicating(done) if cx.is_mutated(Mutation::LateIsDone) => done,
+                Phase::Replicating(done) if cx.is_mutated(Mutation::TimeoutIsSuccess) => done,
                 _ => Outcome::Failed(error),
             };
             cx.reply(late.reply_to.client, outcome);
@@ -104,8 +104,8 @@ impl Coordinator {
         if cx.is_mutated(Mutation::AcknowledgementOfAnyCall) {
             batch.request = self.calls.oldest().unwrap_or(batch.request);
         }
-        let counting = self.calls.counting(batch.request);
-        if self.primaries.is_counted(cx, owner, batch, counting, is_in_order) {
+        let ack_policy = self.calls.ack_policy(batch.request);
+        if self.primaries.is_counted(cx, owner, batch, ack_policy, is_in_order) {
             self.owner_answered(cx, owner, batch.request);
         }
     }

@@ -7,7 +7,7 @@ use causality::{Instant, NodeId};
 
 use super::call::{PendingCall, Phase, ReadPlan, Scope};
 use super::latencies::{HedgeBudget, Latencies};
-use crate::cluster::levels::{Counting, Nodes};
+use crate::cluster::levels::{AckPolicy, Nodes};
 use crate::ledger::histogram::Micros;
 use crate::requests::{ByRequest, Deadlines};
 
@@ -68,19 +68,22 @@ impl Calls {
     pub(crate) fn led(&self, shard: u16) -> impl Iterator<Item = (wire::RequestId, &Phase)> {
         let waiting = self.waiting.iter();
         let led = waiting.filter(move |(_, held)| {
-            held.shard == shard && held.reply_to.counting == Counting::Led
+            held.shard == shard && held.reply_to.ack_policy == AckPolicy::WithPrimary
         });
         led.map(|(request, held)| (request, &held.phase))
     }
 
     /// The shards in which calls wait that this node runs as primary.
     pub(crate) fn led_shards(&self) -> impl Iterator<Item = u16> {
-        let led = self.waiting.iter().filter(|(_, held)| held.reply_to.counting == Counting::Led);
+        let led = self
+            .waiting
+            .iter()
+            .filter(|(_, held)| held.reply_to.ack_policy == AckPolicy::WithPrimary);
         led.map(|(_, held)| held.shard)
     }
 
     /// Turns a shard's pending primary writes into writes without a primary.
-    pub(crate) fn lead_no_more(&mut self, shard: u16) {
+    pub(crate) fn demote_writes(&mut self, shard: u16) {
         let led: Vec<wire::RequestId> = self
             .led(shard)
             .filter_map(|(request, phase)| {
@@ -89,14 +92,14 @@ impl Calls {
             .collect();
         for request in led {
             if let Some(waiting) = self.waiting.get_mut(request) {
-                waiting.reply_to.counting = Counting::Unled;
+                waiting.reply_to.ack_policy = AckPolicy::NoPrimary;
             }
         }
     }
 
     /// Whose acknowledgements count for a call.
-    pub(crate) fn counting(&self, request: wire::RequestId) -> Counting {
-        self.waiting.get(request).map_or(Counting::All, |waiting| waiting.reply_to.counting)
+    pub(crate) fn ack_policy(&self, request: wire::RequestId) -> AckPolicy {
+        self.waiting.get(request).map_or(AckPolicy::All, |waiting| waiting.reply_to.ack_policy)
     }
 
     /// The call that waits longest.

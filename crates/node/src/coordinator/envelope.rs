@@ -22,7 +22,7 @@ pub(crate) enum Role {
     /// As any owner.
     Near,
     /// As any owner, since there is no primary.
-    Unled,
+    NoPrimary,
     /// As the primary of its shard.
     Primary(Sequence),
     /// As the primary of its shard, or as a proxy that can reach the primary.
@@ -41,7 +41,7 @@ impl Role {
     pub(super) const fn sequence(self) -> Option<u64> {
         match self {
             Self::Primary(sequence) | Self::Proxy(sequence) => sequence,
-            Self::Near | Self::Unled => None,
+            Self::Near | Self::NoPrimary => None,
         }
     }
 }
@@ -72,7 +72,7 @@ const HAS_CLOCK: u8 = 1;
 const IS_SLOPPY: u8 = 2;
 const HAS_WRITTEN: u8 = 4;
 
-pub(super) fn ask(
+pub(super) fn encode_call(
     call: &Call,
     role: Role,
     needs: &Needs,
@@ -83,7 +83,7 @@ pub(super) fn ask(
     put_varint(&mut out, timeout_ms);
     match role {
         Role::Near => out.push(0),
-        Role::Unled => out.push(1),
+        Role::NoPrimary => out.push(1),
         Role::Primary(None) => out.push(2),
         Role::Proxy(None) => out.push(3),
         Role::Primary(Some(_)) => out.push(4),
@@ -105,12 +105,12 @@ pub(super) fn ask(
     out
 }
 
-pub(super) fn read_ask(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
+pub(super) fn decode_call(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
     let mut reader = Reader::new(bytes);
     let timeout_ms = reader.varint()?;
     let role = match reader.byte()? {
         0 => Role::Near,
-        1 => Role::Unled,
+        1 => Role::NoPrimary,
         2 => Role::Primary(None),
         3 => Role::Proxy(None),
         4 => Role::Primary(Some(reader.varint()?)),
@@ -131,7 +131,7 @@ pub(super) fn read_ask(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
     Ok(ForwardedCall { call, role, needs, wants_seen, timeout_ms })
 }
 
-pub(super) fn answer(
+pub(super) fn encode_answer(
     ForwardedAnswer { outcome, seen, written, is_sloppy }: &ForwardedAnswer,
 ) -> Vec<u8> {
     let has_clock = if seen.is_some() { HAS_CLOCK } else { 0 };
@@ -151,7 +151,7 @@ pub(super) fn answer(
     out
 }
 
-pub(super) fn read_answer(bytes: &[u8]) -> Result<ForwardedAnswer, DecodeError> {
+pub(super) fn decode_answer(bytes: &[u8]) -> Result<ForwardedAnswer, DecodeError> {
     let mut reader = Reader::new(bytes);
     let flags = reader.byte()?;
     if flags & !(HAS_CLOCK | IS_SLOPPY | HAS_WRITTEN) != 0 {
@@ -195,7 +195,7 @@ mod tests {
         let roles = [
             Role::Near,
             Role::Primary(Some(300)),
-            Role::Unled,
+            Role::NoPrimary,
             Role::Primary(None),
             Role::Proxy(None),
         ]
@@ -205,7 +205,8 @@ mod tests {
         for (needs, role) in all_needs.into_iter().zip(roles) {
             for session in [None, Some(SessionId(1))] {
                 call.session = session;
-                let asked = read_ask(&ask(&call, role, &needs, session.is_some(), 700)).unwrap();
+                let asked =
+                    decode_call(&encode_call(&call, role, &needs, session.is_some(), 700)).unwrap();
                 assert_eq!(asked.role, role);
                 assert_eq!(asked.needs, needs);
                 assert_eq!(asked.timeout_ms, 700);
@@ -217,9 +218,9 @@ mod tests {
         for (seen, is_sloppy) in [(None, false), (None, true), (Some(clock), true)] {
             let written = seen.iter().map(|clock| (300, clock.clone())).collect();
             let sent = ForwardedAnswer { outcome: Outcome::Done, seen, written, is_sloppy };
-            let bytes = answer(&sent);
-            assert_eq!(read_answer(&bytes), Ok(sent));
-            assert!(read_answer(&bytes[..bytes.len() - 1]).is_err());
+            let bytes = encode_answer(&sent);
+            assert_eq!(decode_answer(&bytes), Ok(sent));
+            assert!(decode_answer(&bytes[..bytes.len() - 1]).is_err());
         }
     }
 }

@@ -55,7 +55,7 @@ impl Coordinator {
     fn may_run_point(&mut self, cx: &mut Context, shard: u16, call: &PointCall<'_>) -> bool {
         let Consistency { read, write, staleness, order, .. } = call.consistency;
         if call.operation.is_write() {
-            return self.is_mine_alone(cx, shard, write)
+            return self.is_sole_owner(cx, shard, write)
                 && self.has_all(cx, shard, call.session)
                 && cx.store.admit().is_ok();
         }
@@ -77,7 +77,7 @@ impl Coordinator {
             return None;
         }
         let shard = cx.topology.shard_of(&call.key);
-        let is_mine = self.is_mine_alone(cx, shard, call.write) && self.has_all(cx, shard, session);
+        let is_mine = self.is_sole_owner(cx, shard, call.write) && self.has_all(cx, shard, session);
         if !is_mine || operation.needs_room() && cx.store.admit().is_err() {
             return None;
         }
@@ -92,9 +92,9 @@ impl Coordinator {
     }
 
     /// Whether this node is the only owner of a shard, so that it meets a level by itself.
-    fn is_mine_alone(&self, cx: &Context, shard: u16, write: Level) -> bool {
+    fn is_sole_owner(&self, cx: &Context, shard: u16, write: Level) -> bool {
         !matches!(write, Level::Two | Level::Three)
-            && cx.topology.is_mine_alone(shard)
+            && cx.topology.is_sole_owner(shard)
             && !self.is_script_running()
     }
 

@@ -62,14 +62,14 @@ impl Coordinator {
         tried.push(to);
         let request = cx.new_request();
         let bytes = self.forwards.envelope(cx.now, &incoming, role);
-        let (size, legs) = (bytes.len(), vec![(to, cx.steady_time())]);
+        let (size, attempts) = (bytes.len(), vec![(to, cx.steady_time())]);
         // Calls for the primary are not hedged: no other node can answer them.
         let is_hedged = !role.is_ordered()
             && (!incoming.call.operation.is_write() || cx.is_mutated(Mutation::WritesHedged));
         let slowest_ms = self.forwards.latencies.slowest_ms(to).filter(|_| is_hedged);
         let hedge_at = slowest_ms.map(|slowest_ms| cx.now.plus(slowest_ms));
         self.forwards.budget.asked();
-        let forwarded = Forwarded { incoming, role, shard, legs, hedge_at, tried, size };
+        let forwarded = Forwarded { incoming, role, shard, attempts, hedge_at, tried, size };
         self.forwards.insert(request, Box::new(forwarded));
         cx.send(to, Message::Forward { request, bytes });
     }
@@ -87,7 +87,7 @@ impl Coordinator {
             {
                 let bytes = self.forwards.envelope(cx.now, &held.incoming, held.role);
                 held.tried.push(to);
-                held.legs.push((to, cx.steady_time()));
+                held.attempts.push((to, cx.steady_time()));
                 self.forwards.counts.asked += 1;
                 cx.send(to, Message::Forward { request, bytes });
             }
@@ -132,15 +132,15 @@ impl Coordinator {
         bytes: &[u8],
     ) {
         let Ok(ForwardedAnswer { outcome, seen, written, is_sloppy }) =
-            envelope::read_answer(bytes)
+            envelope::decode_answer(bytes)
         else {
             return;
         };
         let request = self.forwards.answered_forward(cx, request);
         let Some(mut held) = self.forwards.remove(request) else { return };
-        if is_undone(&outcome) {
-            held.legs.retain(|(to, _)| *to != from);
-            if held.legs.is_empty() {
+        if had_no_effect(&outcome) {
+            held.attempts.retain(|(to, _)| *to != from);
+            if held.attempts.is_empty() {
                 self.forward_to_next(cx, held, outcome);
             } else {
                 self.forwards.insert(request, held);
@@ -158,8 +158,8 @@ impl Coordinator {
                 self.sessions.saw(session, *shard, clock);
                 self.sessions.wrote(call.session, *shard);
             }
-        } else if let Some(taken) = self.forwards.taken.get_mut(client) {
-            (taken.seen, taken.written) = (seen, written);
+        } else if let Some(peer_call) = self.forwards.peer_calls.get_mut(client) {
+            (peer_call.seen, peer_call.written) = (seen, written);
         }
         if is_sloppy {
             cx.out.sloppy.push(held.incoming.client);
@@ -186,14 +186,14 @@ impl Coordinator {
     fn lose(&mut self, cx: &mut Context, owner: NodeId, lost: Vec<wire::RequestId>) {
         for request in lost {
             let Some(mut held) = self.forwards.remove(request) else { continue };
-            held.legs.retain(|(to, _)| *to != owner);
-            if !held.legs.is_empty() {
+            held.attempts.retain(|(to, _)| *to != owner);
+            if !held.attempts.is_empty() {
                 self.forwards.insert(request, held);
                 continue;
             }
             let outcome = Outcome::Failed(CallError::Unanswered);
             let is_write = held.incoming.call.operation.is_write();
-            if is_write && !cx.is_mutated(Mutation::LostWriteHandedOn)
+            if is_write && !cx.is_mutated(Mutation::LostWriteRetried)
                 || self.pipelines.is_before_write(held.incoming.client)
             {
                 cx.reply(held.incoming.client, outcome);
@@ -207,13 +207,13 @@ impl Coordinator {
 /// The role for a call that is forwarded to any owner.
 const fn role_without_primary(cx: &Context, call: &Call) -> Role {
     match call.order {
-        CallOrder::Primary if cx.has_primaries() => Role::Unled,
+        CallOrder::Primary if cx.has_primaries() => Role::NoPrimary,
         _ => Role::Near,
     }
 }
 
 /// Whether the call had no effect, and may be retried at another owner.
-const fn is_undone(outcome: &Outcome) -> bool {
+const fn had_no_effect(outcome: &Outcome) -> bool {
     let Outcome::Failed(error) = outcome else { return false };
     matches!(
         error,

@@ -46,8 +46,8 @@ pub(crate) struct Forwards {
     pub(crate) counts: HedgeCounts,
     bytes: usize,
     /// Calls taken from peers, by the request id they have here.
-    pub(super) taken: BTreeMap<RequestId, PeerCall>,
-    pub(super) next_taken: u64,
+    pub(super) peer_calls: BTreeMap<RequestId, PeerCall>,
+    pub(super) next_peer_call: u64,
     /// Peers' sequences in which a call did not run here at once.
     sequences: BTreeMap<(NodeId, u64), PeerSequence>,
 }
@@ -67,7 +67,7 @@ pub(super) struct Forwarded {
     pub(super) role: Role,
     pub(super) shard: u16,
     /// The nodes that it was sent to, and when.
-    pub(super) legs: Vec<(NodeId, Micros)>,
+    pub(super) attempts: Vec<(NodeId, Micros)>,
     pub(super) hedge_at: Option<Instant>,
     pub(super) tried: Vec<NodeId>,
     pub(super) size: usize,
@@ -103,7 +103,7 @@ struct PeerSequence {
 impl Forwards {
     pub(super) fn insert(&mut self, request: wire::RequestId, forwarded: Box<Forwarded>) {
         self.deadlines.insert(forwarded.timeout_at(), request);
-        self.by_owner.extend(forwarded.legs.iter().map(|(to, _)| (*to, request)));
+        self.by_owner.extend(forwarded.attempts.iter().map(|(to, _)| (*to, request)));
         forwarded.hedge_at.inspect(|at| self.hedges.insert(*at, request));
         self.bytes += forwarded.size;
         self.out.insert(request, forwarded);
@@ -112,7 +112,7 @@ impl Forwards {
     pub(super) fn remove(&mut self, request: wire::RequestId) -> Option<Box<Forwarded>> {
         let forwarded = self.out.remove(request)?;
         self.deadlines.remove(forwarded.timeout_at(), request);
-        forwarded.legs.iter().for_each(|(to, _)| _ = self.by_owner.remove(&(*to, request)));
+        forwarded.attempts.iter().for_each(|(to, _)| _ = self.by_owner.remove(&(*to, request)));
         forwarded.hedge_at.inspect(|at| self.hedges.remove(*at, request));
         self.bytes -= forwarded.size;
         Some(forwarded)
@@ -144,7 +144,7 @@ impl Forwards {
     /// Forgets the sequences that their senders have closed or given up by now.
     pub(crate) fn forget_sequences(&mut self, cx: &Context) {
         self.sequences.retain(|_, PeerSequence { last_call, until, .. }| {
-            if self.taken.contains_key(last_call) {
+            if self.peer_calls.contains_key(last_call) {
                 *until = cx.deadline().plus(INTERRUPTED_MS);
             }
             cx.now < *until
@@ -156,15 +156,18 @@ impl Forwards {
         let all = (owner, wire::RequestId(0))..=(owner, wire::RequestId(u64::MAX));
         let oldest =
             self.by_owner.range(all).next().and_then(|(_, request)| self.out.get(*request));
-        let leg = oldest.and_then(|held| held.legs.iter().find(|(to, _)| *to == owner));
-        leg.is_some_and(|(_, sent)| now.since(*sent) > SILENT_AFTER_MS * 1_000)
+        let attempt = oldest.and_then(|held| held.attempts.iter().find(|(to, _)| *to == owner));
+        attempt.is_some_and(|(_, sent)| now.since(*sent) > SILENT_AFTER_MS * 1_000)
     }
 
     /// Encodes a call for another node.
     pub(super) fn envelope(&self, now: Instant, incoming: &IncomingCall, role: Role) -> Box<[u8]> {
         let has_session = incoming.call.session.is_some()
-            || self.taken.get(&incoming.client).is_some_and(|taken| taken.seen_of.is_some());
-        envelope::ask(
+            || self
+                .peer_calls
+                .get(&incoming.client)
+                .is_some_and(|peer_call| peer_call.seen_of.is_some());
+        envelope::encode_call(
             &incoming.call,
             role,
             &incoming.needs,
@@ -176,8 +179,10 @@ impl Forwards {
 
     /// Notes that a transaction wrote to a shard, for the session of the peer that forwarded it.
     pub(super) fn note_written(&mut self, cx: &Context, client: RequestId, shard: u16) {
-        if let Some(taken) = self.taken.get_mut(&client).filter(|taken| taken.seen_of.is_some()) {
-            taken.written.extend(seen_here(cx, shard).map(|clock| (shard, clock)));
+        if let Some(peer_call) =
+            self.peer_calls.get_mut(&client).filter(|peer_call| peer_call.seen_of.is_some())
+        {
+            peer_call.written.extend(seen_here(cx, shard).map(|clock| (shard, clock)));
         }
     }
 
@@ -214,17 +219,17 @@ impl Forwards {
 
     /// Turns the replies to peers' calls into messages. Those before `first` were handled earlier.
     pub(crate) fn return_forwarded(&mut self, cx: &mut Context, first: usize) {
-        if self.taken.is_empty() {
+        if self.peer_calls.is_empty() {
             return;
         }
         for (client, outcome) in cx.out.replies.split_off(first) {
-            match self.taken.remove(&client) {
+            match self.peer_calls.remove(&client) {
                 Some(PeerCall { from, request, seen_of, seen, written }) => {
                     let seen = seen.or_else(|| seen_here(cx, seen_of?));
                     let at = cx.out.sloppy.iter().position(|sloppy| *sloppy == client);
                     let is_sloppy = at.map(|at| cx.out.sloppy.swap_remove(at)).is_some();
-                    let told = ForwardedAnswer { outcome, seen, written, is_sloppy };
-                    let bytes = envelope::answer(&told).into();
+                    let response = ForwardedAnswer { outcome, seen, written, is_sloppy };
+                    let bytes = envelope::encode_answer(&response).into();
                     cx.send(from, Message::Forwarded { request, bytes });
                 }
                 None => cx.reply(client, outcome),
@@ -236,22 +241,22 @@ impl Forwards {
     pub(super) fn note_latencies(&mut self, cx: &Context, from: NodeId, held: &Forwarded) {
         let now = cx.steady_time();
         if !held.incoming.call.operation.is_write() {
-            held.legs.iter().for_each(|(to, sent)| self.latencies.answered(*to, *sent, now));
+            held.attempts.iter().for_each(|(to, sent)| self.latencies.answered(*to, *sent, now));
         }
-        let is_second = held.legs.get(1).is_some_and(|(to, _)| *to == from);
+        let is_second = held.attempts.get(1).is_some_and(|(to, _)| *to == from);
         self.counts.won += u64::from(is_second);
     }
 
     /// Sends a keep-alive for every call that a peer has forwarded here.
     pub(super) fn keep_forwards_waiting(&self, cx: &mut Context) {
-        self.taken.values().for_each(|taken| keep_waiting(cx, taken));
+        self.peer_calls.values().for_each(|peer_call| keep_waiting(cx, peer_call));
     }
 
     /// Restarts a forwarded call's timeout, here and at the node that it came from.
     pub(crate) fn wait_longer(&mut self, cx: &mut Context, request: wire::RequestId) {
         let Some(mut held) = self.remove(request) else { return };
         held.incoming.deadline = cx.deadline();
-        self.taken.get(&held.incoming.client).inspect(|taken| keep_waiting(cx, taken));
+        self.peer_calls.get(&held.incoming.client).inspect(|peer_call| keep_waiting(cx, peer_call));
         self.insert(request, held);
     }
 

@@ -86,7 +86,7 @@ pub(super) enum Mode {
     /// Part of a sequence to this primary.
     Sequence(NodeId),
     /// Part of a sequence through this proxy.
-    SequenceThrough(NodeId),
+    ProxiedSequence(NodeId),
 }
 
 impl Access {

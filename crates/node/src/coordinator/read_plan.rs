@@ -120,7 +120,7 @@ impl Calls {
 
     /// Hedges the reads whose first owners are slower than usual.
     pub(crate) fn hedge_reads(&mut self, cx: &mut Context) {
-        let (is_mutated, wait_ms) = (cx.is_mutated(Mutation::RestNeverAsked), last_resort_ms(cx));
+        let (is_mutated, wait_ms) = (cx.is_mutated(Mutation::ReadNeverHedged), last_resort_ms(cx));
         while let Some((due, request)) = self.next_rest().filter(|(due, _)| *due <= cx.now) {
             if is_mutated {
                 self.take_rest(request);
@@ -140,14 +140,14 @@ impl Calls {
 
 /// What a call needs of other owners; its session may have seen what is not here.
 pub(super) fn scope_of(cx: &Context, call: &Call, is_session_ahead: bool) -> Scope {
-    let is_of_keys = !is_session_ahead || cx.is_mutated(Mutation::SessionsTakeKeys);
+    let is_of_keys = !is_session_ahead || cx.is_mutated(Mutation::SessionFetchesKeysOnly);
     if is_of_keys && keys_of(call).is_some() { Scope::Keys } else { Scope::Shard }
 }
 
 /// The local hash around the keys of a call.
-pub(super) fn held_near(cx: &Context, shard: u16, call: &Call) -> u128 {
+pub(super) fn leaf_hash(cx: &Context, shard: u16, call: &Call) -> u128 {
     let held = cx.replicas.get(shard).zip(keys_of(call));
-    held.map_or(0, |(replica, keys)| replica.held_near(keys))
+    held.map_or(0, |(replica, keys)| replica.leaf_hash(keys))
 }
 
 /// After how long a call asks all owners, regardless of the hedge budget.

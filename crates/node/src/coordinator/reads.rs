@@ -11,9 +11,9 @@ use wire::shard::OpsResponse;
 use super::Coordinator;
 use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
 use super::calls::CatchingUp;
-use super::read_plan::{held_near, last_resort_ms, scope_of};
+use super::read_plan::{last_resort_ms, leaf_hash, scope_of};
 use super::sessions::Needs;
-use crate::cluster::levels::{Counting, Nodes, Requirement};
+use crate::cluster::levels::{AckPolicy, Nodes, Requirement};
 use crate::context::Context;
 use crate::event::ReplyTo;
 use crate::fetch::{Fetch, Fetched};
@@ -28,13 +28,13 @@ impl Coordinator {
         cx: &mut Context,
         shard: u16,
         IncomingCall { client, call, needs, deadline }: IncomingCall,
-        counting: Counting,
+        ack_policy: AckPolicy,
     ) -> bool {
         if self.is_full(cx) {
             cx.fail(client, CallError::Busy);
             return false;
         }
-        let read = read_phase_level(cx, shard, &call, counting);
+        let read = read_phase_level(cx, shard, &call, ack_policy);
         let is_one = |level| matches!(level, Level::One | Level::LocalOne);
         let has_forgotten = needs == Needs::Forgotten;
         let level = if is_one(read) && has_forgotten { Level::Quorum } else { read };
@@ -45,7 +45,7 @@ impl Coordinator {
         };
         let until = until.filter(|clock| !cx.replicas[shard].covers(clock));
         let is_sloppy = is_cut_off(cx, shard, &call);
-        let reply_to = ReplyTo { client, deadline, is_sloppy, counting };
+        let reply_to = ReplyTo { client, deadline, is_sloppy, ack_policy };
         if until.is_none() && is_one(level) {
             self.run_call(cx, reply_to, shard, &call);
             self.sampler.sample(cx, shard, &call);
@@ -76,7 +76,7 @@ impl Coordinator {
         let request = cx.new_request();
         if let Phase::CatchingUp { call, scope, plan, .. } = &mut waiting.phase {
             **plan = self.calls.plan_read(cx, shard, *scope, &waiting.requirement);
-            plan.held = held_near(cx, shard, call);
+            plan.held = leaf_hash(cx, shard, call);
         }
         self.calls.budget.asked();
         self.wait(cx, request, waiting);
@@ -97,8 +97,8 @@ impl Coordinator {
             return Some(waiting);
         };
         let equal = std::mem::take(&mut plan.equal);
-        let is_same = equal.is_empty() || plan.held == held_near(cx, shard, call);
-        if is_same || cx.is_mutated(Mutation::EqualForEver) {
+        let is_same = equal.is_empty() || plan.held == leaf_hash(cx, shard, call);
+        if is_same || cx.is_mutated(Mutation::ChangedKeyNotReread) {
             return Some(waiting);
         }
         let others = cx.topology.other_readers(shard).into_iter();
@@ -155,14 +155,14 @@ impl Coordinator {
 ///
 /// A primary has everything that a majority of its datacenter has, so it looks at others only
 /// for levels that go beyond that.
-fn read_phase_level(cx: &Context, shard: u16, call: &Call, counting: Counting) -> Level {
+fn read_phase_level(cx: &Context, shard: u16, call: &Call, ack_policy: AckPolicy) -> Level {
     if call.operation.is_blind() {
         return Level::One;
     }
     let level = read_level(cx, shard, call);
     let is_had = |level| is_met_by_primary(cx, shard, level);
     let is_write = call.operation.is_write();
-    if counting == Counting::Led && is_had(level) && (!is_write || is_had(call.write)) {
+    if ack_policy == AckPolicy::WithPrimary && is_had(level) && (!is_write || is_had(call.write)) {
         return Level::One;
     }
     if !call.operation.is_write() || cx.is_mutated(Mutation::RemovalReadsLocalOnly) {
@@ -213,5 +213,8 @@ fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
 
 /// Whether a primary meets a call's levels without reading other owners.
 pub(super) fn needs_no_read_phase(cx: &Context, shard: u16, call: &Call) -> bool {
-    matches!(read_phase_level(cx, shard, call, Counting::Led), Level::One | Level::LocalOne)
+    matches!(
+        read_phase_level(cx, shard, call, AckPolicy::WithPrimary),
+        Level::One | Level::LocalOne
+    )
 }

@@ -6,7 +6,7 @@ use wire::RequestId;
 use super::Coordinator;
 use super::call::{IncomingCall, Phase};
 use super::sessions::Needs;
-use crate::cluster::levels::{Counting, Requirement};
+use crate::cluster::levels::{AckPolicy, Requirement};
 use crate::context::Context;
 
 impl Coordinator {
@@ -44,9 +44,9 @@ impl Coordinator {
         if self.calls.catching_up(request).is_some()
             && let Some(waiting) = self.calls.remove(request)
         {
-            let (shard, counting) = (waiting.shard, waiting.reply_to.counting);
+            let (shard, ack_policy) = (waiting.shard, waiting.reply_to.ack_policy);
             if let Ok(IncomingCall { client, call, needs, deadline }) = waiting.into_incoming() {
-                if counting == Counting::Led {
+                if ack_policy == AckPolicy::WithPrimary {
                     let incoming = IncomingCall { client, call, needs, deadline };
                     self.park(cx, shard, incoming);
                     return;
@@ -71,7 +71,7 @@ impl Coordinator {
     }
 
     /// The writes that this node ran as primary before a claim, and that still wait.
-    pub(crate) fn led_writes_before(&self, shard: u16, claim: RequestId) -> Vec<RequestId> {
+    pub(crate) fn primary_writes_before(&self, shard: u16, claim: RequestId) -> Vec<RequestId> {
         let led = self
             .calls
             .led(shard)
@@ -81,7 +81,7 @@ impl Coordinator {
 
     /// Handles the loss of the primary role. Pending writes fail with an unknown result; calls that
     /// have not run are parked for the next primary.
-    pub(crate) fn abandon_led_calls(&mut self, cx: &mut Context, shard: u16) {
+    pub(crate) fn abandon_primary_calls(&mut self, cx: &mut Context, shard: u16) {
         let led: Vec<RequestId> = self.calls.led(shard).map(|(request, _)| request).collect();
         for request in led {
             let Some(waiting) = self.calls.remove(request) else { continue };

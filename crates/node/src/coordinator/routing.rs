@@ -10,8 +10,8 @@ use super::open_transactions::RunTime;
 use super::pipelines::{Access, Held, Mode, Position};
 use super::reads::{is_met_by_primary, needs_no_read_phase};
 use super::sessions::Needs;
-use super::{Coordinator, Parked, counting_near, envelope};
-use crate::cluster::levels::Counting;
+use super::{Coordinator, Parked, envelope, local_ack_policy};
+use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::event::RequestId;
 use crate::mutation::Mutation;
@@ -61,11 +61,11 @@ impl Coordinator {
                 if needs_backoff { Route::Later } else { self.route(cx, shard, &incoming.call) };
             let mut access = access(cx, shard, &incoming.call, route);
             // Only for held calls: a proxy retries a single call itself.
-            if let Route::Through(node) = route
+            if let Route::ViaProxy(node) = route
                 && cx.topology.is_near(node)
                 && needs_no_read_phase(cx, shard, &incoming.call)
             {
-                access.mode = Mode::SequenceThrough(node);
+                access.mode = Mode::ProxiedSequence(node);
             }
             if self.pipelines.must_hold(position, access) {
                 self.pipelines.put_back(held);
@@ -90,7 +90,7 @@ impl Coordinator {
         let (client, is_write) = (incoming.client, incoming.call.operation.is_write());
         // The driver runs a transaction later, perhaps over several turns.
         let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
-        if let Mode::Sequence(_) | Mode::SequenceThrough(_) = access.mode {
+        if let Mode::Sequence(_) | Mode::ProxiedSequence(_) = access.mode {
             let sequence = self.pipelines.begin(client, position, access, is_write);
             self.dispatch(cx, shard, incoming, route, Some(sequence));
         } else if !self.dispatch(cx, shard, incoming, route, None) || is_atomic {
@@ -118,17 +118,17 @@ impl Coordinator {
         let is_here = match route {
             Route::Here => true,
             Route::Near => cx.serves(shard),
-            Route::Primary(_) | Route::Through(_) | Route::Later => false,
+            Route::Primary(_) | Route::ViaProxy(_) | Route::Later => false,
         };
         // What a peer's session needs came with the call.
         if incoming.call.session.is_some() {
             incoming.needs = self.sessions.needs_of(cx, incoming.call.session, shard, is_here);
         }
         match route {
-            Route::Here => return self.coordinate(cx, shard, incoming, Counting::Led),
+            Route::Here => return self.coordinate(cx, shard, incoming, AckPolicy::WithPrimary),
             Route::Near if is_here => {
-                let counting = counting_near(cx, &incoming.call);
-                return self.coordinate(cx, shard, incoming, counting);
+                let ack_policy = local_ack_policy(cx, &incoming.call);
+                return self.coordinate(cx, shard, incoming, ack_policy);
             }
             Route::Near => self.forward(cx, shard, incoming),
             Route::Primary(node) => {
@@ -136,7 +136,7 @@ impl Coordinator {
                 let role = Role::Primary(sequence);
                 self.forward_to(cx, node, shard, (incoming, role), Vec::new());
             }
-            Route::Through(node) => {
+            Route::ViaProxy(node) => {
                 self.primaries.counts.passed_on += 1;
                 let role = Role::Proxy(sequence);
                 self.forward_to(cx, node, shard, (incoming, role), Vec::new());
@@ -161,7 +161,7 @@ impl Coordinator {
             } else if route != Route::Later {
                 self.dispatch(cx, shard, incoming, route, None);
             } else if since.plus(TIMEOUT_MS) <= cx.now && cx.serves(shard) {
-                self.coordinate(cx, shard, incoming, Counting::Unled);
+                self.coordinate(cx, shard, incoming, AckPolicy::NoPrimary);
             } else {
                 self.parked.push(Parked { shard, incoming, since });
             }
@@ -176,15 +176,15 @@ impl Coordinator {
         request: wire::RequestId,
         bytes: &[u8],
     ) {
-        let Ok(handed) = envelope::read_ask(bytes) else { return };
-        let ForwardedCall { call, role, needs, wants_seen, timeout_ms } = handed;
+        let Ok(forwarded) = envelope::decode_call(bytes) else { return };
+        let ForwardedCall { call, role, needs, wants_seen, timeout_ms } = forwarded;
         let Some(timeout_ms) = cx.time_left(timeout_ms) else { return };
         let shard = shard_of_call(cx, &call);
-        let here = RequestId(PEER_CALL_BIT | self.forwards.next_taken);
-        self.forwards.next_taken += 1;
+        let here = RequestId(PEER_CALL_BIT | self.forwards.next_peer_call);
+        self.forwards.next_peer_call += 1;
         let seen_of = shard.filter(|_| wants_seen);
         self.forwards
-            .taken
+            .peer_calls
             .insert(here, PeerCall { from, request, seen_of, seen: None, written: Vec::new() });
         let deadline = cx.deadline().min(cx.now.plus(timeout_ms));
         let incoming = IncomingCall { client: here, call, needs, deadline };
@@ -194,7 +194,7 @@ impl Coordinator {
             let (call, needs) = (incoming.call.clone(), incoming.needs.clone());
             let again =
                 IncomingCall { client: RequestId(here.0 | (1 << 62)), call, needs, deadline };
-            self.coordinate(cx, shard, again, Counting::All);
+            self.coordinate(cx, shard, again, AckPolicy::All);
         }
         match shard {
             None => cx.fail(here, CallError::EmptyKey),
@@ -202,8 +202,8 @@ impl Coordinator {
                 self.on_forward_as_primary(cx, shard, incoming, (from, role));
             }
             Some(shard) if cx.serves(shard) => {
-                let counting = counting_near(cx, &incoming.call);
-                self.coordinate(cx, shard, incoming, counting);
+                let ack_policy = local_ack_policy(cx, &incoming.call);
+                self.coordinate(cx, shard, incoming, ack_policy);
             }
             // An owner that cannot serve yet is not its own fallback; other owners may serve.
             Some(shard) if cx.topology.is_owner(shard, cx.config.me) => {
@@ -231,7 +231,7 @@ impl Coordinator {
                 cx.fail(client, CallError::NoPrimary);
             }
             Route::Here => {
-                if self.coordinate(cx, shard, incoming, Counting::Led) {
+                if self.coordinate(cx, shard, incoming, AckPolicy::WithPrimary) {
                     return;
                 }
             }
@@ -244,7 +244,7 @@ impl Coordinator {
             Route::Later => self.park(cx, shard, incoming),
 
             // The sender has newer information on the primary, or will soon.
-            Route::Primary(_) | Route::Through(_) | Route::Near => {
+            Route::Primary(_) | Route::ViaProxy(_) | Route::Near => {
                 cx.fail(incoming.client, CallError::NoPrimary);
             }
         }

@@ -9,7 +9,7 @@ use super::call::{IncomingCall, PendingCall, Phase};
 use super::fallback_nodes::fallback_nodes;
 use super::sessions::Needs;
 use super::writes::{lack_of_space, refusal};
-use super::{Coordinator, counting_near};
+use super::{Coordinator, local_ack_policy};
 use crate::cluster::incarnations::advance_incarnation;
 use crate::cluster::levels::{FallbackNode, Requirement};
 use crate::context::Context;
@@ -82,7 +82,7 @@ impl Coordinator {
                     return Err(error);
                 }
             }
-            if cx.fallbacks.is_actor_spent(shard) && !cx.is_mutated(Mutation::FallbackNameReused) {
+            if cx.fallbacks.is_actor_spent(shard) && !cx.is_mutated(Mutation::FallbackActorReused) {
                 advance_incarnation(cx);
             }
             let fallback = cx.fallbacks.fallback(&mut cx.store, shard);
@@ -115,8 +115,8 @@ impl Coordinator {
                 fallback_nodes.iter().filter(|fallback_node| fallback_node.node == cx.config.me);
             mine.for_each(|fallback_node| requirement.answered(fallback_node.owner));
         }
-        let (client, deadline, counting) = (*client, *deadline, counting_near(cx, call));
-        let reply_to = ReplyTo { client, deadline, is_sloppy: true, counting };
+        let (client, deadline, ack_policy) = (*client, *deadline, local_ack_policy(cx, call));
+        let reply_to = ReplyTo { client, deadline, is_sloppy: true, ack_policy };
         let (phase, size) = (Phase::Replicating(outcome), 0);
         let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
         self.send_and_wait(cx, ReplicaKind::Fallback, ops, Box::new(waiting));

@@ -77,7 +77,7 @@ impl Coordinator {
     ) -> bool {
         if self.is_script_running() {
             self.transactions.run_time = RunTime::Short;
-            self.primaries.hurry();
+            self.primaries.schedule_now();
         }
         self.pipelines.end(reply_to.client, cx.deadline());
         let written = std::mem::take(&mut self.transactions.written);

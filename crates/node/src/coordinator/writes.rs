@@ -52,8 +52,8 @@ impl Coordinator {
         }
         // A sole owner has tried the fast path before the command became a call.
         let is_shared = !cx.topology.others(shard).is_empty();
-        let plainly = is_shared.then(|| execute_point(cx, shard, call)).flatten();
-        let done = plainly.unwrap_or_else(|| {
+        let point_result = is_shared.then(|| execute_point(cx, shard, call)).flatten();
+        let done = point_result.unwrap_or_else(|| {
             let done = execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
             done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()))
         });
@@ -102,23 +102,23 @@ impl Coordinator {
     pub(super) fn send_and_wait(
         &mut self,
         cx: &mut Context,
-        place: ReplicaKind,
+        kind: ReplicaKind,
         ops: Ops,
         mut waiting: Box<PendingCall>,
     ) {
         let (shard, request) = (waiting.shard, cx.new_request());
-        if place == ReplicaKind::Owned {
+        if kind == ReplicaKind::Owned {
             track(cx, shard, request, &ops);
         }
         if cx.is_mutated(Mutation::HintCountsAsOwner) {
             let absent = cx.topology.everyone(shard).iter().filter(|node| !cx.is_reachable(**node));
             absent.for_each(|node| waiting.requirement.answered(*node));
         }
-        waiting.size = ops.iter().map(|op| OpRef::of(op, shard, place).size as usize).sum();
+        waiting.size = ops.iter().map(|op| OpRef::of(op, shard, kind).size as usize).sum();
         let batch = Batch { shard: ShardId(shard), request };
         let (fallback_nodes, deadline) =
             (waiting.fallback_nodes.clone(), waiting.reply_to.deadline);
-        cx.emit(Effect::Replicate(Write { batch, place, ops, fallback_nodes, deadline }));
+        cx.emit(Effect::Replicate(Write { batch, kind, ops, fallback_nodes, deadline }));
         self.wait(cx, request, waiting);
     }
 
@@ -171,11 +171,11 @@ pub(super) fn refusal(
     fallback_nodes: &[FallbackNode],
 ) -> Option<CallError> {
     let sets = cx.write_sets(shard);
-    let has_part = |node| {
+    let participates = |node| {
         cx.is_reachable(node)
             || cx.is_mutated(Mutation::HintCountsAsOwner)
             || fallback_nodes.iter().any(|fallback_node| fallback_node.owner == node)
     };
-    let is_met = meet_level(call.write, sets, has_part);
-    (!is_met).then(|| Requirement::across(call.write, sets).missed(has_part))
+    let is_met = meet_level(call.write, sets, participates);
+    (!is_met).then(|| Requirement::across(call.write, sets).missed(participates))
 }

@@ -28,13 +28,13 @@ const LIMITS_FACTOR: usize = 3;
 pub(super) fn execute_batch(
     cx: &mut Context,
     primaries: &Primaries,
-    (shard, place): (u16, ReplicaKind),
+    (shard, kind): (u16, ReplicaKind),
     call: &Call,
     batch: &Batch,
 ) -> Result<Executed, CallError> {
     for check in &batch.checks {
         let key = KeyAddress { keyspace: check.keyspace, key: &check.key };
-        let is_unchanged = match version(cx, shard, place, key)? {
+        let is_unchanged = match version(cx, shard, kind, key)? {
             0 if check.version < 0 => {
                 cx.replicas.get(shard).is_none_or(|one| !one.was_written_since(key, check.version))
             }
@@ -73,7 +73,7 @@ pub(super) fn execute_batch(
             operation => {
                 let (keyspace, key) = (part.keyspace, part.key.clone());
                 let call = Call { keyspace, key, operation: operation.clone(), ..*call };
-                execute(cx, primaries, (shard, place), &call)
+                execute(cx, primaries, (shard, kind), &call)
             }
         };
         outcomes.push(match outcome {
@@ -122,11 +122,11 @@ fn check_writes(cx: &Context, batch: &Batch) -> Result<(), CallError> {
 pub(super) fn version(
     cx: &mut Context,
     shard: u16,
-    place: ReplicaKind,
+    kind: ReplicaKind,
     key: KeyAddress<'_>,
 ) -> Result<i64, CallError> {
     let time = cx.time();
-    let replica = match place {
+    let replica = match kind {
         ReplicaKind::Owned => cx.replicas.get(shard),
         ReplicaKind::Fallback => cx.fallbacks.replica(shard),
     };

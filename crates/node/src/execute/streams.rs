@@ -35,7 +35,7 @@ pub(super) fn stream_replication(
     operation: &StreamOperation,
 ) -> Result<StreamReplication, CallError> {
     let is_primary = primaries.leads(cx.now, shard);
-    let is_alone = cx.topology.is_mine_alone(shard);
+    let is_alone = cx.topology.is_sole_owner(shard);
     let is_only_primary =
         is_primary && cx.topology.all_owners(shard).iter().all(|owner| owner.is_local);
     let writers = if is_alone || is_only_primary { Writers::One } else { Writers::Several };

@@ -19,7 +19,7 @@ pub(crate) const LAST_INCARNATION: u32 = LATE_BIT - 1;
 
 /// Returns whether an actor is that of late dots, under which no node mints.
 #[must_use]
-pub const fn is_late_name(actor: Actor) -> bool {
+pub const fn is_late_actor(actor: Actor) -> bool {
     is_late(actor.incarnation())
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn apply_late(
     now: Millis,
     op: &Op<'_>,
 ) -> Result<Applied, ReplicaError> {
-    let applied = late_name(op.dot).map(|dot| replica.apply(store, now, &Op { dot, ..op.clone() }));
+    let applied = late_dot(op.dot).map(|dot| replica.apply(store, now, &Op { dot, ..op.clone() }));
     match applied {
         None | Some(Err(ReplicaError::Sealed { .. })) => {
             replica.remint(store, now, op).map(|_| Applied::Now)
@@ -46,7 +46,7 @@ pub(crate) fn apply_late(
 
 /// The late dot of an operation. Those minted by a fallback replica have none: its actor is sealed
 /// only when every owner has them.
-pub(crate) fn late_name(dot: Dot) -> Option<Dot> {
+pub(crate) fn late_dot(dot: Dot) -> Option<Dot> {
     let (node, Incarnation(incarnation)) = (dot.actor.node(), dot.actor.incarnation());
     let actor = Actor::new(node, Incarnation(incarnation | LATE_BIT));
     (incarnation < LATE_BIT).then_some(Dot { actor, counter: dot.counter })
@@ -61,10 +61,10 @@ mod tests {
     #[test]
     fn only_regular_dots_have_a_late_dot() {
         let dot = |incarnation| Dot::new(Actor::new(NodeId(3), Incarnation(incarnation)), 7);
-        let late = late_name(dot(LATE_BIT - 1)).unwrap();
-        assert!(is_late_name(late.actor) && !is_late_name(dot(LATE_BIT - 1).actor));
+        let late = late_dot(dot(LATE_BIT - 1)).unwrap();
+        assert!(is_late_actor(late.actor) && !is_late_actor(dot(LATE_BIT - 1).actor));
         assert_eq!((late.actor.node(), late.counter), (NodeId(3), 7));
-        assert_eq!(late_name(late), None);
-        assert_eq!(late_name(dot(u32::MAX)), None, "a fallback");
+        assert_eq!(late_dot(late), None);
+        assert_eq!(late_dot(dot(u32::MAX)), None, "a fallback");
     }
 }

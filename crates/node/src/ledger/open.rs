@@ -207,7 +207,7 @@ impl OpenWrites {
     }
 
     /// Changes the owners; returns the writes that now wait for none.
-    pub(super) fn restate(&mut self, owners: &[NodeId]) -> Vec<Closed> {
+    pub(super) fn change_owners(&mut self, owners: &[NodeId]) -> Vec<Closed> {
         assert!(owners.len() <= OWNERS_MAX, "shards with more owners are not watched");
         let before = std::mem::replace(&mut self.owners, owners.to_vec());
         // A remaining owner keeps its bit, at its new index; a new owner needs every write.

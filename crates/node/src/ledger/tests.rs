@@ -97,7 +97,7 @@ impl Model {
             write.lacking = lacking.copied().collect();
         }
         for shard in SHARDS {
-            self.ledger.restate(self.now, shard, &self.owners);
+            self.ledger.change_owners(self.now, shard, &self.owners);
         }
     }
 

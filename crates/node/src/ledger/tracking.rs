@@ -66,7 +66,7 @@ pub(crate) fn note_covered(cx: &mut Context, from: NodeId, shard: u16, clock: &C
 /// the shard at this node again.
 pub(crate) fn note_dropped(cx: &mut Context, shard: u16, heard: &BTreeMap<NodeId, Clock>) {
     let owners = cx.topology.final_owners(shard);
-    cx.ledger.restate(cx.steady_time(), shard, &owners);
+    cx.ledger.change_owners(cx.steady_time(), shard, &owners);
     heard.iter().for_each(|(owner, clock)| note_covered(cx, *owner, shard, clock));
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn note_dropped(cx: &mut Context, shard: u16, heard: &BTreeMap<NodeId
 ///
 /// What an earlier incarnation minted can also be lost, with all disks that had it: then it is in
 /// no owner's clock, and will never be confirmed.
-pub(crate) fn restate_ledger(cx: &mut Context) {
+pub(crate) fn update_ledger_owners(cx: &mut Context) {
     let now = cx.steady_time();
     cx.ledger.tidy_up();
     for (shard, actor) in cx.ledger.open_actors() {
@@ -95,7 +95,7 @@ pub(crate) fn restate_ledger(cx: &mut Context) {
     }
     for shard in cx.ledger.open_shards() {
         let owners = cx.topology.other_owners(shard);
-        cx.ledger.restate(now, shard, &owners);
+        cx.ledger.change_owners(now, shard, &owners);
     }
 }
 

@@ -83,5 +83,5 @@ fn actor_to_retire(cx: &Context, snapshot_syncs: &SnapshotSyncs, shard: u16) -> 
 /// Whether no member holds operations of past incarnations for other owners.
 fn are_retired_ops_delivered(cx: &Context) -> bool {
     let is_here = keeps_retired_ops(cx);
-    (!is_here && peers_keep_no_retired_ops(cx)) || cx.is_mutated(Mutation::KeptUnasked)
+    (!is_here && peers_keep_no_retired_ops(cx)) || cx.is_mutated(Mutation::RetiredDespiteHints)
 }

@@ -50,7 +50,7 @@ impl SealingRounds {
     /// Begins to retire an actor, unless that is under way or some owner cannot be reached.
     pub(super) fn start_sealing(&mut self, cx: &mut Context, shard: u16, actor: Actor) {
         let is_open = self.open.get(&(shard, actor)).is_some_and(|r| cx.now < r.deadline);
-        let Some(owners) = owners_at_rest(cx, shard) else { return };
+        let Some(owners) = stable_owners(cx, shard) else { return };
         // Ballots are timestamps: one from the future would block all later rounds.
         if is_open
             || !cx.clock.is_agreed()
@@ -78,7 +78,7 @@ impl SealingRounds {
                 }
             }
             Sealing::Frozen { actor, .. } | Sealing::Complete { actor, .. } => {
-                let owners = owners_at_rest(cx, shard);
+                let owners = stable_owners(cx, shard);
                 let Some(held) = self.open.get_mut(&(shard, *actor)) else { return };
                 if owners.as_ref() != Some(held.round.replicas()) {
                     // New owners have promised nothing, so the round is void.
@@ -148,7 +148,7 @@ impl SealingRounds {
 }
 
 /// The owners of a shard; `None` while it moves, because more nodes hold it then.
-fn owners_at_rest(cx: &Context, shard: u16) -> Option<BTreeSet<NodeId>> {
+fn stable_owners(cx: &Context, shard: u16) -> Option<BTreeSet<NodeId>> {
     let owners = cx.topology.owners(shard);
     let owners: BTreeSet<NodeId> = owners.iter().map(|owner| owner.node).collect();
     (cx.topology.everyone(shard).len() == owners.len()).then_some(owners)

@@ -49,10 +49,10 @@ pub(crate) fn taken_groups(
     request: wire::RequestId,
     groups: Vec<Group>,
 ) -> Vec<Group> {
-    if cx.is_mutated(Mutation::GivenIgnored) && request.0 > 0 {
+    if cx.is_mutated(Mutation::ReadResponsesIgnored) && request.0 > 0 {
         return Vec::new();
     }
-    if !cx.is_mutated(Mutation::RemovalNotTaken) {
+    if !cx.is_mutated(Mutation::FetchedRemovalDropped) {
         return groups;
     }
     let is_removal =
@@ -61,7 +61,7 @@ pub(crate) fn taken_groups(
 }
 
 /// The call as it runs.
-pub(crate) fn carried_out<'a>(cx: &Context, call: &'a Call) -> Cow<'a, Call> {
+pub(crate) fn mutated_call<'a>(cx: &Context, call: &'a Call) -> Cow<'a, Call> {
     let condition = SetCondition::Always;
     let operation = match &call.operation {
         Operation::Set { value, lifetime: Lifetime::Until(_), condition }

@@ -11,11 +11,11 @@ use super::Node;
 use crate::anti_entropy::verification::full_repair::{Repair, RepairError};
 use crate::anti_entropy::verification::rebuilding::AcceptError;
 use crate::anti_entropy::verification::report::VerificationStatus;
-use crate::cluster::bootstrap::{note_kept, progress};
+use crate::cluster::bootstrap::{note_checkpoint, progress};
 use crate::cluster::changes::{ChangeError, Forecast, MemberChange, change_members, forecast};
 use crate::cluster::liveness::Liveness;
 use crate::cluster::transfers::Progress;
-use crate::context::shard_state::Soundness;
+use crate::context::shard_state::ReplicaHealth;
 use crate::maintenance::tasks::BackgroundTask;
 use crate::primaries::has_one_primary;
 
@@ -71,8 +71,8 @@ impl Node<dyn Store> {
 
     /// Returns the worst condition that applies to a shard's replica; `None` without a replica.
     #[must_use]
-    pub fn soundness(&self, shard: u16) -> Option<Soundness> {
-        self.cx.soundness(shard)
+    pub fn health(&self, shard: u16) -> Option<ReplicaHealth> {
+        self.cx.health(shard)
     }
 
     /// Returns the time up to which this replica has every owner's writes; 0 if that is unknown for
@@ -118,8 +118,8 @@ impl Node<dyn Store> {
 
     /// Notes that a checkpoint of the current states is durable, so that a later incarnation knows
     /// which shards are being dropped.
-    pub fn note_kept(&mut self) {
-        note_kept(&mut self.cx);
+    pub fn note_checkpoint(&mut self) {
+        note_checkpoint(&mut self.cx);
     }
 
     /// The primary of a shard in this node's datacenter, as far as this node knows.

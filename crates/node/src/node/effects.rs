@@ -63,14 +63,14 @@ impl Node<dyn Store> {
                 self.coordinator.reroute_calls(&mut self.cx);
             }
             Effect::ViewConfirmed => coordinator.recheck_calls(cx),
-            Effect::Released { shard } => coordinator.calls.lead_no_more(shard),
-            Effect::Deposed { shard } => coordinator.abandon_led_calls(cx, shard),
+            Effect::Released { shard } => coordinator.calls.demote_writes(shard),
+            Effect::Deposed { shard } => coordinator.abandon_primary_calls(cx, shard),
             Effect::PrimaryReplaced { former, shard } => {
                 coordinator.lose_forwards_of(cx, former, shard);
             }
             Effect::FollowerInSync { owner, shard, claim, acknowledged } => {
                 for request in
-                    coordinator.led_writes_before(shard, claim).into_iter().chain(acknowledged)
+                    coordinator.primary_writes_before(shard, claim).into_iter().chain(acknowledged)
                 {
                     coordinator.owner_answered(cx, owner, request);
                 }

@@ -20,7 +20,7 @@ const ENDED_MAX: usize = 4_096;
 
 /// How much this node's shards hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Holding {
+pub struct DataSize {
     /// Keys of all keyspaces; expired ones count until their rows are gone.
     pub key_count: u64,
     /// Names and values.
@@ -43,14 +43,14 @@ impl Node<dyn Store> {
 
     /// Returns how much this node's shards hold.
     #[must_use]
-    pub fn holding(&self) -> Holding {
-        self.cx.replicas.values().fold(Holding::default(), |sum, replica| Holding {
+    pub fn data_size(&self) -> DataSize {
+        self.cx.replicas.values().fold(DataSize::default(), |sum, replica| DataSize {
             key_count: sum.key_count + replica.key_count(),
             bytes: sum.bytes + replica.data_bytes(),
         })
     }
 
-    /// Returns how many keys of a keyspace this node's shards hold, counted as in [`Holding`].
+    /// Returns how many keys of a keyspace this node's shards hold, counted as in [`DataSize`].
     #[must_use]
     pub fn key_count_of(&self, keyspace: Keyspace) -> u64 {
         self.cx.replicas.values().map(|replica| replica.key_count_of(keyspace)).sum()

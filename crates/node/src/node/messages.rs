@@ -138,14 +138,14 @@ impl Node<dyn Store> {
                 on_reports_request(cx, from, view, &shards);
             }
             ControlMessage::ReportsResponse { view, reports } if view == cx.view_hash() => {
-                anti_entropy.verification.note_standing(cx, from, &reports);
+                anti_entropy.verification.note_replica_status(cx, from, &reports);
                 on_reports(cx, from, reports);
             }
             ControlMessage::ReportsResponse { .. } => {}
             ControlMessage::TimeRequest { sent_at } => on_time_request(cx, from, sent_at),
             ControlMessage::TimeResponse { sent_at, time, wall, trust } => {
-                let told = PeerClock { sent_at: Instant(sent_at), time, wall, trust };
-                on_time_response(cx, from, told);
+                let reported = PeerClock { sent_at: Instant(sent_at), time, wall, trust };
+                on_time_response(cx, from, reported);
             }
             ControlMessage::HistoryRequest { incarnation } => {
                 on_history_request(cx, &replication.waiting_ops, from, Incarnation(incarnation));

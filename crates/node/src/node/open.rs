@@ -12,7 +12,7 @@ use crate::cluster::bootstrap::resume_transfers;
 use crate::cluster::gossiping::known;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
-use crate::cluster::roster::Known;
+use crate::cluster::roster::SavedMembership;
 use crate::cluster::topology::Topology;
 use crate::cluster::transfers::Transfers;
 use crate::config::Config;
@@ -37,7 +37,8 @@ impl<S: Store + 'static> Node<S> {
     /// [`OpenError`] names the setting or shard at fault.
     pub fn open(config: Config, mut store: S, clocks: Clocks) -> Result<Self, OpenError> {
         let (now, started) = (clocks.now, clocks.started());
-        let kept = Known::read(&mut store, config.shard_count).map_err(OpenError::Config)?;
+        let kept =
+            SavedMembership::read(&mut store, config.shard_count).map_err(OpenError::Config)?;
         let bootstrapping = kept.as_ref().map(|kept| kept.bootstrapping.clone());
         let known = kept.map(|kept| (kept.roster, kept.base));
         let membership =
@@ -53,8 +54,8 @@ impl<S: Store + 'static> Node<S> {
         drop_journal(&mut store, 2 * config.shard_count)?;
         let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
-        let whose = (config.me, config.incarnation, config.shard_count);
-        let (fallbacks, left_over) = Fallbacks::open(whose, owners, &mut store, &fallback, at)?;
+        let identity = (config.me, config.incarnation, config.shard_count);
+        let (fallbacks, left_over) = Fallbacks::open(identity, owners, &mut store, &fallback, at)?;
         let peers = membership.others(config.me);
         let peers = peers.into_iter().map(|peer| (peer, Peer::default())).collect();
         let unstable = replicas.shards().collect();

@@ -3,7 +3,7 @@
 use api::PointOperation;
 use cells::KeyAddress;
 use cells::types::Item;
-use replica::{Ahead, prefetch};
+use replica::{Prefetch, prefetch};
 use storage::Store;
 use wire::Message;
 
@@ -13,7 +13,11 @@ use crate::event::Event;
 impl Node<dyn Store> {
     /// Prefetches for the events that come next. This affects only speed.
     pub fn prefetch<'a>(&self, events: impl Iterator<Item = &'a Event>) {
-        prefetch(&self.cx.store, &self.cx.replicas, events.flat_map(|event| self.ahead_of(event)));
+        prefetch(
+            &self.cx.store,
+            &self.cx.replicas,
+            events.flat_map(|event| self.prefetch_of(event)),
+        );
     }
 
     /// Prefetches the items that are accessed next; the flag returns whether one will be written.
@@ -22,13 +26,16 @@ impl Node<dyn Store> {
         items: impl Iterator<Item = (KeyAddress<'a>, Item<'a>, bool)>,
     ) {
         let ahead = items.map(|(key, item, is_write)| {
-            (self.cx.topology.shard_of(key.key), Ahead::Item { key, item, is_write })
+            (self.cx.topology.shard_of(key.key), Prefetch::Item { key, item, is_write })
         });
         prefetch(&self.cx.store, &self.cx.replicas, ahead);
     }
 
     /// The main items that an event accesses, each with its shard.
-    fn ahead_of<'a>(&self, event: &'a Event) -> impl Iterator<Item = (u16, Ahead<'a>)> + use<'a> {
+    fn prefetch_of<'a>(
+        &self,
+        event: &'a Event,
+    ) -> impl Iterator<Item = (u16, Prefetch<'a>)> + use<'a> {
         let called = match event {
             Event::Called { call, .. } if !call.key.is_empty() => Some(call),
             _ => None,
@@ -38,7 +45,7 @@ impl Node<dyn Store> {
             let operation = PointOperation::of(&call.operation);
             let (item, is_write) =
                 operation.map_or((Item::String, true), |one| (one.item(), one.is_write()));
-            (self.cx.topology.shard_of(key.key), Ahead::Item { key, item, is_write })
+            (self.cx.topology.shard_of(key.key), Prefetch::Item { key, item, is_write })
         });
         let (shard, ops) = match event {
             Event::Received {
@@ -50,7 +57,7 @@ impl Node<dyn Store> {
             } => (shard.0, &ops[..]),
             _ => (0, &[][..]),
         };
-        let written = ops.iter().map(move |op| (shard, Ahead::Cell(op.cell.borrow())));
+        let written = ops.iter().map(move |op| (shard, Prefetch::Cell(op.cell.borrow())));
         called.into_iter().chain(written)
     }
 }

@@ -23,7 +23,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { maintenance, anti_entropy, cx, .. }| {
         maintenance.begin_round(cx, &anti_entropy.snapshot_syncs);
     },
-    |Node { cx, .. }| tracking::restate_ledger(cx),
+    |Node { cx, .. }| tracking::update_ledger_owners(cx),
     |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
     |Node { anti_entropy, cx, .. }| maintenance::expire_and_prune(cx, &anti_entropy.snapshot_syncs),
     Node::update_task_progress,
@@ -75,7 +75,7 @@ impl Node<dyn Store> {
     pub(super) fn run_timers(&mut self) {
         let cx = &mut self.cx;
         if cx.now >= cx.next_round {
-            cx.clock.look(cx.now, cx.next_round);
+            cx.clock.detect_suspend(cx.now, cx.next_round);
             clock_sync::sync_time(cx);
             cx.next_round = cx.now.plus(cx.config.exchange_interval_ms);
             self.run_tasks(EACH_ROUND);

@@ -11,10 +11,10 @@ use wire::RequestId;
 
 use super::messages::{PrimaryMessage, Shards, Term};
 use super::{
-    Covering, FORGOTTEN_MS, Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy,
+    CatchUpTarget, FORGOTTEN_MS, Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy,
     is_majority, is_sole, near, near_peers, send_message,
 };
-use crate::cluster::levels::Counting;
+use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
@@ -136,7 +136,7 @@ impl Primaries {
             let asked_at = held.map(|held| held.asked_at);
             let is_due = asked_at.is_none_or(|asked| asked.plus(ASK_AGAIN_MS) <= cx.now);
             let asked_at = asked_at.filter(|_| !is_due).unwrap_or(cx.now);
-            self.covering.insert(shard, Covering { primary, number, clock, asked_at });
+            self.covering.insert(shard, CatchUpTarget { primary, number, clock, asked_at });
             if is_due {
                 self.fetch_missing(cx, primary, shard, Purpose::Follow);
             }
@@ -148,7 +148,7 @@ impl Primaries {
 
     /// Reports to the primary once the replica covers the clock of its claim.
     pub(crate) fn note_covered_primary(&mut self, cx: &mut Context, shard: u16) {
-        let Some(Covering { primary, number, clock, .. }) = self.covering.get(&shard) else {
+        let Some(CatchUpTarget { primary, number, clock, .. }) = self.covering.get(&shard) else {
             return;
         };
         if cx.replicas.get(shard).is_some_and(|replica| replica.covers(clock)) {
@@ -287,7 +287,7 @@ impl Primaries {
         if before.count > 0 && before.node != term.node && !was_released {
             cx.emit(Effect::PrimaryReplaced { former: before.node, shard });
         }
-        self.hurry();
+        self.schedule_now();
     }
 
     /// Handles an owner's report that it covers the clocks of a claim.
@@ -350,12 +350,12 @@ impl Primaries {
         cx: &Context,
         owner: NodeId,
         batch: wire::Batch,
-        counting: Counting,
+        ack_policy: AckPolicy,
         is_in_order: bool,
     ) -> bool {
         let (shard, request) = (batch.shard.0, batch.request);
         let is_mutated = cx.is_mutated(Mutation::TermsIgnored);
-        if counting == Counting::All || !cx.topology.is_near(owner) || is_mutated {
+        if ack_policy == AckPolicy::All || !cx.topology.is_near(owner) || is_mutated {
             return true;
         }
         if !is_in_order {
@@ -365,7 +365,7 @@ impl Primaries {
                 self.claim_soon(cx.now);
             }
         }
-        let is_in_sync = counting == Counting::Unled
+        let is_in_sync = ack_policy == AckPolicy::NoPrimary
             || self.in_sync.contains(&(owner, shard))
             || cx.is_mutated(Mutation::GapsCount);
         if is_in_order && !is_in_sync {
@@ -408,7 +408,7 @@ impl Primaries {
                 state.vacancy = Vacancy::Gone(now);
             }
         }
-        self.hurry();
+        self.schedule_now();
     }
 
     /// Forgets a follower's state when its link breaks: it may restart with less data.

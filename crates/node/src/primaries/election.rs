@@ -265,7 +265,7 @@ impl Primaries {
         self.version += 1;
         self.counts.won += 1;
         self.late_votes_count = 0;
-        self.hurry();
+        self.schedule_now();
         self.update_lease(cx, shard);
         self.update_tenure_end(cx);
     }

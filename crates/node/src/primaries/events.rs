@@ -34,7 +34,7 @@ impl Primaries {
             PrimaryMessage::Covered { number, shards } => {
                 self.on_covered(cx, from, RequestId(number), &shards);
             }
-            PrimaryMessage::Known { terms } => self.on_known_terms(cx, from, terms),
+            PrimaryMessage::Terms { terms } => self.on_terms(cx, from, terms),
             PrimaryMessage::Released { count, to, shards } => {
                 self.on_released(cx.now, Term { count, node: from }, to, &shards);
             }
@@ -52,7 +52,7 @@ impl Primaries {
 
     /// Adopts a peer's later terms. Once all owners have sent theirs, this node knows every primary
     /// that it may have voted for.
-    fn on_known_terms(&mut self, cx: &mut Context, from: NodeId, terms: Vec<(Term, Shards)>) {
+    fn on_terms(&mut self, cx: &mut Context, from: NodeId, terms: Vec<(Term, Shards)>) {
         if cx.is_mutated(Mutation::VotesForgotten) {
             return;
         }
@@ -70,7 +70,7 @@ impl Primaries {
         let mut others = owned.iter().flat_map(|shard| near(cx.topology.all_owners(*shard)));
         if others.all(|node| node == me || self.told_by.contains(&node)) {
             self.sure_from = self.sure_from.min(cx.now);
-            self.hurry();
+            self.schedule_now();
         }
     }
 
@@ -85,7 +85,7 @@ impl Primaries {
                 terms.entry(state.term).or_default().push(shard);
             }
         }
-        send_message(cx, peer, &PrimaryMessage::Known { terms: terms.into_iter().collect() });
+        send_message(cx, peer, &PrimaryMessage::Terms { terms: terms.into_iter().collect() });
     }
 
     /// Becomes primary where this node is the sole owner, and releases shards that it has lost.
@@ -108,6 +108,6 @@ impl Primaries {
         }
         self.release(cx, &given_up);
         self.renew_leases(cx);
-        self.hurry();
+        self.schedule_now();
     }
 }

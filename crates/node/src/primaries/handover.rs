@@ -21,7 +21,7 @@ impl Primaries {
     /// Begins to hand the primary role of every shard over, because this node is about to stop.
     pub(crate) const fn resign(&mut self) {
         self.is_leaving = true;
-        self.hurry();
+        self.schedule_now();
     }
 
     /// Whether peers still depend on this node as primary, and another owner could succeed it.
@@ -120,6 +120,6 @@ impl Primaries {
                 state.vacancy = Vacancy::Released(now, to);
             }
         }
-        self.hurry();
+        self.schedule_now();
     }
 }

@@ -31,7 +31,7 @@ pub(crate) enum PrimaryMessage {
     /// The sender covers the clocks of claim `number` in these shards.
     Covered { number: u64, shards: Shards },
     /// The terms that the sender follows or has voted for, each with its shards.
-    Known { terms: Vec<(Term, Shards)> },
+    Terms { terms: Vec<(Term, Shards)> },
     /// The sender is not, or no longer, primary of shards under a term of this count; `to` is its
     /// successor, if any.
     Released { count: u64, to: Option<NodeId>, shards: Shards },
@@ -87,7 +87,7 @@ impl PrimaryMessage {
                 put_varint(&mut out, to.map_or(0, |to| u64::from(to.0)));
                 put_shards(&mut out, shards);
             }
-            Self::Known { terms } => {
+            Self::Terms { terms } => {
                 out.push(6);
                 put_varint(&mut out, terms.len() as u64);
                 for (term, shards) in terms {
@@ -135,7 +135,7 @@ impl PrimaryMessage {
                     let (count, node) = (reader.varint()?, read_node(reader)?);
                     Ok((Term { count, node }, read_shards(reader)?))
                 })?;
-                Self::Known { terms }
+                Self::Terms { terms }
             }
             _ => return Err(DecodeError::Unknown("kind of primary message")),
         };
@@ -223,7 +223,7 @@ mod tests {
             PrimaryMessage::Confirmed { number: 1, lost: vec![(7, term)] },
             PrimaryMessage::Covered { number: 1, shards: vec![3] },
             PrimaryMessage::Released { count: 3, to: Some(NodeId(2)), shards: shards.clone() },
-            PrimaryMessage::Known { terms: vec![(term, shards)] },
+            PrimaryMessage::Terms { terms: vec![(term, shards)] },
         ];
         for message in all {
             let bytes = message.encode();

@@ -27,7 +27,7 @@ pub(crate) enum Route {
     /// At the primary.
     Primary(NodeId),
     /// At the primary, which only another node can reach.
-    Through(NodeId),
+    ViaProxy(NodeId),
     /// Nowhere yet: the call waits.
     Later,
 }
@@ -45,7 +45,7 @@ impl Primaries {
             && !cx.topology.is_near(*beside)
         {
             // The receiver refuses it unless it is, or can reach, that datacenter's primary.
-            return if cx.is_reachable(*beside) { Route::Through(*beside) } else { Route::Near };
+            return if cx.is_reachable(*beside) { Route::ViaProxy(*beside) } else { Route::Near };
         }
         let is_atomic = matches!(call.operation, Operation::Atomic { spans_all: true, .. });
         if self.leads(cx.now, shard) {
@@ -66,7 +66,7 @@ impl Primaries {
             Some(holder) if is_claimed && cx.is_reachable(holder) => {
                 return Route::Primary(holder);
             }
-            _ if !is_majority(cx, shard, |node| node == me || is_heard(cx, node)) => {
+            _ if !is_majority(cx, shard, |node| node == me || is_responsive(cx, node)) => {
                 return Route::Near;
             }
             _ => {}
@@ -74,13 +74,13 @@ impl Primaries {
         // The link to the primary may be cut, while another owner still reaches it.
         let owners = cx.topology.owners(shard);
         let is_other = |node: &NodeId| *node != me && Some(*node) != holder;
-        let mut others = near(&owners).filter(|node| is_other(node) && is_heard(cx, *node));
+        let mut others = near(&owners).filter(|node| is_other(node) && is_responsive(cx, *node));
         let is_late = state.is_some_and(|state| state.heard.plus(DOUBT_MS + SILENCE_MS) <= cx.now);
         // If the primary has just died, that is soon known; a proxy would not have noticed yet.
         let broken = holder.and_then(|holder| self.unlinked.get(&holder));
         let is_fresh = broken.is_some_and(|at| cx.now < at.plus(BROKEN_MS));
         match others.next().filter(|_| !is_fresh && (holder.is_some() || is_late)) {
-            Some(other) => Route::Through(other),
+            Some(other) => Route::ViaProxy(other),
             None => Route::Later,
         }
     }
@@ -101,7 +101,7 @@ impl Primaries {
 }
 
 /// Whether a linked peer has sent a message recently.
-fn is_heard(cx: &Context, node: NodeId) -> bool {
+fn is_responsive(cx: &Context, node: NodeId) -> bool {
     let pause_ms = cx.config.exchange_interval_ms.max(cx.config.gossip.interval_ms);
     let peer = cx.peers.get(&node).filter(|peer| peer.is_linked);
     peer.is_some_and(|peer| cx.now < peer.last_heard.plus(2 * pause_ms))

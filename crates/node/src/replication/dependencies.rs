@@ -112,11 +112,11 @@ impl WaitingOps {
     /// Applies the batches whose dependencies have arrived.
     pub(crate) fn apply_ready(&mut self, cx: &mut Context, primaries: &mut Primaries, shard: u16) {
         while let Some(of_shard) = self.waiting.get(&shard)
-            && let Some(place) =
+            && let Some(index) =
                 of_shard.iter().position(|held| !lacks_dependencies(cx, shard, &held.ops))
             && let Some(of_shard) = self.waiting.get_mut(&shard)
         {
-            let WaitingBatch { origin, batch, ops, .. } = of_shard.remove(place);
+            let WaitingBatch { origin, batch, ops, .. } = of_shard.remove(index);
             let outcome = apply_in_order(cx, primaries, origin, shard, &ops);
             acknowledge(cx, origin, batch, outcome);
         }
@@ -145,7 +145,7 @@ impl WaitingOps {
 
 /// Whether some operation names, as superseded, what has not come and may still come.
 fn lacks_dependencies(cx: &Context, shard: u16, ops: &[OwnedOp]) -> bool {
-    if !cx.will_serve(shard) || cx.is_mutated(Mutation::EarlyApplied) {
+    if !cx.will_serve(shard) || cx.is_mutated(Mutation::DependenciesIgnored) {
         return false;
     }
     let Some(replica) = cx.replicas.get(shard) else { return false };

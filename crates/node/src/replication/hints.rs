@@ -156,7 +156,7 @@ impl Hints {
         (bytes_max, delay_ms): (u64, u64),
     ) {
         let queue = self.queues.entry(to).or_default();
-        let is_bounded = op_ref.place == ReplicaKind::Owned;
+        let is_bounded = op_ref.kind == ReplicaKind::Owned;
         if is_bounded && queue.hints.is_empty() {
             queue.not_before = queue.not_before.max(now.plus(delay_ms));
         }
@@ -187,7 +187,7 @@ impl Hints {
     /// Notes that an owner has applied a batch; returns its operations.
     pub(crate) fn acknowledged(&mut self, from: NodeId, request: RequestId) -> OpRefs {
         let Some(unacked) = self.unacked.get_mut(request) else {
-            return self.landed(from, request);
+            return self.replay_acknowledged(from, request);
         };
         let Some(at) = unacked.owners.iter().position(|owner| *owner == from) else {
             return smallvec![];
@@ -211,7 +211,7 @@ impl Hints {
     }
 
     /// Notes that part of the replayed batch is acknowledged; when all is, its hints are removed.
-    fn landed(&mut self, from: NodeId, request: RequestId) -> OpRefs {
+    fn replay_acknowledged(&mut self, from: NodeId, request: RequestId) -> OpRefs {
         let Some(queue) = self.queues.get_mut(&from) else { return smallvec![] };
         let Some(flight) = &mut queue.flight else { return smallvec![] };
         if !flight.requests.remove(&request) || !flight.requests.is_empty() {

@@ -47,28 +47,28 @@ pub(crate) struct Relays {
 struct Relayed {
     due: Instant,
     /// Each relay, with its targets.
-    legs: Vec<Leg>,
+    groups: Vec<RelayGroup>,
 }
 
 /// One copy over a long link.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Leg {
+pub(crate) struct RelayGroup {
     relay: NodeId,
     others: Vec<NodeId>,
 }
 
 impl Relays {
-    fn insert(&mut self, request: RequestId, due: Instant, legs: Vec<Leg>) {
+    fn insert(&mut self, request: RequestId, due: Instant, groups: Vec<RelayGroup>) {
         self.due.insert((due, request));
-        self.by_relay.extend(legs.iter().map(|leg| (leg.relay, request)));
-        self.open.insert(request, Relayed { due, legs });
+        self.by_relay.extend(groups.iter().map(|group| (group.relay, request)));
+        self.open.insert(request, Relayed { due, groups });
     }
 
-    fn remove(&mut self, request: RequestId) -> Vec<Leg> {
+    fn remove(&mut self, request: RequestId) -> Vec<RelayGroup> {
         let Some(relayed) = self.open.remove(&request) else { return Vec::new() };
         self.due.remove(&(relayed.due, request));
-        relayed.legs.iter().for_each(|leg| _ = self.by_relay.remove(&(leg.relay, request)));
-        relayed.legs
+        relayed.groups.iter().for_each(|group| _ = self.by_relay.remove(&(group.relay, request)));
+        relayed.groups
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
@@ -84,8 +84,8 @@ impl Relays {
 
     /// The targets of a relay for a write.
     pub(crate) fn behind(&self, relay: NodeId, request: RequestId) -> Vec<NodeId> {
-        let legs = self.open.get(&request).into_iter().flat_map(|relayed| &relayed.legs);
-        legs.filter(|leg| leg.relay == relay).flat_map(|leg| leg.others.clone()).collect()
+        let groups = self.open.get(&request).into_iter().flat_map(|relayed| &relayed.groups);
+        groups.filter(|group| group.relay == relay).flat_map(|group| group.others.clone()).collect()
     }
 
     /// Sends a write to owners that can be reached: to those nearby one by one, to each remote
@@ -106,7 +106,7 @@ impl Relays {
                 by_datacenter.entry(owner.datacenter).or_default().push(owner.node);
             }
         }
-        let mut legs = Vec::new();
+        let mut groups = Vec::new();
         for nodes in by_datacenter.into_values() {
             let relay = relay_of(cx, &nodes, request);
             let others: Vec<NodeId> = nodes.into_iter().filter(|node| *node != relay).collect();
@@ -117,11 +117,11 @@ impl Relays {
             self.counts.saved += others.len() as u64;
             let (targets, ops) = (others.clone(), sent_ops(cx, ops));
             cx.send(relay, Message::Relay { shard, request, targets, ops });
-            legs.push(Leg { relay, others });
+            groups.push(RelayGroup { relay, others });
         }
-        if !legs.is_empty() {
+        if !groups.is_empty() {
             let due = cx.now.plus(cx.config.request_timeout_ms / TIMEOUT_PART);
-            self.insert(request, due, legs);
+            self.insert(request, due, groups);
         }
     }
 
@@ -142,13 +142,13 @@ impl Relays {
     }
 
     fn replace_relays(&mut self, cx: &mut Context, hints: &Hints, request: RequestId) {
-        let legs = self.remove(request);
+        let groups = self.remove(request);
         if cx.is_mutated(Mutation::LostRelayNotReplaced) {
             return;
         }
         let Some((op_ref, lacking)) = hints.lacking(request) else { return };
         let Some(shard) = op_ref.first().map(|op_ref| ShardId(op_ref.shard)) else { return };
-        let others: Vec<NodeId> = legs.into_iter().flat_map(|leg| leg.others).collect();
+        let others: Vec<NodeId> = groups.into_iter().flat_map(|group| group.others).collect();
         let is_due = |to: &NodeId| lacking.contains(to) && cx.is_reachable(*to);
         let others: Vec<NodeId> = others.into_iter().filter(is_due).collect();
         let ops: Ops = op_ref.into_iter().filter_map(|of| logged_op(cx, of)).collect();

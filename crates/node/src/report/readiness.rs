@@ -6,7 +6,7 @@ use placement::MemberState;
 use storage::Store;
 use thiserror::Error;
 
-use crate::context::shard_state::Soundness;
+use crate::context::shard_state::ReplicaHealth;
 use crate::node::Node;
 
 /// Why a node cannot be relied on yet.
@@ -65,7 +65,7 @@ impl Node<dyn Store> {
         if left > 0 {
             return Err(NotReady::Fetching { left, total: owned.len() });
         }
-        let is_mending = |shard: &&u16| self.cx.soundness(**shard) != Some(Soundness::Sound);
+        let is_mending = |shard: &&u16| self.cx.health(**shard) != Some(ReplicaHealth::Healthy);
         let mending = owned.iter().filter(is_mending).count();
         if mending > 0 {
             return Err(NotReady::Mending(mending));

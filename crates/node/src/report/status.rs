@@ -17,7 +17,7 @@ use crate::replication::relays::RelayCounts;
 
 /// The hints and fallback replicas that a node holds for other owners.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Kept {
+pub struct HandoffStatus {
     /// Statistics of hints since the node started.
     pub hints: HintCounts,
     /// Hints that wait for their owners.
@@ -48,7 +48,7 @@ pub struct Status {
     /// Statistics of the exchange.
     pub exchange: ExchangeCounts,
     /// Hints and fallback replicas.
-    pub kept: Kept,
+    pub handoff: HandoffStatus,
     /// The status of verification.
     pub verification: VerificationStatus,
     /// Statistics of relayed writes.
@@ -108,7 +108,7 @@ impl Node<dyn Store> {
             waiting_count: self.coordinator.calls.len(),
             delivered: self.cx.counts.delivered,
             exchange: self.anti_entropy.exchange.counts,
-            kept: self.kept(),
+            handoff: self.handoff(),
             verification: self.anti_entropy.verification.verification(&self.cx),
             relays: self.replication.relays.counts,
             hedges: self.coordinator.forwards.counts,
@@ -164,10 +164,10 @@ impl Node<dyn Store> {
         self.cx.transfers.is_bootstrapping(shard)
     }
 
-    fn kept(&self) -> Kept {
+    fn handoff(&self) -> HandoffStatus {
         let (hint_count, hint_bytes) = self.replication.hints.waiting();
         let (fallback_count, fallback_bytes) = (self.cx.fallbacks.len(), self.cx.fallbacks.bytes());
-        Kept {
+        HandoffStatus {
             hints: self.replication.hints.counts,
             hint_count,
             hint_bytes,

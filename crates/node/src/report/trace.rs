@@ -55,7 +55,7 @@ impl Node<dyn Store> {
             let mut versions = Vec::new();
             let read =
                 replica.reader(&mut self.cx.store, time).scan(key, &[], &mut |column, cell| {
-                    versions.extend(told(column, cell));
+                    versions.extend(traced_versions(column, cell));
                     let is_enough = versions.len() > VERSIONS_COUNT_MAX;
                     if is_enough { ReadControl::Stop } else { ReadControl::Continue }
                 });
@@ -76,7 +76,7 @@ impl Node<dyn Store> {
 }
 
 /// The live versions of a cell.
-fn told(column: &[u8], cell: &Cell<'_>) -> Vec<TracedVersion> {
+fn traced_versions(column: &[u8], cell: &Cell<'_>) -> Vec<TracedVersion> {
     let family = column.first().and_then(|byte| Family::from_byte(*byte));
     let is_register = matches!(family, Some(Family::Register | Family::MapField));
     let siblings = if is_register { register::siblings(cell).ok() } else { None };

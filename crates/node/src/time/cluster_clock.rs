@@ -117,7 +117,7 @@ impl ClockAgreement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockStatus {
     /// How the wall clock compares with the others.
-    pub standing: ClockAgreement,
+    pub agreement: ClockAgreement,
     /// By how much it is ahead of most, as far as that is known.
     pub ahead_ms: i64,
     /// Whether time alone justifies removing what has expired.
@@ -132,7 +132,7 @@ pub(crate) struct ClusterClock {
     wall: i64,
     /// What most wall clocks show, or the last that was known of it.
     calendar: i64,
-    standing: ClockAgreement,
+    agreement: ClockAgreement,
     trust: Trust,
     doubted_until: Option<Instant>,
     /// Whether enough members agreed at the last comparison.
@@ -148,7 +148,7 @@ pub(crate) struct ClusterClock {
     /// When the others' clocks are read again.
     pub(crate) next_reading: Instant,
     /// The standing that was last reported in a notice.
-    pub(crate) told: ClockAgreement,
+    pub(crate) reported: ClockAgreement,
 }
 
 impl ClusterClock {
@@ -167,7 +167,7 @@ impl ClusterClock {
             time,
             wall,
             calendar: wall,
-            standing: ClockAgreement::Unknown,
+            agreement: ClockAgreement::Unknown,
             trust,
             doubted_until: is_doubted.then(|| clocks.now.plus(DOUBT_MS)),
             is_undisputed: true,
@@ -178,7 +178,7 @@ impl ClusterClock {
             slack_ms: 0,
             kept: clocks.kept,
             next_reading: clocks.now,
-            told: ClockAgreement::Right,
+            reported: ClockAgreement::Right,
         }
     }
 
@@ -209,7 +209,7 @@ impl ClusterClock {
     pub(crate) fn is_certain(&self) -> bool {
         self.trust == Trust::Agreed
             && self.is_undisputed
-            && self.standing != ClockAgreement::NoMajority
+            && self.agreement != ClockAgreement::NoMajority
     }
 
     /// Whether the members have agreed on the time, though the date may be wrong.
@@ -218,7 +218,7 @@ impl ClusterClock {
     }
 
     /// Returns the state to save for the next process, if it has changed.
-    pub(crate) fn keep_anew(&mut self) -> Option<SavedTime> {
+    pub(crate) fn take_unsaved(&mut self) -> Option<SavedTime> {
         let next = SavedTime { ahead_ms: self.time, is_certain: self.trust == Trust::Agreed };
         let is_kept = self.kept.is_some_and(|kept| {
             kept.is_certain == next.is_certain
@@ -237,7 +237,7 @@ impl ClusterClock {
 
     pub(crate) fn status(&self) -> ClockStatus {
         ClockStatus {
-            standing: self.standing,
+            agreement: self.agreement,
             ahead_ms: self.wall - self.calendar,
             is_certain: self.is_certain(),
         }
@@ -271,7 +271,7 @@ impl ClusterClock {
 
     /// Checks how late a timer for `due` has fired. If very late, the machine was suspended or its
     /// monotonic clock has jumped, and the time is not trusted until peers confirm it.
-    pub(crate) fn look(&mut self, now: Instant, due: Instant) {
+    pub(crate) fn detect_suspend(&mut self, now: Instant, due: Instant) {
         if now.since(due) > LEAP_MS {
             self.trust = Trust::Own;
             self.readings.clear();
@@ -352,14 +352,14 @@ impl ClusterClock {
         let group = largest_group(&walls);
         if group.len() < majority {
             let is_told = walls.len() >= majority;
-            self.standing =
+            self.agreement =
                 if is_told { ClockAgreement::NoMajority } else { ClockAgreement::Unknown };
             return None;
         }
         self.calendar = median(&group);
         let ahead_ms = self.wall - self.calendar;
         let is_right = ahead_ms.abs() <= BOUND_MS;
-        self.standing =
+        self.agreement =
             if is_right { ClockAgreement::Right } else { ClockAgreement::Wrong { ahead_ms } };
         if self.trust == Trust::Doubted {
             if self.doubted_until.is_none_or(|until| until <= now) {

@@ -16,12 +16,12 @@ const LARGE: u32 = 4_000;
 
 /// A store that counts the rows it touches.
 #[derive(Debug)]
-struct Counting {
+struct AckPolicy {
     inner: MemoryStore,
     touched: u64,
 }
 
-impl Store for Counting {
+impl Store for AckPolicy {
     fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError> {
         self.touched += 1;
         self.inner.get(row)
@@ -105,7 +105,7 @@ impl Store for Counting {
 
 /// One node that owns everything.
 struct SingleNode {
-    node: Node<Counting>,
+    node: Node<AckPolicy>,
     asked: u64,
 }
 
@@ -128,7 +128,7 @@ impl SingleNode {
             coordination: CoordinationConfig::default(),
             verification: node::VerificationConfig::default(),
         };
-        let store = Counting { inner: MemoryStore::new(), touched: 0 };
+        let store = AckPolicy { inner: MemoryStore::new(), touched: 0 };
         let mut node = Node::open(config, store, Clocks::at(Millis(990_000))).unwrap();
         // Let startup peer discovery finish.
         for now in (990_000..=1_000_000).step_by(250) {

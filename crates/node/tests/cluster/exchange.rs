@@ -29,8 +29,8 @@ fn counts(net: &Net) -> ExchangeCounts {
     let mut sum = ExchangeCounts::default();
     for node in net.nodes.values() {
         let counts = node.status().exchange;
-        sum.taken += counts.taken;
-        sum.known += counts.known;
+        sum.applied += counts.applied;
+        sum.duplicates += counts.duplicates;
         sum.rounds_differing += counts.rounds_differing;
     }
     sum
@@ -58,8 +58,8 @@ fn writes_lost_under_load_are_resent_once() {
         assert!(net.is_converged(), "seed {seed}");
         let counts = counts(&net);
         // Two copies of each write were sent, and one in fifty lost.
-        assert!(counts.taken > writes / 50, "seed {seed}: {counts:?}");
-        (taken, known) = (taken + counts.taken, known + counts.known);
+        assert!(counts.applied > writes / 50, "seed {seed}: {counts:?}");
+        (taken, known) = (taken + counts.applied, known + counts.duplicates);
     }
     assert!(known * 100 <= taken, "{known} duplicates of {taken}");
 }
@@ -90,7 +90,7 @@ fn a_healed_partition_converges_within_one_round_plus_the_lag() {
         let lag_and_round_ms = 200 + 100 + 1_000;
         net.run(lag_and_round_ms + 50);
         assert!(net.is_converged(), "seed {seed}");
-        assert_eq!(counts(&net).known, 0, "seed {seed}");
+        assert_eq!(counts(&net).duplicates, 0, "seed {seed}");
     }
 }
 

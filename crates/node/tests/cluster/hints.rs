@@ -2,7 +2,7 @@
 
 use api::{CallError, Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::{Incarnation, NodeId};
-use node::{Config, HintCounts, Kept, Mutation, QuorumMode};
+use node::{Config, HandoffStatus, HintCounts, Mutation, QuorumMode};
 use storage::MemoryStore;
 
 use crate::net::{Net, call, id};
@@ -34,12 +34,12 @@ fn sloppy(config: &mut Config) {
     config.coordination.quorum = QuorumMode::Sloppy;
 }
 
-fn kept(net: &Net, node: NodeId) -> Kept {
-    net.nodes[&node].status().kept
+fn handoff(net: &Net, node: NodeId) -> HandoffStatus {
+    net.nodes[&node].status().handoff
 }
 
 fn hints(net: &Net, node: NodeId) -> HintCounts {
-    kept(net, node).hints
+    handoff(net, node).hints
 }
 
 /// The owners of a key, and the other nodes.
@@ -68,7 +68,7 @@ fn hints_are_replayed_with_backoff() {
         net.run(2 * MINUTE_MS);
         assert_eq!(hints(&net, id(1)).replayed, 50, "seed {seed}");
         assert_eq!(net.nodes[&id(3)].status().delivered.by_hint, 50);
-        assert_eq!(kept(&net, id(1)).hint_count, 0);
+        assert_eq!(handoff(&net, id(1)).hint_count, 0);
         assert!(net.is_converged(), "seed {seed}");
     }
 }
@@ -98,11 +98,11 @@ fn hints_are_bounded_by_size_and_age_and_the_exchange_repairs_the_rest() {
         assert_eq!(net.ask(id(1), call(&format!("k{number}"), set("v"))), Outcome::Done);
     }
     let HintCounts { stored, dropped, .. } = hints(&net, id(1));
-    assert!(kept(&net, id(1)).hint_bytes <= 1_000 && stored >= 10, "{stored}");
+    assert!(handoff(&net, id(1)).hint_bytes <= 1_000 && stored >= 10, "{stored}");
     assert_eq!(stored + dropped, 50);
     net.run(MINUTE_MS + 5_000);
     assert_eq!(hints(&net, id(1)).expired, stored);
-    assert_eq!(kept(&net, id(1)).hint_count, 0);
+    assert_eq!(handoff(&net, id(1)).hint_count, 0);
     net.heal();
     net.run(5_000);
     assert!(net.is_converged());
@@ -131,7 +131,7 @@ fn writes_at_any_succeed_without_owners_and_apply_once() {
             assert_eq!(net.ask(*owner, get()), Outcome::Value(b"10".to_vec()), "seed {seed}");
         }
         assert!(net.is_converged());
-        assert!(others.iter().all(|node| kept(&net, *node).fallback_count == 0), "seed {seed}");
+        assert!(others.iter().all(|node| handoff(&net, *node).fallback_count == 0), "seed {seed}");
         let fallback = net.fallback_actors();
         assert!(fallback.is_empty(), "seed {seed}: not sealed: {fallback:?}");
     }
@@ -147,7 +147,7 @@ fn successive_fallback_replicas_never_reuse_dots() {
         assert!(matches!(net.ask(others[0], add), Outcome::Integer(_)));
         net.heal();
         net.run(20_000);
-        assert_eq!(kept(&net, others[0]).fallback_count, 0);
+        assert_eq!(handoff(&net, others[0]).fallback_count, 0);
         let get = at(Level::One, "n", Operation::Get);
         let sum = Outcome::Value(round.to_string().into_bytes());
         assert_eq!(net.ask(owners[0], get), sum);
@@ -184,7 +184,7 @@ fn fallback_nodes_count_in_sloppy_mode_and_the_reply_says_so() {
             assert_eq!(net.ask(id(node), at(Level::One, "k", Operation::Get)), c);
         }
         assert!(net.is_converged(), "seed {seed}");
-        assert!(others.iter().all(|node| kept(&net, *node).fallback_count == 0), "seed {seed}");
+        assert!(others.iter().all(|node| handoff(&net, *node).fallback_count == 0), "seed {seed}");
     }
 }
 

@@ -76,7 +76,7 @@ fn restore_backup(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     check(incarnation > 1, || format!("incarnation {incarnation}"))?;
     let begun = net.nodes[&id(2)].status().incarnations_begun;
     check(begun == 1, || format!("{begun} incarnations begun"))?;
-    let count = reported(&net, |notice| matches!(notice, Notice::BehindItself { .. }));
+    let count = reported(&net, |notice| matches!(notice, Notice::RolledBack { .. }));
     check(count == 1, || format!("{count} notices: {:?}", net.notices))
 }
 
@@ -146,7 +146,7 @@ fn restore_unreplicated_writes(seed: u64, mutation: Option<Mutation>) -> CheckRe
     acknowledged.remove("k1");
     write(&mut net, 2, 20, &mut acknowledged)?;
     check_all_keys(&mut net, &acknowledged)?;
-    let count = reported(&net, |notice| matches!(notice, Notice::Uncounted { .. }));
+    let count = reported(&net, |notice| matches!(notice, Notice::Reminted { .. }));
     check(count > 0, || format!("no notice: {:?}", net.notices))
 }
 
@@ -202,7 +202,7 @@ fn repeated_restores_never_reuse_an_incarnation() {
 fn writes_found_only_in_a_backup_get_new_dots() {
     let run = restore_unreplicated_writes;
     (0..6).for_each(|seed| assert_eq!(run(seed, None), Ok(()), "seed {seed}"));
-    let wrong = Some(Mutation::UncountedKept);
+    let wrong = Some(Mutation::RemintSkipped);
     assert!((0..3).any(|seed| run(seed, wrong).is_err()), "the mutation was not caught");
 }
 
@@ -210,7 +210,7 @@ fn writes_found_only_in_a_backup_get_new_dots() {
 fn a_founder_that_lost_its_disk_catches_up_before_serving_reads() {
     let run = a_founder_has_lost_its_disk;
     (0..6).for_each(|seed| assert_eq!(run(seed, None), Ok(()), "seed {seed}"));
-    let wrong = Some(Mutation::LossIgnored);
+    let wrong = Some(Mutation::DiskLossIgnored);
     assert!((0..3).any(|seed| run(seed, wrong).is_err()), "the mutation was not caught");
 }
 

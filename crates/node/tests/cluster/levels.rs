@@ -277,7 +277,7 @@ impl Sim {
             return Err("the owners differ".into());
         }
         let fallbacks: usize =
-            self.net.nodes.values().map(|n| n.status().kept.fallback_count).sum();
+            self.net.nodes.values().map(|n| n.status().handoff.fallback_count).sum();
         if fallbacks > 0 || !self.net.fallback_actors().is_empty() {
             return Err(format!(
                 "{fallbacks} fallbacks, fallback {:?}",

@@ -391,7 +391,7 @@ fn hints_of_other_shards_commit_no_stream_entry() {
     (0..20).for_each(|_| _ = net.ask(id(1), ordered(&counter, Operation::Increment { by: 1 })));
     net.starve(id(3), false);
     net.run(20_000);
-    assert!(net.nodes[&id(1)].status().kept.hints.replayed > 20);
+    assert!(net.nodes[&id(1)].status().handoff.hints.replayed > 20);
 
     net.drop_replication(1.0);
     net.ask_later(id(1), add);

@@ -25,7 +25,7 @@ fn without_exchange(seed: u64, mutation: Option<Mutation>) -> Net {
 }
 
 fn taken(net: &Net, node: u32) -> u64 {
-    net.nodes[&id(node)].status().exchange.taken
+    net.nodes[&id(node)].status().exchange.applied
 }
 
 /// Makes writes to one shard that node 3 misses.

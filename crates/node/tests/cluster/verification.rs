@@ -122,7 +122,7 @@ fn lost_versions_are_reinstated(seed: u64, mutation: Option<Mutation>) -> CheckR
     })?;
     let reported = |of: fn(&Notice) -> u64| net.notices.iter().map(|(_, one)| of(one)).sum::<u64>();
     let mended = reported(|one| if let Notice::Mended { count, .. } = one { *count } else { 0 });
-    let different = reported(|one| u64::from(matches!(one, Notice::Different { .. })));
+    let different = reported(|one| u64::from(matches!(one, Notice::Diverged { .. })));
     check(mended == 5 && different == counts.different, || format!("{:?}", net.notices))
 }
 

@@ -21,7 +21,7 @@ use crate::replica::{Condition, Replica};
 
 /// The result of applying groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Taken {
+pub struct AppliedGroups {
     /// The newly applied operations.
     pub applied: Vec<Dot>,
     /// How many were already applied.
@@ -77,7 +77,7 @@ impl Replica {
         store: &mut dyn Store,
         query: &OpsRequest,
     ) -> Result<OpsResponse, ReplicaError> {
-        self.give(store, query, None)
+        self.build_response(store, query, None)
     }
 
     /// Answers like [`Replica::serve_groups`], but leaves out the cells on which only operations
@@ -92,10 +92,10 @@ impl Replica {
         query: &OpsRequest,
         moment: Millis,
     ) -> Result<OpsResponse, ReplicaError> {
-        self.give(store, query, Some(moment))
+        self.build_response(store, query, Some(moment))
     }
 
-    fn give(
+    fn build_response(
         &self,
         store: &mut dyn Store,
         query: &OpsRequest,
@@ -154,21 +154,21 @@ impl Replica {
     ///
     /// # Errors
     /// `NoEvidence` after all groups were tried: everything else was applied.
-    pub fn take_groups(
+    pub fn apply_groups(
         &mut self,
         store: &mut dyn Store,
         now: Millis,
         horizon: Millis,
         groups: &[Group],
-    ) -> Result<Taken, ReplicaError> {
+    ) -> Result<AppliedGroups, ReplicaError> {
         self.check_serving()?;
         if horizon <= now {
             self.advance_horizon(store, horizon)?;
         }
-        let mut taken = Taken::default();
+        let mut taken = AppliedGroups::default();
         let mut unproven = Vec::new();
         for group in groups {
-            match self.take_group(store, now, group, &mut taken) {
+            match self.apply_group(store, now, group, &mut taken) {
                 Err(ReplicaError::NoEvidence { dots }) => unproven.extend(dots),
                 other => other?,
             }
@@ -184,12 +184,12 @@ impl Replica {
     /// Applies one group. Members that supersede others come first: they leave their evidence in
     /// the cell's gone dots, and whatever prefix of the batch survives a crash, no version is dead
     /// without evidence.
-    fn take_group(
+    fn apply_group(
         &mut self,
         store: &mut dyn Store,
         now: Millis,
         group: &Group,
-        taken: &mut Taken,
+        taken: &mut AppliedGroups,
     ) -> Result<(), ReplicaError> {
         let mut unproven = Vec::new();
         for member in in_order_of_evidence(&group.members) {

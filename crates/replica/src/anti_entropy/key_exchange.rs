@@ -106,7 +106,7 @@ impl Replica {
 
     /// Combines the leaf digests of some keys. If the result is unchanged, so are their versions.
     #[must_use]
-    pub fn held_near<'a>(&self, keys: impl IntoIterator<Item = KeyAddress<'a>>) -> u128 {
+    pub fn leaf_hash<'a>(&self, keys: impl IntoIterator<Item = KeyAddress<'a>>) -> u128 {
         let depth = self.tree.depth();
         let digest = |key: KeyAddress<'_>| self.tree.sum_containing(key.hash(), depth);
         let digests = keys.into_iter().filter_map(digest);
@@ -128,7 +128,7 @@ impl Replica {
         }
         let horizon = self.state.horizon;
         let differing: Vec<KeyAddress<'_>> =
-            keys.iter().filter(|key| !self.is_equal_near(key)).map(KeySum::address).collect();
+            keys.iter().filter(|key| !self.is_leaf_equal(key)).map(KeySum::address).collect();
         if differing.is_empty() {
             let (groups, rest, sealed) = (Vec::new(), Remaining::Nothing, None);
             return Ok(OpsResponse::Groups { groups, rest, horizon, sealed });
@@ -147,11 +147,11 @@ impl Replica {
     /// Returns whether the requester may have operations on the keys that are missing here.
     #[must_use]
     pub fn is_behind(&self, query: &OpsRequest, keys: &[KeySum]) -> bool {
-        !self.covers(&query.applied) && keys.iter().any(|key| !self.is_equal_near(key))
+        !self.covers(&query.applied) && keys.iter().any(|key| !self.is_leaf_equal(key))
     }
 
     /// Returns whether the requester holds the same versions of a key, and of its neighbours.
-    fn is_equal_near(&self, key: &KeySum) -> bool {
+    fn is_leaf_equal(&self, key: &KeySum) -> bool {
         let Ok(depth) = Depth::new(key.depth) else { return false };
         let digest = self.tree.sum_containing(key.address().hash(), depth);
         digest.is_some_and(|digest| digest.0 == key.digest)

@@ -17,7 +17,7 @@ pub const PREFETCH_ENTRIES: usize = 16;
 
 /// An upcoming access.
 #[derive(Clone, Copy, Debug)]
-pub enum Ahead<'a> {
+pub enum Prefetch<'a> {
     /// An item of a key.
     Item {
         /// The key.
@@ -35,18 +35,18 @@ pub enum Ahead<'a> {
 pub fn prefetch<'a>(
     store: &dyn Store,
     replicas: &ByShard<Replica>,
-    ahead: impl Iterator<Item = (u16, Ahead<'a>)>,
+    ahead: impl Iterator<Item = (u16, Prefetch<'a>)>,
 ) {
     let (mut group, mut column) = (Vec::new(), Vec::new());
     let mut written: SmallVec<[_; ROWS_MAX]> = SmallVec::new();
     // Empty while the store is too small to gain from prefetching.
     let rows = ahead.take(ROWS_MAX).map_while(|(shard, ahead)| {
         let (hash, column, is_write) = match ahead {
-            Ahead::Item { key, item, is_write } => {
+            Prefetch::Item { key, item, is_write } => {
                 item.put_column(&mut column);
                 (put_group(key, &mut group), &column[..], is_write)
             }
-            Ahead::Cell(cell) => (put_group(cell.key, &mut group), cell.column, true),
+            Prefetch::Cell(cell) => (put_group(cell.key, &mut group), cell.column, true),
         };
         let row = store.prefetched(Row { shard, group: &group, column })?;
         written.extend(is_write.then_some((shard, hash)));
@@ -65,6 +65,6 @@ pub fn prefetch<'a>(
 pub fn prefetch_entries(store: &dyn Store, replicas: &ByShard<Replica>, entries: &[Entry]) {
     let cells = entries
         .iter()
-        .filter_map(|entry| Some((entry.shard, Ahead::Cell(record_cell(&entry.record).ok()?))));
+        .filter_map(|entry| Some((entry.shard, Prefetch::Cell(record_cell(&entry.record).ok()?))));
     prefetch(store, replicas, cells);
 }

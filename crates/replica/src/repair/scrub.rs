@@ -151,7 +151,7 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed, or the version is not live here.
-    pub fn give_back(
+    pub fn offer_version(
         &self,
         store: &mut dyn Store,
         cell: &OwnedCellAddress,

@@ -22,7 +22,7 @@ use crate::replica::Replica;
 
 /// The operations that got new dots.
 #[derive(Debug, Default)]
-pub struct Renamed {
+pub struct Reminted {
     /// How many operations.
     pub count: u64,
     /// Those whose new dot is of this replica's actor.
@@ -47,21 +47,21 @@ impl Replica {
     }
 
     /// Gives the `uncounted` operations new dots and forgets the old ones. A checkpoint must follow
-    /// at once, because replay would restore them. `name` derives a new dot from an old one.
+    /// at once, because replay would restore them. `derive_dot` derives a new dot from an old one.
     ///
     /// # Errors
     /// This replica is not serving, or the store failed: what has been minted again may be minted
     /// once more, which is harmless.
-    pub fn rename(
+    pub fn remint_uncounted(
         &mut self,
         store: &mut dyn Store,
         now: Millis,
         uncounted: &Clock,
-        name: impl Fn(Dot) -> Option<Dot>,
-    ) -> Result<Renamed, ReplicaError> {
+        derive_dot: impl Fn(Dot) -> Option<Dot>,
+    ) -> Result<Reminted, ReplicaError> {
         self.check_serving()?;
         let mut live = self.unlogged_versions(store, uncounted)?;
-        let mut renamed = Renamed::default();
+        let mut reminted = Reminted::default();
         for (actor, counters) in uncounted.iter() {
             for dot in dots(actor, counters) {
                 let old = match live.remove(&dot) {
@@ -69,8 +69,8 @@ impl Replica {
                     None => self.repeat_logged(store, dot)?,
                 };
                 let Some(old) = old else { continue };
-                renamed.count += 1;
-                match name(dot) {
+                reminted.count += 1;
+                match derive_dot(dot) {
                     Some(known) if self.state.is_applied(known) => {}
                     Some(dot) if self.may_arrive(dot) => {
                         self.apply_new(store, now, &Op { dot, ..old.borrow() })?;
@@ -78,7 +78,7 @@ impl Replica {
                     _ => {
                         let op = Op { dot: self.next_dot(), ..old.borrow() };
                         self.apply_new(store, now, &op)?;
-                        renamed.minted.push(OwnedOp::from(&op));
+                        reminted.minted.push(OwnedOp::from(&op));
                     }
                 }
             }
@@ -94,7 +94,7 @@ impl Replica {
         // This is the only place where a clock shrinks, so caches derived from it are invalid.
         self.cached_hash = None;
         self.drop_index();
-        Ok(renamed)
+        Ok(reminted)
     }
 
     /// Finds the live versions that arrived by snapshot sync and have no log record. Returns for

@@ -83,7 +83,7 @@ fn exchange(sides: &mut [Side; 2], now: Millis, moment: Millis, compared: &mut C
         let OpsResponse::Groups { groups, horizon, .. } = given.unwrap() else { panic!("groups") };
         let receiver = &mut sides[to];
         let taken =
-            receiver.replica.take_groups(&mut receiver.store, now, horizon, &groups).unwrap();
+            receiver.replica.apply_groups(&mut receiver.store, now, horizon, &groups).unwrap();
         compared.shipped_known += taken.known_count;
         compared.shipped += taken.applied.len();
     }

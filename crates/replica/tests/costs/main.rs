@@ -65,7 +65,7 @@ fn pull(receiver: &mut Side, source: &mut Side) -> (usize, usize, usize) {
             panic!("{response:?}")
         };
         let store = &mut receiver.store;
-        let taken = receiver.replica.take_groups(store, NOW, horizon, &groups).unwrap();
+        let taken = receiver.replica.apply_groups(store, NOW, horizon, &groups).unwrap();
         applied += taken.applied.len();
         known += taken.known_count;
         if rest == Remaining::Nothing {

@@ -51,7 +51,7 @@ impl Side {
     }
 
     fn groups(&mut self, groups: &[Group]) -> Result<usize, ReplicaError> {
-        let taken = self.replica.take_groups(&mut self.store, NOW, Millis(0), groups);
+        let taken = self.replica.apply_groups(&mut self.store, NOW, Millis(0), groups);
         taken.map(|taken| taken.applied.len())
     }
 

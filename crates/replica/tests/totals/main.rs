@@ -62,7 +62,7 @@ impl Side {
         let wanted = self.replica.groups_request(u32::MAX, SealedDetail::Hash);
         let given = from.replica.serve_groups(&mut from.store, &wanted).unwrap();
         let OpsResponse::Groups { groups, horizon, .. } = given else { panic!("{given:?}") };
-        self.replica.take_groups(&mut self.store, now, horizon, &groups).unwrap();
+        self.replica.apply_groups(&mut self.store, now, horizon, &groups).unwrap();
     }
 
     /// The visible keys.

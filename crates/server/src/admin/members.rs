@@ -197,8 +197,8 @@ fn refusal(error: ChangeError) -> String {
     match error {
         ChangeError::UnderWay
         | ChangeError::Unsettled
-        | ChangeError::Unheard(_)
-        | ChangeError::InPlace(_) => format!("{TRY_AGAIN} {error}"),
+        | ChangeError::Unconfirmed(_)
+        | ChangeError::ReplacedNodeUp(_) => format!("{TRY_AGAIN} {error}"),
         _ => format!("ERR {error}"),
     }
 }

@@ -102,9 +102,9 @@ fn row(
             std::iter::repeat_n(Peer { datacenter: Datacenter(at), trips: &site.trips }, others)
         })
         .collect();
-    let question = Scenario { peers: &peers, write, reader, read };
+    let scenario = Scenario { peers: &peers, write, reader, read };
     // The same measurements give the same prediction.
-    let prediction = predict(question, DRAWS, &mut fastrand::Rng::with_seed(1))?;
+    let prediction = predict(scenario, DRAWS, &mut fastrand::Rng::with_seed(1))?;
     Some(json!({
         "reader": sites[reader.0].name,
         "read": read_level,

@@ -3,7 +3,7 @@
 use api::SessionId;
 use causality::{Instant, NodeId};
 use node::{
-    ClockStatus, Coverage, Introspection, Kept, MemberStatus, PeerStatus, Status,
+    ClockStatus, Coverage, HandoffStatus, Introspection, MemberStatus, PeerStatus, Status,
     VerificationStatus,
 };
 use redis::Query;
@@ -34,8 +34,8 @@ pub(crate) struct PeerReport {
 
 impl Shared {
     /// Answers a query that needs only the local node.
-    pub(crate) fn answer(&self, session: SessionId, question: &Query, writer: &mut Writer<'_>) {
-        match question {
+    pub(crate) fn answer(&self, session: SessionId, query: &Query, writer: &mut Writer<'_>) {
+        match query {
             Query::Status => writer.bulk(self.describe().to_string().as_bytes()),
             Query::Token => {
                 let token = self.node.borrow().session_token(session);
@@ -63,15 +63,15 @@ impl Shared {
     }
 
     /// Answers a JSON query from a peer, or from this node.
-    pub(crate) fn answer_query(&self, question: &Value) -> Value {
-        match question["what"].as_str() {
+    pub(crate) fn answer_query(&self, query: &Value) -> Value {
+        match query["what"].as_str() {
             Some("report") => self.report(),
             Some("records") => {
                 self.metadata.request_reload();
                 Value::Bool(true)
             }
             Some("end_script") => {
-                let is_function = question["function"] == true;
+                let is_function = query["function"] == true;
                 let ended = self.clients.upgrade().and_then(|one| one.end_script(is_function));
                 match ended {
                     Some(Ok(())) => Value::Bool(true),
@@ -79,10 +79,10 @@ impl Shared {
                     None => Value::Null,
                 }
             }
-            Some("trace") => self.versions_here(question),
-            Some("applied") => self.applied_here(question),
+            Some("trace") => self.versions_here(query),
+            Some("applied") => self.applied_here(query),
             Some("converged") => {
-                question["age_ms"].as_u64().is_some_and(|age_ms| self.has_converged(age_ms)).into()
+                query["age_ms"].as_u64().is_some_and(|age_ms| self.has_converged(age_ms)).into()
             }
             _ => Value::Null,
         }
@@ -114,7 +114,7 @@ impl Shared {
             "elements": status.element_count,
             "waiting": status.waiting_count,
             "delivered": delivered(&status),
-            "kept": describe_kept(&status.kept),
+            "kept": describe_handoff(&status.handoff),
             "verification": describe_verification(&status.verification),
             "clock": describe_clock(self.clock()),
             "coverage": describe_coverage(&self.coverage()),
@@ -144,7 +144,7 @@ impl Shared {
             "elements": status.element_count,
             "waiting": status.waiting_count,
             "delivered": delivered(&status),
-            "kept": describe_kept(&status.kept),
+            "kept": describe_handoff(&status.handoff),
             "verification": describe_verification(&status.verification),
             "clock": describe_clock(self.clock()),
             "coverage": describe_coverage(&self.coverage()),
@@ -267,17 +267,17 @@ impl Shared {
 }
 
 /// Hints and fallback replicas.
-fn describe_kept(kept: &Kept) -> Value {
+fn describe_handoff(handoff: &HandoffStatus) -> Value {
     json!({
-        "hints": kept.hint_count,
-        "hint_bytes": kept.hint_bytes,
-        "fallback_shards": kept.fallback_count,
-        "fallback_bytes": kept.fallback_bytes,
-        "stored": kept.hints.stored,
-        "replayed": kept.hints.replayed,
-        "covered": kept.hints.covered,
-        "expired": kept.hints.expired,
-        "dropped": kept.hints.dropped,
+        "hints": handoff.hint_count,
+        "hint_bytes": handoff.hint_bytes,
+        "fallback_shards": handoff.fallback_count,
+        "fallback_bytes": handoff.fallback_bytes,
+        "stored": handoff.hints.stored,
+        "replayed": handoff.hints.replayed,
+        "covered": handoff.hints.covered,
+        "expired": handoff.hints.expired,
+        "dropped": handoff.hints.dropped,
     })
 }
 
@@ -293,8 +293,8 @@ fn describe_coverage(coverage: &Coverage) -> Value {
 }
 
 fn describe_clock(status: ClockStatus) -> Value {
-    let ClockStatus { standing, ahead_ms, is_certain } = status;
-    json!({ "standing": standing.name(), "ahead_ms": ahead_ms, "is_certain": is_certain })
+    let ClockStatus { agreement, ahead_ms, is_certain } = status;
+    json!({ "standing": agreement.name(), "ahead_ms": ahead_ms, "is_certain": is_certain })
 }
 
 fn describe_verification(status: &VerificationStatus) -> Value {

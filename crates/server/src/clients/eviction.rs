@@ -39,7 +39,7 @@ pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
         from = until.max(from);
         hub.set_usage(
             |keyspace| node.borrow().key_count_of(keyspace),
-            node.borrow().holding().bytes,
+            node.borrow().data_size().bytes,
         );
         while let Some(eviction) = hub.eviction() {
             let leaving = choose(&clients, eviction);
@@ -55,7 +55,7 @@ pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
 fn choose(clients: &Clients, eviction: Eviction) -> BTreeSet<KeyOf> {
     let shared = clients.shared();
     let mut node = shared.node.borrow_mut();
-    let holding = node.holding();
+    let holding = node.data_size();
     let excess = u128::from(holding.bytes.saturating_sub(eviction.bytes_max));
     let count = (excess * u128::from(holding.key_count)).div_ceil(u128::from(holding.bytes.max(1)));
     let count = usize::try_from(count.min(BATCH_MAX)).unwrap_or_default();

@@ -45,7 +45,7 @@ impl Http {
         Some(match step {
             Step::Reply(response) => response,
             Step::Query(Query::Watch) => return None,
-            Step::Query(question) => self.answer(question).await,
+            Step::Query(query) => self.answer(query).await,
             Step::Calls { calls, pending, session: Some(session) } => {
                 self.call_in_session(session, calls, pending).await
             }
@@ -100,8 +100,8 @@ impl Http {
         marked(finish(pending, outcomes), is_sloppy).with(SESSION_HEADER, token.to_string())
     }
 
-    async fn answer(&self, question: Query) -> Response {
-        match question {
+    async fn answer(&self, query: Query) -> Response {
+        match query {
             Query::Live => health::live(),
             Query::Ready => health::ready(&self.shared, self.is_closing.get()),
             Query::Metrics(format) => self.metrics(format),

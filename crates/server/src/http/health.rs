@@ -57,9 +57,9 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
 
 /// Checks that the wall clock agrees with the majority, and that cluster time is certain.
 fn time(status: ClockStatus) -> (&'static str, String) {
-    let ClockStatus { standing, ahead_ms, is_certain } = status;
+    let ClockStatus { agreement, ahead_ms, is_certain } = status;
     let seconds = Duration::from_millis(ahead_ms.unsigned_abs());
-    let detail = match standing {
+    let detail = match agreement {
         ClockAgreement::Wrong { .. } if ahead_ms > 0 => {
             format!("{seconds:?} ahead of most members")
         }
@@ -71,7 +71,7 @@ fn time(status: ClockStatus) -> (&'static str, String) {
         }
         ClockAgreement::Right => "agrees with most members".to_owned(),
     };
-    (if standing == ClockAgreement::Right && is_certain { "pass" } else { "warn" }, detail)
+    (if agreement == ClockAgreement::Right && is_certain { "pass" } else { "warn" }, detail)
 }
 
 /// Whether there is space for ordinary writes.

@@ -161,9 +161,9 @@ pub(super) fn text(format: TextFormat, shared: &Shared, connections: usize) -> S
         ("exchange", status.delivered.by_exchange),
     ];
     text.family(DELIVERED, delivered.map(|(path, count)| ([("path", path)], float(count))));
-    text.family(HINTS, unlabelled(status.kept.hint_count as u64));
-    text.family(HINT_BYTES, unlabelled(status.kept.hint_bytes));
-    let hints = &status.kept.hints;
+    text.family(HINTS, unlabelled(status.handoff.hint_count as u64));
+    text.family(HINT_BYTES, unlabelled(status.handoff.hint_bytes));
+    let hints = &status.handoff.hints;
     let fates = [
         ("stored", hints.stored),
         ("replayed", hints.replayed),

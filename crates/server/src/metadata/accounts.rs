@@ -63,8 +63,8 @@ impl Accounts {
     }
 
     /// Runs a request that changes users or generates a password.
-    pub(super) async fn answer(&self, question: Query) -> Answer {
-        match question {
+    pub(super) async fn answer(&self, query: Query) -> Answer {
+        match query {
             Query::ChangeUsers(UsersChange::Set { name, words }) => {
                 let done = self.set(&name, words).await;
                 done.map_or_else(Answer::Refused, |()| Answer::Done)

@@ -151,8 +151,8 @@ impl Socket {
         let count = self.tcp.try_read_buf(input)?;
         if count > 0 && input.len() < input.capacity() {
             let emptied = || Err::<(), _>(ErrorKind::WouldBlock.into());
-            let told = self.tcp.try_io(Interest::READABLE, emptied);
-            debug_assert!(told.is_err(), "there is nothing left");
+            let result = self.tcp.try_io(Interest::READABLE, emptied);
+            debug_assert!(result.is_err(), "there is nothing left");
         }
         Ok(count)
     }

@@ -120,9 +120,9 @@ impl Link {
 
     /// Pings the peer; false if it does not reply in time.
     pub(super) async fn ping(&self) -> bool {
-        let question = Message::StatusRequest { request: PING, bytes: Box::from(*b"{}") };
+        let query = Message::StatusRequest { request: PING, bytes: Box::from(*b"{}") };
         let now = Instant::now();
-        let is_asked = self.send(&question, now).is_ok();
+        let is_asked = self.send(&query, now).is_ok();
         self.flush(now);
         let (count, wait) = PING_WAITS;
         for _ in 0..count {

@@ -99,12 +99,12 @@ pub(crate) fn ask(
     let unreachable = |cause| JoinError::Unreachable { address: join.address.clone(), cause };
     let tls = client_tls(config)?;
     let mut reply = call(&join.address, tls.as_ref(), &args);
-    let mut told = None;
+    let mut last_reason = None;
     for _ in 0..ATTEMPTS {
         let Some(reason) = reason_to_wait(&reply) else { break };
-        if told.as_ref() != Some(&reason) {
+        if last_reason.as_ref() != Some(&reason) {
             Log::new(config.log).info(format_args!("waiting to join: {reason}"));
-            told = Some(reason);
+            last_reason = Some(reason);
         }
         #[expect(clippy::disallowed_methods, reason = "nothing else runs before a node starts")]
         std::thread::sleep(PAUSE);

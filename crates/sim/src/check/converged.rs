@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use node::{Node, Soundness};
+use node::{Node, ReplicaHealth};
 
 use super::{fallback_actors, ledger};
 use crate::describe;
@@ -29,7 +29,7 @@ fn is_converged(world: &World<'_>) -> bool {
     let mut first = BTreeMap::new();
     present(world).all(|(_, process)| {
         process.is_some_and(|process| {
-            process.status().kept.fallback_count == 0
+            process.status().handoff.fallback_count == 0
                 && process.shard_summaries().into_iter().all(|(shard, summary)| {
                     let held = first.entry(shard).or_insert_with(|| summary.clone());
                     held.clock == summary.clock
@@ -61,7 +61,7 @@ fn difference(world: &World<'_>) -> String {
                 return format!("n{other} and n{id} differ in shard {shard} with equal clocks");
             }
         }
-        let kept = process.status().kept.fallback_count;
+        let kept = process.status().handoff.fallback_count;
         if kept > 0 {
             return format!("n{id} holds hints for {kept} shards");
         }
@@ -80,7 +80,7 @@ fn unserved(world: &World<'_>) -> Option<String> {
         if progress.shards_done < progress.shards_total {
             return Some(format!("n{id} is still fetching shards"));
         }
-        let is_damaged = |shard: &u16| process.soundness(*shard) == Some(Soundness::Damaged);
+        let is_damaged = |shard: &u16| process.health(*shard) == Some(ReplicaHealth::Damaged);
         let shard = (0..world.setup.shards).find(is_damaged)?;
         Some(format!("n{id} does not serve shard {shard}"))
     })

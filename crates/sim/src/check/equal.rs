@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use causality::Millis;
-use node::Soundness;
+use node::ReplicaHealth;
 
 use super::Checker;
 use crate::observed::Observed;
@@ -39,8 +39,8 @@ fn look(world: &World<'_>) -> Result<(), String> {
     for (at, machine) in world.machines.iter().enumerate() {
         let Some(process) = &machine.process else { continue };
         for (shard, summary) in process.shard_summaries() {
-            let soundness = process.soundness(shard);
-            if matches!(soundness, Some(Soundness::Damaged | Soundness::Mending)) {
+            let health = process.health(shard);
+            if matches!(health, Some(ReplicaHealth::Damaged | ReplicaHealth::Mending)) {
                 continue;
             }
             let others = held.entry((shard, summary.horizon)).or_default();

@@ -70,7 +70,7 @@ fn lacking((process, mine): &Held<'_>, (peer, theirs): &Held<'_>) -> u64 {
     for (shard, clock) in mine {
         let Ok(at) = theirs.binary_search_by_key(shard, |(shard, _)| *shard) else { continue };
         for (actor, runs) in clock.difference(&theirs[at].1) {
-            if actor.node() != me || node::is_fallback_actor(actor) || node::is_late_name(actor) {
+            if actor.node() != me || node::is_fallback_actor(actor) || node::is_late_actor(actor) {
                 continue;
             }
             // An actor that the peer has retired is not in its open clock.

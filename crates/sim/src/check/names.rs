@@ -15,7 +15,7 @@ use crate::world::World;
 /// The fields that all copies of an operation share, even after it is superseded.
 type OpHeader = (HybridTime, OwnedCellAddress, Vec<Dot>);
 
-struct Known {
+struct SeenOp {
     header: OpHeader,
     body: OwnedBody,
     /// The nodes that may have it on disk.
@@ -24,7 +24,7 @@ struct Known {
 
 #[derive(Default)]
 pub(super) struct UniqueDots {
-    known: BTreeMap<(ShardId, Dot), Known>,
+    known: BTreeMap<(ShardId, Dot), SeenOp>,
 }
 
 impl UniqueDots {
@@ -37,7 +37,7 @@ impl UniqueDots {
     ) -> Result<(), String> {
         let Some(known) = self.known.get_mut(&(shard, dot)) else {
             let (body, holders) = (body.clone(), BTreeSet::from(holders));
-            self.known.insert((shard, dot), Known { header, body, holders });
+            self.known.insert((shard, dot), SeenOp { header, body, holders });
             return Ok(());
         };
         let is_dead = |body: &OwnedBody| matches!(body, OwnedBody::Dead { .. });

@@ -36,7 +36,7 @@ impl Checker for Quotas {
         // What no owner holds is never dropped: it is bounded by what fallback replicas may keep.
         let owners = u64::from(world.setup.owner_count());
         let kept_max = limits.hint_bytes_max + SLACK_BYTES;
-        let kept = status.kept;
+        let kept = status.handoff;
         if kept.fallback_bytes > kept_max {
             return Err(format!(
                 "{} fallback bytes at n{node}, limit {kept_max}",

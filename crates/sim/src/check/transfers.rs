@@ -18,7 +18,7 @@ pub(super) struct Transfers {
     /// What each node held last, by shard.
     held: BTreeMap<usize, BTreeMap<u16, Clock>>,
     /// The clocks of the shards that each node has dropped or lost and not held since.
-    passed_on: BTreeMap<(usize, u16), Clock>,
+    former_clocks: BTreeMap<(usize, u16), Clock>,
     /// Each node's view at the end of its last turn.
     views: BTreeMap<usize, (ViewHash, View)>,
     is_checked: bool,
@@ -38,7 +38,7 @@ impl Checker for Transfers {
             Observed::DataLost { at } if !world.machines[*at].is_lost => {
                 // Until it is back, no peer can know that it has less now.
                 let lost = self.held.remove(at).unwrap_or_default().into_iter();
-                self.passed_on.extend(lost.map(|(shard, clock)| ((*at, shard), clock)));
+                self.former_clocks.extend(lost.map(|(shard, clock)| ((*at, shard), clock)));
                 Ok(())
             }
             Observed::Turned { at } => {
@@ -49,16 +49,16 @@ impl Checker for Transfers {
                 // A node that regains a shard is responsible for it once it has fetched it; until
                 // then, the nodes it handed the shard to are.
                 let now = now.filter(|(shard, _)| {
-                    let is_back = self.passed_on.contains_key(&(*at, *shard));
+                    let is_back = self.former_clocks.contains_key(&(*at, *shard));
                     before.contains_key(shard) || !is_back || !process.is_fetching(*shard)
                 });
                 let now: BTreeMap<u16, Clock> =
                     now.map(|(shard, summary)| (shard, summary.clock)).collect();
-                self.passed_on.retain(|(by, shard), _| by != at || !now.contains_key(shard));
+                self.former_clocks.retain(|(by, shard), _| by != at || !now.contains_key(shard));
                 let given_up = before.into_iter().filter(|(shard, _)| !now.contains_key(shard));
                 for (shard, clock) in given_up {
                     self.check_given_up(world, *at, process, (shard, &clock))?;
-                    self.passed_on.insert((*at, shard), clock);
+                    self.former_clocks.insert((*at, shard), clock);
                 }
                 self.held.insert(*at, now);
                 let hash = process.view_hash();
@@ -110,7 +110,7 @@ impl Transfers {
             let at = world.index(owner);
             let held = self.held.get(&at).and_then(|held| held.get(&shard));
             // The owner may already have handed the shard off under a newer view.
-            let held = held.or_else(|| self.passed_on.get(&(at, shard)));
+            let held = held.or_else(|| self.former_clocks.get(&(at, shard)));
             let missing = clock.difference(held.unwrap_or(&Clock::new()));
             // Late operations of a retired actor are minted again under new dots.
             let is_renamed = |actor| {

@@ -66,7 +66,7 @@ impl OpenFetches {
     }
 
     /// Extends the deadline, because the peer has more to send.
-    pub(crate) fn go_on(&mut self, shard: u16, peer: NodeId, now: Instant) {
+    pub(crate) fn extend_deadline(&mut self, shard: u16, peer: NodeId, now: Instant) {
         if let Some(fetch) = self.open.get_mut(&shard).filter(|fetch| fetch.peer == peer) {
             fetch.deadline = now.plus(TIMEOUT_MS);
         }
@@ -135,7 +135,7 @@ mod tests {
     fn a_fetch_ends_on_timeout_or_link_loss_and_responses_extend_it() {
         let mut fetches = OpenFetches::default();
         assert!(fetches.begin(1, PEERS[0], at(10)));
-        fetches.go_on(1, PEERS[0], Instant(11));
+        fetches.extend_deadline(1, PEERS[0], Instant(11));
         assert!(!fetches.begin(1, PEERS[1], at(10 + TIMEOUT_MS)));
         let late = Instant(11 + TIMEOUT_MS);
         assert!(

@@ -78,14 +78,14 @@ fn rank_of(owners: &[Owner], node: NodeId) -> Option<Rank> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::levels::Standing;
+    use crate::cluster::levels::OwnerStatus;
 
     fn owner(id: u32, datacenter: usize) -> Owner {
         Owner {
             node: NodeId(id),
             datacenter,
             is_local: datacenter == 0,
-            standing: Standing::Present,
+            status: OwnerStatus::Current,
         }
     }
 

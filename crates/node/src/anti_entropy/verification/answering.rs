@@ -16,10 +16,10 @@ use crate::mutation::Mutation;
 const LIST_BUDGET_MAX: u32 = 1 << 20;
 
 /// The most versions sent for one request; the next comparison finds the rest.
-const GIVEN_COUNT_MAX: usize = 1_024;
+const REINSTATE_COUNT_MAX: usize = 1_024;
 
 /// No more versions are sent for one request after this many bytes.
-const GIVEN_SIZE_MAX: usize = 4 << 20;
+const REINSTATE_SIZE_MAX: usize = 4 << 20;
 
 impl Verification {
     /// Compares a peer's summary with the local replica.
@@ -67,11 +67,11 @@ impl Verification {
         versions: &[LostVersion],
     ) {
         let mut size = 0;
-        for lost in versions.iter().take(GIVEN_COUNT_MAX) {
-            if size >= GIVEN_SIZE_MAX {
+        for lost in versions.iter().take(REINSTATE_COUNT_MAX) {
+            if size >= REINSTATE_SIZE_MAX {
                 return;
             }
-            size += self.give_back(cx, from, shard, request, lost);
+            size += self.offer_version(cx, from, shard, request, lost);
         }
     }
 }

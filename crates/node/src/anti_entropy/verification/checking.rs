@@ -22,10 +22,10 @@ const CHECKS_MAX: usize = 16;
 const TIMEOUT_MS: u64 = 5_000;
 
 /// The delay before differing clocks are compared again; it grows with each attempt.
-const APART_PAUSE_MS: u64 = 150;
+const MISMATCH_PAUSE_MS: u64 = 150;
 
 /// How often clocks may differ before versions are compared while operations are in flight.
-const APART_COUNT_MAX: u32 = 6;
+const MISMATCH_COUNT_MAX: u32 = 6;
 
 /// How many rounds of repair are tried before a difference is reported as unrepairable.
 const ROUNDS_MAX: u32 = 3;
@@ -173,7 +173,7 @@ impl Verification {
             }
             if self.open.contains_key(&shard) {
                 // Two peers of one shard are due: the second one's turn comes after the first.
-                self.schedule.put_off((shard, peer), cx.now.plus(APART_PAUSE_MS));
+                self.schedule.put_off((shard, peer), cx.now.plus(MISMATCH_PAUSE_MS));
                 continue;
             }
             if snapshot_syncs.is_comparable(cx, shard) && cx.is_reachable(peer) {
@@ -259,18 +259,19 @@ impl Verification {
                 self.end_check(cx, shard, Verdict::Verified);
             }
             Comparison::ClocksDiffer { horizon } => {
-                check.apart_count += 1;
-                let apart_count = check.apart_count;
-                check.at = At::Due(cx.now.plus(APART_PAUSE_MS * u64::from(apart_count)));
+                check.clock_mismatch_count += 1;
+                let clock_mismatch_count = check.clock_mismatch_count;
+                check.at =
+                    At::Due(cx.now.plus(MISMATCH_PAUSE_MS * u64::from(clock_mismatch_count)));
                 self.counts.apart += 1;
-                self.on_clocks_differ(cx, from, shard, horizon, apart_count);
+                self.on_clocks_differ(cx, from, shard, horizon, clock_mismatch_count);
             }
             Comparison::Different => {
                 check.rounds += 1;
                 check.step = Step::Walk(Box::new(cx.replicas[shard].start_walk()));
                 if check.rounds == 1 {
                     self.counts.different += 1;
-                    cx.out.notices.push(Notice::Different { shard, peer: from });
+                    cx.out.notices.push(Notice::Diverged { shard, peer: from });
                 } else if check.rounds > ROUNDS_MAX {
                     self.counts.unmended += 1;
                     cx.out.notices.push(Notice::Unmended { shard, peer: from });
@@ -288,14 +289,14 @@ impl Verification {
         peer: NodeId,
         shard: u16,
         horizon: Millis,
-        apart_count: u32,
+        clock_mismatch_count: u32,
     ) {
         let time = cx.time();
         if let Some(replica) = cx.replicas.get_mut(shard) {
             // A horizon in this node's future is adopted later.
             let _ = replica.adopt_horizon(&mut cx.store, time, horizon);
         }
-        if apart_count < APART_COUNT_MAX {
+        if clock_mismatch_count < MISMATCH_COUNT_MAX {
             return;
         }
         let is_behind = cx.peers.get(&peer).is_some_and(|held| held.shards_differing > 0);

@@ -84,12 +84,12 @@ struct Active {
     /// Shards that are not read yet.
     waiting: VecDeque<u16>,
     /// Shards that are read, with the owners to compare them with.
-    open: BTreeMap<u16, BTreeMap<NodeId, Try>>,
+    open: BTreeMap<u16, BTreeMap<NodeId, Retry>>,
 }
 
 /// The retry state for one owner.
 #[derive(Clone, Copy, Debug)]
-struct Try {
+struct Retry {
     due: Instant,
     count: u32,
 }
@@ -178,7 +178,7 @@ impl Repairs {
         if peers.is_empty() {
             repair.shards_done += 1;
         } else {
-            let first = Try { due: now, count: 0 };
+            let first = Retry { due: now, count: 0 };
             active.open.insert(shard, peers.into_iter().map(|peer| (peer, first)).collect());
         }
     }

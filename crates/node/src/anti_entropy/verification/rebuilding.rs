@@ -102,7 +102,12 @@ impl Verification {
     }
 
     /// Records another owner's reports on shards that are damaged here.
-    pub(crate) fn note_standing(&mut self, cx: &Context, from: NodeId, reports: &[ShardReport]) {
+    pub(crate) fn note_replica_status(
+        &mut self,
+        cx: &Context,
+        from: NodeId,
+        reports: &[ShardReport],
+    ) {
         if !cx.is_reachable(from) {
             return;
         }
@@ -134,7 +139,7 @@ impl Verification {
         let here = replica.whole_clock();
         let has_all = |(status, clock): &(ReplicaStatus, Clock)| {
             *status == ReplicaStatus::Ready
-                && (clock.covers(&here) || cx.is_mutated(Mutation::EmptiedUnasked))
+                && (clock.covers(&here) || cx.is_mutated(Mutation::EmptiedWithoutCopy))
         };
         let heard = self.rebuilding.heard.get(&shard);
         heard.is_some_and(|heard| heard.values().any(has_all))

@@ -56,7 +56,7 @@ impl Verification {
             }
         } else {
             for lost in &found.lost_there {
-                self.give_back(cx, from, shard, request, lost);
+                self.offer_version(cx, from, shard, request, lost);
             }
         }
         for versions in found.lost_here.chunks(LOST_COUNT_MAX) {
@@ -69,7 +69,7 @@ impl Verification {
     }
 
     /// Sends a version to a peer that seems to have lost it; returns its size.
-    pub(super) fn give_back(
+    pub(super) fn offer_version(
         &mut self,
         cx: &mut Context,
         to: NodeId,
@@ -79,7 +79,7 @@ impl Verification {
     ) -> usize {
         let Some(replica) = cx.replicas.get(shard.0) else { return 0 };
         // The version may have been removed meanwhile.
-        let Ok(reinstate) = replica.give_back(&mut cx.store, &lost.cell, lost.dot) else {
+        let Ok(reinstate) = replica.offer_version(&mut cx.store, &lost.cell, lost.dot) else {
             return 0;
         };
         let payload = reinstate.version.payload.as_ref().map_or(0, |payload| payload.len());

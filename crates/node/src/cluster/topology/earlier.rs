@@ -13,50 +13,50 @@ use std::collections::BTreeSet;
 use causality::NodeId;
 use placement::Transition;
 
-use crate::cluster::levels::{Owner, Standing};
+use crate::cluster::levels::{Owner, OwnerStatus};
 
 /// The owners in a view that this node used before the current one.
 #[derive(Debug)]
 pub(super) struct Earlier {
     pub(super) transition: Transition,
     /// The nodes that have adopted a later view.
-    pub(super) moved_on: BTreeSet<NodeId>,
+    pub(super) adopted: BTreeSet<NodeId>,
     /// Whether every reachable member has.
     pub(super) is_settled: bool,
 }
 
 /// Which members have adopted the current view.
 #[derive(Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct ViewAcks {
     /// Those that have, or that an operator has given up.
-    pub(crate) moved_on: BTreeSet<NodeId>,
+    pub(crate) adopted: BTreeSet<NodeId>,
     /// Those absent for so long that writes wait for them only if they could form a quorum.
-    pub(crate) passed_over: BTreeSet<NodeId>,
+    pub(crate) long_absent: BTreeSet<NodeId>,
 }
 
 impl Earlier {
     pub(super) const fn new(transition: Transition) -> Self {
-        Self { transition, moved_on: BTreeSet::new(), is_settled: false }
+        Self { transition, adopted: BTreeSet::new(), is_settled: false }
     }
 
     /// Records the nodes that have moved on and settles the view; true if anything changed.
-    pub(super) fn note(&mut self, moved_on: &BTreeSet<NodeId>) -> bool {
-        let before = (self.moved_on.len(), self.is_settled);
-        self.moved_on.extend(moved_on);
+    pub(super) fn note(&mut self, adopted: &BTreeSet<NodeId>) -> bool {
+        let before = (self.adopted.len(), self.is_settled);
+        self.adopted.extend(adopted);
         self.is_settled = true;
-        before != (self.moved_on.len(), true)
+        before != (self.adopted.len(), true)
     }
 
     /// Whether an owner in this view has moved on.
-    pub(super) fn standing(&self, node: NodeId) -> Standing {
-        if self.moved_on.contains(&node) { Standing::MovedOn } else { Standing::Unheard }
+    pub(super) fn status(&self, node: NodeId) -> OwnerStatus {
+        if self.adopted.contains(&node) { OwnerStatus::Former } else { OwnerStatus::Unconfirmed }
     }
 }
 
 /// Whether these owners can serve no more reads, so that writes may ignore them.
-pub(super) fn is_over(owners: &[Owner], present: &[Owner], passed_over: &BTreeSet<NodeId>) -> bool {
-    let is_left = |owner: &&Owner| owner.standing != Standing::MovedOn;
-    if !owners.iter().filter(is_left).all(|owner| passed_over.contains(&owner.node)) {
+pub(super) fn is_over(owners: &[Owner], present: &[Owner], long_absent: &BTreeSet<NodeId>) -> bool {
+    let is_left = |owner: &&Owner| owner.status != OwnerStatus::Former;
+    if !owners.iter().filter(is_left).all(|owner| long_absent.contains(&owner.node)) {
         return false;
     }
     let can_answer = |owners: &[&Owner]| {
@@ -84,21 +84,21 @@ fn are_same(some: &[&Owner], others: &[&Owner]) -> bool {
 mod tests {
     use super::*;
 
-    /// Owners in two datacenters. Negative ids are `MovedOn`; ids from 10 up are remote.
+    /// Owners in two datacenters. Negative ids are `Former`; ids from 10 up are remote.
     fn owners(numbers: &[i32]) -> Vec<Owner> {
         let owner = |number: &i32| Owner {
             node: NodeId(number.unsigned_abs()),
             datacenter: usize::from(number.unsigned_abs() >= 10),
             is_local: number.unsigned_abs() < 10,
-            standing: if *number < 0 { Standing::MovedOn } else { Standing::Unheard },
+            status: if *number < 0 { OwnerStatus::Former } else { OwnerStatus::Unconfirmed },
         };
         numbers.iter().map(owner).collect()
     }
 
-    fn check(before: &[i32], now: &[i32], passed_over: &[u32], expected: bool) {
-        let passed_over = passed_over.iter().copied().map(NodeId).collect();
-        let is_over = is_over(&owners(before), &owners(now), &passed_over);
-        assert_eq!(is_over, expected, "{before:?} then {now:?}, without {passed_over:?}");
+    fn check(before: &[i32], now: &[i32], long_absent: &[u32], expected: bool) {
+        let long_absent = long_absent.iter().copied().map(NodeId).collect();
+        let is_over = is_over(&owners(before), &owners(now), &long_absent);
+        assert_eq!(is_over, expected, "{before:?} then {now:?}, without {long_absent:?}");
     }
 
     #[test]

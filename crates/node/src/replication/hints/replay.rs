@@ -28,7 +28,7 @@ const DELAY_MS_MAX: u64 = 10_000;
 const BATCH_COUNT_MAX: usize = 1_024;
 
 /// What is to be done with the oldest hint of an owner.
-enum Fate {
+enum ReplayAction {
     Send,
     Covered,
     Expired,
@@ -99,10 +99,10 @@ impl Hints {
     fn next_wanted(&mut self, cx: &mut Context, owner: NodeId, at: usize) -> Option<OpRef> {
         loop {
             let hint = *self.queues.get(&owner)?.hints.get(at)?;
-            match fate(cx, owner, &hint) {
-                Fate::Send => return Some(hint.op_ref),
-                Fate::Covered => self.counts.covered += 1,
-                Fate::Expired => self.counts.expired += 1,
+            match replay_action(cx, owner, &hint) {
+                ReplayAction::Send => return Some(hint.op_ref),
+                ReplayAction::Covered => self.counts.covered += 1,
+                ReplayAction::Expired => self.counts.expired += 1,
             }
             settle(cx, owner, hint.op_ref);
             self.queues.get_mut(&owner)?.remove(at);
@@ -195,20 +195,20 @@ pub(crate) fn hint_delay_ms(cx: &Context) -> u64 {
     (2 * cx.config.exchange_interval_ms + EXCHANGE_MS).min(DELAY_MS_MAX)
 }
 
-fn fate(cx: &Context, owner: NodeId, hint: &Hint) -> Fate {
-    let OpRef { shard, dot, place, .. } = hint.op_ref;
+fn replay_action(cx: &Context, owner: NodeId, hint: &Hint) -> ReplayAction {
+    let OpRef { shard, dot, kind, .. } = hint.op_ref;
     let has_expired = hint.since.plus(cx.config.coordination.hint_ttl_ms) <= cx.now;
-    match place {
+    match kind {
         ReplicaKind::Owned => match cx.replicas.get(shard) {
-            _ if !cx.topology.is_owner(shard, owner) => Fate::Covered,
-            Some(replica) if replica.is_reported(owner, dot) => Fate::Covered,
-            Some(_) if has_expired => Fate::Expired,
-            Some(_) => Fate::Send,
-            None => Fate::Covered,
+            _ if !cx.topology.is_owner(shard, owner) => ReplayAction::Covered,
+            Some(replica) if replica.is_reported(owner, dot) => ReplayAction::Covered,
+            Some(_) if has_expired => ReplayAction::Expired,
+            Some(_) => ReplayAction::Send,
+            None => ReplayAction::Covered,
         },
-        ReplicaKind::Fallback if !cx.fallbacks.owes(shard, dot, owner) => Fate::Covered,
-        ReplicaKind::Fallback if has_expired && may_expire(cx, hint) => Fate::Expired,
-        ReplicaKind::Fallback => Fate::Send,
+        ReplicaKind::Fallback if !cx.fallbacks.owes(shard, dot, owner) => ReplayAction::Covered,
+        ReplicaKind::Fallback if has_expired && may_expire(cx, hint) => ReplayAction::Expired,
+        ReplicaKind::Fallback => ReplayAction::Send,
     }
 }
 
@@ -226,11 +226,11 @@ fn may_expire(cx: &Context, Hint { op_ref, since }: &Hint) -> bool {
             && has_lived(node)
     };
     cx.fallbacks.is_held(op_ref.shard, op_ref.dot, is_there)
-        || cx.is_mutated(Mutation::UnheldExpires)
+        || cx.is_mutated(Mutation::LastCopyHintExpires)
 }
 
 pub(crate) fn logged_op(cx: &mut Context, op_ref: OpRef) -> Option<OwnedOp> {
-    let replica = match op_ref.place {
+    let replica = match op_ref.kind {
         ReplicaKind::Owned => cx.replicas.get(op_ref.shard)?,
         ReplicaKind::Fallback => cx.fallbacks.replica(op_ref.shard)?,
     };
@@ -239,7 +239,7 @@ pub(crate) fn logged_op(cx: &mut Context, op_ref: OpRef) -> Option<OwnedOp> {
 
 /// An owner has an operation.
 pub(crate) fn note_held(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
-    if op_ref.place == ReplicaKind::Fallback {
+    if op_ref.kind == ReplicaKind::Fallback {
         let holder = (owner, cx.incarnation_of(owner));
         cx.fallbacks.note_held(op_ref.shard, op_ref.dot, holder);
     }
@@ -247,7 +247,7 @@ pub(crate) fn note_held(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
 
 /// An owner no longer needs an operation from here.
 pub(crate) fn settle(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
-    if op_ref.place == ReplicaKind::Fallback {
+    if op_ref.kind == ReplicaKind::Fallback {
         cx.fallbacks.settle(op_ref.shard, op_ref.dot, owner);
     }
 }

@@ -208,7 +208,7 @@ fn a_restarted_process_resumes_from_its_saved_time() {
     cluster.set_walls(HOUR_MS);
     let now = cluster.now;
     for node in &mut cluster.nodes {
-        let kept = node.clock.keep_anew();
+        let kept = node.clock.take_unsaved();
         node.start(now, kept, Some(Millis(now)));
     }
     cluster.rounds(10);
@@ -222,7 +222,7 @@ fn without_a_majority_nodes_agree_on_an_uncertain_time() {
     cluster.rounds(3);
     cluster.check(0, 50);
     assert_eq!(cluster.are_certain(), [false; 2]);
-    assert_eq!(cluster.nodes[0].clock.status().standing, ClockAgreement::NoMajority);
+    assert_eq!(cluster.nodes[0].clock.status().agreement, ClockAgreement::NoMajority);
     cluster.nodes[0].wall_ahead_ms = 0;
     cluster.nodes[0].start(cluster.now, None, None);
     cluster.rounds(3);
@@ -252,7 +252,7 @@ fn a_monotonic_clock_jump_makes_time_uncertain() {
     let due = cluster.nodes[0].instant(cluster.now);
     cluster.nodes[0].base += 3_600_000;
     let now = cluster.nodes[0].instant(cluster.now);
-    cluster.nodes[0].clock.look(now, due);
+    cluster.nodes[0].clock.detect_suspend(now, due);
     assert!(!cluster.nodes[0].clock.is_certain());
     cluster.rounds(2);
     cluster.check(0, 50);

@@ -141,7 +141,7 @@ fn end_turn(process: &mut Node<Body>, now: Millis, is_due: bool) -> Option<()> {
     if is_due || process.store_mut().is_checkpoint_due() {
         process.save_states().ok()?;
         process.store_mut().checkpoint().ok()?;
-        process.note_kept();
+        process.note_checkpoint();
     }
     process.store_mut().commit_turn(storage::Millis(now.0)).ok()
 }

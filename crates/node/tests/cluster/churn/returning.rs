@@ -51,7 +51,10 @@ fn serves_immediately(mutation: Option<Mutation>) -> bool {
 #[test]
 fn a_node_that_missed_a_member_catches_up_before_serving() {
     assert!(!serves_immediately(None));
-    assert!(serves_immediately(Some(Mutation::ReturnIgnored)), "the mutation was not caught");
+    assert!(
+        serves_immediately(Some(Mutation::RejoinSkipsBootstrap)),
+        "the mutation was not caught"
+    );
 }
 
 fn call(key: u8, operation: Operation) -> Call {

@@ -26,7 +26,7 @@ impl Sim {
         }
         self.mutate_groups(&mut groups);
         let expected = self.expected(receiver, source, key, before);
-        self.take_groups(receiver, source, horizon, &groups, true)?;
+        self.apply_groups(receiver, source, horizon, &groups, true)?;
         let now = self.nodes[receiver].replica.whole_clock();
         let is_taken = groups.iter().flat_map(|g| &g.members).all(|m| now.contains(m.dot));
         let is_whole = rest == Remaining::Nothing && is_taken;

@@ -196,7 +196,7 @@ impl Sim {
             groups.truncate(self.rng.usize(0..=groups.len()));
         }
         self.mutate_groups(&mut groups);
-        self.take_groups(receiver, source, horizon, &groups, is_cut)?;
+        self.apply_groups(receiver, source, horizon, &groups, is_cut)?;
         Ok(false)
     }
 
@@ -213,7 +213,7 @@ impl Sim {
         }
     }
 
-    pub(super) fn take_groups(
+    pub(super) fn apply_groups(
         &mut self,
         receiver: usize,
         source: usize,
@@ -225,7 +225,7 @@ impl Sim {
         let theirs = self.nodes[source].replica.clock().clone();
         let node = &mut self.nodes[receiver];
         let before = node.replica.clock().clone();
-        let taken = node.replica.take_groups(&mut node.store, now, horizon, groups);
+        let taken = node.replica.apply_groups(&mut node.store, now, horizon, groups);
         self.note(|| format!("node {receiver} takes from {source}: {groups:?}: {taken:?}"));
         match taken {
             Ok(_) => {}
@@ -553,7 +553,7 @@ impl Sim {
         for (cell, dots) in self.nodes[source].live() {
             for (dot, _) in dots {
                 let node = &mut self.nodes[source];
-                let Ok(given) = node.replica.give_back(&mut node.store, &cell, dot) else {
+                let Ok(given) = node.replica.offer_version(&mut node.store, &cell, dot) else {
                     return Ok(());
                 };
                 let node = &mut self.nodes[receiver];
