@@ -3,7 +3,7 @@
 import { draw } from "./chart.js";
 import { showMatrix } from "./matrix.js";
 import { span, understand } from "./model.js";
-import { levelsTable, nodesTable, pathsTable, predictedTable, put, worksTable } from "./tables.js";
+import { levelsTable, nodesTable, pathsTable, predictedTable, put, tasksTable } from "./tables.js";
 import { listen } from "./trace.js";
 
 const QUIET_MS = 3500;
@@ -55,10 +55,10 @@ async function askMore() {
   }
   state.askedAt = Date.now();
   try {
-    const [predicted, works] = await Promise.all(["/v1/predict", "/v1/works"].map(async (path) =>
+    const [predicted, tasks] = await Promise.all(["/v1/predict", "/v1/tasks"].map(async (path) =>
       (await fetch(path)).json()));
     put(byId("predicted"), predictedTable(predicted));
-    put(byId("works"), worksTable(works));
+    put(byId("tasks"), tasksTable(tasks));
   } catch {
     // Keep the last data; the connection state is shown in the header.
   }

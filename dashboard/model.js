@@ -192,7 +192,7 @@ function lesser(facts, cut) {
       what_to_do: "Writes reach them through other owners. Check the network between them.",
     });
   }
-  for (const node of facts.nodes.filter((one) => one.report?.clock?.standing === "wrong")) {
+  for (const node of facts.nodes.filter((one) => one.report?.clock?.agreement === "wrong")) {
     const ahead = node.report.clock.ahead_ms;
     found.push({
       level: "warn",
@@ -203,7 +203,7 @@ function lesser(facts, cut) {
         "uses cluster time.",
     });
   }
-  if (facts.nodes.some((node) => node.report?.clock?.standing === "scattered")) {
+  if (facts.nodes.some((node) => node.report?.clock?.agreement === "scattered")) {
     found.push({
       level: "warn",
       what: "The clocks of the nodes disagree",
@@ -235,10 +235,10 @@ function scarce(facts) {
       why: "Too few of their owners can be reached.",
       what_to_do: "Bring nodes back. Level ONE still works where one owner is left.",
     });
-  } else if ((coverage?.short_of_copies ?? 0) > 0) {
+  } else if ((coverage?.under_replicated ?? 0) > 0) {
     found.push({
       level: "warn",
-      what: `${coverage.short_of_copies} of ${coverage.shards} shards lack a copy`,
+      what: `${coverage.under_replicated} of ${coverage.shards} shards are under-replicated`,
       why: "Some of their owners cannot be reached.",
       what_to_do: "Bring the nodes back, or replace those that are lost.",
     });

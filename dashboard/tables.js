@@ -4,8 +4,8 @@ import { span } from "./model.js";
 
 const NUMBER = new Intl.NumberFormat("en");
 
-/// The number of background tasks shown; more are at /v1/works.
-const WORKS_SHOWN = 12;
+/// The number of background tasks shown; more are at /v1/tasks.
+const TASKS_SHOWN = 12;
 
 /// A table from titles and rows of cells; a cell is a text, a number or an element.
 export function table(caption, titles, rows) {
@@ -84,7 +84,7 @@ export function nodesTable(facts) {
 export function pathsTable(facts) {
   const rows = facts.nodes.filter((node) => node.report).map((node) => {
     const { delivered, waiting } = node.report;
-    const { hints, hint_bytes: bytes } = node.report.kept;
+    const { hints, hint_bytes: bytes } = node.report.handoff;
     return [node.node, delivered.write, delivered.hint, delivered.exchange, delivered.snapshot_sync,
       hints, Math.round(bytes / 1024), waiting];
   });
@@ -159,7 +159,7 @@ export function predictedTable({ rows, measured }) {
     return hint;
   }
   const found = measured.reads_compared === 0 ? "no read has compared owners yet"
-    : `${measured.reads_stale} of ${measured.reads_compared} compared reads were behind`;
+    : `${measured.reads_stale} of ${measured.reads_compared} compared reads were stale`;
   const spread = milliseconds(measured.everywhere_p99_ms);
   return table("How fresh a read is, predicted from the round trips of " +
     `${measured.writes} writes; found: ${found}, and 99 of 100 writes were everywhere after ` +
@@ -168,26 +168,26 @@ export function predictedTable({ rows, measured }) {
     `${(row.fresh_at_once * 100).toFixed(2)} %`, milliseconds(row.wait_ms_for_99_9_percent)]));
 }
 
-const WORKS = { fetching: "shards fetched", exchange: "shards that differ from node",
+const TASKS = { fetching: "shards fetched", exchange: "shards that differ from node",
   hints: "operations kept for node" };
 
 /// A node's running and recent background tasks, latest first.
-export function worksTable({ node, works }) {
-  if (works.length === 0) {
+export function tasksTable({ node, tasks }) {
+  if (tasks.length === 0) {
     const hint = document.createElement("p");
     hint.className = "hint";
     hint.textContent = `Node ${node} has nothing to fetch, to exchange or to hand over, and had ` +
       "nothing lately that took longer than a moment.";
     return hint;
   }
-  const rows = works.toReversed().slice(0, WORKS_SHOWN).map((work) => {
-    const state = work.state === "done" ? mark("equal", "done") : mark("behind", "under way");
-    const what = work.peer === null ? WORKS[work.kind] : `${WORKS[work.kind]} ${work.peer}`;
-    const until = work.ended_ms ?? Date.now();
-    const ends = work.state === "done" ? "-" : work.ends_in_ms === null ? "not known"
-      : `in ${span(work.ends_in_ms)}`;
-    return [what, state, new Date(work.began_ms).toLocaleTimeString(),
-      span(Math.max(0, until - work.began_ms)), work.done, work.left, ends];
+  const rows = tasks.toReversed().slice(0, TASKS_SHOWN).map((task) => {
+    const state = task.state === "done" ? mark("equal", "done") : mark("behind", "under way");
+    const what = task.peer === null ? TASKS[task.kind] : `${TASKS[task.kind]} ${task.peer}`;
+    const until = task.ended_ms ?? Date.now();
+    const ends = task.state === "done" ? "-" : task.ends_in_ms === null ? "not known"
+      : `in ${span(task.ends_in_ms)}`;
+    return [what, state, new Date(task.began_ms).toLocaleTimeString(),
+      span(Math.max(0, until - task.began_ms)), task.done, task.left, ends];
   });
   return table(`Running and recent tasks of node ${node}`, ["what", "state", "began",
     "took", "done", "left", "ends"], rows);

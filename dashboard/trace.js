@@ -5,7 +5,7 @@ import { mark, table } from "./tables.js";
 const TIMEOUT_MS = 10000;
 const MEANINGS = {
   live: ["equal", "has it"],
-  gone: ["behind", "knows a newer one"],
+  gone: ["behind", "superseded"],
   missing: ["down", "not yet"],
   silent: ["unknown", "does not answer"],
 };

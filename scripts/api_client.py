@@ -7,7 +7,7 @@ from generated import Client, models
 from generated.api.data import add_to_counter, change_list, change_set, delete_key, get_keys
 from generated.api.data import get_set, get_value, get_versions, pop_list, put_value
 from generated.api.operations import cluster, conflicts, convergence, keyspaces, node, predict
-from generated.api.operations import repairs, trace, works
+from generated.api.operations import repairs, tasks, trace
 from generated.types import File
 
 client = Client(sys.argv[1], raise_on_unexpected_status=True)
@@ -35,6 +35,6 @@ call(change_list, "db0", "q", body=models.ListChange(push_back=["x", "y"]))
 assert call(pop_list, "db0", "q", body=models.ListPop.from_dict({"end": "front"})).elements == ["x"]
 call(get_keys, "db0")
 
-for operation in (cluster, conflicts, convergence, keyspaces, node, predict, repairs, works):
+for operation in (cluster, conflicts, convergence, keyspaces, node, predict, repairs, tasks):
     assert call(operation) is not None, operation
 print("a generated client works")

@@ -49,7 +49,7 @@ groups:
           summary: "{{ $labels.instance }} drops messages to node {{ $labels.peer }}"
           action: "The peer or the network is too slow for the load. Exchange repairs it."
       - alert: StarlingRowsLost
-        expr: increase(starling_mended_versions_total[1h]) > 0
+        expr: increase(starling_restored_versions_total[1h]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} had lost rows, now restored from other owners"
@@ -61,8 +61,8 @@ groups:
         annotations:
           summary: "{{ $value }} shards of {{ $labels.instance }} are damaged and quarantined"
           action: "Check its disk. The other owners serve; replace the node if it does not recover."
-      - alert: StarlingUnmended
-        expr: increase(starling_verifications_total{result="unmended"}[1h]) > 0
+      - alert: StarlingUnrepaired
+        expr: increase(starling_verifications_total{result="unrepaired"}[1h]) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} differs from another owner, and repair did not help"
@@ -89,7 +89,7 @@ groups:
           summary: "{{ $value }} shards cannot be read or written at LOCAL_QUORUM, seen from {{ $labels.instance }}"
           action: "Too few of their owners can be reached: bring nodes back."
       - alert: StarlingCopiesMissing
-        expr: starling_shards_short_of_copies > 0
+        expr: starling_shards_under_replicated > 0
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -73,7 +73,7 @@ tests:
         values: "90000x20 7200x40"
       - series: 'starling_shards_unavailable{instance="a", level="local_quorum"}'
         values: "0x20 12x40"
-      - series: 'starling_shards_short_of_copies{instance="a"}'
+      - series: 'starling_shards_under_replicated{instance="a"}'
         values: "0x20 30x40"
     alert_rule_test:
       - eval_time: 20m
@@ -125,9 +125,9 @@ tests:
         values: "0+100x30"
       - series: 'starling_stale_reads_total{instance="calm"}'
         values: "0+9x30"
-      - series: 'starling_mended_versions_total{instance="busy"}'
+      - series: 'starling_restored_versions_total{instance="busy"}'
         values: "0x9 4x30"
-      - series: 'starling_verifications_total{instance="busy", result="unmended"}'
+      - series: 'starling_verifications_total{instance="busy", result="unrepaired"}'
         values: "0x9 1x30"
       - series: 'starling_verifications_total{instance="busy", result="equal"}'
         values: "0+3x30"
@@ -195,9 +195,9 @@ tests:
               summary: "3 shards of busy are damaged and quarantined"
               action: "Check its disk. The other owners serve; replace the node if it does not recover."
       - eval_time: 20m
-        alertname: StarlingUnmended
+        alertname: StarlingUnrepaired
         exp_alerts:
-          - exp_labels: { severity: critical, instance: busy, result: unmended }
+          - exp_labels: { severity: critical, instance: busy, result: unrepaired }
             exp_annotations:
               summary: "busy differs from another owner, and repair did not help"
               action: "Keep the logs of both nodes and report it: this must not happen."

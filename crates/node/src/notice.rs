@@ -18,7 +18,7 @@ pub enum Notice {
         peer: NodeId,
     },
     /// Versions that were lost here are back.
-    Mended {
+    Restored {
         /// The shard.
         shard: u16,
         /// The peer that sent them.
@@ -27,7 +27,7 @@ pub enum Notice {
         count: u64,
     },
     /// Two owners still differ after every possible repair.
-    Unmended {
+    Unrepaired {
         /// The shard.
         shard: u16,
         /// The other owner.
@@ -103,10 +103,10 @@ impl fmt::Display for Notice {
                 "shard {shard} differs from node {} despite equal clocks: rows were lost",
                 peer.0
             ),
-            Self::Mended { shard, peer, count } => {
+            Self::Restored { shard, peer, count } => {
                 write!(f, "{count} lost versions of shard {shard} restored from node {}", peer.0)
             }
-            Self::Unmended { shard, peer } => {
+            Self::Unrepaired { shard, peer } => {
                 write!(f, "shard {shard} still differs from node {} after its repair", peer.0)
             }
             Self::Damaged { shard, is_usable: true } => write!(

@@ -65,7 +65,7 @@ pub struct PrimaryCounts {
     /// Calls that had to wait for a primary.
     pub waited: u64,
     /// Calls that were forwarded to the primary.
-    pub passed_on: u64,
+    pub forwarded: u64,
 }
 
 /// What a node knows of the primary of one shard.

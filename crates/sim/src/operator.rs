@@ -127,7 +127,9 @@ impl World<'_> {
             };
             let held: Vec<_> = self.machines.iter().map(holding).collect();
             let in_doubt = held.iter().enumerate().find_map(|(at, one)| match one {
-                Some((ReplicaHealth::Damaged | ReplicaHealth::Mending, clock)) => Some((at, clock)),
+                Some((ReplicaHealth::Damaged | ReplicaHealth::Repairing, clock)) => {
+                    Some((at, clock))
+                }
                 _ => None,
             });
             let Some((at, known)) = in_doubt else { continue };

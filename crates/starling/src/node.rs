@@ -166,7 +166,7 @@ impl ChangeOptions {
             let is_done = own.is_none_or(|own| {
                 own["progress"]["shards_to_drop"] == 0
                     && own["view"] == seen["view"]
-                    && seen["heard_by_all"] == true
+                    && seen["view_acknowledged"] == true
             });
             let is_removed = gone.is_some_and(|member| member["state"] == "removed");
             if seen["at_rest"] == true && is_removed && is_done {

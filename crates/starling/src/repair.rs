@@ -110,11 +110,11 @@ fn ended(repair: &Value) -> String {
         count("shards_done"),
         took_ms / 1_000,
         took_ms % 1_000 / 100,
-        count("mended"),
-        count("given"),
+        count("restored"),
+        count("offered"),
     );
     for (name, what) in [
-        ("unmended", "comparisons still differ"),
+        ("unrepaired", "comparisons still differ"),
         ("skipped", "comparisons could not be made: an owner does not answer"),
         ("shards_damaged", "shards had rows that did not match their digest"),
     ] {
@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(progress(&running), "node 2: 16 of 64 shards, 3 s left");
         let done = json!({
             "node": 2, "state": "done", "began_ms": 1_000, "ended_ms": 2_250, "shards_done": 64,
-            "mended": 3, "given": 0, "skipped": 7, "unmended": 0, "shards_damaged": 1,
+            "restored": 3, "offered": 0, "skipped": 7, "unrepaired": 0, "shards_damaged": 1,
         });
         assert_eq!(
             ended(&done),

@@ -81,13 +81,13 @@ fn warnings_of(node: &Value) -> Vec<String> {
         warnings.push(format!("the disk of node {id} will be full in {hours} hours at this rate"));
     }
     let all = coverage["shards"].as_u64().unwrap_or(0);
-    let short = coverage["short_of_copies"].as_u64().unwrap_or(0);
+    let short = coverage["under_replicated"].as_u64().unwrap_or(0);
     match coverage["unavailable"]["local_quorum"].as_u64() {
         Some(1..) => warnings.push(format!(
             "{} of {all} shards cannot be read or written at LOCAL_QUORUM",
             coverage["unavailable"]["local_quorum"]
         )),
-        _ if short > 0 => warnings.push(format!("{short} of {all} shards lack a copy")),
+        _ if short > 0 => warnings.push(format!("{short} of {all} shards are under-replicated")),
         _ => {}
     }
     warnings

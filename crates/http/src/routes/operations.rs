@@ -103,10 +103,10 @@ pub(crate) const ROUTES: &[Route] = &[
         |_| Ok(Step::Query(Query::Predict)),
     ),
     read(
-        "/v1/works",
-        "works",
+        "/v1/tasks",
+        "tasks",
         "Running and recent background tasks of this node, with their progress",
-        &[ResponseSpec { status: 200, about: "The works", media: &[document("Works")] }],
+        &[ResponseSpec { status: 200, about: "The tasks", media: &[document("Tasks")] }],
         |_| Ok(Step::Query(Query::BackgroundTasks)),
     ),
     read(

@@ -45,7 +45,7 @@ pub(crate) struct Verification {
     /// Notices for the operator, not yet in the outbox.
     notices: Vec<Notice>,
     /// Versions restored since the last notice, by shard and source.
-    mended: BTreeMap<(u16, NodeId), u64>,
+    restored: BTreeMap<(u16, NodeId), u64>,
     /// The next deadline.
     wake: Instant,
     /// When the pairs are gathered again.
@@ -94,7 +94,7 @@ enum Verdict {
     /// The rows are equal for all operations that both replicas have applied.
     Verified,
     /// The rows still differ after every possible repair.
-    Unmended,
+    Unrepaired,
     /// The comparison could not be completed.
     Unknown,
 }

@@ -34,7 +34,7 @@ pub enum ReplicaHealth {
     /// It is being fetched.
     Bootstrap,
     /// Some versions were lost, and are not known to be all back.
-    Mending,
+    Repairing,
     /// Its rows are untrusted: it is not used.
     Damaged,
 }
@@ -88,7 +88,7 @@ impl Context {
         Some(if self.is_damaged(shard) {
             ReplicaHealth::Damaged
         } else if replica.has_losses() {
-            ReplicaHealth::Mending
+            ReplicaHealth::Repairing
         } else if self.transfers.is_bootstrapping(shard) {
             ReplicaHealth::Bootstrap
         } else {

@@ -132,12 +132,12 @@ impl Coordinator {
             }
             Route::Near => self.forward(cx, shard, incoming),
             Route::Primary(node) => {
-                self.primaries.counts.passed_on += 1;
+                self.primaries.counts.forwarded += 1;
                 let role = Role::Primary(sequence);
                 self.forward_to(cx, node, shard, (incoming, role), Vec::new());
             }
             Route::ViaProxy(node) => {
-                self.primaries.counts.passed_on += 1;
+                self.primaries.counts.forwarded += 1;
                 let role = Role::Proxy(sequence);
                 self.forward_to(cx, node, shard, (incoming, role), Vec::new());
             }

@@ -28,7 +28,7 @@ impl Coverage {
 
     /// Returns how many shards have fewer copies in reach than they should: some owner is missing.
     #[must_use]
-    pub fn short_of_copies(&self) -> usize {
+    pub fn under_replicated(&self) -> usize {
         self.unavailable_at(Level::All)
     }
 }

@@ -32,7 +32,7 @@ pub enum NotReady {
     Removed,
     /// This many shards are damaged or have lost versions that peers may have.
     #[error("the node has lost rows of {0} shards and is restoring them")]
-    Mending(usize),
+    Repairing(usize),
     /// It has reached too few peers since its start to know what it lacks.
     #[error("the node has not reached enough other owners since it started to know what it lacks")]
     Alone,
@@ -65,10 +65,10 @@ impl Node<dyn Store> {
         if left > 0 {
             return Err(NotReady::Fetching { left, total: owned.len() });
         }
-        let is_mending = |shard: &&u16| self.cx.health(**shard) != Some(ReplicaHealth::Healthy);
-        let mending = owned.iter().filter(is_mending).count();
-        if mending > 0 {
-            return Err(NotReady::Mending(mending));
+        let is_repairing = |shard: &&u16| self.cx.health(**shard) != Some(ReplicaHealth::Healthy);
+        let repairing = owned.iter().filter(is_repairing).count();
+        if repairing > 0 {
+            return Err(NotReady::Repairing(repairing));
         }
         if self.cx.own_state() == MemberState::Joining {
             return Err(NotReady::Joining);

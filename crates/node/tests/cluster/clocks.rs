@@ -81,8 +81,8 @@ fn ttls_are_correct_after_all_clocks_were_ahead() {
     net.run(HOUR_MS / 4);
     assert!(net.is_converged());
     // No repair is pending: all replicas removed the same data under the wrong date.
-    let mending = net.nodes.values().map(|node| node.status().verification.mending_count);
-    assert_eq!(mending.sum::<usize>(), 0);
+    let repairing = net.nodes.values().map(|node| node.status().verification.repairing_count);
+    assert_eq!(repairing.sum::<usize>(), 0);
 }
 
 /// All nodes restart with a future date, which an operator later corrects.

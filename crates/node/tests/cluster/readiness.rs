@@ -43,7 +43,7 @@ fn shards_without_enough_owners_are_counted() {
     let mut net = Net::start_with(&[6], 1, |_| {});
     net.run(3_000);
     let coverage = net.nodes[&id(1)].coverage();
-    assert_eq!((coverage.unavailable_at(Level::All), coverage.short_of_copies()), (0, 0));
+    assert_eq!((coverage.unavailable_at(Level::All), coverage.under_replicated()), (0, 0));
     net.kill(id(5));
     net.kill(id(6));
     net.run(10_000);
@@ -54,7 +54,7 @@ fn shards_without_enough_owners_are_counted() {
     assert!(with(2) > 0, "the two lost nodes must share a shard");
     assert_eq!(coverage.unavailable_at(Level::LocalQuorum), with(2));
     assert_eq!(coverage.unavailable_at(Level::All), with(1));
-    assert_eq!(coverage.short_of_copies(), with(1));
+    assert_eq!(coverage.under_replicated(), with(1));
 }
 
 #[test]

@@ -50,9 +50,9 @@ fn counts(net: &Net) -> VerificationCounts {
         let one = node.verification().counts;
         sum.verified += one.verified;
         sum.different += one.different;
-        sum.mended += one.mended;
-        sum.given += one.given;
-        sum.unmended += one.unmended;
+        sum.restored += one.restored;
+        sum.offered += one.offered;
+        sum.unrepaired += one.unrepaired;
         sum.damaged += one.damaged;
     }
     sum
@@ -105,7 +105,7 @@ fn all_pairs_are_compared(seed: u64, mutation: Option<Mutation>) -> CheckResult 
         }
     }
     let counts = counts(&net);
-    check((counts.different, counts.mended) == (0, 0), || format!("{counts:?}"))
+    check((counts.different, counts.restored) == (0, 0), || format!("{counts:?}"))
 }
 
 fn lost_versions_are_reinstated(seed: u64, mutation: Option<Mutation>) -> CheckResult {
@@ -117,13 +117,14 @@ fn lost_versions_are_reinstated(seed: u64, mutation: Option<Mutation>) -> CheckR
     let after = live(&mut net)?;
     check(after == before, || format!("{} of {}", after.len(), before.len()))?;
     let counts = counts(&net);
-    check(counts.mended == 5 && counts.different > 0 && counts.unmended == 0, || {
+    check(counts.restored == 5 && counts.different > 0 && counts.unrepaired == 0, || {
         format!("{counts:?}")
     })?;
     let reported = |of: fn(&Notice) -> u64| net.notices.iter().map(|(_, one)| of(one)).sum::<u64>();
-    let mended = reported(|one| if let Notice::Mended { count, .. } = one { *count } else { 0 });
+    let restored =
+        reported(|one| if let Notice::Restored { count, .. } = one { *count } else { 0 });
     let different = reported(|one| u64::from(matches!(one, Notice::Diverged { .. })));
-    check(mended == 5 && different == counts.different, || format!("{:?}", net.notices))
+    check(restored == 5 && different == counts.different, || format!("{:?}", net.notices))
 }
 
 /// Every node writes and removes all the time, and a version is lost meanwhile.
@@ -143,7 +144,7 @@ fn under_load(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     }
     let counts_under_load = counts(&net);
     check(counts_under_load.different <= 1, || format!("{counts_under_load:?}"))?;
-    check(counts_under_load.mended == 1, || format!("{counts_under_load:?}"))?;
+    check(counts_under_load.restored == 1, || format!("{counts_under_load:?}"))?;
     for at in 0..200 {
         net.ask(id(1), call(&format!("hot{at}"), Operation::Delete));
     }
@@ -247,15 +248,15 @@ fn rows_lost_on_disk_are_detected_at_startup_and_reinstated() {
     }
     net.restart(id(2));
     let damaged = net.nodes[&id(2)].verification();
-    assert!(damaged.counts.damaged > 0 && damaged.mending_count > 0, "{damaged:?}");
+    assert!(damaged.counts.damaged > 0 && damaged.repairing_count > 0, "{damaged:?}");
     net.run(PERIOD_MS);
     assert_eq!(live(&mut net), Ok(before));
-    let mended = net.nodes[&id(2)].verification();
-    assert_eq!(mended.counts.mended, lost.len() as u64);
-    assert_eq!((mended.mending_count, mended.damaged_count), (0, 0), "{mended:?}");
+    let restored = net.nodes[&id(2)].verification();
+    assert_eq!(restored.counts.restored, lost.len() as u64);
+    assert_eq!((restored.repairing_count, restored.damaged_count), (0, 0), "{restored:?}");
     let is_damage = |notice: &Notice| matches!(notice, Notice::Damaged { is_usable: true, .. });
     let reported = net.notices.iter().filter(|(who, notice)| *who == id(2) && is_damage(notice));
-    assert_eq!(reported.count() as u64, mended.counts.damaged);
+    assert_eq!(reported.count() as u64, restored.counts.damaged);
 }
 
 fn repaired(net: &mut Net, node: u32) -> Repair {
@@ -290,7 +291,7 @@ fn a_manual_repair_scrubs_all_rows_and_reinstates_lost_ones() {
     let elsewhere = node.live_versions(lost[0].0).pop().unwrap();
     node.lose_unnoticed(lost[0].0, elsewhere.cell.borrow(), elsewhere.dot);
     net.run(5_000);
-    assert!(net.is_converged() || counts(&net).mended == 0, "periodic verification is off");
+    assert!(net.is_converged() || counts(&net).restored == 0, "periodic verification is off");
 
     let now = net.instant();
     let begun = net.nodes.get_mut(&id(2)).unwrap().begin_repair(now, None).unwrap();
@@ -299,16 +300,16 @@ fn a_manual_repair_scrubs_all_rows_and_reinstates_lost_ones() {
     let repair = repaired(&mut net, 2);
     assert_eq!(live(&mut net), Ok(before));
     assert_eq!((repair.shards_total, repair.shards_done), (16, 16));
-    assert!(repair.damaged > 0 && repair.mended == lost.len() as u64, "{repair:?}");
-    assert!(repair.given >= 1 && repair.is_clean() && repair.equal == 32, "{repair:?}");
-    assert_eq!(counts(&net).mended, lost.len() as u64 + 1);
+    assert!(repair.damaged > 0 && repair.restored == lost.len() as u64, "{repair:?}");
+    assert!(repair.offered >= 1 && repair.is_clean() && repair.equal == 32, "{repair:?}");
+    assert_eq!(counts(&net).restored, lost.len() as u64 + 1);
     // A second one finds nothing.
     let now = net.instant();
     let node = net.nodes.get_mut(&id(2)).unwrap();
     node.begin_repair(now, Some(&[lost[0].0].into())).unwrap();
     let repair = repaired(&mut net, 2);
     assert_eq!((repair.id, repair.shards_total, repair.equal), (2, 1, 2));
-    assert_eq!((repair.damaged, repair.different, repair.mended), (0, 0, 0));
+    assert_eq!((repair.damaged, repair.different, repair.restored), (0, 0, 0));
 }
 
 #[test]
@@ -320,7 +321,7 @@ fn a_repair_reports_unreachable_owners() {
     net.nodes.get_mut(&id(1)).unwrap().begin_repair(now, None).unwrap();
     let repair = repaired(&mut net, 1);
     assert!(!repair.is_clean(), "{repair:?}");
-    assert_eq!((repair.shards_done, repair.skipped, repair.unmended), (16, 16, 0), "{repair:?}");
+    assert_eq!((repair.shards_done, repair.skipped, repair.unrepaired), (16, 16, 0), "{repair:?}");
     let not_owned = net.nodes.get_mut(&id(1)).unwrap().begin_repair(now, Some(&[99].into()));
     assert_eq!(not_owned, Err(RepairError::NotOwned(99)));
 }

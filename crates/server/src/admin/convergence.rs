@@ -30,8 +30,8 @@ pub(crate) fn describe(seen: &Introspection) -> Value {
         "stale_age_us": describe_times(&ledger.reads.age),
         "exchange": {
             "lag_ms": seen.lag_ms,
-            "taken": seen.status.exchange.applied,
-            "known": seen.status.exchange.duplicates,
+            "applied": seen.status.exchange.applied,
+            "duplicates": seen.status.exchange.duplicates,
             "rounds_differing": seen.status.exchange.rounds_differing,
         },
     })

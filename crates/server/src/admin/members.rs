@@ -146,7 +146,7 @@ impl Shared {
             "view": node.view_hash().to_string(),
             "epoch": node.view_epoch().0,
             "at_rest": is_at_rest,
-            "heard_by_all": node.is_view_acknowledged(),
+            "view_acknowledged": node.is_view_acknowledged(),
             "members": members.collect::<Vec<_>>(),
             "progress": progress(&node.progress(), clock::now()),
         })
@@ -157,7 +157,7 @@ impl Shared {
         let nodes = forecast.tallies.iter().map(|(id, tally)| {
             json!({
                 "node": id.0, "shards_before": tally.before, "shards_after": tally.after,
-                "fetches": tally.gains, "gives_up": tally.losses,
+                "fetches": tally.gains, "drops": tally.losses,
             })
         });
         let gainers = forecast.tallies.values().filter(|tally| tally.gains > 0).count().max(1);

@@ -68,7 +68,7 @@ pub(crate) struct Watcher {
 
 impl fmt::Debug for PeerQueries {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Neighbours").field("heard", &self.last_reports.borrow().len()).finish()
+        f.debug_struct("PeerQueries").field("reports", &self.last_reports.borrow().len()).finish()
     }
 }
 

@@ -114,7 +114,7 @@ impl Shared {
             "elements": status.element_count,
             "waiting": status.waiting_count,
             "delivered": delivered(&status),
-            "kept": describe_handoff(&status.handoff),
+            "handoff": describe_handoff(&status.handoff),
             "verification": describe_verification(&status.verification),
             "clock": describe_clock(self.clock()),
             "coverage": describe_coverage(&self.coverage()),
@@ -144,12 +144,12 @@ impl Shared {
             "elements": status.element_count,
             "waiting": status.waiting_count,
             "delivered": delivered(&status),
-            "kept": describe_handoff(&status.handoff),
+            "handoff": describe_handoff(&status.handoff),
             "verification": describe_verification(&status.verification),
             "clock": describe_clock(self.clock()),
             "coverage": describe_coverage(&self.coverage()),
             "disk": self.describe_disk(),
-            "asked": describe_asked(&status),
+            "requests": describe_requests(&status),
             "primaries": describe_primaries(&status),
             "convergence": convergence::describe(&self.introspect()),
             "peers": peers.collect::<Vec<_>>(),
@@ -288,13 +288,13 @@ fn describe_coverage(coverage: &Coverage) -> Value {
     json!({
         "shards": coverage.shards,
         "unavailable": Value::Object(unavailable.collect()),
-        "short_of_copies": coverage.short_of_copies(),
+        "under_replicated": coverage.under_replicated(),
     })
 }
 
 fn describe_clock(status: ClockStatus) -> Value {
     let ClockStatus { agreement, ahead_ms, is_certain } = status;
-    json!({ "standing": agreement.name(), "ahead_ms": ahead_ms, "is_certain": is_certain })
+    json!({ "agreement": agreement.name(), "ahead_ms": ahead_ms, "is_certain": is_certain })
 }
 
 fn describe_verification(status: &VerificationStatus) -> Value {
@@ -306,38 +306,38 @@ fn describe_verification(status: &VerificationStatus) -> Value {
         "oldest_ms_ago": status.oldest.map(age),
         "verified": counts.verified,
         "different": counts.different,
-        "mended": counts.mended,
-        "given": counts.given,
+        "restored": counts.restored,
+        "offered": counts.offered,
         "refused": counts.refused,
-        "unmended": counts.unmended,
+        "unrepaired": counts.unrepaired,
         "bytes": counts.bytes,
         "shards_damaged": status.damaged_count,
-        "shards_mending": status.mending_count,
+        "shards_repairing": status.repairing_count,
     })
 }
 
 /// Read repair, hedged reads, relays and late requests.
-fn describe_asked(status: &Status) -> Value {
+fn describe_requests(status: &Status) -> Value {
     json!({
         "reads_sampled": status.repairs.sampled,
-        "found_behind": status.repairs.behind,
+        "found_stale": status.repairs.behind,
         "repaired": status.repairs.moved,
         "hedged": status.hedges.asked,
-        "hedges_first": status.hedges.won,
+        "hedges_won": status.hedges.won,
         "copies_saved": status.relays.saved,
         "copies_resent": status.relays.resent,
-        "left_undone": status.late_count,
+        "late_requests": status.late_count,
     })
 }
 
 fn describe_primaries(status: &Status) -> Value {
     json!({
-        "shards_led": status.led_count,
+        "shards": status.led_count,
         "won": status.primaries.won,
         "lost": status.primaries.lost,
         "handed_over": status.primaries.handed_over,
         "calls_waited": status.primaries.waited,
-        "calls_passed_on": status.primaries.passed_on,
+        "calls_forwarded": status.primaries.forwarded,
     })
 }
 

@@ -15,7 +15,7 @@ use crate::shared::Shared;
 pub(crate) fn list(shared: &Shared) -> Response {
     let (node, now) = (shared.node.borrow(), clock::now());
     let tasks: Vec<Value> = node.tasks().map(|task| describe(&task, now)).collect();
-    Response::json(200, &json!({ "node": shared.config.me.0, "works": tasks }))
+    Response::json(200, &json!({ "node": shared.config.me.0, "tasks": tasks }))
 }
 
 /// Describes the recent conflicts of concurrent writes, latest first.

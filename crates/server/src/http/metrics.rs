@@ -32,7 +32,7 @@ families! {
         "Estimated time until writes are refused for lack of space, at the recent rate.";
     UNAVAILABLE = Gauge "starling_shards_unavailable" [""]
         "Shards of the cluster with too few reachable owners for a level.";
-    SHORT = Gauge "starling_shards_short_of_copies" [""]
+    UNDER_REPLICATED = Gauge "starling_shards_under_replicated" [""]
         "Shards of the cluster with fewer reachable copies than there should be.";
     DISK_FREE = Gauge "starling_disk_free_bytes" ["bytes"] "Free space of the store's disk.";
     DISK_USED = Gauge "starling_disk_used_bytes" ["bytes"]
@@ -51,7 +51,7 @@ families! {
         "Operations of others applied here, by the path they came.";
     HINTS = Gauge "starling_hints" [""] "Operations kept here for absent owners.";
     HINT_BYTES = Gauge "starling_hint_bytes" ["bytes"] "The size of the hints kept here.";
-    HINT_FATES = Counter "starling_hints_handled" [""] "Hints for other owners, by outcome.";
+    HINT_OUTCOMES = Counter "starling_hints_handled" [""] "Hints for other owners, by outcome.";
     REPAIRS = Counter "starling_read_repairs" [""]
         "Read repair activity, by step.";
     LATE = Counter "starling_late_requests" [""]
@@ -61,13 +61,13 @@ families! {
     LEFTOVERS = Counter "starling_leftovers_removed" [""]
         "Cells of deleted or expired keys and parts of reset counters that were removed.";
     HEDGES = Counter "starling_hedged_reads" [""]
-        "Reads handed to a second owner because the first was slow, and those it answered first.";
-    LED = Gauge "starling_shards_primary" [""]
+        "Reads sent to a second owner because the first was slow, and those it answered first.";
+    PRIMARY_SHARDS = Gauge "starling_shards_primary" [""]
         "Shards on whose keys this node runs the calls in its datacenter.";
     PRIMARIES = Counter "starling_primary_changes" [""]
         "Shards for which this node became or ceased to be primary, by cause.";
     ORDERED = Counter "starling_calls_for_primary" [""]
-        "Calls that had to wait until there was a primary, and those passed on to it.";
+        "Calls that had to wait until there was a primary, and those forwarded to it.";
     RELAYED = Counter "starling_relayed_copies" [""]
         "Copies of writes for remote owners: passed on by a relay, or sent after all.";
     SNAPSHOT_SYNCS = Counter "starling_snapshot_syncs" [""]
@@ -78,18 +78,18 @@ families! {
         "The longest time since any shard was verified equal with one of its other owners.";
     VERIFIED_BYTES = Counter "starling_verification_bytes" ["bytes"]
         "Bytes of verification requests and responses.";
-    MENDED = Counter "starling_mended_versions" [""]
+    RESTORED = Counter "starling_restored_versions" [""]
         "Versions that were lost here and were restored from other owners.";
-    GIVEN_BACK = Counter "starling_given_back_versions" [""]
+    OFFERED = Counter "starling_offered_versions" [""]
         "Versions offered to owners that seemed to have lost them.";
     DAMAGED = Gauge "starling_damaged_shards" [""]
         "Shards that are quarantined because they are damaged.";
-    MENDING = Gauge "starling_mending_shards" [""]
+    REPAIRING = Gauge "starling_repairing_shards" [""]
         "Shards with lost rows that may not all be restored yet.";
     LINK_UP = Gauge "starling_link_up" [""] "Whether messages can be sent to a peer.";
     LINK_DROPPED = Counter "starling_link_dropped_messages" [""]
         "Messages to a peer that were dropped because its queue was full.";
-    HEARD = Gauge "starling_peer_silence_seconds" ["seconds"]
+    SILENCE = Gauge "starling_peer_silence_seconds" ["seconds"]
         "Time since the last message from a peer.";
     LAG = Gauge "starling_replication_lag_seconds" ["seconds"]
         "Age of the oldest write of this node that a peer lacks.";
@@ -164,34 +164,34 @@ pub(super) fn text(format: TextFormat, shared: &Shared, connections: usize) -> S
     text.family(HINTS, unlabelled(status.handoff.hint_count as u64));
     text.family(HINT_BYTES, unlabelled(status.handoff.hint_bytes));
     let hints = &status.handoff.hints;
-    let fates = [
+    let outcomes = [
         ("stored", hints.stored),
         ("replayed", hints.replayed),
         ("covered", hints.covered),
         ("expired", hints.expired),
         ("dropped", hints.dropped),
     ];
-    text.family(HINT_FATES, fates.map(|(fate, count)| ([("fate", fate)], float(count))));
+    text.family(HINT_OUTCOMES, outcomes.map(by_outcome));
     let repairs = [
         ("sampled", status.repairs.sampled),
-        ("behind", status.repairs.behind),
-        ("moved", status.repairs.moved),
+        ("stale", status.repairs.behind),
+        ("repaired", status.repairs.moved),
     ];
     text.family(REPAIRS, repairs.map(|(step, count)| ([("step", step)], float(count))));
     text.family(LATE, unlabelled(status.late_count));
     text.family(INCARNATIONS, unlabelled(status.incarnations_begun));
     text.family(LEFTOVERS, unlabelled(status.leftovers.removed));
-    let hedges = [("asked", status.hedges.asked), ("won", status.hedges.won)];
+    let hedges = [("sent", status.hedges.asked), ("won", status.hedges.won)];
     text.family(HEDGES, hedges.map(|(step, count)| ([("step", step)], float(count))));
-    text.family(LED, unlabelled(status.led_count as u64));
+    text.family(PRIMARY_SHARDS, unlabelled(status.led_count as u64));
     let primaries = &status.primaries;
     let changes =
         [("won", primaries.won), ("lost", primaries.lost), ("handed_over", primaries.handed_over)];
-    text.family(PRIMARIES, changes.map(|(how, count)| ([("how", how)], float(count))));
-    let ordered = [("waited", primaries.waited), ("passed_on", primaries.passed_on)];
-    text.family(ORDERED, ordered.map(|(fate, count)| ([("fate", fate)], float(count))));
+    text.family(PRIMARIES, changes.map(|(cause, count)| ([("cause", cause)], float(count))));
+    let ordered = [("waited", primaries.waited), ("forwarded", primaries.forwarded)];
+    text.family(ORDERED, ordered.map(by_outcome));
     let copies = [("saved", status.relays.saved), ("resent", status.relays.resent)];
-    text.family(RELAYED, copies.map(|(fate, count)| ([("fate", fate)], float(count))));
+    text.family(RELAYED, copies.map(by_outcome));
     text.family(SNAPSHOT_SYNCS, unlabelled(status.delivered.snapshot_syncs));
     verification(&mut text, &status.verification);
     let peers: Vec<(String, PeerReport)> =
@@ -204,7 +204,7 @@ pub(super) fn text(format: TextFormat, shared: &Shared, connections: usize) -> S
     };
     by_peer(LINK_UP, &|report| Some(if report.link == "up" { 1.0 } else { 0.0 }));
     by_peer(LINK_DROPPED, &|report| Some(float(report.dropped_count)));
-    by_peer(HEARD, &|report| report.silence_ms.map(|silence| float(silence) / 1000.0));
+    by_peer(SILENCE, &|report| report.silence_ms.map(|silence| float(silence) / 1000.0));
     by_peer(LAG, &|report| Some(float(report.behind_ms.unwrap_or_default()) / 1000.0));
     by_peer(LAG_WRITES, &|report| Some(float(report.writes_behind)));
     by_peer(DIFFERING, &|report| Some(float(report.shards_differing as u64)));
@@ -225,16 +225,16 @@ fn verification(text: &mut Exposition, status: &VerificationStatus) {
     let ends = [
         ("equal", counts.verified),
         ("different", counts.different),
-        ("unmended", counts.unmended),
+        ("unrepaired", counts.unrepaired),
     ];
     text.family(VERIFIED, ends.map(|(end, count)| ([("result", end)], float(count))));
     let age = status.oldest.map(|since| clock::now().since(since));
     text.family(VERIFIED_AGE, age.map(|age| (Labels::new(), float(age) / 1000.0)));
     text.family(VERIFIED_BYTES, unlabelled(counts.bytes));
-    text.family(MENDED, unlabelled(counts.mended));
-    text.family(GIVEN_BACK, unlabelled(counts.given));
+    text.family(RESTORED, unlabelled(counts.restored));
+    text.family(OFFERED, unlabelled(counts.offered));
     text.family(DAMAGED, unlabelled(status.damaged_count as u64));
-    text.family(MENDING, unlabelled(status.mending_count as u64));
+    text.family(REPAIRING, unlabelled(status.repairing_count as u64));
 }
 
 /// The store's use of disk and memory.
@@ -254,7 +254,7 @@ fn coverage(text: &mut Exposition, shared: &Shared) {
         UNAVAILABLE,
         levels.map(|(level, count)| ([("level", level.name())], float(*count as u64))),
     );
-    text.family(SHORT, unlabelled(coverage.short_of_copies() as u64));
+    text.family(UNDER_REPLICATED, unlabelled(coverage.under_replicated() as u64));
     let lasts = shared.space.full_in_ms(shared.config.disk_free_min);
     text.family(DISK_LASTS, lasts.map(|lasts| (Labels::new(), float(lasts) / 1000.0)));
 }
@@ -303,6 +303,10 @@ fn in_buckets(histogram: &Histogram) -> Vec<u64> {
         counts[BOUNDS_MICROS.partition_point(|bound| *bound < end)] += count;
     }
     counts
+}
+
+const fn by_outcome((outcome, count): (&str, u64)) -> ([(&str, &str); 1], f64) {
+    ([("outcome", outcome)], float(count))
 }
 
 fn unlabelled<'a>(count: u64) -> [(Labels<'a>, f64); 1] {

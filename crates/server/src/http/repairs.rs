@@ -76,9 +76,9 @@ fn describe(shared: &Shared, repair: &Repair, now: Instant) -> Value {
         "shards_damaged": repair.damaged,
         "equal": repair.equal,
         "different": repair.different,
-        "mended": repair.mended,
-        "given": repair.given,
-        "unmended": repair.unmended,
+        "restored": repair.restored,
+        "offered": repair.offered,
+        "unrepaired": repair.unrepaired,
         "skipped": repair.skipped,
         "bytes": repair.bytes,
     })

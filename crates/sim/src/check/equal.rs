@@ -40,7 +40,7 @@ fn look(world: &World<'_>) -> Result<(), String> {
         let Some(process) = &machine.process else { continue };
         for (shard, summary) in process.shard_summaries() {
             let health = process.health(shard);
-            if matches!(health, Some(ReplicaHealth::Damaged | ReplicaHealth::Mending)) {
+            if matches!(health, Some(ReplicaHealth::Damaged | ReplicaHealth::Repairing)) {
                 continue;
             }
             let others = held.entry((shard, summary.horizon)).or_default();

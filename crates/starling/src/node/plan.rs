@@ -19,7 +19,7 @@ pub(super) fn show(
     }
     let mut table = Table::new(&["node", "shards before", "shards after", "fetches", "hands off"]);
     for node in forecast["nodes"].as_array().into_iter().flatten() {
-        let keys = ["node", "shards_before", "shards_after", "fetches", "gives_up"];
+        let keys = ["node", "shards_before", "shards_after", "fetches", "drops"];
         table.row(keys.iter().map(|key| &node[*key]));
     }
     output::line(title)?;

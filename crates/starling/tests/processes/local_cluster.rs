@@ -177,18 +177,18 @@ fn the_backlog_of_a_partition_is_reported() {
     assert!(up.client(1).set("met", "here"));
     assert!(up.client(3).set("met", "there"));
     let of_hints = |node: usize| -> Vec<Value> {
-        let works = get(http(node), "/v1/works").json()["works"].as_array().unwrap().clone();
-        works.into_iter().filter(|work| work["kind"] == "hints").collect()
+        let tasks = get(http(node), "/v1/tasks").json()["tasks"].as_array().unwrap().clone();
+        tasks.into_iter().filter(|task| task["kind"] == "hints").collect()
     };
     // Which owner took the write depends on the key.
     let (node, open) = until("writes wait for the other side", TIMEOUT, || {
         let nodes = (1..=4).map(|node| (node, of_hints(node)));
-        nodes.into_iter().find(|(_, works)| works.iter().any(|work| work["left"] != 0))
+        nodes.into_iter().find(|(_, tasks)| tasks.iter().any(|task| task["left"] != 0))
     });
-    assert!(open.iter().all(|work| work["state"] == "running"), "{open:?}");
+    assert!(open.iter().all(|task| task["state"] == "running"), "{open:?}");
     up.order(&["heal"]);
     until("they are handed over", TIMEOUT, || {
-        of_hints(node).iter().all(|work| work["state"] == "done").then_some(())
+        of_hints(node).iter().all(|task| task["state"] == "done").then_some(())
     });
     let conflict = until("the values have met", TIMEOUT, || {
         let conflicts = get(http(1), "/v1/conflicts").json();

@@ -51,7 +51,7 @@ fn a_key_is_traced_and_the_lag_is_shown() {
     assert_eq!(repairs.len(), 3, "{report}");
     for repair in repairs {
         assert_eq!(repair["shards_done"], repair["shards_total"], "{report}");
-        assert_eq!((&repair["mended"], &repair["given"]), (&json!(0), &json!(0)), "{report}");
+        assert_eq!((&repair["restored"], &repair["offered"]), (&json!(0), &json!(0)), "{report}");
     }
     let refused = run(&cluster, &["repair", "--only", "--shards", "60000"]);
     assert_eq!(refused.status.code(), Some(4), "{}", text(&refused));

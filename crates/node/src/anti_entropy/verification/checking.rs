@@ -273,9 +273,9 @@ impl Verification {
                     self.counts.different += 1;
                     cx.out.notices.push(Notice::Diverged { shard, peer: from });
                 } else if check.rounds > ROUNDS_MAX {
-                    self.counts.unmended += 1;
-                    cx.out.notices.push(Notice::Unmended { shard, peer: from });
-                    self.end_check(cx, shard, Verdict::Unmended);
+                    self.counts.unrepaired += 1;
+                    cx.out.notices.push(Notice::Unrepaired { shard, peer: from });
+                    self.end_check(cx, shard, Verdict::Unrepaired);
                 }
             }
             Comparison::Unable => self.end_check(cx, shard, Verdict::Unknown),
@@ -371,7 +371,7 @@ impl Verification {
                 let due = cx.now.plus(period_ms - period_ms / 4);
                 self.schedule.verified(pair, cx.now, due);
             }
-            Verdict::Unmended => {
+            Verdict::Unrepaired => {
                 self.schedule.put_off(pair, cx.now.plus(period_ms / 8));
             }
             Verdict::Unknown => {

@@ -57,11 +57,11 @@ pub struct Repair {
     /// Comparisons that met equal clocks and different rows.
     pub different: u64,
     /// Versions that were lost here and are back.
-    pub mended: u64,
-    /// Versions given back to other owners.
-    pub given: u64,
+    pub restored: u64,
+    /// Versions offered to other owners.
+    pub offered: u64,
     /// Comparisons whose rows still differed after every possible repair.
-    pub unmended: u64,
+    pub unrepaired: u64,
     /// Comparisons that could not be made: the owner does not answer, or is syncing.
     pub skipped: u64,
     /// Bytes of requests and answers, roughly.
@@ -109,7 +109,7 @@ impl Repair {
     /// Whether every comparison was made, and none left a difference.
     #[must_use]
     pub const fn is_clean(&self) -> bool {
-        self.unmended == 0 && self.skipped == 0
+        self.unrepaired == 0 && self.skipped == 0
     }
 }
 
@@ -157,9 +157,9 @@ impl Repairs {
         repair.damaged = counts.damaged - before.damaged;
         repair.equal = counts.verified - before.verified;
         repair.different = counts.different - before.different;
-        repair.mended = counts.mended - before.mended;
-        repair.given = counts.given - before.given;
-        repair.unmended = counts.unmended - before.unmended;
+        repair.restored = counts.restored - before.restored;
+        repair.offered = counts.offered - before.offered;
+        repair.unrepaired = counts.unrepaired - before.unrepaired;
         repair.bytes = counts.bytes - before.bytes;
         if active.waiting.is_empty() && active.open.is_empty() {
             repair.ended = Some(now);
@@ -204,9 +204,9 @@ impl Verification {
             damaged: 0,
             equal: 0,
             different: 0,
-            mended: 0,
-            given: 0,
-            unmended: 0,
+            restored: 0,
+            offered: 0,
+            unrepaired: 0,
             skipped: 0,
             bytes: 0,
         };

@@ -85,7 +85,7 @@ impl Verification {
         let payload = reinstate.version.payload.as_ref().map_or(0, |payload| payload.len());
         let size = size_of_cell(&lost.cell) + clock_size(&reinstate.clock) + payload;
         self.charge(size);
-        self.counts.given += 1;
+        self.counts.offered += 1;
         cx.send(to, Message::Reinstate { shard, request, reinstate });
         size
     }
@@ -107,8 +107,8 @@ impl Verification {
         match replica.reinstate(&mut cx.store, offered) {
             Ok(()) if is_uncounted => {}
             Ok(()) => {
-                self.counts.mended += 1;
-                *self.mended.entry((shard, from)).or_default() += 1;
+                self.counts.restored += 1;
+                *self.restored.entry((shard, from)).or_default() += 1;
                 self.wake = cx.now;
             }
             Err(ReplicaError::NotReinstated { .. }) => self.counts.refused += 1,
@@ -120,8 +120,8 @@ impl Verification {
     /// Moves the pending notices to the outbox.
     pub(super) fn flush_notices(&mut self, cx: &mut Context) {
         cx.out.notices.append(&mut self.notices);
-        for ((shard, peer), count) in std::mem::take(&mut self.mended) {
-            cx.out.notices.push(Notice::Mended { shard, peer, count });
+        for ((shard, peer), count) in std::mem::take(&mut self.restored) {
+            cx.out.notices.push(Notice::Restored { shard, peer, count });
         }
     }
 }

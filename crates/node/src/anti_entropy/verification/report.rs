@@ -15,14 +15,14 @@ pub struct VerificationCounts {
     pub apart: u64,
     /// Comparisons that met equal clocks and different rows: one side had lost rows.
     pub different: u64,
-    /// Versions that were lost here and were given back by others.
-    pub mended: u64,
+    /// Versions that were lost here and were restored from peers.
+    pub restored: u64,
     /// Versions sent to peers that seemed to have lost them.
-    pub given: u64,
+    pub offered: u64,
     /// Versions offered to this node that were not lost, as far as could be proven.
     pub refused: u64,
     /// Comparisons whose rows still differed after every possible repair.
-    pub unmended: u64,
+    pub unrepaired: u64,
     /// Shards whose rows failed the integrity check.
     pub damaged: u64,
     /// Shards that were emptied because their rows were untrusted, and fetched again.
@@ -45,7 +45,7 @@ pub struct VerificationStatus {
     /// Shards that are not used because their rows are untrusted.
     pub damaged_count: usize,
     /// Shards that have lost rows which are not known to be all back.
-    pub mending_count: usize,
+    pub repairing_count: usize,
 }
 
 impl Verification {
@@ -61,7 +61,7 @@ impl Verification {
             verified_count,
             oldest,
             damaged_count: replicas().filter(|one| is_damaged(one.condition())).count(),
-            mending_count: replicas().filter(|one| one.has_losses()).count(),
+            repairing_count: replicas().filter(|one| one.has_losses()).count(),
         }
     }
 }
