@@ -84,13 +84,13 @@ impl Startup {
 
     pub(crate) fn request_history(&self, cx: &mut Context, peer: NodeId) {
         if cx.is_starting() && !self.heard.contains(&peer) {
-            let control = ControlMessage::KnownWanted { incarnation: cx.config.incarnation.0 };
+            let control = ControlMessage::HistoryRequest { incarnation: cx.config.incarnation.0 };
             cx.send(peer, Message::Gossip(control.encode()));
         }
     }
 
     /// Handles a peer's report of this node's incarnation and dots.
-    pub(crate) fn on_known(
+    pub(crate) fn on_history_response(
         &mut self,
         cx: &Context,
         from: NodeId,
@@ -100,11 +100,11 @@ impl Startup {
         let incarnations = minted.iter().filter_map(|one| last_incarnation_in(cx, &one.clock));
         let last_incarnation = incarnations.chain([incarnation]).max().unwrap_or_default();
         let evidence = if last_incarnation > cx.config.incarnation {
-            Some(Notice::Forgotten { told: last_incarnation })
+            Some(Notice::IncarnationOutdated { reported: last_incarnation })
         } else {
             minted.iter().find_map(|one| unknown_in(cx, from, one))
         };
-        let is_mutated = cx.is_mutated(Mutation::PastIgnored);
+        let is_mutated = cx.is_mutated(Mutation::RollbackIgnored);
         self.heard.insert(from);
         self.last_incarnation = self.last_incarnation.max(last_incarnation);
         self.evidence = self.evidence.take().or(evidence).filter(|_| !is_mutated);
@@ -136,7 +136,7 @@ impl Startup {
 }
 
 /// Sends a starting peer its own incarnation and dots, as far as they are known here.
-pub(crate) fn on_known_wanted(
+pub(crate) fn on_history_request(
     cx: &mut Context,
     waiting_ops: &WaitingOps,
     from: NodeId,
@@ -155,14 +155,17 @@ pub(crate) fn on_known_wanted(
     let held = cx.replicas.iter().map(|(shard, replica)| (shard, replica.whole_clock()));
     let known = held.chain(cx.fallbacks.clocks()).chain(waiting_ops.clocks());
     let (incarnation, minted) = (cx.incarnation_of(from).0, known.filter_map(minted).collect());
-    cx.send(from, Message::Gossip(ControlMessage::Known { incarnation, minted }.encode()));
+    cx.send(
+        from,
+        Message::Gossip(ControlMessage::HistoryResponse { incarnation, minted }.encode()),
+    );
 }
 
 /// Returns a notice if a peer has dots of this node that the local replica lacks.
 fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) -> Option<Notice> {
     let shard = shard.0;
     if let Some(used) = clock.get(fallback_actor(cx.config.me, cx.config.incarnation)) {
-        return Some(Notice::BehindItself { shard, peer, unknown: used.highest() });
+        return Some(Notice::RolledBack { shard, peer, unknown: used.highest() });
     }
     let replica = cx.replicas.get(shard)?;
     // A bootstrapping or damaged replica is expected to lack its own operations.
@@ -170,7 +173,7 @@ fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) 
         return None;
     }
     let unknown = clock.count_beyond(&replica.whole_clock());
-    Some(Notice::BehindItself { shard, peer, unknown })
+    Some(Notice::RolledBack { shard, peer, unknown })
 }
 
 /// Whether this node seems to found a cluster alone. It may have lost its disk instead, and then

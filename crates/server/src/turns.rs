@@ -283,7 +283,7 @@ impl Turns {
             self.identity.borrow_mut().set_incarnation(incarnation)?;
             self.peers.set_incarnation(incarnation);
         }
-        if let Some(kept) = out.kept_time
+        if let Some(kept) = out.saved_time
             && let Err(error) = saved_time::write(&self.config.data, kept)
         {
             self.log.debug(format_args!("cluster time was not saved for the next start: {error}"));
@@ -312,13 +312,15 @@ impl Turns {
             if let Event::Called { request, .. } = &event {
                 self.clients.note_begun(*request, at);
             }
-            if let Event::Received { from, message: Message::Describe { bytes, .. } } = &event {
+            if let Event::Received { from, message: Message::StatusRequest { bytes, .. } } = &event
+            {
                 self.clients.on_subscription(node, now, *from, bytes);
             }
             match event {
                 Event::Received {
                     from,
-                    message: message @ (Message::Describe { .. } | Message::Described { .. }),
+                    message:
+                        message @ (Message::StatusRequest { .. } | Message::StatusResponse { .. }),
                 } => described.push((from, message)),
                 event => at = self.handle_event(node, now, event, out),
             }
@@ -474,6 +476,6 @@ fn run(flush: PendingFlush, pause: Duration) -> Flushed {
 pub(crate) fn checkpoint(node: &mut Node<Store>) -> Result<(), ServeError> {
     node.save_states()?;
     node.store_mut().checkpoint()?;
-    node.note_kept();
+    node.note_checkpoint();
     Ok(())
 }

@@ -45,7 +45,7 @@ pub(crate) struct Verification {
     /// Notices for the operator, not yet in the outbox.
     notices: Vec<Notice>,
     /// Versions restored since the last notice, by shard and source.
-    mended: BTreeMap<(u16, NodeId), u64>,
+    restored: BTreeMap<(u16, NodeId), u64>,
     /// The next deadline.
     wake: Instant,
     /// When the pairs are gathered again.
@@ -61,7 +61,7 @@ struct Check {
     step: Step,
     at: At,
     /// How often the clocks differed.
-    apart_count: u32,
+    clock_mismatch_count: u32,
     /// How often the trees were walked because of rows that differ.
     rounds: u32,
     /// The clocks were never seen equal: versions are compared while operations are in flight.
@@ -94,7 +94,7 @@ enum Verdict {
     /// The rows are equal for all operations that both replicas have applied.
     Verified,
     /// The rows still differ after every possible repair.
-    Unmended,
+    Unrepaired,
     /// The comparison could not be completed.
     Unknown,
 }
@@ -106,7 +106,7 @@ impl Check {
             request: wire::RequestId(0),
             step: Step::Compare,
             at: At::Due(now),
-            apart_count: 0,
+            clock_mismatch_count: 0,
             rounds: 0,
             is_moving: false,
         }

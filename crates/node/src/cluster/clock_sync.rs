@@ -16,7 +16,7 @@ const READ_EVERY_MS: u64 = 5_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerClock {
     /// When it was asked.
-    pub(crate) asked: Instant,
+    pub(crate) sent_at: Instant,
     pub(crate) time: u64,
     pub(crate) wall: u64,
     pub(crate) trust: u32,
@@ -35,24 +35,25 @@ pub(crate) fn sync_time(cx: &mut Context) {
 }
 
 pub(crate) fn request_time(cx: &mut Context, peer: NodeId) {
-    cx.send(peer, Message::Gossip(ControlMessage::ClockWanted { asked: cx.now.0 }.encode()));
+    cx.send(peer, Message::Gossip(ControlMessage::TimeRequest { sent_at: cx.now.0 }.encode()));
 }
 
-pub(crate) fn on_clock_wanted(cx: &mut Context, from: NodeId, asked: u64) {
+pub(crate) fn on_time_request(cx: &mut Context, from: NodeId, sent_at: u64) {
     let time = cx.time().0;
     let wall = time.saturating_add_signed(cx.clock.wall_ahead_ms());
-    let control = ControlMessage::Clock { asked, time, wall, trust: cx.clock.trust() as u32 };
+    let control =
+        ControlMessage::TimeResponse { sent_at, time, wall, trust: cx.clock.trust() as u32 };
     cx.send(from, Message::Gossip(control.encode()));
 }
 
-pub(crate) fn on_clock(cx: &mut Context, from: NodeId, told: PeerClock) {
-    if told.asked > cx.now {
+pub(crate) fn on_time_response(cx: &mut Context, from: NodeId, reported: PeerClock) {
+    if reported.sent_at > cx.now {
         // It answers a request from before a reboot, so its round trip is unknown.
         return;
     }
     let arrived = cx.now.minus(cx.waited_ms);
-    let error_ms = arrived.since(told.asked) / 2;
-    let trust = match told.trust {
+    let error_ms = arrived.since(reported.sent_at) / 2;
+    let trust = match reported.trust {
         0 => Trust::Own,
         1 => Trust::Doubted,
         _ => Trust::Agreed,
@@ -62,7 +63,7 @@ pub(crate) fn on_clock(cx: &mut Context, from: NodeId, told: PeerClock) {
         let [time, read] = [time, read.0].map(|one| i64::try_from(one).unwrap_or(i64::MAX));
         time.saturating_sub(read)
     };
-    let (time, wall) = (distance(told.time), distance(told.wall));
+    let (time, wall) = (distance(reported.time), distance(reported.wall));
     cx.clock.read(from, Reading { at: arrived, error_ms, time, wall, trust });
     if !cx.clock.is_certain() {
         agree_on_time(cx);
@@ -75,14 +76,15 @@ fn agree_on_time(cx: &mut Context) {
     if let Some(by_ms) = cx.clock.agree(cx.now, &members) {
         cx.out.notices.push(Notice::Clock(ClockNotice::Moved { by_ms }));
     }
-    cx.out.kept_time = cx.clock.keep_anew().or(cx.out.kept_time);
+    cx.out.saved_time = cx.clock.take_unsaved().or(cx.out.saved_time);
     check_write_times(cx);
     check_horizons(cx);
-    let standing = cx.clock.status().standing;
-    let is_news = std::mem::discriminant(&standing) != std::mem::discriminant(&cx.clock.told);
+    let agreement = cx.clock.status().agreement;
+    let has_changed =
+        std::mem::discriminant(&agreement) != std::mem::discriminant(&cx.clock.reported);
     // `Unknown` means that too few peers are reachable, which is reported elsewhere.
-    if is_news && standing != ClockAgreement::Unknown {
-        cx.clock.told = standing;
-        cx.out.notices.push(Notice::Clock(ClockNotice::AgreementChanged(standing)));
+    if has_changed && agreement != ClockAgreement::Unknown {
+        cx.clock.reported = agreement;
+        cx.out.notices.push(Notice::Clock(ClockNotice::AgreementChanged(agreement)));
     }
 }

@@ -50,7 +50,7 @@ impl SealingRounds {
     /// Begins to retire an actor, unless that is under way or some owner cannot be reached.
     pub(super) fn start_sealing(&mut self, cx: &mut Context, shard: u16, actor: Actor) {
         let is_open = self.open.get(&(shard, actor)).is_some_and(|r| cx.now < r.deadline);
-        let Some(owners) = owners_at_rest(cx, shard) else { return };
+        let Some(owners) = stable_owners(cx, shard) else { return };
         // Ballots are timestamps: one from the future would block all later rounds.
         if is_open
             || !cx.clock.is_agreed()
@@ -74,11 +74,11 @@ impl SealingRounds {
                 let answer = replica.handle_sealing(&mut cx.store, step).ok().flatten();
                 cx.out.is_checkpoint_due = true;
                 if let Some(answer) = answer {
-                    self.tell(cx, shard, from, answer);
+                    self.send_step(cx, shard, from, answer);
                 }
             }
             Sealing::Frozen { actor, .. } | Sealing::Complete { actor, .. } => {
-                let owners = owners_at_rest(cx, shard);
+                let owners = stable_owners(cx, shard);
                 let Some(held) = self.open.get_mut(&(shard, *actor)) else { return };
                 if owners.as_ref() != Some(held.round.replicas()) {
                     // New owners have promised nothing, so the round is void.
@@ -119,11 +119,11 @@ impl SealingRounds {
 
     fn send_step_to_owners(&mut self, cx: &mut Context, shard: u16, step: &Sealing) {
         for owner in cx.topology.owners(shard).iter() {
-            self.tell(cx, shard, owner.node, step.clone());
+            self.send_step(cx, shard, owner.node, step.clone());
         }
     }
 
-    fn tell(&mut self, cx: &mut Context, shard: u16, to: NodeId, sealing: Sealing) {
+    fn send_step(&mut self, cx: &mut Context, shard: u16, to: NodeId, sealing: Sealing) {
         if to == cx.config.me {
             self.on_step(cx, to, shard, &sealing);
         } else {
@@ -148,7 +148,7 @@ impl SealingRounds {
 }
 
 /// The owners of a shard; `None` while it moves, because more nodes hold it then.
-fn owners_at_rest(cx: &Context, shard: u16) -> Option<BTreeSet<NodeId>> {
+fn stable_owners(cx: &Context, shard: u16) -> Option<BTreeSet<NodeId>> {
     let owners = cx.topology.owners(shard);
     let owners: BTreeSet<NodeId> = owners.iter().map(|owner| owner.node).collect();
     (cx.topology.everyone(shard).len() == owners.len()).then_some(owners)

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use causality::{Actor, Clock, Dot, Dots, Millis, Run, Sealed};
 use cells::{Cell, CellAddress, Family, OwnedBody, OwnedCellAddress, OwnedOp};
 use storage::{EntryId, Row, Store};
-use wire::shard::{Group, Member, OpsRequest, OpsResponse, Rest, SealedPart};
+use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart};
 
 use crate::anti_entropy::clock_hash::sealed_hash;
 use crate::error::ReplicaError;
@@ -21,7 +21,7 @@ use crate::replica::{Condition, Replica};
 
 /// The result of applying groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Taken {
+pub struct AppliedGroups {
     /// The newly applied operations.
     pub applied: Vec<Dot>,
     /// How many were already applied.
@@ -75,9 +75,9 @@ impl Replica {
     pub fn serve_groups(
         &self,
         store: &mut dyn Store,
-        wanted: &OpsRequest,
+        query: &OpsRequest,
     ) -> Result<OpsResponse, ReplicaError> {
-        self.give(store, wanted, None)
+        self.build_response(store, query, None)
     }
 
     /// Answers like [`Replica::serve_groups`], but leaves out the cells on which only operations
@@ -89,22 +89,22 @@ impl Replica {
     pub fn serve_settled_groups(
         &self,
         store: &mut dyn Store,
-        wanted: &OpsRequest,
+        query: &OpsRequest,
         moment: Millis,
     ) -> Result<OpsResponse, ReplicaError> {
-        self.give(store, wanted, Some(moment))
+        self.build_response(store, query, Some(moment))
     }
 
-    fn give(
+    fn build_response(
         &self,
         store: &mut dyn Store,
-        wanted: &OpsRequest,
+        query: &OpsRequest,
         moment: Option<Millis>,
     ) -> Result<OpsResponse, ReplicaError> {
         if self.condition == Condition::Fetching {
             return Err(ReplicaError::Fetching);
         }
-        let (missing_dots, sealed_here) = match self.missed(wanted) {
+        let (missing_dots, sealed_here) = match self.missed(query) {
             Missed::Unknown => return Ok(OpsResponse::SealedNeeded),
             Missed::These { dots, sealed } => (dots, sealed),
         };
@@ -112,7 +112,7 @@ impl Replica {
         let mut missing = Missing::new();
         if missing_dots.iter().any(|(actor, runs)| is_settled(Dot::new(*actor, runs[0].first))) {
             let Some(found) = self.group_by_cell(store, &missing_dots, |_| true)? else {
-                return Ok(OpsResponse::StateNeeded);
+                return Ok(OpsResponse::SnapshotNeeded);
             };
             missing = found;
             // Clears are always sent: they are the only evidence for the versions they removed.
@@ -120,21 +120,21 @@ impl Replica {
                 *order == Order::Clear || dots.iter().any(|dot| is_settled(*dot))
             });
         }
-        let (groups, rest) = self.build_groups(store, missing, wanted.budget)?;
+        let (groups, rest) = self.build_groups(store, missing, query.budget)?;
         let horizon = self.state.horizon;
         Ok(OpsResponse::Groups { groups, rest, horizon, sealed: sealed_here })
     }
 
     /// Computes the dots that a requester has not applied.
-    pub(crate) fn missed(&self, wanted: &OpsRequest) -> Missed {
-        match &wanted.sealed {
+    pub(crate) fn missed(&self, query: &OpsRequest) -> Missed {
+        match &query.sealed {
             SealedPart::Hash(hash) if *hash == sealed_hash(&self.state.sealed) => {
-                let dots = self.state.applied.difference(&wanted.applied);
+                let dots = self.state.applied.difference(&query.applied);
                 Missed::These { dots, sealed: None }
             }
             SealedPart::Hash(_) => Missed::Unknown,
             SealedPart::Whole(sealed) => {
-                let mut theirs = wanted.applied.clone();
+                let mut theirs = query.applied.clone();
                 sealed.add_to(&mut theirs);
                 let dots = self.state.whole_clock().difference(&theirs);
                 Missed::These { dots, sealed: Some(self.retired()) }
@@ -154,21 +154,21 @@ impl Replica {
     ///
     /// # Errors
     /// `NoEvidence` after all groups were tried: everything else was applied.
-    pub fn take_groups(
+    pub fn apply_groups(
         &mut self,
         store: &mut dyn Store,
         now: Millis,
         horizon: Millis,
         groups: &[Group],
-    ) -> Result<Taken, ReplicaError> {
+    ) -> Result<AppliedGroups, ReplicaError> {
         self.check_serving()?;
         if horizon <= now {
             self.advance_horizon(store, horizon)?;
         }
-        let mut taken = Taken::default();
+        let mut taken = AppliedGroups::default();
         let mut unproven = Vec::new();
         for group in groups {
-            match self.take_group(store, now, group, &mut taken) {
+            match self.apply_group(store, now, group, &mut taken) {
                 Err(ReplicaError::NoEvidence { dots }) => unproven.extend(dots),
                 other => other?,
             }
@@ -184,12 +184,12 @@ impl Replica {
     /// Applies one group. Members that supersede others come first: they leave their evidence in
     /// the cell's gone dots, and whatever prefix of the batch survives a crash, no version is dead
     /// without evidence.
-    fn take_group(
+    fn apply_group(
         &mut self,
         store: &mut dyn Store,
         now: Millis,
         group: &Group,
-        taken: &mut Taken,
+        taken: &mut AppliedGroups,
     ) -> Result<(), ReplicaError> {
         let mut unproven = Vec::new();
         for member in in_order_of_evidence(&group.members) {
@@ -302,13 +302,13 @@ impl Replica {
         store: &mut dyn Store,
         missing: Missing,
         budget: u32,
-    ) -> Result<(Vec<Group>, Rest), ReplicaError> {
+    ) -> Result<(Vec<Group>, Remaining), ReplicaError> {
         let mut groups = Vec::new();
         let mut size = 0;
-        let mut rest = Rest::Nothing;
+        let mut rest = Remaining::Nothing;
         for ((_, cell), dots) in missing {
             if size >= budget as usize {
-                rest = Rest::More;
+                rest = Remaining::More;
                 break;
             }
             let group = self.build_group(store, cell, &dots)?;

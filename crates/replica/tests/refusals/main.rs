@@ -51,7 +51,7 @@ impl Side {
     }
 
     fn groups(&mut self, groups: &[Group]) -> Result<usize, ReplicaError> {
-        let taken = self.replica.take_groups(&mut self.store, NOW, Millis(0), groups);
+        let taken = self.replica.apply_groups(&mut self.store, NOW, Millis(0), groups);
         taken.map(|taken| taken.applied.len())
     }
 
@@ -343,7 +343,7 @@ fn remint_excluded(side: &mut Side) -> Vec<OwnedOp> {
     let (excluded, late) = excluded_and_late();
     let mut dots = Clock::new();
     dots.insert(excluded);
-    side.replica.rename(&mut side.store, NOW, &dots, |_| Some(late)).unwrap().minted
+    side.replica.remint_uncounted(&mut side.store, NOW, &dots, |_| Some(late)).unwrap().minted
 }
 
 fn live_dots(side: &mut Side) -> Vec<Dot> {

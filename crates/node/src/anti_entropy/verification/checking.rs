@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use causality::{Instant, Millis, NodeId};
 use merkle::WalkResponse;
 use replica::Condition;
-use wire::shard::{Comparison, Detail, StateCellsWanted, StateSession};
+use wire::shard::{CellsRequest, Comparison, Detail, SnapshotId};
 use wire::{Message, RequestId, ShardId};
 
 use super::schedule::Pair;
@@ -22,10 +22,10 @@ const CHECKS_MAX: usize = 16;
 const TIMEOUT_MS: u64 = 5_000;
 
 /// The delay before differing clocks are compared again; it grows with each attempt.
-const APART_PAUSE_MS: u64 = 150;
+const MISMATCH_PAUSE_MS: u64 = 150;
 
 /// How often clocks may differ before versions are compared while operations are in flight.
-const APART_COUNT_MAX: u32 = 6;
+const MISMATCH_COUNT_MAX: u32 = 6;
 
 /// How many rounds of repair are tried before a difference is reported as unrepairable.
 const ROUNDS_MAX: u32 = 3;
@@ -37,7 +37,7 @@ const RETRY_MS: u64 = 10_000;
 const FOLLOW_MS: u64 = 5_000;
 
 /// How many bytes of rows are listed per request.
-const NAMES_BUDGET: u32 = 64 * 1024;
+const LIST_BUDGET: u32 = 64 * 1024;
 
 /// The approximate overhead of a message.
 const ENVELOPE_SIZE: usize = 64;
@@ -173,7 +173,7 @@ impl Verification {
             }
             if self.open.contains_key(&shard) {
                 // Two peers of one shard are due: the second one's turn comes after the first.
-                self.schedule.put_off((shard, peer), cx.now.plus(APART_PAUSE_MS));
+                self.schedule.put_off((shard, peer), cx.now.plus(MISMATCH_PAUSE_MS));
                 continue;
             }
             if snapshot_syncs.is_comparable(cx, shard) && cx.is_reachable(peer) {
@@ -214,29 +214,29 @@ impl Verification {
                 Message::Summary { shard: at, request, summary }
             }
             Step::Walk(walk) => {
-                let ask = replica.walk_request(walk)?;
+                let query = replica.walk_request(walk)?;
                 self.charge(ENVELOPE_SIZE);
-                Message::Ask { shard: at, request, session: StateSession::PRESENT, ask }
+                Message::TreeRequest { shard: at, request, session: SnapshotId::LIVE, query }
             }
             Step::List { ranges, after } => {
                 let range = ranges.last()?;
-                let wanted = StateCellsWanted {
-                    session: StateSession::PRESENT,
+                let query = CellsRequest {
+                    session: SnapshotId::LIVE,
                     first: range.first,
                     last: range.last,
                     after: after.clone(),
-                    detail: Detail::Names,
-                    budget: NAMES_BUDGET,
+                    detail: Detail::Metadata,
+                    budget: LIST_BUDGET,
                 };
                 self.charge(ENVELOPE_SIZE);
-                Message::CellsWanted { shard: at, request, wanted }
+                Message::CellsRequest { shard: at, request, query }
             }
         };
         Some(message)
     }
 
     /// Handles the result of a peer's comparison of summaries.
-    pub(crate) fn on_compared(
+    pub(crate) fn on_summary_response(
         &mut self,
         cx: &mut Context,
         from: NodeId,
@@ -258,23 +258,24 @@ impl Verification {
                 }
                 self.end_check(cx, shard, Verdict::Verified);
             }
-            Comparison::Apart { horizon } => {
-                check.apart_count += 1;
-                let apart_count = check.apart_count;
-                check.at = At::Due(cx.now.plus(APART_PAUSE_MS * u64::from(apart_count)));
+            Comparison::ClocksDiffer { horizon } => {
+                check.clock_mismatch_count += 1;
+                let clock_mismatch_count = check.clock_mismatch_count;
+                check.at =
+                    At::Due(cx.now.plus(MISMATCH_PAUSE_MS * u64::from(clock_mismatch_count)));
                 self.counts.apart += 1;
-                self.on_clocks_differ(cx, from, shard, horizon, apart_count);
+                self.on_clocks_differ(cx, from, shard, horizon, clock_mismatch_count);
             }
             Comparison::Different => {
                 check.rounds += 1;
                 check.step = Step::Walk(Box::new(cx.replicas[shard].start_walk()));
                 if check.rounds == 1 {
                     self.counts.different += 1;
-                    cx.out.notices.push(Notice::Different { shard, peer: from });
+                    cx.out.notices.push(Notice::Diverged { shard, peer: from });
                 } else if check.rounds > ROUNDS_MAX {
-                    self.counts.unmended += 1;
-                    cx.out.notices.push(Notice::Unmended { shard, peer: from });
-                    self.end_check(cx, shard, Verdict::Unmended);
+                    self.counts.unrepaired += 1;
+                    cx.out.notices.push(Notice::Unrepaired { shard, peer: from });
+                    self.end_check(cx, shard, Verdict::Unrepaired);
                 }
             }
             Comparison::Unable => self.end_check(cx, shard, Verdict::Unknown),
@@ -288,14 +289,14 @@ impl Verification {
         peer: NodeId,
         shard: u16,
         horizon: Millis,
-        apart_count: u32,
+        clock_mismatch_count: u32,
     ) {
         let time = cx.time();
         if let Some(replica) = cx.replicas.get_mut(shard) {
             // A horizon in this node's future is adopted later.
             let _ = replica.adopt_horizon(&mut cx.store, time, horizon);
         }
-        if apart_count < APART_COUNT_MAX {
+        if clock_mismatch_count < MISMATCH_COUNT_MAX {
             return;
         }
         let is_behind = cx.peers.get(&peer).is_some_and(|held| held.shards_differing > 0);
@@ -310,15 +311,15 @@ impl Verification {
     }
 
     /// Takes a step of a walk.
-    pub(crate) fn on_tree_answer(
+    pub(crate) fn on_tree_response(
         &mut self,
         cx: &mut Context,
         from: NodeId,
         shard: u16,
         request: RequestId,
-        tell: &WalkResponse,
+        response: &WalkResponse,
     ) {
-        let size = match tell {
+        let size = match response {
             WalkResponse::Children { sums, .. } => sums.len() * size_of::<merkle::ChildSums>(),
             WalkResponse::Same | WalkResponse::Shallow { .. } => 0,
         };
@@ -327,7 +328,7 @@ impl Verification {
         let Step::Walk(walk) = &mut check.step else { return };
         check.at = At::Due(cx.now);
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        if replica.walk_reply(walk, tell).is_err() {
+        if replica.walk_reply(walk, response).is_err() {
             self.end_check(cx, shard, Verdict::Unknown);
             return;
         }
@@ -370,7 +371,7 @@ impl Verification {
                 let due = cx.now.plus(period_ms - period_ms / 4);
                 self.schedule.verified(pair, cx.now, due);
             }
-            Verdict::Unmended => {
+            Verdict::Unrepaired => {
                 self.schedule.put_off(pair, cx.now.plus(period_ms / 8));
             }
             Verdict::Unknown => {

@@ -2,7 +2,7 @@
 
 use causality::NodeId;
 use replica::ReplicaError;
-use wire::shard::{Detail, LostVersion, Names, Reinstate, StateCellsWanted, StateSession};
+use wire::shard::{CellsRequest, Detail, LostVersion, Reinstate, SnapshotId, VersionList};
 use wire::{Message, RequestId, ShardId};
 
 use super::checking::clock_size;
@@ -17,34 +17,34 @@ const LOST_COUNT_MAX: usize = 1_024;
 impl Verification {
     /// Handles a peer's listing of a range: requests the versions lost here, and sends those that
     /// the peer has lost.
-    pub(crate) fn on_names(
+    pub(crate) fn on_version_list(
         &mut self,
         cx: &mut Context,
         from: NodeId,
         shard: ShardId,
         request: RequestId,
-        names: &Names,
+        list: &VersionList,
     ) {
-        self.charge(size_of_names(names));
+        self.charge(size_of_list(list));
         let Some(check) = self.asked(cx.now, from, shard.0, request) else { return };
         let Step::List { ranges, after } = &mut check.step else { return };
         let Some(range) = ranges.last().copied() else { return };
         check.at = At::Due(cx.now);
-        let wanted = StateCellsWanted {
-            session: StateSession::PRESENT,
+        let query = CellsRequest {
+            session: SnapshotId::LIVE,
             first: range.first,
             last: range.last,
             after: after.take(),
-            detail: Detail::Names,
+            detail: Detail::Metadata,
             budget: 0,
         };
-        after.clone_from(&names.next);
-        if names.next.is_none() {
+        after.clone_from(&list.next);
+        if list.next.is_none() {
             ranges.pop();
         }
         let is_last = ranges.is_empty();
         let Some(replica) = cx.replicas.get(shard.0) else { return };
-        let Ok(found) = replica.differences(&mut cx.store, &wanted, names) else {
+        let Ok(found) = replica.differences(&mut cx.store, &query, list) else {
             self.end_check(cx, shard.0, Verdict::Unknown);
             return;
         };
@@ -56,12 +56,12 @@ impl Verification {
             }
         } else {
             for lost in &found.lost_there {
-                self.give_back(cx, from, shard, request, lost);
+                self.offer_version(cx, from, shard, request, lost);
             }
         }
         for versions in found.lost_here.chunks(LOST_COUNT_MAX) {
             let versions = versions.to_vec();
-            cx.send(from, Message::Lost { shard, request, versions });
+            cx.send(from, Message::ReinstateRequest { shard, request, versions });
         }
         if is_last {
             self.compare_again(cx, shard.0);
@@ -69,7 +69,7 @@ impl Verification {
     }
 
     /// Sends a version to a peer that seems to have lost it; returns its size.
-    pub(super) fn give_back(
+    pub(super) fn offer_version(
         &mut self,
         cx: &mut Context,
         to: NodeId,
@@ -79,13 +79,13 @@ impl Verification {
     ) -> usize {
         let Some(replica) = cx.replicas.get(shard.0) else { return 0 };
         // The version may have been removed meanwhile.
-        let Ok(reinstate) = replica.give_back(&mut cx.store, &lost.cell, lost.dot) else {
+        let Ok(reinstate) = replica.offer_version(&mut cx.store, &lost.cell, lost.dot) else {
             return 0;
         };
         let payload = reinstate.version.payload.as_ref().map_or(0, |payload| payload.len());
         let size = size_of_cell(&lost.cell) + clock_size(&reinstate.clock) + payload;
         self.charge(size);
-        self.counts.given += 1;
+        self.counts.offered += 1;
         cx.send(to, Message::Reinstate { shard, request, reinstate });
         size
     }
@@ -96,7 +96,7 @@ impl Verification {
         cx: &mut Context,
         from: NodeId,
         shard: u16,
-        given: &Reinstate,
+        offered: &Reinstate,
     ) {
         let is_uncounted = cx.is_mutated(Mutation::RepairedUncounted);
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
@@ -104,11 +104,11 @@ impl Verification {
             #[cfg(feature = "mutation")]
             replica.mutate(Some(replica::Mutation::ReinstatedUnproven));
         }
-        match replica.reinstate(&mut cx.store, given) {
+        match replica.reinstate(&mut cx.store, offered) {
             Ok(()) if is_uncounted => {}
             Ok(()) => {
-                self.counts.mended += 1;
-                *self.mended.entry((shard, from)).or_default() += 1;
+                self.counts.restored += 1;
+                *self.restored.entry((shard, from)).or_default() += 1;
                 self.wake = cx.now;
             }
             Err(ReplicaError::NotReinstated { .. }) => self.counts.refused += 1,
@@ -120,16 +120,16 @@ impl Verification {
     /// Moves the pending notices to the outbox.
     pub(super) fn flush_notices(&mut self, cx: &mut Context) {
         cx.out.notices.append(&mut self.notices);
-        for ((shard, peer), count) in std::mem::take(&mut self.mended) {
-            cx.out.notices.push(Notice::Mended { shard, peer, count });
+        for ((shard, peer), count) in std::mem::take(&mut self.restored) {
+            cx.out.notices.push(Notice::Restored { shard, peer, count });
         }
     }
 }
 
 /// The approximate size of a listing, in bytes.
-pub(super) fn size_of_names(names: &Names) -> usize {
-    let cells = names.cells.iter().map(|one| size_of_cell(&one.cell) + 16 * one.versions.len());
-    clock_size(&names.clock) + cells.sum::<usize>()
+pub(super) fn size_of_list(list: &VersionList) -> usize {
+    let cells = list.cells.iter().map(|one| size_of_cell(&one.cell) + 16 * one.versions.len());
+    clock_size(&list.clock) + cells.sum::<usize>()
 }
 
 fn size_of_cell(cell: &cells::OwnedCellAddress) -> usize {
