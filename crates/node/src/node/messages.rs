@@ -78,7 +78,7 @@ impl Node<dyn Store> {
         let Self { coordinator, replication, cx, .. } = self;
         let is_applied = matches!(outcome, Outcome::Applied | Outcome::Unordered);
         if !is_applied && !cx.is_mutated(Mutation::BusyCounts) {
-            return replication.hints.refused(cx.now, from, request);
+            return;
         }
         let last = replication.settle_write(cx, from, request);
         if let Some(last) = last.filter(|_| outcome == Outcome::Applied) {

@@ -49,7 +49,7 @@ struct Hint {
     since: Instant,
 }
 
-/// The hints for one owner, oldest first.
+/// The hints for one owner; those of a shard are oldest first.
 #[derive(Debug, Default)]
 struct Queue {
     hints: VecDeque<Hint>,
@@ -62,8 +62,10 @@ struct Queue {
 /// The hints at the front of a queue that are in flight.
 #[derive(Debug)]
 struct Flight {
-    requests: BTreeSet<RequestId>,
+    /// The unacknowledged requests, each with its shard.
+    requests: BTreeMap<RequestId, u16>,
     count: usize,
+    /// Includes the backoff, so that slow acknowledgements still count.
     deadline: Instant,
 }
 
@@ -110,10 +112,31 @@ impl Queue {
         Some(hint)
     }
 
-    fn failed(&mut self, now: Instant) {
-        self.flight = None;
+    /// Doubles the backoff and returns it. A batch that succeeds resets it.
+    fn back_off(&mut self) -> u64 {
         self.pause_ms = (self.pause_ms * 2).clamp(PAUSE_MS, PAUSE_MS_MAX);
-        self.not_before = now.plus(self.pause_ms);
+        self.pause_ms
+    }
+
+    /// Ends a batch of `count` hints, and returns those that were delivered. The hints of the
+    /// `failed` shards go to the back, so that they do not block other shards.
+    fn end_batch(&mut self, count: usize, failed: &BTreeSet<u16>) -> OpRefs {
+        let (mut delivered, mut retried) = (OpRefs::new(), Vec::new());
+        for _ in 0..count {
+            match self.pop() {
+                Some(hint) if failed.contains(&hint.op_ref.shard) => retried.push(hint),
+                hint => delivered.extend(hint.map(|hint| hint.op_ref)),
+            }
+        }
+        if retried.is_empty() {
+            self.pause_ms = 0;
+            return delivered;
+        }
+        self.bytes += retried.iter().map(|hint| u64::from(hint.op_ref.size)).sum::<u64>();
+        retried.extend(self.hints.iter().filter(|hint| failed.contains(&hint.op_ref.shard)));
+        self.hints.retain(|hint| !failed.contains(&hint.op_ref.shard));
+        self.hints.extend(retried);
+        delivered
     }
 
     fn next_deadline(&self) -> Option<Instant> {
@@ -201,27 +224,17 @@ impl Hints {
         unacked.op_ref
     }
 
-    /// Notes that an owner did not take a batch of hints.
-    pub(crate) fn refused(&mut self, now: Instant, from: NodeId, request: RequestId) {
-        if let Some(queue) = self.queues.get_mut(&from)
-            && queue.flight.as_ref().is_some_and(|flight| flight.requests.contains(&request))
-        {
-            queue.failed(now);
-        }
-    }
-
     /// Notes that part of the replayed batch is acknowledged; when all is, its hints are removed.
     fn replay_acknowledged(&mut self, from: NodeId, request: RequestId) -> OpRefs {
         let Some(queue) = self.queues.get_mut(&from) else { return smallvec![] };
         let Some(flight) = &mut queue.flight else { return smallvec![] };
-        if !flight.requests.remove(&request) || !flight.requests.is_empty() {
+        if flight.requests.remove(&request).is_none() || !flight.requests.is_empty() {
             return smallvec![];
         }
         let count = flight.count;
         queue.flight = None;
-        queue.pause_ms = 0;
         self.counts.replayed += count as u64;
-        (0..count).filter_map(|_| queue.pop()).map(|hint| hint.op_ref).collect()
+        queue.end_batch(count, &BTreeSet::new())
     }
 
     /// Takes the batches that have timed out, with the owners that have not acknowledged them.
@@ -263,5 +276,26 @@ impl Hints {
         let queues = self.queues.values();
         queues
             .fold((0, 0), |(count, bytes), queue| (count + queue.hints.len(), bytes + queue.bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use causality::{Actor, Dot, Incarnation};
+
+    use super::*;
+
+    #[test]
+    fn a_failed_shard_keeps_its_order_and_does_not_block_others() {
+        let mut queue = Queue::default();
+        for (counter, shard) in (1..).zip([7, 8, 7, 7, 8]) {
+            let dot = Dot::new(Actor::new(NodeId(1), Incarnation(1)), counter);
+            let op_ref = OpRef { shard, dot, kind: ReplicaKind::Fallback, size: 10 };
+            queue.push(Hint { op_ref, since: Instant(0) });
+        }
+        let delivered = queue.end_batch(3, &BTreeSet::from([7]));
+        assert!(delivered.iter().map(|op_ref| op_ref.dot.counter).eq([2]));
+        assert!(queue.hints.iter().map(|hint| hint.op_ref.dot.counter).eq([5, 1, 3, 4]));
+        assert_eq!(queue.bytes, 40);
     }
 }

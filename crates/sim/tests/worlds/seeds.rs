@@ -417,3 +417,9 @@ fn a_clock_reading_from_before_a_reboot_is_ignored() {
 fn a_restored_node_does_not_reuse_a_fallback_actor() {
     run(1_225_202_926, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
 }
+
+/// One refused or slow shard failed a whole batch of hints, at every retry.
+#[test]
+fn hints_are_delivered_shard_by_shard() {
+    run(1_225_400_108, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
+}

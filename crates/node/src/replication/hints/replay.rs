@@ -1,12 +1,12 @@
 //! Hint replay: one replayer for each owner, at a bounded rate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Instant, NodeId};
 use cells::OwnedOp;
 use wire::{Message, Outcome, ShardId};
 
-use super::{Flight, Hint, Hints, PAUSE_MS, Queue};
+use super::{Flight, Hint, Hints, PAUSE_MS};
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::effect::Effect;
@@ -35,12 +35,15 @@ enum ReplayAction {
 }
 
 impl Hints {
-    /// Fails the replays that have timed out, and returns the owners whose next replay is due.
-    fn due(&mut self, now: Instant) -> Vec<NodeId> {
-        let mut due = Vec::new();
+    /// Ends the replays that have timed out, and returns the owners whose next replay is due.
+    fn due(&mut self, cx: &mut Context) -> Vec<NodeId> {
+        let (now, mut due) = (cx.now, Vec::new());
         for (owner, queue) in &mut self.queues {
-            if queue.flight.as_ref().is_some_and(|flight| flight.deadline <= now) {
-                queue.failed(now);
+            if let Some(flight) = queue.flight.take_if(|flight| flight.deadline <= now) {
+                let delivered =
+                    queue.end_batch(flight.count, &flight.requests.into_values().collect());
+                self.counts.replayed += delivered.len() as u64;
+                delivered.into_iter().for_each(|op_ref| settle(cx, *owner, op_ref));
             }
             let is_due = queue.flight.is_none() && queue.not_before <= now;
             if is_due && !queue.hints.is_empty() {
@@ -64,7 +67,7 @@ impl Hints {
                 op_ref.iter().for_each(|op_ref| self.hint(cx, owner, *op_ref));
             }
         }
-        for owner in self.due(cx.now) {
+        for owner in self.due(cx) {
             self.shed(cx, owner);
             if cx.liveness(owner) == Liveness::Up {
                 self.replay_to(cx, owner);
@@ -95,7 +98,7 @@ impl Hints {
     }
 
     /// Returns the first hint from index `at` on that an owner needs, dropping unneeded ones on the
-    /// way. The owner would refuse a whole batch for one shard that it no longer owns.
+    /// way.
     fn next_wanted(&mut self, cx: &mut Context, owner: NodeId, at: usize) -> Option<OpRef> {
         loop {
             let hint = *self.queues.get(&owner)?.hints.get(at)?;
@@ -126,17 +129,17 @@ impl Hints {
             self.replay_here(cx, by_shard, count);
             return;
         }
-        let mut requests = std::collections::BTreeSet::new();
+        let mut requests = BTreeMap::new();
         for (shard, ops) in by_shard {
             let request = cx.new_request();
-            requests.insert(request);
+            requests.insert(request, shard);
             let (shard, target, ops) = (ShardId(shard), owner, ops.into());
             cx.send(owner, Message::Hints { shard, request, target, ops });
         }
         let rate = cx.config.coordination.hint_bytes_per_second.max(1);
-        let deadline = cx.now.plus(2 * cx.config.request_timeout_ms);
+
         if cx.is_mutated(Mutation::HintDroppedWhenSent) {
-            self.end_hints(cx, owner, count);
+            self.end_hints(cx, owner, count, &BTreeSet::new());
             return;
         }
         let Some(queue) = self.queues.get_mut(&owner) else { return };
@@ -148,6 +151,7 @@ impl Hints {
             }
             self.counts.covered += count as u64;
         } else {
+            let deadline = cx.now.plus(2 * cx.config.request_timeout_ms + queue.back_off());
             queue.flight = Some(Flight { requests, count, deadline });
         }
     }
@@ -159,25 +163,26 @@ impl Hints {
         by_shard: BTreeMap<u16, Vec<OwnedOp>>,
         count: usize,
     ) {
-        let me = cx.config.me;
+        let (me, mut failed) = (cx.config.me, BTreeSet::new());
         for (shard, ops) in by_shard {
-            if apply_hints(cx, shard, &ops) != Outcome::Applied {
-                self.queues.entry(me).or_default().failed(cx.now);
-                return;
+            if apply_hints(cx, shard, &ops) == Outcome::Applied {
+                cx.emit(Effect::Applied { shard });
+            } else {
+                failed.insert(shard);
             }
-            cx.emit(Effect::Applied { shard });
         }
-        self.end_hints(cx, me, count);
-        self.counts.replayed += count as u64;
+        self.end_hints(cx, me, count, &failed);
     }
 
-    /// Removes an owner's first `count` hints, which it has applied.
-    fn end_hints(&mut self, cx: &mut Context, owner: NodeId, count: usize) {
-        for _ in 0..count {
-            let queue = self.queues.get_mut(&owner);
-            if let Some(hint) = queue.and_then(Queue::pop) {
-                settle(cx, owner, hint.op_ref);
-            }
+    /// Removes an owner's first `count` hints, except those of the `failed` shards.
+    fn end_hints(&mut self, cx: &mut Context, owner: NodeId, count: usize, failed: &BTreeSet<u16>) {
+        let Some(queue) = self.queues.get_mut(&owner) else { return };
+        for op_ref in queue.end_batch(count, failed) {
+            self.counts.replayed += 1;
+            settle(cx, owner, op_ref);
+        }
+        if !failed.is_empty() {
+            queue.not_before = cx.now.plus(queue.back_off());
         }
     }
 
