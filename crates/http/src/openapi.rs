@@ -15,15 +15,15 @@ const ABOUT: &str = "Keys and values of a Starling cluster, and how far its repl
                      Any node answers for any key. Errors are problem documents (RFC 9457).";
 
 /// The schemas, read once.
-static READ: LazyLock<Value> =
-    LazyLock::new(|| serde_json::from_str(SCHEMAS).expect("a file of ours, read by a test"));
+static PARSED_SCHEMAS: LazyLock<Value> =
+    LazyLock::new(|| serde_json::from_str(SCHEMAS).expect("schemas.json is valid"));
 
 /// The document as JSON, built once.
 pub(crate) static TEXT: LazyLock<String> = LazyLock::new(|| document().to_string());
 
 /// Finds a member of a document that is not in its schema.
 pub(crate) fn unknown_member(schema: &str, document: &Value) -> Option<String> {
-    unknown_in(&READ[schema], document)
+    unknown_in(&PARSED_SCHEMAS[schema], document)
 }
 
 fn unknown_in(schema: &Value, value: &Value) -> Option<String> {
@@ -68,7 +68,7 @@ pub(crate) fn document() -> Value {
         // Without either, a request is the user `default`'s.
         "security": [{ "basic": [] }, { "bearer": [] }, {}],
         "components": {
-            "schemas": *READ,
+            "schemas": *PARSED_SCHEMAS,
             "securitySchemes": {
                 "basic": { "type": "http", "scheme": "basic" },
                 "bearer": {

@@ -105,7 +105,7 @@ pub(crate) fn idempotency_key(routed: &RoutedRequest<'_>) -> Result<Option<Vec<u
         return Ok(None);
     };
     if !(1..=IDEMPOTENCY_KEY_SIZE_MAX).contains(&raw.len()) {
-        return Err(wrong(&IDEMPOTENCY_KEY, raw, "expected 1 to 255 bytes"));
+        return Err(invalid_value(&IDEMPOTENCY_KEY, raw, "expected 1 to 255 bytes"));
     }
     Ok(Some(raw.clone()))
 }
@@ -134,7 +134,7 @@ pub(crate) fn staleness(
     let is_number = raw.iter().all(u8::is_ascii_digit);
     match parse(raw).filter(|_| is_number) {
         Some(number) if (1..=STALENESS_MS_MAX).contains(&number) => Ok(Some(Staleness(number))),
-        _ => Err(wrong(&MAX_STALENESS, raw, "expected milliseconds from 1 to a day")),
+        _ => Err(invalid_value(&MAX_STALENESS, raw, "expected milliseconds from 1 to a day")),
     }
 }
 
@@ -143,9 +143,10 @@ pub(crate) fn session(routed: &RoutedRequest<'_>) -> Result<Option<Session>, Pro
     let Some(raw) = routed.request.header("starling-session") else { return Ok(None) };
     match raw.trim() {
         "new" => Ok(Some(Session::New)),
-        "" => Err(wrong(&SESSION, b"", "expected a token or `new`")),
+        "" => Err(invalid_value(&SESSION, b"", "expected a token or `new`")),
         token => {
-            let token = token.parse().map_err(|error| wrong(&SESSION, raw.as_bytes(), error));
+            let token =
+                token.parse().map_err(|error| invalid_value(&SESSION, raw.as_bytes(), error));
             Ok(Some(Session::Known(token?)))
         }
     }
@@ -159,7 +160,11 @@ pub(crate) fn parse<T: FromStr>(raw: &[u8]) -> Option<T> {
     std::str::from_utf8(raw).ok()?.parse().ok()
 }
 
-pub(crate) fn wrong(parameter: &Parameter, raw: &[u8], takes: impl std::fmt::Display) -> Problem {
+pub(crate) fn invalid_value(
+    parameter: &Parameter,
+    raw: &[u8],
+    takes: impl std::fmt::Display,
+) -> Problem {
     let shown: String = String::from_utf8_lossy(raw).chars().take(40).collect();
     Problem::new(BAD_PARAMETER, format!("`{}` is `{shown}`: {takes}", parameter.name))
         .with("parameter", parameter.name)
@@ -177,7 +182,7 @@ pub(crate) fn read_level(
     defaults: Consistency,
 ) -> Result<Level, Problem> {
     match level(routed, &READ_LEVEL)?.unwrap_or(defaults.read) {
-        Level::Any => Err(wrong(&READ_LEVEL, b"any", "this level is for writes only")),
+        Level::Any => Err(invalid_value(&READ_LEVEL, b"any", "this level is for writes only")),
         level => Ok(level),
     }
 }
@@ -193,7 +198,7 @@ pub(crate) fn write_level(
 fn level(routed: &RoutedRequest<'_>, which: &Parameter) -> Result<Option<Level>, Problem> {
     let Some(raw) = routed.request.query(which.name) else { return Ok(None) };
     let text = String::from_utf8_lossy(raw);
-    text.parse().map(Some).map_err(|error| wrong(which, raw, error))
+    text.parse().map(Some).map_err(|error| invalid_value(which, raw, error))
 }
 
 pub(crate) const START: Parameter = Parameter {
@@ -214,7 +219,7 @@ pub(crate) const STOP: Parameter = Parameter {
 pub(crate) fn indexes(routed: &RoutedRequest<'_>) -> Result<(i64, i64), Problem> {
     let read = |which: &Parameter, otherwise| {
         let Some(raw) = routed.request.query(which.name) else { return Ok(otherwise) };
-        parse(raw).ok_or_else(|| wrong(which, raw, "expected a whole number"))
+        parse(raw).ok_or_else(|| invalid_value(which, raw, "expected a whole number"))
     };
     Ok((read(&START, 0)?, read(&STOP, -1)?))
 }
@@ -223,7 +228,7 @@ pub(crate) fn indexes(routed: &RoutedRequest<'_>) -> Result<(i64, i64), Problem>
 pub(crate) fn lifetime(routed: &RoutedRequest<'_>) -> Result<Lifetime, Problem> {
     let Some(raw) = routed.request.query(TTL.name) else { return Ok(Lifetime::Forever) };
     let span = parse_span(raw)
-        .ok_or_else(|| wrong(&TTL, raw, "expected a number and ms, s, m, h or d"))?;
+        .ok_or_else(|| invalid_value(&TTL, raw, "expected a number and ms, s, m, h or d"))?;
     Ok(Lifetime::Until(Millis(routed.now.0.saturating_add(span))))
 }
 

@@ -115,11 +115,14 @@ mod tests {
             let bytes: Vec<u8> = (0..length).map(|index| 255 - index * 3).collect();
             assert_eq!(read(&show(&bytes)), Some(bytes));
         }
-        for wrong in ["a", "Zg=", "Zg", "Zh==", "Z===", "====", "Zg==Zg==", "Zm9=", "Z g="] {
-            assert_eq!(read(&json!({ "base64": wrong })), None, "{wrong}");
+        for invalid_value in ["a", "Zg=", "Zg", "Zh==", "Z===", "====", "Zg==Zg==", "Zm9=", "Z g="]
+        {
+            assert_eq!(read(&json!({ "base64": invalid_value })), None, "{invalid_value}");
         }
-        for wrong in [json!(1), json!(null), json!(["a"]), json!({ "base64": 1 }), json!({})] {
-            assert_eq!(read(&wrong), None, "{wrong}");
+        for invalid_value in
+            [json!(1), json!(null), json!(["a"]), json!({ "base64": 1 }), json!({})]
+        {
+            assert_eq!(read(&invalid_value), None, "{invalid_value}");
         }
     }
 }

@@ -4,7 +4,7 @@
 //! or answered from another copy; nothing a peer sends makes this side panic, or hold more than
 //! `nodes_max` times 16 fingerprints.
 //!
-//! Leaves to others: bytes, and matching an answer with its request (the envelope's request id).
+//! Out of scope: bytes, and matching an answer with its request (the envelope's request id).
 
 use std::num::NonZeroUsize;
 

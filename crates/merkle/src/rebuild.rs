@@ -3,7 +3,7 @@
 //! Invariant: a rebuild is installed only when its root and count equal the old tree's, so an
 //! element forgotten or fed twice costs a retry, never a wrong tree.
 //!
-//! Leaves to others: scanning the elements, and pausing between steps.
+//! Out of scope: scanning the elements, and pausing between steps.
 
 use thiserror::Error;
 

@@ -6,7 +6,7 @@
 //! The tree cannot tell an element from its absence: taking out what was never put in leaves a
 //! wrong sum, as a wrong element does, and comparing trees is how both are found.
 //!
-//! Leaves to others: what an element is and how it is hashed; when to change depth; bytes.
+//! Out of scope: what an element is and how it is hashed; when to change depth; bytes.
 
 use std::hint::black_box;
 

@@ -6,7 +6,7 @@
 //! replies. Both trees may change between rounds: a range that changed may then be named though it
 //! is equal by now, or be missed though it differs, and the next walk will see it.
 //!
-//! Leaves to others: sending, repeating lost requests (`next_request` is the same until an answer
+//! Out of scope: sending, repeating lost requests (`next_request` is the same until an answer
 //! is taken), and what to do about the ranges found.
 //!
 //! ```text

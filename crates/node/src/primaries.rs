@@ -106,7 +106,7 @@ enum Role {
     /// It was voted for, and fetches what the others have.
     CatchingUp { since: Instant, answered: Nodes },
     /// It is primary. Claims from `first_claim` on were made under the current term.
-    Primary { confirmed: Instant, first_claim: RequestId, leaves_for: Option<NodeId> },
+    Primary { confirmed: Instant, first_claim: RequestId, handing_to: Option<NodeId> },
 }
 
 /// The purpose of a fetch.
@@ -211,7 +211,7 @@ impl Primaries {
     }
 
     /// How many shards this node is primary of.
-    pub(crate) fn led_count(&self) -> usize {
+    pub(crate) fn primary_count(&self) -> usize {
         self.shards.iter().filter(|state| state.is_primary()).count()
     }
 

@@ -5,7 +5,7 @@
 use api::Outcome;
 use serde_json::{Value, json};
 
-use super::body::{body, wrong};
+use super::body::{body, invalid_value};
 use super::collections::document;
 use super::data::{Part, ResponseFormat};
 use crate::parameter::{self, CONTEXT, SESSION, session};
@@ -40,11 +40,13 @@ pub(crate) const ROUTES: &[Route] = &[Route {
 
 fn batch(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     if parameter::idempotency_key(routed)?.is_some() {
-        return Err(wrong("a batch takes no Idempotency-Key: give each request `idempotency_key`"));
+        return Err(invalid_value(
+            "a batch takes no Idempotency-Key: give each request `idempotency_key`",
+        ));
     }
     let body = body(routed)?;
     let expected = || {
-        wrong(
+        invalid_value(
             "`requests` is a list of objects with `method`, `path` and perhaps `body`, which is a \
              text or an object with `base64` where a value is put",
         )

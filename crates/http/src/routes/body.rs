@@ -20,7 +20,7 @@ pub(super) fn changes(
 ) -> Result<Step, Problem> {
     let (names, operations): (Vec<_>, Vec<_>) = changes.unzip();
     if names.is_empty() {
-        return Err(wrong("the body contains no operation"));
+        return Err(invalid_value("the body contains no operation"));
     }
     let operation = match <[Operation; 1]>::try_from(operations) {
         Ok([operation]) => operation,
@@ -37,7 +37,7 @@ pub(super) fn changes(
     Ok(Step::Calls { calls, pending, session: session(routed)? })
 }
 
-pub(super) fn wrong(detail: &str) -> Problem {
+pub(super) fn invalid_value(detail: &str) -> Problem {
     Problem::new(BAD_BODY, detail)
 }
 
@@ -47,16 +47,16 @@ pub(super) fn body(routed: &RoutedRequest<'_>) -> Result<Value, Problem> {
         return Ok(json!({}));
     }
     let body: Value = serde_json::from_slice(&routed.request.body)
-        .map_err(|error| wrong(&format!("invalid JSON: {error}")))?;
+        .map_err(|error| invalid_value(&format!("invalid JSON: {error}")))?;
     if !body.is_object() {
-        return Err(wrong("the body is not a JSON object"));
+        return Err(invalid_value("the body is not a JSON object"));
     }
     if written_members_count(&routed.request.body) != members_count(&body) {
-        return Err(wrong("an object has a member twice"));
+        return Err(invalid_value("an object has a member twice"));
     }
     let schema = routed.route.body.and_then(|media| media.schema);
     match schema.and_then(|schema| openapi::unknown_member(schema, &body)) {
-        Some(name) => Err(wrong(&format!("unknown member `{name}`"))),
+        Some(name) => Err(invalid_value(&format!("unknown member `{name}`"))),
         None => Ok(body),
     }
 }
@@ -85,7 +85,7 @@ fn members_count(value: &Value) -> usize {
 
 /// A list of strings of the body, if it is there and not empty.
 pub(super) fn strings(body: &Value, name: &str) -> Result<Option<Vec<Vec<u8>>>, Problem> {
-    let expected = || wrong(&format!("`{name}` must be a list of strings"));
+    let expected = || invalid_value(&format!("`{name}` must be a list of strings"));
     let Some(list) = body.get(name) else { return Ok(None) };
     let list = list.as_array().ok_or_else(expected)?;
     let strings: Option<Vec<Vec<u8>>> = list.iter().map(text::read).collect();
@@ -112,6 +112,6 @@ pub(super) fn check_size(name: &str, element: &[u8]) -> Result<(), Problem> {
 /// Reads an optional non-negative integer.
 pub(super) fn number(body: &Value, name: &str) -> Result<Option<u64>, Problem> {
     let Some(number) = body.get(name) else { return Ok(None) };
-    let expected = || wrong(&format!("`{name}` must be a non-negative integer"));
+    let expected = || invalid_value(&format!("`{name}` must be a non-negative integer"));
     Ok(Some(number.as_u64().ok_or_else(expected)?))
 }

@@ -3,7 +3,7 @@
 use api::{Operation, Outcome};
 use serde_json::{Value, json};
 
-use super::body::{body, changes, check_size, elements, wrong};
+use super::body::{body, changes, check_size, elements, invalid_value};
 use super::data::{ResponseFormat, one};
 use crate::parameter::{
     IDEMPOTENCY_KEY, KEY, KEYSPACE, MAX_STALENESS, Parameter, READ_LEVEL, SESSION, WRITE_LEVEL,
@@ -112,7 +112,7 @@ pub(crate) const ROUTES: &[Route] = &[
 fn add(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let by = match body(routed)?.get("by") {
         None => 1,
-        Some(by) => by.as_i64().ok_or_else(|| wrong("`by` must be a 64-bit integer"))?,
+        Some(by) => by.as_i64().ok_or_else(|| invalid_value("`by` must be a 64-bit integer"))?,
     };
     one(routed, Operation::Increment { by }, ResponseFormat::Numbers(vec!["value"]))
 }
@@ -138,7 +138,7 @@ type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// The fields to write, if there are any.
 fn fields_of(body: &Value) -> Result<Option<Pairs>, Problem> {
-    let expected = || wrong("`set` must be a list of objects with `field` and `value`");
+    let expected = || invalid_value("`set` must be a list of objects with `field` and `value`");
     let Some(list) = body.get("set") else { return Ok(None) };
     let list = list.as_array().ok_or_else(expected)?;
     let pair = |entry: &Value| Some((text::read(&entry["field"])?, text::read(&entry["value"])?));

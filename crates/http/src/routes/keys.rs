@@ -4,7 +4,7 @@ use api::Position;
 use serde_json::json;
 
 use super::collections::document;
-use crate::parameter::{self, KEYSPACE, Location, Parameter, READ_LEVEL, parse, wrong};
+use crate::parameter::{self, KEYSPACE, Location, Parameter, READ_LEVEL, invalid_value, parse};
 use crate::problem::{
     BAD_PARAMETER, BUSY, NO_OWNER, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS, NOT_READY, Problem,
     TOO_STALE, UNANSWERED,
@@ -58,13 +58,17 @@ fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let keyspace = parameter::keyspace(routed)?;
     let level = parameter::read_level(routed, routed.default_consistency.of(keyspace))?;
     let from = match routed.request.query(CURSOR.name) {
-        Some(raw) => parse_cursor(raw).ok_or_else(|| wrong(&CURSOR, raw, "invalid cursor"))?,
+        Some(raw) => {
+            parse_cursor(raw).ok_or_else(|| invalid_value(&CURSOR, raw, "invalid cursor"))?
+        }
         None => (0, Position::START),
     };
     let limit = match routed.request.query(PAGE_LIMIT.name) {
         Some(raw) => {
             let number = parse(raw).filter(|number| (1..=LIMIT_MAX).contains(number));
-            number.ok_or_else(|| wrong(&PAGE_LIMIT, raw, "expected a number from 1 to 10000"))?
+            number.ok_or_else(|| {
+                invalid_value(&PAGE_LIMIT, raw, "expected a number from 1 to 10000")
+            })?
         }
         None => LIMIT,
     };
@@ -94,8 +98,8 @@ mod tests {
             let at = (place_of.0, Position::new(place_of.1).unwrap());
             assert_eq!(parse_cursor(cursor(at).as_bytes()), Some(at));
         }
-        for wrong in ["", "-", "0", "1-", "g-0", "10000-0", "0-1000000000000", "0-0-0"] {
-            assert_eq!(parse_cursor(wrong.as_bytes()), None, "{wrong}");
+        for invalid_value in ["", "-", "0", "1-", "g-0", "10000-0", "0-1000000000000", "0-0-0"] {
+            assert_eq!(parse_cursor(invalid_value.as_bytes()), None, "{invalid_value}");
         }
     }
 }

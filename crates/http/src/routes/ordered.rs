@@ -6,7 +6,7 @@ use api::{
 };
 use serde_json::{Value, json};
 
-use super::body::{body, changes, check_size, elements, number, strings, wrong};
+use super::body::{body, changes, check_size, elements, invalid_value, number, strings};
 use super::collections::{NUMBERS, WRITE, answer, document, read};
 use super::data::{ResponseFormat, one};
 use crate::parameter::{
@@ -103,7 +103,7 @@ fn change_zset(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
         operations.push(("added", ZsetOperation::Add { members, rule, counted }));
     }
     if let Some(increment) = body.get("increment") {
-        let expected = || wrong("`increment` must be an object with `member` and `by`");
+        let expected = || invalid_value("`increment` must be an object with `member` and `by`");
         let (member, by) = scored_member(increment, "by").ok_or_else(expected)?;
         check_size("increment", &member)?;
         operations.push(("score", ZsetOperation::Increment { member, by, rule }));
@@ -116,7 +116,7 @@ type Scored = Vec<(Score, Vec<u8>)>;
 
 /// The members to add with their scores, if any.
 fn scored_of(body: &Value) -> Result<Option<Scored>, Problem> {
-    let expected = || wrong("`add` must be a list of objects with `member` and `score`");
+    let expected = || invalid_value("`add` must be a list of objects with `member` and `score`");
     let Some(list) = body.get("add") else { return Ok(None) };
     let list = list.as_array().ok_or_else(expected)?;
     let scored = |entry: &Value| scored_member(entry, "score").map(|(member, of)| (of, member));
@@ -151,7 +151,7 @@ fn pop_list(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let end = match body.get("end").map(Value::as_str) {
         Some(Some("front")) => ListEnd::Front,
         Some(Some("back")) => ListEnd::Back,
-        _ => return Err(wrong("`end` must be `front` or `back`")),
+        _ => return Err(invalid_value("`end` must be `front` or `back`")),
     };
     let limit = number(&body, "limit")?.unwrap_or(1);
     one(routed, Operation::List(ListOperation::Pop { end, limit }), ResponseFormat::Elements)

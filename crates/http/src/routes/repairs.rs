@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use crate::parameter::{Location, Parameter, wrong};
+use crate::parameter::{Location, Parameter, invalid_value};
 use crate::problem::{
     BAD_PARAMETER, NO_SUCH_REPAIR, NOT_DAMAGED, NOT_OWNED, Problem, REPAIR_UNDER_WAY,
 };
@@ -98,7 +98,7 @@ fn begin(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let shards = raw.map(|raw| {
         let text = std::str::from_utf8(raw).ok();
         let shards = text.and_then(ranges);
-        shards.ok_or_else(|| wrong(&SHARDS, raw, "expected shards such as 0-15,20"))
+        shards.ok_or_else(|| invalid_value(&SHARDS, raw, "expected shards such as 0-15,20"))
     });
     Ok(Step::Query(Query::BeginRepair { shards: shards.transpose()? }))
 }
@@ -106,7 +106,8 @@ fn begin(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
 fn accept(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let raw = routed.value(0);
     let shard = std::str::from_utf8(raw).ok().and_then(|text| text.parse().ok());
-    let shard = shard.ok_or_else(|| wrong(&SHARD, raw, "expected the number of a shard"))?;
+    let shard =
+        shard.ok_or_else(|| invalid_value(&SHARD, raw, "expected the number of a shard"))?;
     Ok(Step::Query(Query::AcceptLosses { shard }))
 }
 
@@ -140,8 +141,8 @@ mod tests {
     fn shards_are_numbers_and_ranges() {
         assert_eq!(ranges("3"), Some([3].into()));
         assert_eq!(ranges("0-2,7,2-3"), Some([0, 1, 2, 3, 7].into()));
-        for wrong in ["", "-", "1-", "3-1", "x", "70000", "1,,2"] {
-            assert_eq!(ranges(wrong), None, "{wrong}");
+        for invalid_value in ["", "-", "1-", "3-1", "x", "70000", "1,,2"] {
+            assert_eq!(ranges(invalid_value), None, "{invalid_value}");
         }
     }
 

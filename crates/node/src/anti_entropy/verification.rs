@@ -59,7 +59,7 @@ struct Check {
     /// The request in flight.
     request: wire::RequestId,
     step: Step,
-    at: At,
+    at: CheckState,
     /// How often the clocks differed.
     clock_mismatch_count: u32,
     /// How often the trees were walked because of rows that differ.
@@ -81,7 +81,7 @@ enum Step {
 
 /// What a comparison waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum At {
+enum CheckState {
     /// The time at which the next request is due.
     Due(Instant),
     /// The peer's response, until this deadline.
@@ -105,7 +105,7 @@ impl Check {
             peer,
             request: wire::RequestId(0),
             step: Step::Compare,
-            at: At::Due(now),
+            at: CheckState::Due(now),
             clock_mismatch_count: 0,
             rounds: 0,
             is_moving: false,

@@ -227,7 +227,7 @@ impl Primaries {
         let lease_ms = if cx.is_mutated(Mutation::LeaseTooLong) { 3 * LEASE_MS } else { LEASE_MS };
         let Some(state) = self.state_mut(shard) else { return };
         state.lease_end = match &state.role {
-            Role::Primary { confirmed, leaves_for: None, .. } => confirmed.plus(lease_ms),
+            Role::Primary { confirmed, handing_to: None, .. } => confirmed.plus(lease_ms),
             _ => Instant(0),
         };
     }

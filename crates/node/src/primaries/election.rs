@@ -256,7 +256,7 @@ impl Primaries {
         let first_claim = cx.new_request();
         let since = self.confirmed_since(cx, shard).max(since);
         let Some(state) = self.state_mut(shard) else { return };
-        state.role = Role::Primary { confirmed: since, first_claim, leaves_for: None };
+        state.role = Role::Primary { confirmed: since, first_claim, handing_to: None };
         state.heard = cx.now;
         let count = state.term.count;
         self.highest = self.highest.max(count);

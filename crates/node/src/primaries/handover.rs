@@ -15,7 +15,7 @@ use crate::effect::Effect;
 use crate::shard_set::ShardSet;
 
 /// How long an owner must have been linked before it gets its shards back.
-const RETURN_MS: u64 = 10_000;
+const FAILBACK_MS: u64 = 10_000;
 
 impl Primaries {
     /// Begins to hand the primary role of every shard over, because this node is about to stop.
@@ -32,16 +32,16 @@ impl Primaries {
 
     /// The owner that should be primary of a shard in this node's place.
     fn successor(&self, cx: &Context, shard: u16, now: Instant) -> Option<NodeId> {
-        let is_well = |node: &&NodeId| {
+        let is_eligible = |node: &&NodeId| {
             let peer = cx.peers.get(node).filter(|peer| peer.is_linked);
-            peer.is_some_and(|peer| peer.linked_since.plus(RETURN_MS) <= now)
+            peer.is_some_and(|peer| peer.linked_since.plus(FAILBACK_MS) <= now)
                 && self.in_sync.contains(&(**node, shard))
         };
         let (me, candidates) = (cx.config.me, cx.topology.candidates(shard));
         if self.is_leaving {
-            return candidates.iter().filter(|node| **node != me).find(is_well).copied();
+            return candidates.iter().filter(|node| **node != me).find(is_eligible).copied();
         }
-        candidates.iter().take_while(|node| **node != me).find(is_well).copied()
+        candidates.iter().take_while(|node| **node != me).find(is_eligible).copied()
     }
 
     /// Hands over the shards that have a successor, once their pending calls are answered.
@@ -58,9 +58,9 @@ impl Primaries {
         for shard in led {
             let successor = self.successor(cx, shard, at);
             let Some(state) = self.state_mut(shard) else { continue };
-            let Role::Primary { leaves_for, .. } = &mut state.role else { continue };
-            if *leaves_for != successor {
-                *leaves_for = successor;
+            let Role::Primary { handing_to, .. } = &mut state.role else { continue };
+            if *handing_to != successor {
+                *handing_to = successor;
                 self.update_lease(cx, shard);
             }
             let Some(to) = successor else { continue };

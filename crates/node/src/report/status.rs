@@ -58,7 +58,7 @@ pub struct Status {
     /// Statistics of primaries.
     pub primaries: PrimaryCounts,
     /// Shards of which this node is primary.
-    pub led_count: usize,
+    pub primary_count: usize,
     /// Requests of peers that were dropped, because they had timed out in the queue.
     pub late_count: u64,
     /// Incarnations begun since the node started, each because peers knew more of the one before.
@@ -113,7 +113,7 @@ impl Node<dyn Store> {
             relays: self.replication.relays.counts,
             hedges: self.coordinator.forwards.counts,
             primaries: self.coordinator.primaries.counts,
-            led_count: self.coordinator.primaries.led_count(),
+            primary_count: self.coordinator.primaries.primary_count(),
             late_count: self.cx.counts.late_count,
             incarnations_begun: self.cx.counts.incarnations_begun,
             repairs: self.anti_entropy.repairs.counts,

@@ -36,18 +36,18 @@ impl Replica {
     ) -> Option<Overwrite> {
         let Body::Insert(Insert { payload, expiry: None }) = op.body else { return None };
         let ([old], [removed]) = (&cell.live[..], op.removed) else { return None };
-        let is_lone = match op.cell.family()? {
+        let is_independent = match op.cell.family()? {
             Family::Register | Family::MapField | Family::SetMember => true,
             // An increment may outgrow a floor that hides it.
             Family::RegisterCount | Family::MapCount => !self.totals.has_floors(),
             _ => false,
         };
-        let is_seen = old.dot == *removed && old.expiry.is_none() && cell.gone.is_empty();
+        let is_superseded = old.dot == *removed && old.expiry.is_none() && cell.gone.is_empty();
         let is_refused = || {
             self.state.clears.cover(op.cell.key, op.dot)
                 || self.state.sealed.is_retired(op.dot.actor)
         };
-        if !is_lone || !is_seen || !self.snapshots.is_empty() || is_refused() {
+        if !is_independent || !is_superseded || !self.snapshots.is_empty() || is_refused() {
             return None;
         }
         encode_only(&Version { dot: op.dot, time: op.time, expiry: None, payload }, row);

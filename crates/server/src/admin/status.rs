@@ -332,7 +332,7 @@ fn describe_requests(status: &Status) -> Value {
 
 fn describe_primaries(status: &Status) -> Value {
     json!({
-        "shards": status.led_count,
+        "shards": status.primary_count,
         "won": status.primaries.won,
         "lost": status.primaries.lost,
         "handed_over": status.primaries.handed_over,

@@ -19,7 +19,7 @@ use super::open_calls::Span;
 use super::parsing::Input;
 use super::progress::BlockingChange;
 use super::replies::{Replies, Ticket};
-use super::state::{Left, State, Waiting};
+use super::state::{State, Unparsed, Waiting};
 use crate::admin::trace;
 use crate::admin::wait_converged;
 use crate::clients::signal::Signal;
@@ -84,7 +84,7 @@ impl Client {
             used_fast_path: false,
             is_listening: false,
             paused_until: None,
-            left: Left::Nothing,
+            left: Unparsed::Nothing,
         };
         Ok(Self {
             id,
@@ -172,7 +172,7 @@ impl Client {
     fn only_awaits_input(&self) -> bool {
         let state = self.state.borrow();
         let is_sent = state.replies.output().is_empty() && !self.socket.has_unsent();
-        let is_held = state.left != Left::Nothing;
+        let is_held = state.left != Unparsed::Nothing;
         let is_ready = state.may_take() && state.waiting.is_none() && !state.is_cut_off;
         state.is_listening && is_sent && is_ready && !is_held && !state.has_ended
     }
@@ -354,11 +354,11 @@ impl Client {
     }
 
     /// Runs a slow request in its own task, and writes the reply when it completes.
-    pub(super) fn spawn_slow_request(self: &Rc<Self>, clients: &Clients, question: Query) {
+    pub(super) fn spawn_slow_request(self: &Rc<Self>, clients: &Clients, query: Query) {
         let (client, metadata) = (Rc::clone(self), Rc::clone(&clients.metadata));
         let (peer_queries, shared) = (clients.peer_queries(), Rc::clone(&clients.shared));
         spawn_local(async move {
-            let answer = match (question, peer_queries) {
+            let answer = match (query, peer_queries) {
                 (Query::Trace { keyspace, key }, Some(peer_queries)) => {
                     let document = trace::trace(&peer_queries, keyspace, &key).await;
                     let refused = || Answer::Refused("NOREPLICAS no owner answered".into());
@@ -374,7 +374,7 @@ impl Client {
                 (Query::Login { user, password }, _) => {
                     metadata.accounts.log_in(client.address, &user, password.bytes()).await
                 }
-                (question, _) => metadata.answer(question).await,
+                (query, _) => metadata.answer(query).await,
             };
             client.state.borrow_mut().take_answer(&answer, shared.now());
             client.flush();

@@ -12,8 +12,8 @@ use smallvec::SmallVec;
 
 use super::Clients;
 use super::connection::Client;
-use super::progress::Begun;
-use super::state::{Left, PREFETCH_COUNT};
+use super::progress::Started;
+use super::state::{PREFETCH_COUNT, Unparsed};
 use crate::clock;
 
 /// The bounds of the input buffer pool: the number of buffers, and the size of each.
@@ -142,7 +142,7 @@ impl Client {
         parser.set_trust(state.trust());
         let mut position = 0;
         let was_held = state.paused_until.take().is_some();
-        state.left = Left::NoRoom;
+        state.left = Unparsed::NoRoom;
         let mut count = 0_usize;
         while state.may_take() {
             if count.is_multiple_of(PREFETCH_COUNT) {
@@ -154,18 +154,18 @@ impl Client {
                     let args: SmallVec<[&[u8]; 8]> = command.iter().collect();
                     let has_more = position + consumed < input.len();
                     match state.take(clients, self, (&args, has_more), (now, &mut arrived)) {
-                        Begun::Now => {}
+                        Started::Now => {}
                         // A command without calls is answered after the commands before it.
-                        Begun::Calls(_, calls) if calls.is_empty() => {}
-                        Begun::Calls(ticket, calls) => clients.ask(self, ticket, calls, arrived),
-                        Begun::SlowRequest(question) => self.spawn_slow_request(clients, question),
-                        Begun::Later => {
-                            state.left = Left::Others;
+                        Started::Calls(_, calls) if calls.is_empty() => {}
+                        Started::Calls(ticket, calls) => clients.ask(self, ticket, calls, arrived),
+                        Started::SlowRequest(query) => self.spawn_slow_request(clients, query),
+                        Started::Later => {
+                            state.left = Unparsed::Others;
                             break;
                         }
-                        Begun::Paused(until) => {
+                        Started::Paused(until) => {
                             state.paused_until = Some(until);
-                            state.left = Left::Others;
+                            state.left = Unparsed::Others;
                             break;
                         }
                     }
@@ -173,7 +173,7 @@ impl Client {
                 }
                 Ok(Parsed::Incomplete { consumed, .. }) => {
                     position += consumed;
-                    state.left = Left::Nothing;
+                    state.left = Unparsed::Nothing;
                     state.is_closing |= state.has_ended;
                     break;
                 }

@@ -19,7 +19,7 @@ pub(super) enum BlockingChange {
 }
 
 /// The result of starting a command.
-pub(super) enum Begun {
+pub(super) enum Started {
     /// Its reply is written.
     Now,
     /// It needs these calls.

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Clients;
 use super::connection::Client;
-use super::progress::Begun;
+use super::progress::Started;
 use super::replies::Replies;
 use crate::metadata::Answer;
 
@@ -45,12 +45,12 @@ pub(super) struct State {
     /// Its next command waits until then, because of `CLIENT PAUSE`.
     pub(super) paused_until: Option<causality::Instant>,
     /// Input that is not processed yet.
-    pub(super) left: Left,
+    pub(super) left: Unparsed,
 }
 
 /// What remains in a client's input buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Left {
+pub(super) enum Unparsed {
     /// No complete command.
     Nothing,
     /// Perhaps commands, for which there was no room.
@@ -94,7 +94,7 @@ impl State {
 
     /// Whether there is room again for commands that are left.
     pub(super) fn may_resume(&self) -> bool {
-        self.left == Left::NoRoom && self.may_take()
+        self.left == Unparsed::NoRoom && self.may_take()
     }
 
     pub(super) fn may_take(&self) -> bool {
@@ -207,13 +207,13 @@ impl State {
         client: &Rc<Client>,
         (args, has_more): (&[&[u8]], bool),
         (now, at): (Now, &mut Micros),
-    ) -> Begun {
+    ) -> Started {
         let point = self.session.point_command(args);
         self.used_fast_path = point.as_ref().is_some_and(|point| {
             self.serve_point_command(clients, client, point, (args, has_more), (now, at))
         });
         if self.used_fast_path {
-            Begun::Now
+            Started::Now
         } else {
             self.begin(clients, client, point.as_ref(), args, (now, at))
         }
@@ -227,9 +227,9 @@ impl State {
         point: Option<&PointCommand<'_>>,
         args: &[&[u8]],
         (now, at): (Now, &mut Micros),
-    ) -> Begun {
+    ) -> Started {
         if let Some(until) = self.session.paused_until(args, now.instant) {
-            return Begun::Paused(until);
+            return Started::Paused(until);
         }
         let (session, view, read) = (&mut self.session, clients.view(), (args, *at));
         if args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"info"))
@@ -242,12 +242,12 @@ impl State {
             None => redis::begin(session, args, now, &view, writer),
         };
         match self.replies.begin(read, begin) {
-            Step::Reply => Begun::Now,
+            Step::Reply => Started::Now,
             Step::Calls { calls, pending } => {
                 let Some((pending, calls)) =
                     self.serve(clients, client, (pending, calls), (args, now, at))
                 else {
-                    return Begun::Now;
+                    return Started::Now;
                 };
                 let ticket = self.replies.open(pending, calls.len(), args);
                 if calls.is_empty() {
@@ -255,9 +255,9 @@ impl State {
                     let more = self.replies.settle();
                     assert!(more.is_none(), "what asks nothing asks nothing later");
                 }
-                Begun::Calls(ticket, calls)
+                Started::Calls(ticket, calls)
             }
-            Step::Wait(_) | Step::Query(_) if !self.replies.is_settled() => Begun::Later,
+            Step::Wait(_) | Step::Query(_) if !self.replies.is_settled() => Started::Later,
             Step::Wait(blocked) => {
                 if let Some(AcksWanted { count, is_durable, .. }) = blocked.acks_wanted() {
                     let mut node = clients.shared.node.borrow_mut();
@@ -266,23 +266,23 @@ impl State {
                     clients.inbox.push_at(*at, Event::Woken);
                 }
                 self.replies.block(blocked);
-                Begun::Now
+                Started::Now
             }
-            Step::Query(question) => self.ask(clients, question),
+            Step::Query(query) => self.ask(clients, query),
             Step::Close => {
                 self.is_closing = true;
-                Begun::Now
+                Started::Now
             }
         }
     }
 
     /// Answers a query to the driver, or defers it if it is slow.
-    fn ask(&mut self, clients: &Clients, question: Query) -> Begun {
-        match question {
+    fn ask(&mut self, clients: &Clients, query: Query) -> Started {
+        match query {
             Query::Last => {
                 let session = &mut self.session;
                 self.replies.write(|writer| session.write_last(writer));
-                Begun::Now
+                Started::Now
             }
             Query::Login { .. }
             | Query::ChangeUsers(_)
@@ -292,15 +292,15 @@ impl State {
             | Query::Trace { .. }
             | Query::Password { .. } => {
                 self.has_slow_request = true;
-                Begun::SlowRequest(question)
+                Started::SlowRequest(query)
             }
             _ => {
                 let protocol = self.session.protocol();
                 self.replies.write(|writer| {
                     writer.set_protocol(protocol);
-                    clients.shared.answer(self.session.session_id(), &question, writer);
+                    clients.shared.answer(self.session.session_id(), &query, writer);
                 });
-                Begun::Now
+                Started::Now
             }
         }
     }

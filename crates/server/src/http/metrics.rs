@@ -183,7 +183,7 @@ pub(super) fn text(format: TextFormat, shared: &Shared, connections: usize) -> S
     text.family(LEFTOVERS, unlabelled(status.leftovers.removed));
     let hedges = [("sent", status.hedges.asked), ("won", status.hedges.won)];
     text.family(HEDGES, hedges.map(|(step, count)| ([("step", step)], float(count))));
-    text.family(PRIMARY_SHARDS, unlabelled(status.led_count as u64));
+    text.family(PRIMARY_SHARDS, unlabelled(status.primary_count as u64));
     let primaries = &status.primaries;
     let changes =
         [("won", primaries.won), ("lost", primaries.lost), ("handed_over", primaries.handed_over)];

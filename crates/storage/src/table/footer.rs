@@ -23,7 +23,7 @@ pub(super) struct Footer {
     /// The header of each copy, when the checksum is known.
     head: Option<[u8; HEAD_BYTES]>,
     copies_left: u8,
-    place: NextPiece,
+    next_piece: NextPiece,
 }
 
 /// Where the next piece begins: with which block of the index or the filter.
@@ -41,7 +41,7 @@ impl Footer {
             checksum: checksum_of_head(META_MAGIC, content_bytes),
             head: None,
             copies_left: COPIES,
-            place: NextPiece::Index(0),
+            next_piece: NextPiece::Index(0),
         }
     }
 
@@ -56,7 +56,7 @@ impl Footer {
             return false;
         }
         let before = out.len();
-        if let (NextPiece::Index(0), Some(head)) = (self.place, self.head) {
+        if let (NextPiece::Index(0), Some(head)) = (self.next_piece, self.head) {
             out.extend_from_slice(&head);
         }
         let is_end = self.put_piece(index, filter, out);
@@ -65,7 +65,7 @@ impl Footer {
             out.truncate(before);
         }
         if is_end {
-            self.place = NextPiece::Index(0);
+            self.next_piece = NextPiece::Index(0);
             match self.head {
                 Some(_) => self.copies_left -= 1,
                 None => {
@@ -79,7 +79,7 @@ impl Footer {
 
     /// Appends a piece of the content, and returns whether it was the last one.
     fn put_piece(&mut self, index: &Index, filter: &Filter, out: &mut Vec<u8>) -> bool {
-        let next = match self.place {
+        let next = match self.next_piece {
             NextPiece::Index(from) => match index.encode_some(from, PIECE_BYTES, out) {
                 Some(next) => Some(NextPiece::Index(next)),
                 None => Some(NextPiece::Filter(0)),
@@ -88,7 +88,7 @@ impl Footer {
                 filter.encode_some(from, PIECE_BYTES, out).map(NextPiece::Filter)
             }
         };
-        self.place = next.unwrap_or(self.place);
+        self.next_piece = next.unwrap_or(self.next_piece);
         next.is_none()
     }
 }

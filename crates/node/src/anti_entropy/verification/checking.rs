@@ -9,7 +9,7 @@ use wire::shard::{CellsRequest, Comparison, Detail, SnapshotId};
 use wire::{Message, RequestId, ShardId};
 
 use super::schedule::Pair;
-use super::{At, Check, Step, Verdict, Verification};
+use super::{Check, CheckState, Step, Verdict, Verification};
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -44,7 +44,7 @@ const ENVELOPE_SIZE: usize = 64;
 
 impl Verification {
     /// The comparison that an answer belongs to.
-    pub(super) fn asked(
+    pub(super) fn awaiting_check(
         &mut self,
         now: Instant,
         from: NodeId,
@@ -54,7 +54,7 @@ impl Verification {
         self.wake = now;
         let check = self.open.get_mut(&shard)?;
         let is_answer = check.peer == from && check.request == request;
-        (is_answer && matches!(check.at, At::Asked(_))).then_some(check)
+        (is_answer && matches!(check.at, CheckState::Asked(_))).then_some(check)
     }
 
     pub(crate) const fn next_deadline(&self) -> Instant {
@@ -81,7 +81,7 @@ impl Verification {
         self.read_for_repair(cx);
         self.begin_repair_checks(cx, snapshot_syncs);
         self.begin_checks(cx, snapshot_syncs);
-        let due = |check: &Check| matches!(check.at, At::Due(at) if at <= cx.now);
+        let due = |check: &Check| matches!(check.at, CheckState::Due(at) if at <= cx.now);
         let open = self.open.iter().filter(|(_, check)| due(check));
         let due: Vec<u16> = open.map(|(shard, _)| *shard).collect();
         for shard in due {
@@ -105,8 +105,8 @@ impl Verification {
             self.rate_limit.ready_at(cx.now, &cx.config.verification)
         };
         let at = |check: &Check| match check.at {
-            At::Due(at) => at.max(ready),
-            At::Asked(deadline) => deadline,
+            CheckState::Due(at) => at.max(ready),
+            CheckState::Asked(deadline) => deadline,
         };
         let steps = self.open.values().map(at);
         let first = self.schedule.first().filter(|_| self.open.len() < CHECKS_MAX);
@@ -140,7 +140,8 @@ impl Verification {
     }
 
     fn time_out_checks(&mut self, cx: &Context) {
-        let late = |check: &Check| matches!(check.at, At::Asked(deadline) if deadline <= cx.now);
+        let late =
+            |check: &Check| matches!(check.at, CheckState::Asked(deadline) if deadline <= cx.now);
         let open = self.open.iter().filter(|(_, check)| late(check));
         let late: Vec<u16> = open.map(|(shard, _)| *shard).collect();
         late.into_iter().for_each(|shard| self.end_check(cx, shard, Verdict::Unknown));
@@ -196,7 +197,7 @@ impl Verification {
         };
         let Some(check) = self.open.get_mut(&shard) else { return };
         check.request = request;
-        check.at = At::Asked(cx.now.plus(TIMEOUT_MS));
+        check.at = CheckState::Asked(cx.now.plus(TIMEOUT_MS));
         let peer = check.peer;
         self.rate_limit.spend_request();
         cx.send(peer, message);
@@ -244,11 +245,11 @@ impl Verification {
         request: RequestId,
         comparison: Comparison,
     ) {
-        let Some(check) = self.asked(cx.now, from, shard, request) else { return };
+        let Some(check) = self.awaiting_check(cx.now, from, shard, request) else { return };
         if !matches!(check.step, Step::Compare) {
             return;
         }
-        check.at = At::Due(cx.now);
+        check.at = CheckState::Due(cx.now);
         match comparison {
             Comparison::Equal | Comparison::EqualWithLosses => {
                 if comparison == Comparison::Equal
@@ -261,8 +262,9 @@ impl Verification {
             Comparison::ClocksDiffer { horizon } => {
                 check.clock_mismatch_count += 1;
                 let clock_mismatch_count = check.clock_mismatch_count;
-                check.at =
-                    At::Due(cx.now.plus(MISMATCH_PAUSE_MS * u64::from(clock_mismatch_count)));
+                check.at = CheckState::Due(
+                    cx.now.plus(MISMATCH_PAUSE_MS * u64::from(clock_mismatch_count)),
+                );
                 self.counts.apart += 1;
                 self.on_clocks_differ(cx, from, shard, horizon, clock_mismatch_count);
             }
@@ -305,7 +307,7 @@ impl Verification {
             self.end_check(cx, shard, Verdict::Unknown);
         } else if let Some(check) = self.open.get_mut(&shard) {
             check.is_moving = true;
-            check.at = At::Due(cx.now);
+            check.at = CheckState::Due(cx.now);
             check.step = Step::Walk(Box::new(cx.replicas[shard].start_walk()));
         }
     }
@@ -324,9 +326,9 @@ impl Verification {
             WalkResponse::Same | WalkResponse::Shallow { .. } => 0,
         };
         self.charge(ENVELOPE_SIZE + size);
-        let Some(check) = self.asked(cx.now, from, shard, request) else { return };
+        let Some(check) = self.awaiting_check(cx.now, from, shard, request) else { return };
         let Step::Walk(walk) = &mut check.step else { return };
-        check.at = At::Due(cx.now);
+        check.at = CheckState::Due(cx.now);
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
         if replica.walk_reply(walk, response).is_err() {
             self.end_check(cx, shard, Verdict::Unknown);
@@ -351,7 +353,7 @@ impl Verification {
             self.end_check(cx, shard, Verdict::Verified);
         } else {
             check.step = Step::Compare;
-            check.at = At::Due(cx.now);
+            check.at = CheckState::Due(cx.now);
         }
     }
 

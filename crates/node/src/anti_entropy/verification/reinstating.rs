@@ -6,7 +6,7 @@ use wire::shard::{CellsRequest, Detail, LostVersion, Reinstate, SnapshotId, Vers
 use wire::{Message, RequestId, ShardId};
 
 use super::checking::clock_size;
-use super::{At, Step, Verdict, Verification};
+use super::{CheckState, Step, Verdict, Verification};
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
@@ -26,10 +26,10 @@ impl Verification {
         list: &VersionList,
     ) {
         self.charge(size_of_list(list));
-        let Some(check) = self.asked(cx.now, from, shard.0, request) else { return };
+        let Some(check) = self.awaiting_check(cx.now, from, shard.0, request) else { return };
         let Step::List { ranges, after } = &mut check.step else { return };
         let Some(range) = ranges.last().copied() else { return };
-        check.at = At::Due(cx.now);
+        check.at = CheckState::Due(cx.now);
         let query = CellsRequest {
             session: SnapshotId::LIVE,
             first: range.first,
