@@ -101,8 +101,10 @@ impl Checkers {
         })
     }
 
-    /// Reads every place at every node, and runs all checkers.
-    pub(crate) fn end(&mut self, world: &mut World<'_>) -> CheckResult {
+    /// Reads every place at every node, and runs all checkers. Returns false if a disk is lost
+    /// meanwhile: the cluster is then no longer converged.
+    pub(crate) fn end(&mut self, world: &mut World<'_>) -> Result<bool, Violation> {
+        let data_loss_count = world.data_loss_count;
         let places: Vec<Place> = world.history.places().collect();
         let members: Vec<usize> =
             (0..world.machines.len()).filter(|at| world.is_member(*at)).collect();
@@ -110,13 +112,16 @@ impl Checkers {
         for at in members {
             for place in places.iter().skip(at % every).step_by(every) {
                 let shown = look(world, at, *place)?;
+                if world.data_loss_count != data_loss_count {
+                    return Ok(false);
+                }
                 self.list.iter_mut().try_for_each(|checker| {
                     let found = checker.end(world, &shown);
                     found.map_err(|text| world.violation(checker.name(), text))
                 })?;
             }
         }
-        Ok(())
+        Ok(true)
     }
 }
 

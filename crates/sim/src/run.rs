@@ -137,7 +137,10 @@ fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     broken(world)?;
     world.collect_status();
     let converged_after_ms = calm(world)?;
-    world.check_end()?;
+    // Latent corruption can ruin a disk this late, once for each corrupted disk.
+    while !world.check_end()? {
+        calm(world)?;
+    }
     let (done_count, begun_count) = world.applications.counts();
     if setup.applications {
         world.end_applications()?;

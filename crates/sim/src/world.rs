@@ -10,7 +10,7 @@ use node::{Event, MemberConfig, Outbox, RequestId};
 use storage::{Crash, FlushPolicy};
 
 use crate::applications::Applications;
-use crate::check::{CheckResult, Checkers};
+use crate::check::Checkers;
 use crate::clients::Open;
 use crate::clock::Clock;
 use crate::describe;
@@ -73,6 +73,7 @@ pub(crate) struct World<'a> {
     pub(crate) violation: Option<Violation>,
     /// The nodes that have lost data.
     pub(crate) with_data_loss: BTreeSet<NodeId>,
+    pub(crate) data_loss_count: usize,
     datacenters: Vec<usize>,
     checkers: Checkers,
     pub(crate) orders: Orders,
@@ -114,6 +115,7 @@ impl<'a> World<'a> {
             meter: None,
             violation: None,
             with_data_loss: BTreeSet::new(),
+            data_loss_count: 0,
             datacenters,
             checkers: Checkers::new(),
             orders: Orders::default(),
@@ -222,6 +224,7 @@ impl<'a> World<'a> {
     pub(crate) fn record_data_loss(&mut self, at: usize) {
         self.history.record_data_loss(at, self.setup);
         self.with_data_loss.insert(self.machines[at].id);
+        self.data_loss_count += 1;
         self.equal_since = None;
         self.sessions.reset_all();
         self.observe(&Observed::DataLost { at });
@@ -398,8 +401,8 @@ impl<'a> World<'a> {
         self.checkers = checkers;
     }
 
-    /// Checks what must hold in the end.
-    pub(crate) fn check_end(&mut self) -> CheckResult {
+    /// Checks what must hold in the end; false if a lost disk has interrupted that.
+    pub(crate) fn check_end(&mut self) -> Result<bool, Violation> {
         let mut checkers = std::mem::take(&mut self.checkers);
         let outcome = checkers.end(self);
         self.checkers = checkers;

@@ -11,6 +11,8 @@ use crate::world::World;
 #[derive(Default)]
 pub(super) struct Same {
     first: BTreeMap<Place, (usize, Seen, Outcome)>,
+    /// The final reads start over when this changes.
+    data_loss_count: usize,
 }
 
 impl Checker for Same {
@@ -18,7 +20,10 @@ impl Checker for Same {
         "equal final reads"
     }
 
-    fn end(&mut self, _: &World<'_>, shown: &Shown) -> Result<(), String> {
+    fn end(&mut self, world: &World<'_>, shown: &Shown) -> Result<(), String> {
+        if self.data_loss_count != world.data_loss_count {
+            *self = Self { first: BTreeMap::new(), data_loss_count: world.data_loss_count };
+        }
         let Shown { at, place, seen, outcome, .. } = shown;
         // These keys may expire between two reads.
         if matches!(place, Place::Key(..)) {

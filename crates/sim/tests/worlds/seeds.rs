@@ -423,3 +423,9 @@ fn a_restored_node_does_not_reuse_a_fallback_actor() {
 fn hints_are_delivered_shard_by_shard() {
     run(1_225_400_108, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
 }
+
+/// Both owners of a shard lost their disks between two final reads, which were then compared.
+#[test]
+fn final_reads_start_over_when_a_disk_is_lost() {
+    run(1_225_417_463, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
+}
