@@ -126,7 +126,7 @@ fn churn(cluster: &mut Cluster, writer: &Writer) {
     assert_eq!(state_of(&list(first), 2).as_deref(), Some("active"), "a plan changes nothing");
     *writer.addresses.lock().unwrap() = with_joined.to_vec();
     let (is_done, text) = node_command(first, &["leave", "2", "--yes", "--wait"]);
-    assert!(is_done && text.contains("node 2 is out"), "{text}");
+    assert!(is_done && text.contains("node 2 has left"), "{text}");
     cluster.stop(2);
 
     let (is_done, text) = node_command(first, &["remove", "3", "--yes"]);
