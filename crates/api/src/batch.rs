@@ -1,6 +1,7 @@
 //! Several operations on keys of one shard, executed together by one coordinator.
 
 use cells::Keyspace;
+use codec::{Coded, DecodeError, Reader, coded_struct};
 
 use crate::Operation;
 
@@ -15,6 +16,7 @@ pub struct Batch {
     /// Identifies the batch among those on its call's key, so that a retry is not executed again.
     pub idempotency_key: Option<Vec<u8>>,
 }
+coded_struct!(Batch { checks, parts, idempotency_key });
 
 /// A precondition: the key has not changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +28,7 @@ pub struct Check {
     /// The expected result of [`Operation::Version`].
     pub version: i64,
 }
-codec::coded_struct!(Check { keyspace, key, version });
+coded_struct!(Check { keyspace, key, version });
 
 /// One operation of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +40,7 @@ pub struct Part {
     /// The operation; neither a nested batch nor a shard operation.
     pub operation: Operation,
 }
+coded_struct!(Part { keyspace, key, operation = read_part });
 
 impl Batch {
     /// Makes a batch without conditions.
@@ -51,4 +54,15 @@ impl Batch {
     pub fn is_write(&self) -> bool {
         self.parts.iter().any(|part| part.operation.is_write())
     }
+}
+
+/// The number of the `Batch` variant in the encodings of [`Operation`] and [`crate::Outcome`].
+const BATCH: u8 = 201;
+
+/// Reads the operation or the outcome of a part. Batches do not nest, which bounds the recursion.
+pub(crate) fn read_part<T: Coded>(reader: &mut Reader<'_>) -> Result<T, DecodeError> {
+    if reader.rest().first() == Some(&BATCH) {
+        return Err(DecodeError::Inconsistent("batch"));
+    }
+    T::read(reader)
 }

@@ -1,5 +1,6 @@
 //! The errors that a call returns to the client.
 
+use codec::coded_enum;
 use thiserror::Error;
 
 use crate::Level;
@@ -138,3 +139,36 @@ pub enum CallError {
     #[error("storage failed: {0}")]
     Storage(String),
 }
+coded_enum!(CallError {
+    0 => WrongType,
+    1 => NotAnInteger,
+    2 => Overflow,
+    3 => Busy,
+    4 => NoOwner,
+    5 => Unanswered,
+    6 => NotEnoughReplicas { level, needed, owners, answered },
+    7 => Elsewhere(text),
+    8 => SessionAhead,
+    9 => NotANumber,
+    10 => NotFinite,
+    11 => NoSuchIndex,
+    12 => PositionTooLong,
+    13 => TooManySiblings { count, limit },
+    20 => TooStale { bound_ms },
+    21 => Full { what },
+    27 => NoPrimary,
+    30 => NotASketch,
+    31 => BadContext,
+    32 => HeldUp,
+    33 => Stream(error),
+    34 => IdempotencyKeyReused,
+    35 => AnswerNotKept,
+    36 => NotAScore,
+    37 => NoSuchKey,
+    38 => StringTooLong,
+    39 => EmptyKey,
+    40 => TooLarge { what },
+    41 => Storage(text),
+    42 => TooManyReads,
+    43 => TooManyWrites,
+});

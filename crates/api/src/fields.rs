@@ -46,8 +46,6 @@ coded_enum!(FieldAction {
     4 => Set { values, lifetime, condition },
     5 => AllExpiries,
 });
-coded_enum!(Presence { 0 => Any, 1 => Present, 2 => Absent });
-coded_enum!(Comparison { 0 => Any, 1 => Greater, 2 => Less });
 
 impl FieldAction {
     /// Returns the operation that does this with some fields.

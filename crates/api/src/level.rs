@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use codec::coded_enum;
 use thiserror::Error;
 
 /// How many owners must have applied a write durably, or answer a read. A hint never counts,
@@ -28,6 +29,17 @@ pub enum Level {
     /// Every owner.
     All,
 }
+coded_enum!(Level {
+    0 => Any,
+    1 => One,
+    2 => Two,
+    3 => Three,
+    4 => Quorum,
+    5 => LocalOne,
+    6 => LocalQuorum,
+    7 => EachQuorum,
+    8 => All,
+});
 
 /// Text that names no level.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

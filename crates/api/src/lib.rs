@@ -13,17 +13,18 @@ pub mod hexadecimal;
 mod keyspace;
 mod level;
 mod lists;
+mod operation;
+mod outcome;
 mod point;
 mod session;
 mod shard;
 mod siblings;
-mod size;
 pub mod streams;
 mod strings;
 mod zset;
 
 pub use batch::{Batch, Check, Part};
-pub use call::{Call, CallOrder, Operation, Outcome, Paged};
+pub use call::{Call, CallOrder};
 pub use conditions::{Lifetime, SetCondition};
 pub use error::CallError;
 pub use eviction::EvictionPolicy;
@@ -33,13 +34,17 @@ pub use keyspace::{
 };
 pub use level::{Level, LevelError};
 pub use lists::{ListEnd, ListOperation, ListSide, PushRule};
+pub use operation::{Operation, Paged};
+pub use outcome::{ANSWER_SIZE_MAX, KeyType, Outcome, SHORT_ANSWER_SIZE_MAX};
 pub use point::{PointCall, PointOperation, PointResult};
 pub use session::{SessionId, Staleness, Token, TokenError};
 pub use shard::{Position, ShardOperation};
 pub use siblings::{NotAContext, SealedContext, Sibling, Siblings};
-pub use size::{ANSWER_SIZE_MAX, SHORT_ANSWER_SIZE_MAX};
 pub use strings::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Sign, StringOperation};
 pub use zset::{
     Amount, Bound, Comparison, Counted, LexBound, Order, Pick, Presence, Score, ScoreRule,
     ZsetOperation, ZsetRange,
 };
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,7 @@
 //! What can be done with a list.
 
+use codec::coded_enum;
+
 /// An end of a list, or which way through it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListEnd {
@@ -8,6 +10,7 @@ pub enum ListEnd {
     /// The last element, and back from there.
     Back,
 }
+coded_enum!(ListEnd { 0 => Front, 1 => Back });
 
 /// When elements are pushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +20,7 @@ pub enum PushRule {
     /// If there is a list.
     IfPresent,
 }
+coded_enum!(PushRule { 0 => Always, 1 => IfPresent });
 
 /// Where a new element goes, seen from another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +30,7 @@ pub enum ListSide {
     /// Just after it.
     Behind,
 }
+coded_enum!(ListSide { 0 => Before, 1 => Behind });
 
 /// One operation on a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +124,20 @@ pub enum ListOperation {
         values: Vec<Vec<u8>>,
     },
 }
+coded_enum!(ListOperation {
+    0 => Push { values, end, rule },
+    1 => Pop { end, limit },
+    2 => Rotate { from, to },
+    3 => Count,
+    4 => Range { start, stop },
+    5 => Get { index },
+    6 => Set { index, value },
+    7 => Remove { end, limit, value },
+    8 => Insert { side, pivot, value },
+    9 => Trim { start, stop },
+    10 => Find { value, end, skip, limit, looked_at_max },
+    11 => Replace { values },
+});
 
 impl ListOperation {
     /// Returns whether the operation may add data.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use codec::coded_struct;
 use thiserror::Error;
 
 use crate::hexadecimal;
@@ -14,6 +15,7 @@ pub struct SessionId(pub u64);
 /// A staleness bound: a read reflects all writes older than this many milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Staleness(pub u64);
+coded_struct!(Staleness { 0 });
 
 /// A serialized session, opaque to clients and displayed in hexadecimal.
 #[derive(Clone, Debug, PartialEq, Eq)]

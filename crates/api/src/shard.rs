@@ -4,11 +4,13 @@
 //! exists throughout exactly once, even if it moves to another owner or races with writes.
 
 use cells::Keyspace;
+use codec::{DecodeError, Reader, coded_enum, coded_struct};
 
 /// A scan position in a shard: the upper 48 bits of a key's hash. Keys at the same position are
 /// returned together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position(u64);
+coded_struct!(Position { 0 = read_position });
 
 impl Position {
     const BITS: u32 = 48;
@@ -65,6 +67,7 @@ pub enum ShardOperation {
         keyspaces: Vec<Keyspace>,
     },
 }
+coded_enum!(ShardOperation { 0 => Keys { from, count_max }, 1 => Count, 2 => Clear { keyspaces } });
 
 impl ShardOperation {
     /// Returns whether the operation may change the shard.
@@ -72,6 +75,10 @@ impl ShardOperation {
     pub const fn is_write(&self) -> bool {
         matches!(self, Self::Clear { .. })
     }
+}
+
+fn read_position(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
+    Position::new(reader.varint()?).map(Position::number).ok_or(DecodeError::Number)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use causality::{Dot, HybridTime, Millis};
+use codec::coded_struct;
 use thiserror::Error;
 
 use crate::hexadecimal;
@@ -20,6 +21,7 @@ pub struct Siblings {
     /// Names these versions: a write with it supersedes them and no other.
     pub context: SealedContext,
 }
+coded_struct!(Siblings { value, expiry, context, versions });
 
 /// One live version of a string.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,10 +33,12 @@ pub struct Sibling {
     /// The value.
     pub value: Vec<u8>,
 }
+coded_struct!(Sibling { dot, time, value });
 
 /// The versions of a key that a client has read, as an opaque token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SealedContext(pub Vec<u8>);
+coded_struct!(SealedContext { 0 });
 
 /// The text is not a valid context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

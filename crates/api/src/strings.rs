@@ -1,5 +1,7 @@
 //! What can be done with a string beyond reading and writing it whole.
 
+use codec::{Coded, DecodeError, Reader, coded_enum, coded_struct};
+
 use crate::{Lifetime, SealedContext, SetCondition};
 
 /// One operation on a string.
@@ -97,6 +99,22 @@ pub enum StringOperation {
         steps: Vec<FieldStep>,
     },
 }
+coded_enum!(StringOperation {
+    0 => Exchange { value, lifetime, condition },
+    1 => Take,
+    2 => Touch { lifetime },
+    3 => Range { start, end },
+    4 => Append { bytes },
+    5 => Overwrite { offset, bytes },
+    6 => IncrementDecimal { by },
+    7 => GetBit { offset = read_bit_offset },
+    8 => SetBit { offset = read_bit_offset, bit },
+    9 => CountBits { range },
+    10 => FindBit { bit, start, end, unit },
+    11 => BitFields { steps },
+    12 => Resolve { value, lifetime, context },
+    13 => IfEqual { expected, then },
+});
 
 /// A bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +124,7 @@ pub enum Bit {
     /// 1.
     Set,
 }
+coded_enum!(Bit { 0 => Clear, 1 => Set });
 
 /// The unit of bitmap offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +134,7 @@ pub enum BitUnit {
     /// Bits.
     Bit,
 }
+coded_enum!(BitUnit { 0 => Byte, 1 => Bit });
 
 /// Part of a string of bits, both ends included; negative ones count from the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,6 +146,7 @@ pub struct BitRange {
     /// The unit of both offsets.
     pub unit: BitUnit,
 }
+coded_struct!(BitRange { start, end, unit });
 
 /// An integer bit field, most significant bit first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,6 +167,7 @@ pub enum Sign {
     /// Non-negative.
     Unsigned,
 }
+coded_enum!(Sign { 0 => Unsigned, 1 => Signed });
 
 /// One subcommand of `BITFIELD`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,6 +179,11 @@ pub enum FieldStep {
     /// Adds, and answers the sum.
     Add(Field, i64, BitOverflow),
 }
+coded_enum!(FieldStep {
+    0 => Get(field),
+    1 => Set(field, value, overflow),
+    2 => Add(field, by, overflow),
+});
 
 /// How a bit field overflows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,6 +195,7 @@ pub enum BitOverflow {
     /// Nothing is written, and nothing answered.
     Fail,
 }
+coded_enum!(BitOverflow { 0 => Wrap, 1 => Saturate, 2 => Fail });
 
 impl StringOperation {
     /// Returns whether the operation may add data.
@@ -222,4 +250,26 @@ impl StringOperation {
             }
         }
     }
+}
+
+impl Coded for Field {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.sign.put(out);
+        out.push(self.width);
+        self.offset.put(out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (sign, width) = (Sign::read(reader)?, reader.byte()?);
+        let width_max = if sign == Sign::Signed { 64 } else { 63 };
+        if width == 0 || width > width_max {
+            return Err(DecodeError::Limit("width"));
+        }
+        Ok(Self { sign, width, offset: read_bit_offset(reader)? })
+    }
+}
+
+/// Reads a bit offset, which must lie within the maximum string size.
+fn read_bit_offset(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
+    u32::read(reader).map(u64::from)
 }

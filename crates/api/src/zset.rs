@@ -2,6 +2,9 @@
 
 use std::cmp::Ordering;
 
+use cells::types::zset::{score_key, score_of_key};
+use codec::{Coded, DecodeError, Reader, coded_enum, coded_struct};
+
 /// A sort direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
@@ -10,6 +13,7 @@ pub enum Order {
     /// Descending.
     Falling,
 }
+coded_enum!(Order { 0 => Rising, 1 => Falling });
 
 /// A score. It is never NaN and -0 equals 0, so scores are totally ordered.
 #[derive(Clone, Copy, Debug)]
@@ -101,6 +105,22 @@ pub enum ZsetOperation {
     /// Everything of a sorted set, or of a set with a score of 1 each: `Scored`.
     All,
 }
+coded_enum!(ZsetOperation {
+    0 => Add { members, rule, counted },
+    1 => Increment { member, by, rule },
+    2 => Remove { members },
+    3 => Replace { members },
+    4 => Scores { members },
+    5 => Count,
+    6 => CountIn { range },
+    7 => Rank { member, order },
+    8 => Range { range, order, skip, limit },
+    9 => Ranges { ranges },
+    10 => RemoveIn { range },
+    11 => Pop { order, limit },
+    12 => Pick { pick },
+    13 => All,
+});
 
 /// Which members a command is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,6 +147,11 @@ pub enum ZsetRange {
         max: LexBound,
     },
 }
+coded_enum!(ZsetRange {
+    0 => Rank { start, stop },
+    1 => Score { min, max },
+    2 => Lex { min, max },
+});
 
 /// An end of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +161,8 @@ pub enum Bound<T> {
     /// Up to this, without it.
     Excluded(T),
 }
+coded_enum!(Bound<Score> { 0 => Included(score), 1 => Excluded(score) });
+coded_enum!(Bound<Vec<u8>> { 0 => Included(member), 1 => Excluded(member) });
 
 /// An end of a range of members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,6 +174,7 @@ pub enum LexBound {
     /// At a member.
     At(Bound<Vec<u8>>),
 }
+coded_enum!(LexBound { 0 => Lowest, 1 => Highest, 2 => At(bound) });
 
 /// When a score is written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -156,6 +184,7 @@ pub struct ScoreRule {
     /// How the new score must compare to the one that is there.
     pub comparison: Comparison,
 }
+coded_struct!(ScoreRule { presence, comparison });
 
 /// Whether a member must be there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -168,6 +197,7 @@ pub enum Presence {
     /// It must not be.
     Absent,
 }
+coded_enum!(Presence { 0 => Any, 1 => Present, 2 => Absent });
 
 /// How a new score must compare to the one that is there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -180,6 +210,7 @@ pub enum Comparison {
     /// It must be less.
     Less,
 }
+coded_enum!(Comparison { 0 => Any, 1 => Greater, 2 => Less });
 
 /// Which members the reply of `ZADD` counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,6 +220,7 @@ pub enum Counted {
     /// Those, and members whose score has changed.
     Changed,
 }
+coded_enum!(Counted { 0 => New, 1 => Changed });
 
 /// A random selection of elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,6 +230,7 @@ pub struct Pick {
     /// The random seed, which makes the choice reproducible.
     pub seed: u64,
 }
+coded_struct!(Pick { amount, seed });
 
 /// How many elements to choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -207,6 +240,7 @@ pub enum Amount {
     /// This many elements, with repetition.
     Repeated(u64),
 }
+coded_enum!(Amount { 0 => Distinct(count), 1 => Repeated(count) });
 
 impl Score {
     /// Makes a score; `None` for NaN.
@@ -220,6 +254,16 @@ impl Score {
     #[must_use]
     pub const fn get(self) -> f64 {
         self.0
+    }
+}
+
+impl Coded for Score {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&score_key(self.0));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        score_of_key(reader.array()?).and_then(Self::new).ok_or(DecodeError::Unknown("score"))
     }
 }
 

@@ -11,7 +11,7 @@
 
 use codec::{Coded, DecodeError, Reader, coded_struct, put_varint};
 
-use crate::{Actor, Clock, Counters, Dot, Millis, NodeId, Run, Sealed};
+use crate::{Actor, Clock, Counters, Dot, HybridTime, Millis, NodeId, Run, Sealed};
 
 /// The most actors, runs or dots that one decoded value may name.
 pub const ITEMS_MAX: usize = 1 << 24;
@@ -123,6 +123,16 @@ pub fn read_counters(reader: &mut Reader<'_>) -> Result<Counters, DecodeError> {
 
 coded_struct!(Millis { 0 });
 coded_struct!(NodeId { 0 });
+
+impl Coded for HybridTime {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.bits().to_le_bytes());
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        reader.u64().map(Self::from_bits)
+    }
+}
 
 impl Coded for Dot {
     fn put(&self, out: &mut Vec<u8>) {

@@ -37,33 +37,40 @@ pub trait Coded: Sized {
 }
 
 /// Lays a struct out as the listed fields. A missing field does not compile.
+///
+/// `field = function` reads that field with a function that checks more than its type does.
 #[macro_export]
 macro_rules! coded_struct {
-    ($name:ty { $($field:tt),+ $(,)? }) => {
+    ($name:ty { $($field:tt $(= $read:path)?),+ $(,)? }) => {
         impl $crate::Coded for $name {
             fn put(&self, out: &mut Vec<u8>) {
                 $($crate::Coded::put(&self.$field, out);)+
             }
 
             fn read(reader: &mut $crate::Reader<'_>) -> Result<Self, $crate::DecodeError> {
-                Ok(Self { $($field: $crate::Coded::read(reader)?),+ })
+                Ok(Self { $($field: $crate::read_field!(reader $(, $read)?)),+ })
             }
         }
     };
 }
 
-/// Lays an enum out as the number of its variant and the listed fields. Never reuse a number.
+/// Lays an enum out as the number of its variant and the fields, listed as for [`coded_struct`].
+/// Never reuse a number.
 #[macro_export]
 macro_rules! coded_enum {
     ($name:ty {
-        $($tag:literal => $variant:ident $(($only:ident))? $({ $($field:ident),+ })?),+ $(,)?
+        $(
+            $tag:literal => $variant:ident
+            $(($($item:ident $(= $read_item:path)?),+))?
+            $({ $($field:ident $(= $read:path)?),+ })?
+        ),+ $(,)?
     }) => {
         impl $crate::Coded for $name {
             fn put(&self, out: &mut Vec<u8>) {
                 match self {
-                    $(Self::$variant $(($only))? $({ $($field),+ })? => {
+                    $(Self::$variant $(($($item),+))? $({ $($field),+ })? => {
                         out.push($tag);
-                        $($crate::Coded::put($only, out);)?
+                        $($($crate::Coded::put($item, out);)+)?
                         $($($crate::Coded::put($field, out);)+)?
                     })+
                 }
@@ -71,15 +78,25 @@ macro_rules! coded_enum {
 
             fn read(reader: &mut $crate::Reader<'_>) -> Result<Self, $crate::DecodeError> {
                 match reader.byte()? {
-                    $($tag => {
-                        $(let $only = $crate::Coded::read(reader)?;)?
-                        $($(let $field = $crate::Coded::read(reader)?;)+)?
-                        Ok(Self::$variant $(($only))? $({ $($field),+ })?)
-                    })+
+                    $($tag => Ok(Self::$variant
+                        $(($($crate::read_field!(reader $(, $read_item)?)),+))?
+                        $({ $($field: $crate::read_field!(reader $(, $read)?)),+ })?
+                    ),)+
                     _ => Err($crate::DecodeError::Unknown(stringify!($name))),
                 }
             }
         }
+    };
+}
+
+#[doc(hidden)]
+#[macro_export]
+macro_rules! read_field {
+    ($reader:ident) => {
+        $crate::Coded::read($reader)?
+    };
+    ($reader:ident, $read:path) => {
+        $read($reader)?
     };
 }
 
@@ -99,6 +116,16 @@ macro_rules! varints {
     )+};
 }
 varints!(u16, u32, u64);
+
+impl Coded for usize {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, *self as u64);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        reader.count("size", Self::MAX)
+    }
+}
 
 impl Coded for i64 {
     fn put(&self, out: &mut Vec<u8>) {
@@ -127,6 +154,26 @@ impl Coded for Vec<u8> {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(reader.slice("bytes", usize::MAX)?.to_vec())
+    }
+}
+
+impl Coded for String {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_slice(out, self.as_bytes());
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::from_utf8(Vec::read(reader)?).map_err(|_| DecodeError::Inconsistent("text"))
+    }
+}
+
+impl<T: Coded> Coded for Box<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        T::put(self, out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        T::read(reader).map(Self::new)
     }
 }
 

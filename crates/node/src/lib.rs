@@ -18,7 +18,6 @@ mod event;
 mod execute;
 mod fallbacks;
 mod fetch;
-mod format;
 mod ledger;
 mod maintenance;
 mod mutation;

@@ -127,7 +127,7 @@ impl ReplyShape {
             (Self::DoneOrNot | Self::Size, Outcome::Nothing) => writer.integer(0),
             (Self::Value | Self::FieldValue, Outcome::Value(value)) => writer.bulk(value),
             (Self::Size, Outcome::Value(value)) => writer.integer(integer(value.len())),
-            (Self::Word, Outcome::Text(word)) => writer.simple(word),
+            (Self::Word, Outcome::Type(kind)) => writer.simple(kind.name()),
             (Self::Integer | Self::FieldInteger, Outcome::Integer(value)) => {
                 writer.integer(*value);
             }

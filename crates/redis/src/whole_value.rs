@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use api::streams::{StreamCopy, StreamOperation, StreamOutcome};
 use api::{
-    Batch, CallError, Check, Comparison, FieldAction, Lifetime, ListOperation, Operation, Outcome,
-    Part, Presence, Score, SetCondition, ZsetOperation,
+    Batch, CallError, Check, Comparison, FieldAction, KeyType, Lifetime, ListOperation, Operation,
+    Outcome, Part, Presence, Score, SetCondition, ZsetOperation,
 };
 use causality::Millis;
 use cells::Keyspace;
@@ -109,12 +109,12 @@ impl StoredValue {
     pub(crate) fn read(outcome: &Outcome) -> Result<Option<Self>, CallError> {
         let odd = || CallError::Elsewhere("the answer is incomplete".to_owned());
         let Outcome::Batch(parts) = outcome else { return Err(odd()) };
-        let [Outcome::Integer(version), Outcome::Text(kind), expiry, contents @ ..] =
+        let [Outcome::Integer(version), Outcome::Type(kind), expiry, contents @ ..] =
             parts.as_slice()
         else {
             return Err(odd());
         };
-        if *kind == "none" {
+        if *kind == KeyType::None {
             return Ok(None);
         }
         let Outcome::Expiry(expiry) = expiry else { return Err(odd()) };
@@ -122,19 +122,23 @@ impl StoredValue {
             return Err(odd());
         };
         let content = match (*kind, string, sketch, list, set, map, zset) {
-            ("string", Outcome::Value(value), ..) => WholeValue::String(value.clone()),
-            ("string", _, Outcome::Value(registers), ..) => WholeValue::Sketch(registers.clone()),
-            ("list", _, _, Outcome::Values(values), ..) => WholeValue::List(values.clone()),
-            ("set", _, _, _, Outcome::Values(members), ..) => WholeValue::Set(members.clone()),
-            ("hash", _, _, _, _, Outcome::Pairs(pairs), _) => {
+            (KeyType::String, Outcome::Value(value), ..) => WholeValue::String(value.clone()),
+            (KeyType::String, _, Outcome::Value(registers), ..) => {
+                WholeValue::Sketch(registers.clone())
+            }
+            (KeyType::List, _, _, Outcome::Values(values), ..) => WholeValue::List(values.clone()),
+            (KeyType::Set, _, _, _, Outcome::Values(members), ..) => {
+                WholeValue::Set(members.clone())
+            }
+            (KeyType::Hash, _, _, _, _, Outcome::Pairs(pairs), _) => {
                 let Outcome::Integers(expiries) = expiries else { return Err(odd()) };
                 let expiring = pairs.iter().zip(expiries).filter_map(|((field, _), at)| {
                     u64::try_from(*at).ok().map(|at| (field.clone(), Millis(at)))
                 });
                 WholeValue::Map(pairs.clone(), expiring.collect())
             }
-            ("zset", .., Outcome::Scored(scored)) => WholeValue::Zset(scored.clone()),
-            ("stream", ..)
+            (KeyType::Zset, .., Outcome::Scored(scored)) => WholeValue::Zset(scored.clone()),
+            (KeyType::Stream, ..)
                 if let Outcome::Stream(found) = stream
                     && let StreamOutcome::Copy(copy) = &**found =>
             {

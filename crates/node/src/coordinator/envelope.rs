@@ -1,20 +1,10 @@
-//! The encoding of a forwarded call and its answer, with the session's clocks.
-//!
-//! ```text
-//! asked:  how long the asking node waits, in ms, varint | role 1 B [| sequence varint]
-//!         | 0 (no session) or 1 (needs nothing) or 2, clock or 3 (needs a quorum)
-//!         | 0 or how stale in ms + 1, varint | call
-//! told:   1 B: + 1 a clock follows, + 2 fallback nodes took part, + 4 written shards follow
-//!         | [clock of the owner] | [count varint | count x (shard varint | clock)] | outcome
-//! ```
+//! The bodies of a forwarded call and of its answer, with the session's clocks.
 
-use api::{Call, CallOrder, Outcome, Staleness};
+use api::{Call, CallOrder, Outcome};
 use causality::Clock;
-use causality::format::{put_clock, read_clock};
-use codec::{DecodeError, Reader, put_varint};
+use codec::{Coded, DecodeError, coded_enum, coded_struct};
 
 use super::sessions::Needs;
-use crate::format::{call_format, outcome_format};
 
 /// The role in which the receiver runs a forwarded call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +18,7 @@ pub(crate) enum Role {
     /// As the primary of its shard, or as a proxy that can reach the primary.
     Proxy(Sequence),
 }
+coded_enum!(Role { 0 => Near, 1 => NoPrimary, 2 => Primary(sequence), 3 => Proxy(sequence) });
 
 /// The id of a run of pipelined calls. Each runs only if all earlier ones ran at the same primary.
 type Sequence = Option<u64>;
@@ -57,6 +48,7 @@ pub(super) struct ForwardedCall {
     /// How long the asking node waits.
     pub(super) timeout_ms: u64,
 }
+coded_struct!(ForwardedCall { timeout_ms, role, needs, wants_seen, call });
 
 /// An answer as it comes from another node.
 #[derive(Debug, PartialEq, Eq)]
@@ -67,11 +59,9 @@ pub(super) struct ForwardedAnswer {
     pub(super) written: Vec<(u16, Clock)>,
     pub(super) is_sloppy: bool,
 }
+coded_struct!(ForwardedAnswer { is_sloppy, seen, written, outcome });
 
-const HAS_CLOCK: u8 = 1;
-const IS_SLOPPY: u8 = 2;
-const HAS_WRITTEN: u8 = 4;
-
+/// Encodes a [`ForwardedCall`] without copying the call first.
 pub(super) fn encode_call(
     call: &Call,
     role: Role,
@@ -80,99 +70,25 @@ pub(super) fn encode_call(
     timeout_ms: u64,
 ) -> Vec<u8> {
     let mut out = Vec::new();
-    put_varint(&mut out, timeout_ms);
-    match role {
-        Role::Near => out.push(0),
-        Role::NoPrimary => out.push(1),
-        Role::Primary(None) => out.push(2),
-        Role::Proxy(None) => out.push(3),
-        Role::Primary(Some(_)) => out.push(4),
-        Role::Proxy(Some(_)) => out.push(5),
-    }
-    if let Some(id) = role.sequence() {
-        put_varint(&mut out, id);
-    }
-    match needs {
-        Needs::Nothing => out.push(u8::from(wants_seen)),
-        Needs::Clock(clock) => {
-            out.push(2);
-            put_clock(&mut out, clock);
-        }
-        Needs::Forgotten => out.push(3),
-    }
-    put_varint(&mut out, call.staleness.map_or(0, |Staleness(ms)| ms.saturating_add(1)));
-    out.extend_from_slice(&call_format::encode(call));
+    timeout_ms.put(&mut out);
+    role.put(&mut out);
+    needs.put(&mut out);
+    (wants_seen || *needs != Needs::Nothing).put(&mut out);
+    call.put(&mut out);
     out
 }
 
 pub(super) fn decode_call(bytes: &[u8]) -> Result<ForwardedCall, DecodeError> {
-    let mut reader = Reader::new(bytes);
-    let timeout_ms = reader.varint()?;
-    let role = match reader.byte()? {
-        0 => Role::Near,
-        1 => Role::NoPrimary,
-        2 => Role::Primary(None),
-        3 => Role::Proxy(None),
-        4 => Role::Primary(Some(reader.varint()?)),
-        5 => Role::Proxy(Some(reader.varint()?)),
-        _ => return Err(DecodeError::Unknown("role")),
-    };
-    let (needs, wants_seen) = match reader.byte()? {
-        0 => (Needs::Nothing, false),
-        1 => (Needs::Nothing, true),
-        2 => (Needs::Clock(read_clock(&mut reader)?), true),
-        3 => (Needs::Forgotten, true),
-        _ => return Err(DecodeError::Unknown("session")),
-    };
-    let staleness = reader.varint()?.checked_sub(1).map(Staleness);
-    let mut call = call_format::decode(reader.rest())?;
-    call.staleness = staleness;
-    call.order = if role == Role::Near { CallOrder::Near } else { CallOrder::Primary };
-    Ok(ForwardedCall { call, role, needs, wants_seen, timeout_ms })
-}
-
-pub(super) fn encode_answer(
-    ForwardedAnswer { outcome, seen, written, is_sloppy }: &ForwardedAnswer,
-) -> Vec<u8> {
-    let has_clock = if seen.is_some() { HAS_CLOCK } else { 0 };
-    let mut out = vec![has_clock | if *is_sloppy { IS_SLOPPY } else { 0 }];
-    if let Some(clock) = seen {
-        put_clock(&mut out, clock);
+    let mut forwarded = ForwardedCall::from_bytes(bytes)?;
+    if forwarded.role != Role::Near {
+        forwarded.call.order = CallOrder::Primary;
     }
-    if !written.is_empty() {
-        out[0] |= HAS_WRITTEN;
-        put_varint(&mut out, written.len() as u64);
-        for (shard, clock) in written {
-            put_varint(&mut out, u64::from(*shard));
-            put_clock(&mut out, clock);
-        }
-    }
-    out.extend_from_slice(&outcome_format::encode(outcome));
-    out
-}
-
-pub(super) fn decode_answer(bytes: &[u8]) -> Result<ForwardedAnswer, DecodeError> {
-    let mut reader = Reader::new(bytes);
-    let flags = reader.byte()?;
-    if flags & !(HAS_CLOCK | IS_SLOPPY | HAS_WRITTEN) != 0 {
-        return Err(DecodeError::Unknown("flags of an answer"));
-    }
-    let has_clock = flags & HAS_CLOCK != 0;
-    let seen = has_clock.then(|| read_clock(&mut reader)).transpose()?;
-    let mut written = Vec::new();
-    if flags & HAS_WRITTEN != 0 {
-        for _ in 0..reader.count("shards", usize::from(u16::MAX))? {
-            let shard = u16::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
-            written.push((shard, read_clock(&mut reader)?));
-        }
-    }
-    let outcome = outcome_format::decode(reader.rest())?;
-    Ok(ForwardedAnswer { outcome, seen, written, is_sloppy: flags & IS_SLOPPY != 0 })
+    Ok(forwarded)
 }
 
 #[cfg(test)]
 mod tests {
-    use api::{Level, Operation, SessionId};
+    use api::{Level, Operation, SessionId, Staleness};
     use causality::{Actor, Dot};
     use cells::Keyspace;
 
@@ -218,9 +134,9 @@ mod tests {
         for (seen, is_sloppy) in [(None, false), (None, true), (Some(clock), true)] {
             let written = seen.iter().map(|clock| (300, clock.clone())).collect();
             let sent = ForwardedAnswer { outcome: Outcome::Done, seen, written, is_sloppy };
-            let bytes = encode_answer(&sent);
-            assert_eq!(decode_answer(&bytes), Ok(sent));
-            assert!(decode_answer(&bytes[..bytes.len() - 1]).is_err());
+            let bytes = sent.to_bytes();
+            assert_eq!(ForwardedAnswer::from_bytes(&bytes), Ok(sent));
+            assert!(ForwardedAnswer::from_bytes(&bytes[..bytes.len() - 1]).is_err());
         }
     }
 }

@@ -7,14 +7,15 @@
 
 use api::{Call, CallError, CallOrder, Outcome};
 use causality::NodeId;
+use codec::Coded;
 use wire::Message;
 
+use super::Coordinator;
 use super::call::IncomingCall;
 use super::envelope::{ForwardedAnswer, Role};
 use super::fallback_nodes::first_fallback_node;
 use super::forwards::Forwarded;
 use super::owner_choice::level_of;
-use super::{Coordinator, envelope};
 use crate::cluster::levels::Requirement;
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -132,7 +133,7 @@ impl Coordinator {
         bytes: &[u8],
     ) {
         let Ok(ForwardedAnswer { outcome, seen, written, is_sloppy }) =
-            envelope::decode_answer(bytes)
+            ForwardedAnswer::from_bytes(bytes)
         else {
             return;
         };

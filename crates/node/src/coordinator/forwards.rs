@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::CallError;
 use causality::{Clock, Instant, NodeId};
+use codec::Coded;
 use wire::Message;
 
 use super::call::IncomingCall;
@@ -229,7 +230,7 @@ impl Forwards {
                     let at = cx.out.sloppy.iter().position(|sloppy| *sloppy == client);
                     let is_sloppy = at.map(|at| cx.out.sloppy.swap_remove(at)).is_some();
                     let response = ForwardedAnswer { outcome, seen, written, is_sloppy };
-                    let bytes = envelope::encode_answer(&response).into();
+                    let bytes = response.to_bytes().into();
                     cx.send(from, Message::Forwarded { request, bytes });
                 }
                 None => cx.reply(client, outcome),

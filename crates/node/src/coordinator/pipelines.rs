@@ -12,13 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{CallError, Outcome, SessionId};
 use causality::{Instant, NodeId};
+use codec::Coded;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 use super::call::IncomingCall;
 use crate::context::Context;
 use crate::event::RequestId;
-use crate::format::call_format;
 
 /// The sessions with calls in flight or held back.
 #[derive(Debug, Default)]
@@ -121,7 +121,7 @@ impl Pipelines {
     }
 
     pub(super) fn hold(&mut self, position: Position, shard: u16, incoming: IncomingCall) {
-        let size = call_format::encode(&incoming.call).len();
+        let size = incoming.call.to_bytes().len();
         self.insert(Held { position, shard, incoming, size });
     }
 

@@ -38,6 +38,7 @@ pub(crate) enum Needs {
     /// The session's clock was evicted: everything that a quorum holds.
     Forgotten,
 }
+codec::coded_enum!(Needs { 0 => Nothing, 1 => Clock(clock), 2 => Forgotten });
 
 /// What a session did with a shard of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Operations on keys of any type: existence, type, deletion and expiry.
 
-use api::{Comparison, Operation, Outcome, Presence};
+use api::{Comparison, KeyType, Operation, Outcome, Presence};
 use causality::Millis;
 use cells::types::key::Kind;
 use cells::types::{Draft, key};
@@ -16,9 +16,9 @@ pub(super) fn run<R: ReadCells>(
 ) -> Evaluated {
     match operation {
         Operation::Delete => Ok(integer(key::delete(cells, key, draft)?)),
-        Operation::Type => {
-            Ok(Outcome::Text(key::kinds(cells, key)?.map_or("none", |kinds| word(kinds.shown))))
-        }
+        Operation::Type => Ok(Outcome::Type(
+            key::kinds(cells, key)?.map_or(KeyType::None, |kinds| type_of(kinds.shown)),
+        )),
         Operation::ExpireAt { at } if *at <= cells.now() => {
             Ok(integer(key::delete(cells, key, draft)?))
         }
@@ -40,15 +40,14 @@ pub(super) fn run<R: ReadCells>(
     }
 }
 
-pub(super) const fn word(kind: Kind) -> &'static str {
+pub(super) const fn type_of(kind: Kind) -> KeyType {
     match kind {
-        Kind::String | Kind::Sketch => "string",
-        Kind::Set => "set",
-        Kind::Map => "hash",
-        Kind::Zset => "zset",
-        Kind::List => "list",
-        Kind::Flag => "flag",
-        Kind::Stream => "stream",
+        Kind::String | Kind::Sketch | Kind::Flag => KeyType::String,
+        Kind::Set => KeyType::Set,
+        Kind::Map => KeyType::Hash,
+        Kind::Zset => KeyType::Zset,
+        Kind::List => KeyType::List,
+        Kind::Stream => KeyType::Stream,
     }
 }
 

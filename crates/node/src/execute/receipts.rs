@@ -6,7 +6,7 @@
 
 use api::{Batch, Call, CallError, Lifetime, Operation, Outcome, SetCondition};
 use cells::Keyspace;
-use codec::put_slice;
+use codec::{Coded, put_slice};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::batches::execute_batch;
@@ -14,7 +14,6 @@ use super::execute;
 use super::outcomes::Executed;
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
-use crate::format::{batch_format, outcome_format};
 use crate::primaries::Primaries;
 
 /// How long a receipt is kept after it was last asked for.
@@ -35,11 +34,11 @@ pub(super) fn execute_once(
     let key = receipt_key(cx, call, idempotency_key);
     let on_receipt =
         |operation| Call { keyspace: Keyspace::OWN, key: key.clone(), operation, ..*call };
-    let hash = hash_of(batch);
+    let hash = xxh3_64(&batch.to_bytes()).to_be_bytes();
     let (outcome, mut ops) = match execute(cx, primaries, at, &on_receipt(Operation::Get))?.0 {
         Outcome::Value(receipt) => {
             let kept = receipt.strip_prefix(&hash).ok_or(CallError::IdempotencyKeyReused)?;
-            let outcome = outcome_format::decode(kept);
+            let outcome = Outcome::from_bytes(kept);
             (outcome.map_err(|error| CallError::Storage(error.to_string()))?, Vec::new())
         }
         _ => execute_batch(cx, primaries, at, call, batch)?,
@@ -48,7 +47,7 @@ pub(super) fn execute_once(
     let kept = if outcome.size() <= OUTCOME_SIZE_MAX { &outcome } else { &lost };
     // A repeat writes it again, and so waits for its level: the first try may not have met it.
     let write = Operation::Set {
-        value: [&hash[..], &outcome_format::encode(kept)].concat(),
+        value: [&hash[..], &kept.to_bytes()].concat(),
         lifetime: Lifetime::Until(cx.time().plus(LIFETIME_MS)),
         condition: SetCondition::Always,
     };
@@ -66,10 +65,4 @@ fn receipt_key(cx: &Context, call: &Call, idempotency_key: &[u8]) -> Vec<u8> {
     let tag = tags.find(|tag| cx.topology.shard_of(tag) == shard);
     let tag = tag.expect("four bytes reach every slot");
     [&b"receipt{"[..], &tag, b"}", &xxh3_128(&name).to_be_bytes()].concat()
-}
-
-fn hash_of(batch: &Batch) -> [u8; 8] {
-    let mut bytes = Vec::new();
-    batch_format::put_batch(&mut bytes, batch);
-    xxh3_64(&bytes).to_be_bytes()
 }

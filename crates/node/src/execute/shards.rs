@@ -2,22 +2,22 @@
 //!
 //! Bound: one call looks at [`KEYS_MAX`] keys at most, whatever it asks for.
 
-use api::{CallError, Outcome, Position, ShardOperation};
+use api::{CallError, KeyType, Outcome, Position, ShardOperation};
 use causality::Millis;
 use cells::types::{Draft, key};
 use cells::{KeyAddress, Keyspace, OwnedOp};
 use replica::Replica;
 use storage::Store;
 
-use super::keys::word;
+use super::keys::type_of;
 use super::outcomes::{Executed, mint, replica_error};
 use crate::context::Context;
 
 /// The most keys that one call looks at.
 const KEYS_MAX: u32 = 4_096;
 
-/// Keys with the names of their types, and the next scan position.
-type Walked = (Vec<(Vec<u8>, &'static str)>, Option<Position>);
+/// Keys with their types, and the next scan position.
+type Walked = (Vec<(Vec<u8>, KeyType)>, Option<Position>);
 
 /// Runs an operation on a whole shard.
 pub(super) fn execute_on_shard(
@@ -107,7 +107,7 @@ fn walk(
         let shown = key::kinds(&mut reader, KeyAddress { keyspace, key: &key });
         let shown = shown.map_err(|error| CallError::Storage(error.to_string()))?;
         if let Some(kinds) = shown {
-            keys.push((key, word(kinds.shown)));
+            keys.push((key, type_of(kinds.shown)));
         }
     }
     Ok((keys, next))

@@ -176,7 +176,7 @@ impl Scan {
     }
 
     fn fits(&self, (key, kind): &TypedKey) -> bool {
-        self.kind.as_ref().is_none_or(|wanted| wanted == kind.as_bytes())
+        self.kind.as_ref().is_none_or(|wanted| wanted == kind.name().as_bytes())
             && self.pattern.as_ref().is_none_or(|pattern| glob::matches_exactly(pattern, key))
     }
 }

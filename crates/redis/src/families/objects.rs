@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use api::streams::{IdRange, StreamOperation, StreamOutcome};
-use api::{Batch, CallError, ListOperation, Operation, Outcome, Paged, ZsetOperation};
+use api::{Batch, CallError, KeyType, ListOperation, Operation, Outcome, Paged, ZsetOperation};
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
@@ -94,7 +94,7 @@ fn touch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 /// A key's type and size.
 struct KeySummary {
-    kind: &'static str,
+    kind: KeyType,
     /// The string, if it is one.
     string: Option<Vec<u8>>,
     count: i64,
@@ -103,7 +103,7 @@ struct KeySummary {
 impl KeySummary {
     fn read(outcome: &Outcome) -> Option<Self> {
         let Outcome::Batch(parts) = outcome else { return None };
-        let [Outcome::Text(kind), string, counts @ ..] = parts.as_slice() else { return None };
+        let [Outcome::Type(kind), string, counts @ ..] = parts.as_slice() else { return None };
         let string = match string {
             Outcome::Value(value) => Some(value.clone()),
             _ => None,
@@ -112,7 +112,7 @@ impl KeySummary {
             Outcome::Integer(count) => Some(*count),
             _ => None,
         });
-        Some(Self { kind, string, count: count.unwrap_or(0) })
+        Some(Self { kind: *kind, string, count: count.unwrap_or(0) })
     }
 }
 
@@ -139,7 +139,7 @@ fn read_summary(
     let then = Then::next(move |outcomes, writer| {
         let [outcome] = outcomes else { return Err(unexpected_outcome()) };
         let found = KeySummary::read(outcome).ok_or_else(unexpected_outcome)?;
-        if found.kind == "none" {
+        if found.kind == KeyType::None {
             writer.null();
             return Ok(Next::Answered);
         }
@@ -153,9 +153,9 @@ fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let hub = Rc::clone(&request.session.hub);
     read_summary(request, move |found, writer| {
         let name = match (found.kind, &found.string) {
-            ("string", value) => encoding_of_string(value.as_deref()),
-            ("list", _) => "quicklist",
-            ("stream", _) => "stream",
+            (KeyType::String, value) => encoding_of_string(value.as_deref()),
+            (KeyType::List, _) => "quicklist",
+            (KeyType::Stream, _) => "stream",
             _ => match encoding_of_size(found.kind, found.count, &hub) {
                 Some(name) => name,
                 None => return Ok(read_encoding(&key_ref, hub)),
@@ -192,12 +192,16 @@ fn encoding_of_string(value: Option<&[u8]>) -> &'static str {
 }
 
 /// Returns the encoding if the size alone decides.
-fn encoding_of_size(kind: &str, count: i64, hub: &ClientHub) -> Option<&'static str> {
+fn encoding_of_size(kind: KeyType, count: i64, hub: &ClientHub) -> Option<&'static str> {
     let settings = hub.settings.borrow();
     match kind {
-        "set" => (count > settings.number("set-max-intset-entries")).then_some("hashtable"),
-        "hash" => (count > settings.number("hash-max-listpack-entries")).then_some("hashtable"),
-        "zset" => (count > settings.number("zset-max-listpack-entries")).then_some("skiplist"),
+        KeyType::Set => (count > settings.number("set-max-intset-entries")).then_some("hashtable"),
+        KeyType::Hash => {
+            (count > settings.number("hash-max-listpack-entries")).then_some("hashtable")
+        }
+        KeyType::Zset => {
+            (count > settings.number("zset-max-listpack-entries")).then_some("skiplist")
+        }
         _ => None,
     }
 }
@@ -206,9 +210,9 @@ fn encoding_of_size(kind: &str, count: i64, hub: &ClientHub) -> Option<&'static 
 pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str {
     let settings = hub.settings.borrow();
     let number = |name| usize::try_from(settings.number(name)).unwrap_or(usize::MAX);
-    let fits = |kind: &str, count: usize, mut sizes: &mut dyn Iterator<Item = usize>| {
+    let fits = |kind: KeyType, count: usize, mut sizes: &mut dyn Iterator<Item = usize>| {
         let (entries, value) = match kind {
-            "hash" => ("hash-max-listpack-entries", "hash-max-listpack-value"),
+            KeyType::Hash => ("hash-max-listpack-entries", "hash-max-listpack-value"),
             _ => ("zset-max-listpack-entries", "zset-max-listpack-value"),
         };
         count <= number(entries) && (&mut sizes).all(|size| size <= number(value))
@@ -225,11 +229,11 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
         }
         WholeValue::Map(pairs, _) => {
             let mut sizes = pairs.iter().flat_map(|(field, value)| [field.len(), value.len()]);
-            if fits("hash", pairs.len(), &mut sizes) { "listpack" } else { "hashtable" }
+            if fits(KeyType::Hash, pairs.len(), &mut sizes) { "listpack" } else { "hashtable" }
         }
         WholeValue::Zset(scored) => {
             let mut sizes = scored.iter().map(|(member, _)| member.len());
-            if fits("zset", scored.len(), &mut sizes) { "listpack" } else { "skiplist" }
+            if fits(KeyType::Zset, scored.len(), &mut sizes) { "listpack" } else { "skiplist" }
         }
     }
 }

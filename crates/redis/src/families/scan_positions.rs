@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use api::{Operation, Outcome, Position, ShardOperation};
+use api::{KeyType, Operation, Outcome, Position, ShardOperation};
 
 use crate::continuation::unexpected_outcome;
 use crate::refusal::Refusal;
@@ -44,8 +44,8 @@ impl ScanPosition {
 /// A shard operation, paired with the empty key.
 pub(super) type ShardRequest = (Vec<u8>, Operation);
 
-/// A key and its type name.
-pub(super) type TypedKey = (Vec<u8>, &'static str);
+/// A key and its type.
+pub(super) type TypedKey = (Vec<u8>, KeyType);
 
 /// Keys of a shard, and the position of the next page.
 pub(super) type Page<'o> = (&'o [TypedKey], Option<Position>);

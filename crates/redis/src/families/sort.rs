@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use api::{Batch, CallError, ListOperation, Operation, Outcome, ZsetOperation};
+use api::{Batch, CallError, KeyType, ListOperation, Operation, Outcome, ZsetOperation};
 use cells::types::AnswerSize;
 
 use crate::Step;
@@ -193,20 +193,19 @@ fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
 /// Extracts the elements in their stored order.
 fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
     let [Outcome::Batch(parts)] = outcomes else { return Err(unexpected_outcome()) };
-    let [Outcome::Text(kind), list, set, zset] = parts.as_slice() else {
+    let [Outcome::Type(kind), list, set, zset] = parts.as_slice() else {
         return Err(unexpected_outcome());
     };
     match (*kind, list, set, zset) {
-        ("none", ..) => Ok(Vec::new()),
-        ("list", Outcome::Values(values), ..) | ("set", _, Outcome::Values(values), _) => {
-            Ok(values.clone())
-        }
-        ("zset", _, _, Outcome::Scored(scored)) => {
+        (KeyType::None, ..) => Ok(Vec::new()),
+        (KeyType::List, Outcome::Values(values), ..)
+        | (KeyType::Set, _, Outcome::Values(values), _) => Ok(values.clone()),
+        (KeyType::Zset, _, _, Outcome::Scored(scored)) => {
             Ok(scored.iter().map(|(member, _)| member.clone()).collect())
         }
-        ("list", Outcome::Failed(error), ..)
-        | ("set", _, Outcome::Failed(error), _)
-        | ("zset", _, _, Outcome::Failed(error)) => Err(too_large(error)),
+        (KeyType::List, Outcome::Failed(error), ..)
+        | (KeyType::Set, _, Outcome::Failed(error), _)
+        | (KeyType::Zset, _, _, Outcome::Failed(error)) => Err(too_large(error)),
         _ => {
             let text = format!("WRONGTYPE {}", CallError::WrongType);
             Err(Refusal::owned(text))

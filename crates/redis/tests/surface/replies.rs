@@ -42,7 +42,7 @@ fn one_outcome_becomes_one_reply() {
     check_same("SETEX k 5 v", &[Outcome::Done], "+OK\\r\\n");
     check_same("STRLEN k", &[value("four")], ":4\\r\\n");
     check_same("INCR k", &[Outcome::Integer(i64::MIN)], ":-9223372036854775808\\r\\n");
-    check_same("TYPE k", &[Outcome::Text("hash")], "+hash\\r\\n");
+    check_same("TYPE k", &[Outcome::Type(api::KeyType::Hash)], "+hash\\r\\n");
     check_same("SISMEMBER k m", &[Outcome::Integers(vec![1])], ":1\\r\\n");
     check_same("SMISMEMBER k m n", &[Outcome::Integers(vec![1, 0])], "*2\\r\\n:1\\r\\n:0\\r\\n");
     let members = Outcome::Values(vec![b"a".to_vec(), b"b".to_vec()]);

@@ -40,7 +40,8 @@ impl Http {
             }
             asked_count += 1;
         }
-        let keys = found.iter().map(|(key, kind)| json!({ "key": text::show(key), "type": kind }));
+        let keys =
+            found.iter().map(|(key, kind)| json!({ "key": text::show(key), "type": kind.name() }));
         let page = json!({ "keys": keys.collect::<Vec<_>>(), "next": next.map(cursor) });
         Response::json(200, &page)
     }

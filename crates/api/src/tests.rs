@@ -1,13 +1,10 @@
-//! Round trips of every kind of call through its encoding.
+//! Round trips of every kind of call and outcome through its encoding.
 
-use api::{
-    Batch, Bit, BitOverflow, BitRange, BitUnit, Bound, Check, Comparison, Counted, Field,
-    FieldStep, LexBound, Lifetime, ListEnd, ListOperation, ListSide, Order, Part, Position,
-    Presence, PushRule, ScoreRule, SealedContext, SetCondition, ShardOperation, Sign,
-    StringOperation, ZsetOperation, ZsetRange,
-};
+use causality::{Actor, Dot, HybridTime, Millis};
+use cells::Keyspace;
+use codec::{Coded, DecodeError};
 
-use super::*;
+use crate::*;
 
 fn on_shard(operation: ShardOperation) -> Operation {
     Operation::OnShard { shard: 1023, operation }
@@ -68,17 +65,111 @@ fn operations() -> Vec<Operation> {
 
 #[test]
 fn every_call_round_trips_and_truncation_is_an_error() {
+    let levels: Vec<Level> = Level::all().collect();
     for (at, operation) in operations().into_iter().enumerate() {
-        let (read, write) = (LEVELS[at % 9], LEVELS[(at + 4) % 9]);
+        let (read, write) = (levels[at % 9], levels[(at + 4) % 9]);
         let key = b"key".to_vec();
-        let (session, staleness) = (None, None);
+        let (session, staleness) = (None, (at % 2 == 0).then_some(Staleness(at as u64)));
         let (keyspace, order) = (Keyspace(9), CallOrder::Near);
         let call = Call { keyspace, key, read, write, session, staleness, order, operation };
-        let bytes = encode(&call);
-        assert_eq!(decode(&bytes), Ok(call));
+        let bytes = call.to_bytes();
+        assert_eq!(Call::from_bytes(&bytes), Ok(call));
         for length in 0..bytes.len() {
-            assert!(decode(&bytes[..length]).is_err());
+            assert!(Call::from_bytes(&bytes[..length]).is_err());
         }
+    }
+}
+
+#[test]
+fn every_outcome_round_trips_and_truncation_is_an_error() {
+    let dot = Dot::new(Actor::from_bits(77), 3);
+    let sibling = Sibling { dot, time: HybridTime::from_bits(9), value: b"v".to_vec() };
+    let missed = CallError::NotEnoughReplicas {
+        level: Level::EachQuorum,
+        needed: 2,
+        owners: 3,
+        answered: 1,
+    };
+    let outcomes = [
+        Outcome::Done,
+        Outcome::Nothing,
+        Outcome::Value(b"v".to_vec()),
+        Outcome::Type(KeyType::Hash),
+        Outcome::Integer(-4),
+        Outcome::Failed(CallError::Full { what: "disk".into() }),
+        Outcome::Integers(vec![1, i64::MAX]),
+        Outcome::Values(vec![Vec::new(), vec![1; 200]]),
+        Outcome::Optionals(vec![None, Some(b"x".to_vec())]),
+        Outcome::Pairs(vec![(b"f".to_vec(), b"v".to_vec())]),
+        Outcome::Expiry(None),
+        Outcome::Expiry(Some(Millis(12))),
+        Outcome::Siblings(Siblings {
+            value: Some(b"7".to_vec()),
+            expiry: Some(Millis(5)),
+            versions: vec![sibling],
+            context: SealedContext(vec![1, 2]),
+        }),
+        Outcome::Keys { keys: vec![(b"k".to_vec(), KeyType::Hash)], next: Position::new(0) },
+        Outcome::Keys { keys: Vec::new(), next: None },
+        Outcome::Batch(vec![Outcome::Done, Outcome::Integer(1), Outcome::Values(Vec::new())]),
+        Outcome::Fields(vec![None, Some(i64::MIN)]),
+        Outcome::Scores(vec![None, Score::new(1.5)]),
+        Outcome::Scored(vec![(b"m".to_vec(), Score::new(f64::NEG_INFINITY).unwrap())]),
+        Outcome::Rank(7, Score::new(0.0).unwrap()),
+        Outcome::Failed(CallError::WrongType),
+        Outcome::Failed(CallError::Unanswered),
+        Outcome::Failed(CallError::SessionAhead),
+        Outcome::Failed(CallError::NotANumber),
+        Outcome::Failed(CallError::NotFinite),
+        Outcome::Failed(CallError::NoSuchIndex),
+        Outcome::Failed(CallError::PositionTooLong),
+        Outcome::Failed(CallError::BadContext),
+        Outcome::Failed(CallError::TooManySiblings { count: 65, limit: 64 }),
+        Outcome::Failed(CallError::NotASketch),
+        Outcome::Failed(missed),
+        Outcome::Failed(CallError::HeldUp),
+        Outcome::Failed(CallError::IdempotencyKeyReused),
+        Outcome::Failed(CallError::NotAScore),
+        Outcome::Failed(CallError::TooLarge { what: "key".into() }),
+        Outcome::Failed(CallError::Storage("why".into())),
+        Outcome::Failed(CallError::Stream(streams::StreamError::NoGroup)),
+        Outcome::Failed(CallError::Elsewhere("why".into())),
+    ];
+    for outcome in outcomes {
+        let bytes = outcome.to_bytes();
+        assert_eq!(Outcome::from_bytes(&bytes), Ok(outcome));
+        for length in 0..bytes.len() {
+            assert!(Outcome::from_bytes(&bytes[..length]).is_err());
+        }
+    }
+}
+
+#[test]
+fn nested_batches_are_refused() {
+    let batch = |operation| {
+        Operation::Batch(Batch::of(vec![Part { keyspace: Keyspace(1), key: vec![1], operation }]))
+    };
+    let nested = batch(batch(Operation::Get)).to_bytes();
+    assert_eq!(Operation::from_bytes(&nested), Err(DecodeError::Inconsistent("batch")));
+    let nested = Outcome::Batch(vec![Outcome::Batch(Vec::new())]).to_bytes();
+    assert_eq!(Outcome::from_bytes(&nested), Err(DecodeError::Inconsistent("batch")));
+}
+
+#[test]
+fn bits_beyond_the_largest_string_and_impossible_widths_are_refused() {
+    let offset = 1 << 32;
+    let get = |sign, width, offset| StringOperation::BitFields {
+        steps: vec![FieldStep::Get(Field { sign, width, offset })],
+    };
+    for operation in [
+        StringOperation::GetBit { offset },
+        StringOperation::SetBit { offset, bit: Bit::Set },
+        get(Sign::Signed, 8, offset),
+        get(Sign::Signed, 0, 0),
+        get(Sign::Signed, 65, 0),
+        get(Sign::Unsigned, 64, 0),
+    ] {
+        assert!(StringOperation::from_bytes(&operation.to_bytes()).is_err(), "{operation:?}");
     }
 }
 
@@ -87,7 +178,7 @@ fn random_bytes_never_panic_the_decoder() {
     let mut rng = fastrand::Rng::with_seed(1);
     for _ in 0..20_000 {
         let bytes: Vec<u8> = (0..rng.usize(0..40)).map(|_| rng.u8(..)).collect();
-        let _ = decode(&bytes);
+        let _ = (Call::from_bytes(&bytes), Outcome::from_bytes(&bytes));
     }
 }
 

@@ -1,0 +1,157 @@
+//! The result of a call, its encoding, and its size in memory, by which replies are bounded.
+
+use causality::Millis;
+pub use cells::types::ANSWER_SIZE_MAX;
+use codec::{DecodeError, Reader, coded_enum};
+
+use crate::batch::read_part;
+use crate::streams::StreamOutcome;
+use crate::{CallError, Position, Score, Siblings};
+
+/// What an element of a list takes besides its bytes.
+const ELEMENT_SIZE: usize = 32;
+
+/// Up to this size an answer is kept also when its transaction has reached [`ANSWER_SIZE_MAX`].
+pub const SHORT_ANSWER_SIZE_MAX: usize = 1 << 10;
+
+/// The result of a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It was done.
+    Done,
+    /// There is nothing, or nothing was done.
+    Nothing,
+    /// A string.
+    Value(Vec<u8>),
+    /// The type of a key.
+    Type(KeyType),
+    /// A number.
+    Integer(i64),
+    /// Numbers, one for each thing asked about.
+    Integers(Vec<i64>),
+    /// Strings.
+    Values(Vec<Vec<u8>>),
+    /// Strings that may be absent, one for each thing asked about.
+    Optionals(Vec<Option<Vec<u8>>>),
+    /// Fields and values.
+    Pairs(Vec<(Vec<u8>, Vec<u8>)>),
+    /// `BITFIELD` results; `None` on overflow.
+    Fields(Vec<Option<i64>>),
+    /// Scores that may be absent, one for each thing asked about.
+    Scores(Vec<Option<Score>>),
+    /// Members with their scores.
+    Scored(Vec<(Vec<u8>, Score)>),
+    /// A member's rank and score.
+    Rank(u64, Score),
+    /// When the key expires; absent when never.
+    Expiry(Option<Millis>),
+    /// Keys of a shard.
+    Keys {
+        /// Each key with its type.
+        keys: Vec<(Vec<u8>, KeyType)>,
+        /// The next scan position; `None` at the end of the shard.
+        next: Option<Position>,
+    },
+    /// The outcome of each operation of a batch.
+    Batch(Vec<Self>),
+    /// A string with every live version of it.
+    Siblings(Siblings),
+    /// The result of a stream operation.
+    Stream(Box<StreamOutcome>),
+    /// It failed.
+    Failed(CallError),
+}
+coded_enum!(Outcome {
+    0 => Done,
+    1 => Nothing,
+    2 => Value(value),
+    3 => Type(kind),
+    4 => Integer(number),
+    5 => Integers(numbers),
+    6 => Values(values),
+    7 => Optionals(values),
+    8 => Pairs(pairs),
+    9 => Expiry(at),
+    10 => Siblings(siblings),
+    11 => Failed(error),
+    12 => Scores(scores),
+    13 => Scored(members),
+    14 => Rank(rank, score),
+    15 => Fields(numbers),
+    16 => Stream(outcome),
+    40 => Keys { next, keys },
+    201 => Batch(outcomes = read_parts),
+});
+
+/// The type of a key, as clients see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "they are the types of Redis")]
+pub enum KeyType {
+    /// There is no such key.
+    None,
+    /// Also a counter or a `HyperLogLog`.
+    String,
+    Set,
+    Hash,
+    Zset,
+    List,
+    Stream,
+}
+coded_enum!(KeyType {
+    0 => None, 1 => String, 2 => Set, 3 => Hash, 4 => Zset, 5 => List, 8 => Stream,
+});
+
+impl KeyType {
+    /// Returns the name that `TYPE` replies with.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::String => "string",
+            Self::Set => "set",
+            Self::Hash => "hash",
+            Self::Zset => "zset",
+            Self::List => "list",
+            Self::Stream => "stream",
+        }
+    }
+}
+
+impl Outcome {
+    /// Returns about how many bytes it holds.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        fn all<T>(elements: &[T], size: impl Fn(&T) -> usize) -> usize {
+            elements.iter().map(|element| ELEMENT_SIZE + size(element)).sum()
+        }
+        match self {
+            Self::Value(value) => value.len(),
+            Self::Values(values) => all(values, Vec::len),
+            Self::Optionals(values) => all(values, |value| value.as_ref().map_or(0, Vec::len)),
+            Self::Pairs(pairs) => all(pairs, |(field, value)| field.len() + value.len()),
+            Self::Scored(members) => all(members, |(member, _)| member.len()),
+            Self::Keys { keys, .. } => all(keys, |(key, _)| key.len()),
+            Self::Stream(outcome) => outcome.size(),
+            Self::Batch(outcomes) => all(outcomes, Self::size),
+            Self::Siblings(siblings) => {
+                let shown = siblings.value.as_ref().map_or(0, Vec::len);
+                shown + all(&siblings.versions, |version| version.value.len())
+            }
+            Self::Integers(numbers) => all(numbers, |_| 0),
+            Self::Fields(numbers) => all(numbers, |_| 0),
+            Self::Scores(scores) => all(scores, |_| 0),
+            Self::Done
+            | Self::Nothing
+            | Self::Type(_)
+            | Self::Integer(_)
+            | Self::Rank(..)
+            | Self::Expiry(_)
+            | Self::Failed(_) => 0,
+        }
+    }
+}
+
+fn read_parts(reader: &mut Reader<'_>) -> Result<Vec<Outcome>, DecodeError> {
+    let count = reader.count("items", reader.rest().len())?;
+    (0..count).map(|_| read_part(reader)).collect()
+}
